@@ -9,6 +9,7 @@ pub mod config;
 pub mod grpc;
 pub mod http;
 pub mod identity;
+pub mod one_request;
 pub mod pem;
 pub mod process;
 pub mod public_files;

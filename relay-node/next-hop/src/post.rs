@@ -4,15 +4,17 @@ use http_body_util::Full;
 use hyper::{
     Request, StatusCode, Uri,
     body::Bytes,
-    client::conn::http1,
     header::{CONTENT_TYPE, HOST, USER_AGENT},
 };
-use hyper_util::rt::TokioIo;
+use sealane_runtime::one_request;
 use std::{net::IpAddr, str::FromStr, time::Duration};
 use tokio::time::timeout;
 
 /// For all of it.
 const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Octets of an answer, which nobody reads.
+const ANSWER: usize = 1 << 10;
 
 /// `https://host:port/path`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,28 +92,16 @@ impl WebClient {
     ) -> Result<(), PostError> {
         let lost = |e: &dyn std::fmt::Display| FetchError::Connection(format!("{}: {e}", to.host));
         let stream = self.open(&to.host, to.port, addresses).await?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|e| lost(&e))?;
         let request = Request::post(&to.path)
             .header(HOST, to.authority())
             .header(USER_AGENT, "sealane")
             .header(CONTENT_TYPE, kind)
             .body(Full::new(body))
             .map_err(|e| lost(&e))?;
-        let answer = async {
-            let response = sender.send_request(request).await.map_err(|e| lost(&e))?;
-            match response.status() {
-                status if status.is_success() => Ok(()),
-                status => Err(PostError::Status(status)),
-            }
-        };
-        // Nobody else uses the connection: it ends with the answer.
-        tokio::pin!(answer);
-        tokio::select! {
-            biased;
-            taken = &mut answer => taken,
-            _ = connection => answer.await,
+        let answer = one_request::ask(stream, request, ANSWER).await;
+        match answer.map_err(|e| lost(&e))?.status() {
+            status if status.is_success() => Ok(()),
+            status => Err(PostError::Status(status)),
         }
     }
 }

@@ -1,15 +1,13 @@
 //! One request on one connection.
 use anyhow::Context;
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::Full;
 use hyper::{
     Request, Uri,
-    client::conn::http1,
     header::{HOST, USER_AGENT},
 };
-use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
-use sealane_runtime::{identity::provider, world::Socket};
+use sealane_runtime::{identity::provider, one_request, world::Socket};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -95,21 +93,10 @@ async fn converse(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     request: Request<Full<Bytes>>,
 ) -> anyhow::Result<(u16, String)> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let answer = async {
-        let response = sender.send_request(request).await?;
-        let status = response.status().as_u16();
-        let body = Limited::new(response.into_body(), ANSWER).collect().await;
-        let body = body.map_err(|e| anyhow::anyhow!("{e}"))?.to_bytes();
-        Ok((status, String::from_utf8_lossy(&body).into_owned()))
-    };
-    // Nobody else uses the connection: it ends with the answer.
-    tokio::pin!(answer);
-    tokio::select! {
-        biased;
-        answered = &mut answer => answered,
-        _ = connection => answer.await,
-    }
+    let answer = one_request::ask(stream, request, ANSWER).await?;
+    let status = answer.status().as_u16();
+    let body = answer.into_body().map_err(anyhow::Error::msg)?;
+    Ok((status, String::from_utf8_lossy(&body).into_owned()))
 }
 
 #[cfg(test)]

@@ -1,14 +1,13 @@
 //! One request on one connection.
 use super::HookError;
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::Full;
 use hyper::{
     Request as HttpRequest, StatusCode, Uri,
-    client::conn::http1,
     header::{HOST, HeaderName, HeaderValue, USER_AGENT},
 };
-use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, pki_types::ServerName};
+use sealane_runtime::one_request;
 use std::{fmt::Display, net::IpAddr, sync::Arc};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -107,8 +106,6 @@ impl Client {
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         asked: Request,
     ) -> Result<Bytes, HookError> {
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(lost)?;
         let mut request = HttpRequest::post(&self.path)
             .header(HOST, &self.authority)
             .header(USER_AGENT, "sealane");
@@ -116,21 +113,12 @@ impl Client {
             request = request.header(name, value);
         }
         let request = request.body(Full::new(asked.body)).map_err(lost)?;
-        let answer = async {
-            let response = sender.send_request(request).await.map_err(lost)?;
-            if response.status() != StatusCode::OK {
-                return Err(HookError::Status(response.status().as_u16()));
-            }
-            let body = Limited::new(response.into_body(), ANSWER).collect().await;
-            Ok(body.map_err(lost)?.to_bytes())
-        };
-        // Nobody else uses the connection: it ends with the answer.
-        tokio::pin!(answer);
-        tokio::select! {
-            biased;
-            body = &mut answer => body,
-            _ = connection => answer.await,
+        let answer = one_request::ask(stream, request, ANSWER).await;
+        let (head, body) = answer.map_err(lost)?.into_parts();
+        if head.status != StatusCode::OK {
+            return Err(HookError::Status(head.status.as_u16()));
         }
+        body.map_err(lost)
     }
 }
 

@@ -1,16 +1,14 @@
 //! One file over HTTPS, as policies are fetched (RFC 8461 section 3.3): a certificate for exactly this name, no redirects, little of it, soon.
 use super::{PolicyFault, StsPolicy};
 use crate::{AddressGuard, HopSource};
-use http_body_util::{BodyExt, Empty, Limited};
+use http_body_util::Full;
 use hyper::{
     Request, StatusCode,
     body::Bytes,
-    client::conn::http1,
     header::{CONTENT_TYPE, HOST, USER_AGENT},
 };
-use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs, pki_types::ServerName};
-use sealane_runtime::world;
+use sealane_runtime::{one_request, world};
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -122,35 +120,23 @@ impl WebClient {
     ) -> Result<Bytes, FetchError> {
         let lost = |e: &dyn std::fmt::Display| FetchError::Connection(format!("{host}: {e}"));
         let stream = self.open(host, self.port, addresses).await?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|e| lost(&e))?;
         let request = Request::get(path)
             .header(HOST, host)
             .header(USER_AGENT, "sealane")
-            .body(Empty::<Bytes>::new())
+            .body(Full::default())
             .map_err(|e| lost(&e))?;
-        let answer = async {
-            let response = sender.send_request(request).await.map_err(|e| lost(&e))?;
-            if response.status() != StatusCode::OK {
-                return Err(FetchError::Status(response.status()));
-            }
-            let kind = response.headers().get(CONTENT_TYPE);
-            let kind = kind.map_or("", |k| k.to_str().unwrap_or("?"));
-            let media = kind.split(';').next().unwrap_or_default().trim();
-            if wanted.is_some_and(|wanted| !media.eq_ignore_ascii_case(wanted)) {
-                return Err(FetchError::Kind(kind.chars().take(80).collect()));
-            }
-            let body = Limited::new(response.into_body(), SIZE).collect().await;
-            Ok(body.map_err(|_| FetchError::Body)?.to_bytes())
-        };
-        // Nobody else uses the connection: it ends with the answer.
-        tokio::pin!(answer);
-        tokio::select! {
-            biased;
-            file = &mut answer => file,
-            _ = connection => answer.await,
+        let answer = one_request::ask(stream, request, SIZE).await;
+        let (head, body) = answer.map_err(|e| lost(&e))?.into_parts();
+        if head.status != StatusCode::OK {
+            return Err(FetchError::Status(head.status));
         }
+        let kind = head.headers.get(CONTENT_TYPE);
+        let kind = kind.map_or("", |k| k.to_str().unwrap_or("?"));
+        let media = kind.split(';').next().unwrap_or_default().trim();
+        if wanted.is_some_and(|wanted| !media.eq_ignore_ascii_case(wanted)) {
+            return Err(FetchError::Kind(kind.chars().take(80).collect()));
+        }
+        body.map_err(|_| FetchError::Body)
     }
 
     /// A connection to a web server that proved its name.
