@@ -1,5 +1,6 @@
 //! The client session: one connection to a next hop, any number of transactions.
 mod capabilities;
+mod failure;
 mod limits;
 mod login;
 mod replies;
@@ -11,10 +12,9 @@ mod tests;
 mod transaction;
 
 pub use capabilities::Capabilities;
+pub use failure::{Failure, RecipientOutcome};
 pub use limits::Limits;
 pub use login::Login;
-pub use session::{
-    Action, Awaited, ClientConfig, ClientSession, Failure, PeerKind, RecipientOutcome,
-};
+pub use session::{Action, Awaited, ClientConfig, ClientSession, PeerKind};
 pub use stuffing::DotStuffer;
 pub use transaction::{Needs, Recipient, Transaction};

@@ -14,16 +14,7 @@ fn mailbox(local: &str) -> Mailbox {
 #[tokio::test]
 async fn the_next_hop_says_which_mailboxes_there_are_and_gets_no_mail() {
     let (authority, certificate) = valid();
-    let rcpt = |line: &str| match line {
-        l if l.contains("later@") => "450 4.2.1 try later",
-        l if l.contains("gone@") => "550 5.1.1 no such user",
-        _ => "250 2.1.5 ok",
-    };
-    let server = FakeServer::start(Script {
-        rcpt,
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let server = FakeServer::start(Script::choosy(StartTls::Good(certificate))).await;
     let bench = Setup::route_to(server.address, &authority.roots).build();
     assert_eq!(bench.courier.call_out(mailbox("bob")).await, Answer::Takes);
     match bench.courier.call_out(mailbox("gone")).await {

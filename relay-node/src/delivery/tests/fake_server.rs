@@ -143,6 +143,18 @@ pub(super) struct Script {
 }
 
 impl Script {
+    /// Has no mailbox `gone`, and puts off mail to `later`.
+    pub(super) fn choosy(starttls: StartTls) -> Self {
+        Self {
+            rcpt: |line| match line {
+                l if l.contains("later@") => "450 4.2.1 try later",
+                l if l.contains("gone@") => "550 5.1.1 no such user",
+                _ => "250 2.1.5 ok",
+            },
+            ..Self::good(starttls)
+        }
+    }
+
     pub(super) fn good(starttls: StartTls) -> Self {
         Self {
             greeting: "220 fake.example ESMTP",

@@ -13,16 +13,7 @@ use tokio::net::TcpListener;
 #[tokio::test]
 async fn recipients_are_settled_one_by_one() {
     let (authority, certificate) = valid();
-    let rcpt = |line: &str| match line {
-        l if l.contains("later@") => "450 4.2.1 try later",
-        l if l.contains("gone@") => "550 5.1.1 no such user",
-        _ => "250 2.1.5 ok",
-    };
-    let server = FakeServer::start(Script {
-        rcpt,
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let server = FakeServer::start(Script::choosy(StartTls::Good(certificate))).await;
     let bench = Setup::route_to(server.address, &authority.roots).build();
     let mut outcomes = bench
         .deliver(lease(&[BOB, "later@dest.example", "gone@dest.example"]))

@@ -1,0 +1,139 @@
+//! Documents as people write them.
+use super::{
+    KindName, Yaml, YamlDestination, YamlDomain, YamlLimits, YamlRetry, YamlSubmitter, YamlTls,
+    level_name,
+};
+use crate::{
+    access::YamlAccess,
+    content::YamlContent,
+    dkim::YamlDkimKey,
+    dmarc,
+    egress::YamlEgress,
+    names::{domains_in_words, written_local_part},
+    password,
+    protection::YamlProtection,
+    route::YamlRoute,
+    words::{Word, Words},
+};
+use sealane_records::v1::{self, document::Kind};
+use serde::Serialize;
+
+/// A length of time, as people write it.
+pub(crate) fn ms(n: u64) -> String {
+    for (unit, size) in [
+        ("d", 86_400_000),
+        ("h", 3_600_000),
+        ("m", 60_000),
+        ("s", 1000),
+    ] {
+        if n.is_multiple_of(size) {
+            return format!("{}{unit}", n / size);
+        }
+    }
+    format!("{n}ms")
+}
+
+fn ms_or_never(n: u64) -> String {
+    if n == 0 { "never".to_owned() } else { ms(n) }
+}
+
+/// The documents as people write them, without passwords.
+pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
+    let words = |texts: &[String]| -> Words { texts.iter().cloned().collect() };
+    documents
+        .iter()
+        .filter_map(|d| {
+            Some(match d.kind.as_ref()? {
+                Kind::Domain(x) => Yaml::Domain(YamlDomain {
+                    kind: KindName::Domain,
+                    name: x.name.clone(),
+                    recipients: Some(if x.recipients.is_empty() {
+                        let word = if x.asks_next_hop { "ask" } else { "any" };
+                        Words::One(Word(word.to_owned()))
+                    } else {
+                        x.recipients.iter().map(|r| written_local_part(r)).collect()
+                    }),
+                    recipient_delimiter: (!x.recipient_delimiter.is_empty())
+                        .then(|| x.recipient_delimiter.clone()),
+                    aliases: (!x.aliases.is_empty()).then(|| {
+                        let pair = |a: &v1::Alias| {
+                            let name = Word(written_local_part(&a.local_part));
+                            (name, words(&a.mailboxes))
+                        };
+                        x.aliases.iter().map(pair).collect()
+                    }),
+                    tls_reports: (!x.tls_reports.is_empty())
+                        .then(|| Word(written_local_part(&x.tls_reports))),
+                    dmarc: dmarc::readable(x.dmarc()),
+                    trusted_sealers: words(&x.trusted_sealers),
+                    certified: x.accepts_certified.then(|| Word("accept".to_owned())),
+                    route: x.route.as_ref().map(YamlRoute::readable),
+                }),
+                Kind::Submitter(x) => Yaml::Submitter(YamlSubmitter {
+                    kind: KindName::Submitter,
+                    name: x.name.clone(),
+                    password: None,
+                    password_verifier: (!x.password_verifier.is_empty())
+                        .then(|| password::stored_verifier(x)),
+                    networks: (!x.networks.is_empty()).then(|| words(&x.networks)),
+                    certificates: (!x.certificates.is_empty()).then(|| words(&x.certificates)),
+                    tokens: (!x.token_subjects.is_empty()).then(|| words(&x.token_subjects)),
+                    senders: words(&x.senders),
+                    egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
+                }),
+                Kind::Destination(x) => Yaml::Destination(YamlDestination {
+                    kind: KindName::Destination,
+                    name: x.name.clone(),
+                    route: x.route.as_ref().map(YamlRoute::readable),
+                    tls: x.tls.as_ref().map(|t| YamlTls {
+                        level: level_name(t.level()).to_owned(),
+                        names: words(&t.names),
+                        roots_pem: t.roots_pem.clone(),
+                        pins: t
+                            .pins
+                            .iter()
+                            .map(|p| data_encoding::HEXLOWER.encode(p))
+                            .collect(),
+                    }),
+                    retry: x
+                        .retry
+                        .as_ref()
+                        .map(|r| YamlRetry {
+                            delays: r.delays_ms.iter().map(|d| ms(*d)).collect(),
+                            lifetime: Some(ms(r.lifetime_ms)),
+                            tls_lifetime: Some(ms(r.tls_lifetime_ms)),
+                            delay_notice: x.delay_notice.as_ref().map(|n| ms_or_never(n.after_ms)),
+                            tls_delay_notice: x
+                                .delay_notice
+                                .as_ref()
+                                .map(|n| ms_or_never(n.tls_after_ms)),
+                        })
+                        .map(Box::new),
+                    limits: x.limits.as_ref().map(|l| YamlLimits {
+                        connections: Some(l.connections),
+                        messages_per_connection: Some(l.messages_per_connection),
+                        messages_per_minute: l.messages_per_minute,
+                        connections_per_minute: l.connections_per_minute,
+                    }),
+                    watch: x.watch,
+                    egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
+                }),
+                Kind::Content(x) => Yaml::Content(YamlContent::readable(x)),
+                Kind::Protection(x) => Yaml::Protection(YamlProtection::readable(x)),
+                Kind::DkimKey(x) => Yaml::DkimKey(YamlDkimKey::readable(x)),
+                Kind::Access(x) => Yaml::Access(YamlAccess::readable(x)),
+            })
+        })
+        .collect()
+}
+
+/// The documents as YAML that [`parse_yaml`](super::parse_yaml) reads back to the same, but for passwords. Comments show
+/// domains in their own script.
+pub fn to_yaml(documents: &[v1::Document]) -> String {
+    let parts: Vec<String> = readable(documents)
+        .iter()
+        .filter_map(|d| serde_saphyr::to_string(d).ok())
+        .map(|yaml| domains_in_words(&yaml) + &yaml)
+        .collect();
+    parts.join("---\n")
+}
