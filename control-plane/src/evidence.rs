@@ -17,7 +17,7 @@ mod rpc;
 mod signer;
 pub(crate) mod witnesses;
 
-pub(crate) use certified::CertifiedRpc;
+pub(crate) use certified::{CertifiedRpc, withdraw};
 pub(crate) use cosigner::Cosigner;
 pub(crate) use files::Files;
 pub(crate) use rpc::EvidenceRpc;

@@ -9,7 +9,8 @@ use sealane_runtime::blocking;
 use sealane_state::{ReadTables, TableError, evidence};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1::{
-    self, certified_server::Certified, command::Op, command_reply::Result as Answer,
+    self, certified_record::State, certified_server::Certified, command::Op,
+    command_reply::Result as Answer,
 };
 use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
@@ -85,17 +86,51 @@ fn proof(meta: &impl ReadTables, r: &v1::CertifiedRecord) -> Result<String, Tabl
     Ok(Proof::new(parts, logged, (head, key.public().line())).write())
 }
 
+/// Before an administrator takes a message back: ends its offers to these recipients, so that no receipt follows. False:
+/// somebody accepted it already.
+pub(crate) async fn withdraw(
+    groups: &Groups,
+    proposer: &Proposer,
+    (id, recipients): (MessageId, &[u32]),
+) -> Result<bool, Status> {
+    let meta = groups.meta().store().reader();
+    for recipient in recipients {
+        // The others go on waiting then.
+        let found = blocking::in_place(|| evidence::certified::find(&meta, id, *recipient));
+        let found = found.map_err(unreadable)?;
+        if found.is_some_and(|record| record.state() == State::Released) {
+            return Ok(false);
+        }
+    }
+    for recipient in recipients {
+        let follow = Op::FollowOffer(v1::FollowOfferOp {
+            message: id.as_bytes().to_vec().into(),
+            recipient: *recipient,
+            withdrawn: true,
+            ..Default::default()
+        });
+        if commit(proposer, follow).await?.state() == State::Released {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+async fn commit(proposer: &Proposer, op: Op) -> Result<v1::CertifiedRecord, Status> {
+    let committed = proposer.propose(GroupId::META, op).await?;
+    match committed.reply.result {
+        Some(Answer::Certified(record)) => Ok(*record),
+        Some(Answer::Refused(r)) => {
+            let why = format!("{}: {}", r.field, r.reason);
+            Err(Status::failed_precondition(why))
+        }
+        _ => Err(Status::internal("unexpected answer of the state machine")),
+    }
+}
+
 impl CertifiedRpc {
     async fn commit(&self, op: Op) -> Result<v1::CertifiedRecord, Status> {
-        let committed = self.proposer.propose(GroupId::META, op).await?;
-        match committed.reply.result {
-            Some(Answer::Certified(record)) => Ok(*record),
-            Some(Answer::Refused(r)) => {
-                let why = format!("{}: {}", r.field, r.reason);
-                Err(Status::failed_precondition(why))
-            }
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        commit(&self.proposer, op).await
     }
 
     /// Whether there is such a delivery. This replica may be a little behind.
@@ -137,6 +172,7 @@ impl CertifiedRpc {
             message: record.message.clone(),
             recipient: record.recipient,
             sent: false,
+            ..Default::default()
         });
         self.commit(follow).await
     }

@@ -3,15 +3,15 @@ use super::{
     admin::{AdminRpc, storage},
     filter::{Filter, is_open},
 };
-use crate::{queue::dispatch::reasons::Explainer, raft::Group};
+use crate::{evidence, queue::dispatch::reasons::Explainer, raft::Group};
 use bytes::Bytes;
 use prost::Message;
 use sealane_runtime::blocking;
 use sealane_state::queries::{self, StoredMessage};
 use sealane_types::{DomainName, GroupId, MessageId};
 use sealane_wire::v1::{
-    self, change_messages_request::Action, command::Op, command_reply::Result as Answer,
-    recipient_record::State, steer_op::Action as Steer,
+    self, CertifiedMail, change_messages_request::Action, command::Op,
+    command_reply::Result as Answer, recipient_record::State, steer_op::Action as Steer,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
@@ -161,6 +161,12 @@ impl AdminRpc {
         let destination = r.destination.to_ascii_lowercase();
         let mut reply = v1::ChangeMessagesReply::default();
         for (group, mut ids) in by_shard {
+            if matches!(r.action(), Action::Return | Action::Delete) {
+                ids = self.withdraw(group, ids, &destination, &mut reply).await?;
+                if ids.is_empty() {
+                    continue;
+                }
+            }
             if r.action() == Action::Return && !destination.is_empty() {
                 let group = self.held(group)?;
                 ids = self
@@ -194,6 +200,45 @@ impl AdminRpc {
             }
         }
         Ok(reply)
+    }
+
+    /// Withdraws the offers of certified messages. The answer is all that may be returned or deleted then: not what a relay
+    /// works on, nor what somebody accepted.
+    async fn withdraw(
+        &self,
+        group: GroupId,
+        ids: Vec<MessageId>,
+        destination: &str,
+        reply: &mut v1::ChangeMessagesReply,
+    ) -> Result<Vec<MessageId>, Status> {
+        let Ok(group) = self.held(group) else {
+            return Ok(ids);
+        };
+        let mut free = Vec::with_capacity(ids.len());
+        for id in ids {
+            let found = blocking::in_place(|| queries::message(&group.store().reader(), id));
+            let found = found.map_err(storage)?;
+            let envelope = found.as_ref().and_then(|m| m.record.envelope.as_ref());
+            let certified = envelope.filter(|e| e.certified() == CertifiedMail::Request);
+            let Some((m, envelope)) = found.as_ref().zip(certified) else {
+                free.push(id);
+                continue;
+            };
+            let all = (0..).zip(envelope.recipients.iter().zip(&m.recipients));
+            let there =
+                |given: &v1::Recipient| destination.is_empty() || given.domain() == destination;
+            let open = all.filter(|(_, (given, r))| is_open(r) && there(given));
+            let open: Vec<_> = open.map(|(n, (_, r))| (n, r.state())).collect();
+            let is_leased = open.iter().any(|(_, state)| *state == State::Leased);
+            let numbers: Vec<u32> = open.into_iter().map(|(n, _)| n).collect();
+            let withdrawn = evidence::withdraw(&self.groups, &self.proposer, (id, &numbers));
+            if !is_leased && withdrawn.await? {
+                free.push(id);
+            } else {
+                reply.delivering.push(id.to_string());
+            }
+        }
+        Ok(free)
     }
 
     /// Returns recipients at `destination` of messages that go elsewhere too. The answer is the messages that do not.

@@ -48,6 +48,7 @@ impl Desk {
             message: message.clone(),
             recipient,
             sent: false,
+            ..Default::default()
         });
         // Without an offer it is one of another cluster.
         let Some(offer) = offer_of(&known.await?.offer) else {

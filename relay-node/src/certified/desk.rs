@@ -194,6 +194,7 @@ impl Desk {
             message: lease.key.id.as_bytes().to_vec().into(),
             recipient: recipient.number,
             sent,
+            ..Default::default()
         };
         Ok(self.store.follow(delivery).await?.state())
     }

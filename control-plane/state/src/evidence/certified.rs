@@ -126,16 +126,26 @@ pub(crate) fn offer<T: WriteTables>(
     Ok(save(s, record))
 }
 
-/// Says how far a delivery is. Its time may be over by now, or its offer is on its way.
+/// Says how far a delivery is. Its time may be over by now, or its offer is on its way. One that is withdrawn before there is
+/// an offer never gets one.
 pub(crate) fn follow<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: &v1::FollowOfferOp,
 ) -> Result<Answer, TableError> {
     let mut record = match of(s, &o.message, o.recipient)? {
         Ok(record) => record,
+        Err(Answer::Certified(known)) if o.withdrawn && known.message.is_empty() => {
+            let never = v1::CertifiedRecord {
+                message: o.message.clone(),
+                recipient: o.recipient,
+                state: State::Expired.into(),
+                ..Default::default()
+            };
+            return Ok(Answer::Certified(remember_end(s, &never).into()));
+        }
         Err(answer) => return Ok(answer),
     };
-    if is_open(&record) && s.now > record.answer_by_ms {
+    if is_open(&record) && (o.withdrawn || s.now > record.answer_by_ms) {
         return expire(s, record);
     }
     if o.sent && record.state() == State::Submitted {
@@ -205,6 +215,21 @@ fn of<T: WriteTables>(
     })
 }
 
+/// Keeps how it ended, and nothing else.
+fn remember_end<T: WriteTables>(
+    s: &mut Step<'_, T>,
+    r: &v1::CertifiedRecord,
+) -> v1::CertifiedRecord {
+    let end = v1::CertifiedRecord {
+        message: r.message.clone(),
+        recipient: r.recipient,
+        state: r.state,
+        ..Default::default()
+    };
+    put(s.tables, Table::CertifiedEnd, &key(r), &end);
+    end
+}
+
 /// Some that nobody can answer any more, and that did not change since `before_ms`.
 fn old(t: &impl ReadTables, before_ms: u64) -> Result<Vec<v1::CertifiedRecord>, TableError> {
     let (mut found, mut from) = (Vec::new(), Vec::new());
@@ -249,14 +274,8 @@ pub(crate) fn forget<T: WriteTables>(
             expire(s, record)?;
             continue;
         }
-        let end = v1::CertifiedRecord {
-            message: record.message.clone(),
-            recipient: record.recipient,
-            state: record.state,
-            ..Default::default()
-        };
         s.tables.delete(TABLE, &key(&record));
-        put(s.tables, Table::CertifiedEnd, &key(&record), &end);
+        remember_end(s, &record);
     }
     Ok(Answer::Counted(v1::Counted {
         effective,

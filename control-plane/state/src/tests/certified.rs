@@ -25,6 +25,16 @@ fn follow(n: u8, sent: bool) -> Op {
         message: raw(n),
         recipient: 1,
         sent,
+        ..Default::default()
+    })
+}
+
+fn withdraw(n: u8) -> Op {
+    Op::FollowOffer(v1::FollowOfferOp {
+        message: raw(n),
+        recipient: 1,
+        withdrawn: true,
+        ..Default::default()
     })
 }
 
@@ -122,11 +132,26 @@ fn an_answer_counts_until_its_time_is_over() {
     assert_eq!(commit(&mut log, follow(1, false)).state(), Step::Expired);
 }
 
+#[test]
+fn nobody_accepts_what_an_administrator_took_back() {
+    let mut log = Log::default();
+    commit(&mut log, offer(1, "a"));
+    assert_eq!(commit(&mut log, withdraw(1)).state(), Step::Expired);
+    let late = commit(&mut log, answer(1, "a", true));
+    assert_eq!(late.state(), Step::Expired);
+    // A relay that was about to make the offer learns that there is none.
+    assert_eq!(commit(&mut log, withdraw(2)).state(), Step::Expired);
+    assert_eq!(commit(&mut log, offer(2, "a")).state(), Step::Expired);
+    commit(&mut log, offer(3, "a"));
+    commit(&mut log, answer(3, "a", true));
+    assert_eq!(commit(&mut log, withdraw(3)).state(), Step::Released);
+}
+
 proptest! {
     /// Whatever comes in whatever order: there is no receipt without the key in the log, and no key before the receipt.
     #[test]
     fn inv8_the_key_is_in_the_log_exactly_where_there_is_a_receipt(
-        steps in prop::collection::vec((0u8..6, 1u8..3, 0u64..6000), 1..30)
+        steps in prop::collection::vec((0u8..7, 1u8..3, 0u64..6000), 1..30)
     ) {
         let mut log = Log::default();
         for (what, n, later) in steps {
@@ -137,6 +162,7 @@ proptest! {
                 2 => follow(n, true),
                 3 => follow(n, false),
                 4 => answer(n, "a", later % 2 == 0),
+                5 => withdraw(n),
                 _ => answer(n, "b", true),
             };
             log.commit_in(GroupId::META, record, 0);

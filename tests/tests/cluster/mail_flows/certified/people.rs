@@ -190,6 +190,35 @@ async fn policy(cluster: &Cluster, desk: &Desk) -> Result<()> {
     cluster.admin_json(&apply).await.map(drop)
 }
 
+/// An administrator returns a certified message while somebody could still accept it.
+async fn take_back(cluster: &Cluster, from: &str) -> Result<()> {
+    let to = format!("fred@{PEOPLE}");
+    let content = format!(
+        "From: {from}\r\nSubject: Draft\r\nCertified-Delivery: request\r\n\r\nNot yet.\r\n"
+    );
+    let mut client =
+        load::connect(cluster.targets(Kind::Submission)[0], SUBMITTER, PASSWORD).await?;
+    let reply = client
+        .transaction(from, std::slice::from_ref(&to), content.as_bytes())
+        .await?;
+    client.quit().await;
+    ensure!(reply.code == 250, "{reply}");
+    mail(cluster, &to, "\r\nCertified-Offer: ").await?;
+    let waiting = cluster.admin_json(&["queue", "list", "--to", &to]).await?;
+    let id = waiting["messages"][0]["id"].as_str().context("an id")?;
+    wait::until("the message returned", PATIENCE, || async {
+        let done = cluster.admin_json(&["queue", "return", id]).await?;
+        ensure!(done["changed"][0] == id, "{done}");
+        Ok(())
+    })
+    .await?;
+    let list = cluster.admin_json(&["certified", "list"]).await?;
+    let all = list["deliveries"].as_array().context("deliveries")?;
+    let state = all.iter().find(|d| d["to"] == to).map(|d| &d["state"]);
+    ensure!(state.is_some_and(|s| s == "not answered"), "{list}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn certm1_people_accept_refuse_or_say_nothing_and_each_end_has_its_evidence() -> Result<()> {
     let desk = Desk::new()?;
@@ -334,5 +363,6 @@ async fn certm1_people_accept_refuse_or_say_nothing_and_each_end_has_its_evidenc
         refused.stdout.is_empty() && said.contains("refused"),
         "{said}"
     );
+    take_back(&cluster, &alice).await?;
     cluster.pass()
 }
