@@ -29,6 +29,7 @@ pub mod links;
 pub mod load;
 pub mod membership;
 pub mod mutants;
+pub mod nsd;
 pub mod opensmtpd;
 pub mod policy;
 pub mod ports;

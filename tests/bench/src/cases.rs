@@ -31,6 +31,8 @@ pub(crate) struct Case {
     pub(crate) rules: Rules,
     /// The mail is submitted by a user, not brought by another server.
     pub(crate) submitted: bool,
+    /// Relays ask DNS about the sender, as they do by default: its domain, SPF and DMARC.
+    pub(crate) checked: bool,
     /// The sink takes nothing until all is accepted.
     pub(crate) hold: bool,
     /// Worth running on the peer.
@@ -48,6 +50,7 @@ const BASE: Case = Case {
     documents: 0,
     rules: Rules::Demo,
     submitted: false,
+    checked: false,
     hold: false,
     peer: true,
 };
@@ -130,6 +133,12 @@ pub(crate) fn all() -> Vec<Case> {
             peer: false,
             ..BASE
         },
+        Case {
+            name: "checked",
+            checked: true,
+            peer: false,
+            ..BASE
+        },
         SUBMITTED,
         Case {
             name: "16k-signed",
@@ -147,6 +156,13 @@ pub(crate) fn all() -> Vec<Case> {
             peer: false,
             ..BASE
         },
+        Case {
+            name: "1-node-16k",
+            size: 16 << 10,
+            nodes: 1,
+            peer: false,
+            ..BASE
+        },
     ]
 }
 
@@ -154,6 +170,8 @@ pub(crate) fn all() -> Vec<Case> {
 pub(crate) const FAILOVER: &str = "failover";
 /// Nodes added and removed while mail flows: `crate::growth`.
 pub(crate) const GROWTH: &str = "growth";
+/// Very many idle and slow clients: `crate::connections`.
+pub(crate) const CONNECTIONS: &str = "idle-and-slow";
 /// A crowd of waiting messages: `crate::waiting`.
 pub(crate) const WAITING: &str = "waiting";
 
@@ -163,6 +181,7 @@ pub(crate) struct Selection {
     pub(crate) cases: Vec<Case>,
     pub(crate) failover: bool,
     pub(crate) growth: bool,
+    pub(crate) connections: bool,
     pub(crate) waiting: bool,
 }
 
@@ -177,6 +196,7 @@ pub(crate) fn select(names: &[String]) -> Result<Selection> {
             cases: known,
             failover: true,
             growth: true,
+            connections: true,
             waiting: true,
         });
     }
@@ -186,6 +206,7 @@ pub(crate) fn select(names: &[String]) -> Result<Selection> {
             (_, Some(case)) => out.cases.push(case.clone()),
             (FAILOVER, None) => out.failover = true,
             (GROWTH, None) => out.growth = true,
+            (CONNECTIONS, None) => out.connections = true,
             (WAITING, None) => out.waiting = true,
             _ => bail!("no case is called {name:?}; --list names them"),
         }
@@ -207,7 +228,7 @@ impl Case {
             format!("{} KiB", self.size >> 10)
         };
         format!(
-            "{size}, {} connections × {} messages, {} in all, {} nodes, {} shards{}{}{}{}",
+            "{size}, {} connections × {} messages, {} in all, {} nodes, {} shards{}{}{}{}{}",
             self.connections,
             self.per_connection,
             self.messages,
@@ -219,6 +240,11 @@ impl Case {
                 String::new()
             },
             if self.submitted { ", submitted" } else { "" },
+            if self.checked {
+                ", sender checked in DNS"
+            } else {
+                ""
+            },
             match self.rules {
                 Rules::Demo => "",
                 Rules::Dkim => ", signed with DKIM (RSA-2048)",

@@ -210,7 +210,7 @@ impl Connection {
     }
 
     /// Up to 354.
-    async fn envelope(&mut self, n: usize, domain: &str) -> Result<()> {
+    pub(crate) async fn envelope(&mut self, n: usize, domain: &str) -> Result<()> {
         let text =
             format!("MAIL FROM:<bench@client.example>\r\nRCPT TO:<m{n}@{domain}>\r\nDATA\r\n");
         self.send(text.as_bytes()).await?;

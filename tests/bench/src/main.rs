@@ -11,6 +11,7 @@
 
 mod answers;
 mod cases;
+mod connections;
 mod failover;
 mod growth;
 mod load;
@@ -77,6 +78,10 @@ fn main() -> Result<()> {
             cases::GROWTH
         );
         println!(
+            "{:<24} the memory of 10,000 idle clients, and an ordinary one beside 5,000 slow ones",
+            cases::CONNECTIONS
+        );
+        println!(
             "{:<24} {} messages to 1,000 deferring destinations, then base again, then a restart",
             cases::WAITING,
             args.waiting
@@ -128,6 +133,16 @@ fn main() -> Result<()> {
     if selected.growth {
         eprintln!("== {}", cases::GROWTH);
         report.growth = Some(growth::run(args.smoke).context("case growth")?);
+        report.write(&args.report)?;
+    }
+    if selected.connections {
+        eprintln!("== {}", cases::CONNECTIONS);
+        let (idle, messages) = if args.smoke {
+            (100, 20)
+        } else {
+            (10_000, 3_000)
+        };
+        report.connections = Some(connections::run(idle, messages).context("case idle-and-slow")?);
         report.write(&args.report)?;
     }
     if selected.waiting {

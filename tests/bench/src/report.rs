@@ -10,6 +10,7 @@ use comfy_table::{CellAlignment, Table};
 use serde::Serialize;
 
 use crate::cases::Case;
+use crate::connections;
 use crate::failover;
 use crate::growth;
 use crate::measure::{Syncs, Usage};
@@ -166,6 +167,8 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) growth: Option<growth::Figures>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) connections: Option<connections::Figures>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) waiting: Option<waiting::Figures>,
 }
 
@@ -177,6 +180,7 @@ impl Report {
             rows: Vec::new(),
             failover: None,
             growth: None,
+            connections: None,
             waiting: None,
         }
     }
@@ -268,6 +272,18 @@ impl fmt::Display for Report {
                 f,
                 "3 → 5 → 3 nodes in {:.0} s: {:.0} accepted/s meanwhile, {} of {} delivered, {} lost, {} duplicates",
                 g.seconds, g.accepted_per_second, g.delivered, g.accepted, g.lost, g.duplicates
+            )?;
+        }
+        if let Some(c) = &self.connections {
+            writeln!(
+                f,
+                "{} idle connections: {} MiB in the relay; 250 after p99 {:.1} ms beside {} slow ones, \
+                 {:.1} ms alone",
+                c.idle,
+                c.memory >> 20,
+                c.p99_ms_beside,
+                c.slow,
+                c.p99_ms_alone
             )?;
         }
         if let Some(w) = &self.waiting {

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use sealane_tests::cluster::{Cluster, number};
+use sealane_tests::cluster::{self, Cluster, number};
 use sealane_tests::load::Kind;
+use sealane_tests::nsd::{APEX, Nsd};
 use sealane_tests::policy;
 use sealane_tests::postfix::Postfix;
 use sealane_tests::wait;
 use serde_json::Value;
+use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::cases::{Case, Rules};
@@ -96,18 +98,18 @@ impl Bed {
     /// # Errors
     /// When it does not start.
     pub(crate) fn start(nodes: usize, shards: u32, hold: bool) -> Result<Self> {
-        Self::start_beside(false, nodes, shards, hold)
+        Self::start_with(nodes, shards, hold, |cluster| cluster)
     }
 
-    /// The same, while another one runs in this process or not.
+    /// The same, with a cluster that is changed before it starts.
     ///
     /// # Errors
     /// When it does not start.
-    pub(crate) fn start_beside(
-        another: bool,
+    pub(crate) fn start_with(
         nodes: usize,
         shards: u32,
         hold: bool,
+        change: impl FnOnce(cluster::Builder) -> cluster::Builder,
     ) -> Result<Self> {
         let main = runtime("main", 1)?;
         let sinks = runtime("sink", 1)?;
@@ -115,14 +117,13 @@ impl Bed {
         let builder = Cluster::builder()
             .control_planes(nodes)
             .relays(2)
-            .beside(another)
             .delays(DELAYS)
             .next_hop(sink.address)
             .settings(|s| {
                 s.shards = shards;
                 "60s".clone_into(&mut s.lease);
             });
-        let cluster = main.block_on(builder.start())?;
+        let cluster = main.block_on(change(builder).start())?;
         let bed = Self {
             main,
             sink,
@@ -238,13 +239,38 @@ impl Bed {
     }
 }
 
+/// What the sender's domain publishes.
+const SENDER: &str = "client.example. 3600 IN MX 1 ns.\n\
+    client.example. 3600 IN TXT \"v=spf1 ip4:127.0.0.0/8 -all\"\n\
+    _dmarc.client.example. 3600 IN TXT \"v=DMARC1; p=reject\"\n";
+
+/// The cluster of a case, and its name server if it needs one.
+fn prepare(case: &Case) -> Result<(Bed, Option<(Nsd, TempDir)>)> {
+    let dns = case.checked.then(name_server).transpose()?;
+    let bed = Bed::start_with(case.nodes, case.shards, case.hold, |cluster| match &dns {
+        Some((nsd, _)) => cluster.settings(|s| {
+            s.relay_lines = format!("resolver: {{ nameservers: [\"{}\"] }}\n", nsd.address);
+            s.sender_domains = true;
+        }),
+        None => cluster,
+    })?;
+    bed.extend_policy(case)?;
+    Ok((bed, dns))
+}
+
+fn name_server() -> Result<(Nsd, TempDir)> {
+    let folder = tempfile::tempdir()?;
+    std::fs::write(folder.path().join("root"), [APEX, SENDER].concat())?;
+    let nsd = runtime("main", 1)?.block_on(Nsd::start(folder.path(), "root"))?;
+    Ok((nsd, folder))
+}
+
 /// Sealane: two relays and the case's control plane.
 ///
 /// # Errors
 /// When it does not start, or mail is lost.
 pub(crate) fn sealane(case: &Case) -> Result<Figures> {
-    let bed = Bed::start(case.nodes, case.shards, case.hold)?;
-    bed.extend_policy(case)?;
+    let (bed, _dns) = prepare(case)?;
     let figures = bed.measure(case)?;
     bed.cluster.pass()?;
     Ok(figures)
@@ -255,8 +281,7 @@ pub(crate) fn sealane(case: &Case) -> Result<Figures> {
 /// # Errors
 /// When there is no profiler, or mail is lost.
 pub(crate) fn profiled(case: &Case, folder: &Path) -> Result<Vec<PathBuf>> {
-    let bed = Bed::start(case.nodes, case.shards, case.hold)?;
-    bed.extend_policy(case)?;
+    let (bed, _dns) = prepare(case)?;
     let profile = Profile::start(folder, &bed.pids()?)?;
     bed.measure(case)?;
     profile.finish()

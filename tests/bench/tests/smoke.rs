@@ -12,8 +12,8 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
     let report = folder.path().join("report.json");
     let output = Command::new(env!("CARGO_BIN_EXE_sealane-bench"))
         .args(["base", "64k-waits", "1-message", "1-node", "1-shard"])
-        .args(["16k-signed", "16k-judged"])
-        .args(["failover", "waiting"])
+        .args(["16k-signed", "16k-judged", "checked"])
+        .args(["failover", "idle-and-slow", "waiting"])
         .args(["--smoke", "--peer", "postfix", "--report"])
         .arg(&report)
         .output()?;
@@ -25,7 +25,7 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
         "a smoke run does not say so"
     );
     let rows = report["rows"].as_array().context("rows")?;
-    ensure!(rows.len() == 7, "{} rows", rows.len());
+    ensure!(rows.len() == 8, "{} rows", rows.len());
     for row in rows {
         let name = &row["case"]["name"];
         for figures in [Some(&row["sealane"]), row.get("peer")]
@@ -64,6 +64,11 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
             .is_some_and(|gaps| gaps.len() == 1),
         "no leader was killed: {}",
         report["failover"]
+    );
+    let connections = &report["connections"];
+    ensure!(
+        connections["slow"] == 50 && connections["p99_ms_beside"].as_f64() > Some(0.0),
+        "no mail beside slow clients: {connections}"
     );
     let waiting = &report["waiting"];
     ensure!(waiting["waiting"] == 2_000, "nothing waited: {waiting}");

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
+use sealane_tests::nsd::{APEX, Nsd};
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
 use sealane_tests::sink::{Sink, SinkConfig};
 use sealane_tests::{load, ports, tls, tools, wait};
@@ -84,12 +85,11 @@ fn published(sink: SocketAddr) -> Result<String> {
 }
 
 /// Signs and serves a root with both domains; `anchor` gets its key.
-async fn zone(folder: &Path, sink: SocketAddr) -> Result<(Running, SocketAddr)> {
+async fn zone(folder: &Path, sink: SocketAddr) -> Result<Nsd> {
     let (port, digest) = (sink.port(), published(sink)?);
     let wrong = "7".repeat(64);
     let text = format!(
-        ". 60 IN SOA ns. admin. 1 3600 600 86400 60\n. 60 IN NS ns.\nns. 60 IN A 127.0.0.1\n\
-         {GOOD}. 60 IN A 127.0.0.1\n_{port}._tcp.{GOOD}. 60 IN TLSA 3 1 1 {digest}\n\
+        "{APEX}{GOOD}. 60 IN A 127.0.0.1\n_{port}._tcp.{GOOD}. 60 IN TLSA 3 1 1 {digest}\n\
          {BAD}. 60 IN A 127.0.0.1\n_{port}._tcp.{BAD}. 60 IN TLSA 3 1 1 {wrong}\n\
          {STRICT}. 60 IN MX 1 mx.{STRICT}.\nmx.{STRICT}. 60 IN A {WEB}\nmta-sts.{STRICT}. 60 IN A {WEB}\n\
          _mta-sts.{STRICT}. 60 IN TXT \"v=STSv1; id=1;\"\n"
@@ -103,19 +103,7 @@ async fn zone(folder: &Path, sink: SocketAddr) -> Result<(Running, SocketAddr)> 
     sign.args(["-o", ".", "-f", "root.signed", "root", &key]);
     tools::run(sign.current_dir(folder))?;
     fs::rename(folder.join(format!("{key}.key")), folder.join("anchor"))?;
-    let address = ports::free()?;
-    let here = folder.display();
-    let config = format!(
-        "server:\n  ip-address: {}\n  port: {}\n  username: \"\"\n  zonesdir: \"{here}\"\n  database: \"\"\n  \
-         pidfile: \"{here}/pid\"\n  zonelistfile: \"{here}/list\"\n  xfrdfile: \"{here}/xfrd\"\n  xfrdir: \"{here}\"\n  \
-         server-count: 1\nremote-control:\n  control-enable: no\nzone:\n  name: \".\"\n  zonefile: \"root.signed\"\n",
-        address.ip(),
-        address.port()
-    );
-    fs::write(folder.join("nsd.conf"), config)?;
-    let server = start(Command::new("nsd").args(["-d", "-c", "nsd.conf"]), folder)?;
-    answers(address).await?;
-    Ok((server, address))
+    Nsd::start(folder, "root.signed").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,7 +111,8 @@ async fn a_host_gets_mail_only_if_it_is_what_its_domain_publishes() -> Result<()
     let folder = tempfile::tempdir()?;
     let sink = SinkConfig::at(ports::free()?, folder.path().join("sink"));
     let sink = Sink::start(sink).await?;
-    let (_zone, server) = zone(folder.path(), sink.address()).await?;
+    let zone = zone(folder.path(), sink.address()).await?;
+    let server = zone.address;
     let web = web(folder.path()).await?;
     let anchor = folder.path().join("anchor").display().to_string();
     let cas = folder.path().join("web.pem").display().to_string();

@@ -1,0 +1,128 @@
+//! Very many clients that say nothing or little: what they cost a relay, and an ordinary client of
+//! the same relay.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use sealane_tests::load::Kind;
+use sealane_tests::{policy, process};
+use serde::Serialize;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, interval_at};
+
+use crate::cases::Case;
+use crate::load::Connection;
+use crate::run::{Bed, runtime};
+use crate::{report, waiting};
+
+/// Connections that are opened at the same time.
+const AT_ONCE: usize = 50;
+/// A slow client says something so often.
+const DRIP: Duration = Duration::from_secs(1);
+/// Octets of content each time: a little more than `sessions.minimumRate`.
+const LINE: usize = 600;
+/// Runs of the ordinary client, without the others and beside them.
+const RUNS: usize = 3;
+
+/// What they cost.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct Figures {
+    /// Connections with TLS that say nothing after EHLO.
+    pub(crate) idle: usize,
+    /// Resident octets of the relay that has all of them.
+    pub(crate) memory: u64,
+    /// Half of these spell a command, and the others send a message line by line.
+    pub(crate) slow: usize,
+    /// From the ordinary client's final dot to its 250, the median of the runs.
+    pub(crate) p99_ms_alone: f64,
+    pub(crate) p99_ms_beside: f64,
+}
+
+/// With `idle` idle connections, and then half as many slow ones. The ordinary client sends
+/// `messages` in each run.
+///
+/// # Errors
+/// When the relay does not keep one of the connections, or mail is lost.
+pub(crate) fn run(idle: usize, messages: usize) -> Result<Figures> {
+    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
+    let room = u32::try_from(2 * idle)?;
+    let bed = Bed::start_with(3, 8, false, |cluster| {
+        cluster.relays(1).settings(|s| s.connections = room)
+    })?;
+    let case = Case {
+        connections: 1,
+        messages,
+        ..Case::base()
+    };
+    let p99_ms = |name: &str| {
+        let runs = (0..RUNS).map(|_| bed.measure(&case));
+        let runs = runs.collect::<Result<Vec<report::Figures>>>()?;
+        runs.iter()
+            .for_each(|f| eprintln!("   {name}: {}", f.line()));
+        anyhow::Ok(waiting::median(&runs, |f| f.reply_ms.p99))
+    };
+    let p99_ms_alone = p99_ms("alone")?;
+
+    let others = runtime("others", 1)?;
+    let mut open = others.block_on(connect(bed.targets(Kind::Mx)[0], idle))?;
+    let memory = process::resident(bed.cluster.pid(&bed.cluster.layout.relays[0].name)?)?;
+
+    open.truncate(idle / 2);
+    let slow = open.len();
+    let mut drips = others.block_on(slow_down(open))?;
+    let p99_ms_beside = p99_ms("beside")?;
+    let ended = drips.try_join_next();
+    ensure!(ended.is_none(), "a slow connection ended: {ended:?}");
+    others.block_on(drips.shutdown());
+    bed.cluster.pass()?;
+    Ok(Figures {
+        idle,
+        memory,
+        slow,
+        p99_ms_alone,
+        p99_ms_beside,
+    })
+}
+
+async fn connect(relay: SocketAddr, count: usize) -> Result<Vec<Connection>> {
+    let tls = sealane_tests::tls::blind_client()?;
+    let (mut opening, mut open) = (JoinSet::new(), Vec::new());
+    while open.len() < count {
+        while opening.len() < AT_ONCE.min(count - open.len()) {
+            let tls = Arc::clone(&tls);
+            opening.spawn(async move { Connection::open(relay, &tls).await });
+        }
+        if let Some(opened) = opening.join_next().await {
+            open.push(opened??);
+        }
+    }
+    Ok(open)
+}
+
+/// Each task goes on until its connection fails. Their turns are spread evenly.
+async fn slow_down(open: Vec<Connection>) -> Result<JoinSet<Result<()>>> {
+    let (count, mut drips) = (u32::try_from(open.len())?, JoinSet::new());
+    let began = Instant::now();
+    for (number, mut connection) in (0..).zip(open) {
+        let drop = if number % 2 == 0 {
+            connection.send(b"NOOP ").await?;
+            "x".to_owned()
+        } else {
+            connection.envelope(0, policy::SERVED).await?;
+            connection.send(b"Subject: slow\r\n\r\n").await?;
+            "x".repeat(LINE - 2) + "\r\n"
+        };
+        let mut turns = interval_at(began + DRIP * number / count, DRIP);
+        drips.spawn(async move {
+            loop {
+                turns.tick().await;
+                connection.send(drop.as_bytes()).await?;
+            }
+        });
+    }
+    Ok(drips)
+}

@@ -1,0 +1,55 @@
+//! A real name server with one zone, the root.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use tokio::net::TcpStream;
+
+use crate::process::Running;
+use crate::{ports, tools, wait};
+
+const START: Duration = Duration::from_secs(60);
+
+/// What the root begins with.
+pub const APEX: &str =
+    ". 60 IN SOA ns. admin. 1 3600 600 86400 60\n. 60 IN NS ns.\nns. 60 IN A 127.0.0.1\n";
+
+/// It ends when it is dropped.
+#[derive(Debug)]
+pub struct Nsd {
+    pub address: SocketAddr,
+    _process: Running,
+}
+
+impl Nsd {
+    /// Serves the file `zone` of `folder` on a free port of loopback.
+    ///
+    /// # Errors
+    /// When nsd is not installed, or does not listen in time.
+    pub async fn start(folder: &Path, zone: &str) -> Result<Self> {
+        let address = ports::free()?;
+        let (ip, port, here) = (address.ip(), address.port(), folder.display());
+        let config = format!(
+            "server:\n  ip-address: {ip}\n  port: {port}\n  username: \"\"\n  zonesdir: \"{here}\"\n  \
+             database: \"\"\n  pidfile: \"{here}/pid\"\n  zonelistfile: \"{here}/list\"\n  \
+             xfrdfile: \"{here}/xfrd\"\n  xfrdir: \"{here}\"\n  logfile: \"{here}/log\"\n  server-count: 1\n\
+             remote-control:\n  control-enable: no\nzone:\n  name: \".\"\n  zonefile: \"{zone}\"\n"
+        );
+        fs::write(folder.join("nsd.conf"), config)?;
+        let mut nsd = Command::new(tools::find("nsd").context("nsd: `make test` installs it")?);
+        nsd.args(["-d", "-c", "nsd.conf"]).current_dir(folder);
+        let process = Running::new(nsd.spawn()?);
+        wait::until("an answer of nsd", START, || async {
+            Ok(TcpStream::connect(address).await.map(drop)?)
+        })
+        .await?;
+        Ok(Self {
+            address,
+            _process: process,
+        })
+    }
+}
