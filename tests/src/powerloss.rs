@@ -82,7 +82,7 @@ impl Disk {
         // It unmounts on SIGTERM, so that is what it gets when its parent ends.
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "TERM", "--"])
-            .arg(tools::folder()?.join("sealane-powerloss-fs"))
+            .arg(tools::binary("sealane-powerloss-fs")?)
             .arg("--mount")
             .arg(mount)
             .arg("--backing")

@@ -5,6 +5,9 @@ use std::process::{Command, Output};
 
 use anyhow::{Context, Result, bail};
 
+/// What a local cluster needs.
+const LOCAL: [&str; 4] = ["control-plane", "relay-node", "sealane", "sealane-dev"];
+
 /// The folder that `cargo build --bins` fills, found beside the running executable.
 ///
 /// # Errors
@@ -15,21 +18,29 @@ pub fn folder() -> Result<PathBuf> {
     if folder.ends_with("deps") {
         folder.pop();
     }
-    for name in [
-        "control-plane",
-        "relay-node",
-        "sealane",
-        "sealane-dev",
-        "sealane-powerloss-fs",
-    ] {
-        if !folder.join(name).is_file() {
-            bail!(
-                "{} is missing: run `cargo build --bins` first (make test does)",
-                folder.join(name).display()
-            );
-        }
+    for name in LOCAL {
+        built(&folder, name)?;
     }
     Ok(folder)
+}
+
+/// A binary that only tests need.
+///
+/// # Errors
+/// When it is missing.
+pub fn binary(name: &str) -> Result<PathBuf> {
+    built(&folder()?, name)
+}
+
+fn built(folder: &Path, name: &str) -> Result<PathBuf> {
+    let binary = folder.join(name);
+    if !binary.is_file() {
+        bail!(
+            "{} is missing: run `cargo build --bins` first (make test does)",
+            binary.display()
+        );
+    }
+    Ok(binary)
 }
 
 /// Runs a command to its end and gives its output.
@@ -68,4 +79,17 @@ pub fn find(name: &str) -> Option<PathBuf> {
 
 fn is_file(path: &Path) -> bool {
     path.is_file()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn make_run_builds_all_that_a_local_cluster_needs() {
+        let mut lines = include_str!("../../Makefile").lines();
+        let built = lines.find_map(|line| line.strip_prefix("LOCAL := "));
+        let needed = LOCAL.map(|name| format!("--bin {name}")).join(" ");
+        assert_eq!(built, Some(needed.as_str()));
+    }
 }
