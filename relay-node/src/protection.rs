@@ -7,9 +7,13 @@
 //! ```
 //!
 //! The queue has each message as it came, and what is made of it lives as long as one attempt to deliver it.
+mod demands;
 mod finder;
 mod keys;
 mod plan;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
 
 pub(crate) use finder::{Finder, Known};
 pub(crate) use plan::{Addressee, Facts, ForWhom, Letter, Made, Plan, Trouble};
@@ -130,9 +134,10 @@ impl Protector {
             return Ok(Plan::default());
         };
         let keys = self.keys(policy, rule)?;
-        keys.check(now)
-            .map_err(|e| Self::unusable(&letter.domain.to_string(), &e))?;
-        letter.plan(rule, &keys, (facts, known), policy, now)
+        let plan = letter.plan(rule, &keys, (facts, known), policy, now)?;
+        keys.check(plan.sign, now)
+            .map_err(|e| Self::unusable(letter.domain.as_str(), &e))?;
+        Ok(plan)
     }
 
     /// The message with its domain's signature, if it gets one.
@@ -160,6 +165,9 @@ impl Protector {
         message: Vec<u8>,
         now: u64,
     ) -> Result<Option<Vec<u8>>, Trouble> {
+        if let Some(trouble) = &plan.unsigned {
+            return Err(trouble.clone());
+        }
         let signed = self.signed(policy, domain, plan, &message, now)?;
         let Some(encryption) = &plan.encryption else {
             return Ok(signed);

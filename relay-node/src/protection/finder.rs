@@ -120,6 +120,12 @@ impl Known {
     pub(super) fn of(&self, mailbox: &Mailbox) -> Option<&Answer> {
         self.0.get(&mailbox.to_string())
     }
+
+    /// The look-up for this mailbox failed.
+    #[cfg(test)]
+    pub(super) fn failed(mailbox: &str) -> Self {
+        Self([(mailbox.to_owned(), Err("no answer".to_owned()))].into())
+    }
 }
 
 /// An answer, and until when it holds.

@@ -69,11 +69,12 @@ impl Keys {
         })
     }
 
-    /// Why mail cannot be signed at `now`.
-    pub(super) fn check(&self, now: u64) -> Result<(), ProtectError> {
-        match &self.openpgp {
-            Some(key) => key.check_signing(now),
-            None => Ok(()),
+    /// Why mail cannot be signed in this way at `now`.
+    pub(super) fn check(&self, kind: Option<Kind>, now: u64) -> Result<(), ProtectError> {
+        match (kind, &self.smime, &self.openpgp) {
+            (Some(Kind::Smime), Some(key), _) => key.check_signing(now),
+            (Some(Kind::Openpgp), _, Some(key)) => key.check_signing(now),
+            _ => Ok(()),
         }
     }
 

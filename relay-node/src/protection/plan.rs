@@ -1,14 +1,16 @@
 //! Who sends a message to whom, and what is to be done to it. No I/O.
 use super::{
+    demands::Demand,
     finder::{Known, Source},
     keys::Keys,
 };
 use crate::budget::Paid;
 use bytes::Bytes;
-use sealane_content::{Kind, ProtectError, RecipientKey, encrypt, encrypt_openpgp};
+use sealane_content::{Finding, Kind, ProtectError, RecipientKey, Trust, encrypt, encrypt_openpgp};
 use sealane_policy::{Encryption, PolicySnapshot, ProtectionRule};
 use sealane_smtp::xtext;
 use sealane_types::{DomainName, Mailbox, ReversePath};
+use sealane_wire::v1::content_document::Otherwise;
 use std::{collections::BTreeMap, fmt};
 
 /// Somebody who gets a message, and as whom the client named him.
@@ -34,6 +36,7 @@ impl Addressee {
 #[derive(Debug, Clone)]
 pub(crate) struct Letter {
     pub(crate) domain: DomainName,
+    from: ReversePath,
     submitter: String,
     pub(crate) recipients: Vec<Addressee>,
 }
@@ -43,6 +46,8 @@ pub(crate) struct Letter {
 pub(crate) struct Facts {
     is_protected: bool,
     is_encrypted: bool,
+    /// Of a message that its sender signed: there may be encryption inside.
+    signed: Vec<Finding>,
     from: Option<ReversePath>,
     /// Its recipients, as readers see them.
     visible: String,
@@ -51,9 +56,16 @@ pub(crate) struct Facts {
 impl Facts {
     pub(crate) fn of(message: &[u8]) -> Self {
         let from = sealane_content::sender(message);
+        let is_protected = sealane_content::is_protected(message);
+        let is_encrypted = sealane_content::is_encrypted(message);
         Self {
-            is_protected: sealane_content::is_protected(message),
-            is_encrypted: sealane_content::is_encrypted(message),
+            is_protected,
+            is_encrypted,
+            signed: if is_protected && !is_encrypted {
+                sealane_content::check(message, &Trust::default(), 0)
+            } else {
+                Vec::new()
+            },
             from: from.and_then(|from| ReversePath::parse(&from).ok()),
             visible: sealane_content::visible_recipients(message).to_lowercase(),
         }
@@ -125,6 +137,8 @@ pub(crate) struct Plan {
     pub(crate) encryption: Option<ForWhom>,
     /// Whose key is from where, in the order of the recipients.
     pub(crate) sources: Vec<Source>,
+    /// A rule rejects the message as it would leave. Before the 250 the rule says so itself.
+    pub(super) unsigned: Option<Trouble>,
 }
 
 /// Content that was made in the place of the one that the queue has.
@@ -163,6 +177,7 @@ impl Letter {
         }
         Some(Self {
             domain,
+            from: from.clone(),
             submitter: submitter.to_owned(),
             recipients,
         })
@@ -177,6 +192,7 @@ impl Letter {
         }
         let letter = |recipients| Self {
             domain: self.domain.clone(),
+            from: self.from.clone(),
             submitter: self.submitter.clone(),
             recipients,
         };
@@ -212,16 +228,29 @@ impl Letter {
         now: u64,
     ) -> Result<Plan, Trouble> {
         let mut plan = Plan::default();
+        let demands = Demand::all(policy, &self.from, &self.recipients);
         if !facts.is_encrypted {
-            (plan.encryption, plan.sources) = self.encryption(rule, keys, (facts, known), now)?;
+            (plan.encryption, plan.sources) =
+                self.encryption((rule, &demands), keys, (facts, known), now)?;
         }
-        let encrypted = plan.encryption.as_ref().map(ForWhom::kind);
-        if let Some(kind) = keys.signs(encrypted)
-            && !facts.is_protected
-            && self.may_sign(policy, facts)
-        {
-            plan.sign = Some(kind);
+        if facts.is_protected {
+            return Ok(plan);
         }
+        let usual = keys.signs(plan.encryption.as_ref().map(ForWhom::kind));
+        let others = [Kind::Smime, Kind::Openpgp].map(|kind| keys.signs(Some(kind)));
+        let is_taken = |kind: &Option<Kind>| demands.iter().all(|d| d.takes_signed(*kind));
+        let kind = [usual].into_iter().chain(others).find(is_taken);
+        let kind = kind.unwrap_or(usual);
+        plan.sign = kind.filter(|_| self.may_sign(policy, facts));
+        // Unsigned mail that a rule held leaves when an operator releases it.
+        let mut rejecting = (demands.iter()).filter(|d| d.rule.otherwise() == Otherwise::Reject);
+        plan.unsigned = rejecting.find(|d| !d.takes_signed(plan.sign)).map(|d| {
+            Trouble::for_now(format!(
+                "Content rule {}: mail to {} has to be signed, and Protection of {} does not sign \
+                 it as the rule asks",
+                d.rule.name, d.to.named, self.domain
+            ))
+        });
         Ok(plan)
     }
 
@@ -240,11 +269,12 @@ impl Letter {
     /// Nothing if the message goes out as it is. For all of these recipients or none: there is one content.
     fn encryption(
         &self,
-        rule: &ProtectionRule,
+        (rule, demands): (&ProtectionRule, &[Demand<'_>]),
         keys: &Keys,
         (facts, known): (&Facts, &Known),
         now: u64,
     ) -> Result<(Option<ForWhom>, Vec<Source>), Trouble> {
+        let demands = || demands.iter().filter(|d| d.lacks_encryption(&facts.signed));
         let wishes = || {
             let all = self.recipients.iter();
             all.map(move |r| (r, rule.encryption(&r.mailbox)))
@@ -253,6 +283,10 @@ impl Letter {
         let Some((strictest, wish)) = wishes().max_by_key(|(_, wish)| *wish) else {
             return clear;
         };
+        // What a rule demands is required, though the domain only prefers it.
+        let demanded = demands().find(|d| rule.encryption(&d.to.mailbox) == Encryption::Preferred);
+        let demanded = demanded.filter(|_| wish == Encryption::Preferred);
+        let wish = demanded.map_or(wish, |_| Encryption::Required);
         let is_mixed = wishes().any(|(_, w)| w == Encryption::Never);
         if wish == Encryption::Never || (is_mixed && wish == Encryption::Preferred) {
             return clear;
@@ -261,10 +295,11 @@ impl Letter {
             if wish != Encryption::Required {
                 return Ok((None, Vec::new()));
             }
-            let text = format!(
-                "Protection of {}: mail to {} has to be encrypted, and {why}",
-                self.domain, strictest.named
-            );
+            let (who, to) = match demanded {
+                Some(d) => (format!("Content rule {}", d.rule.name), d.to),
+                None => (format!("Protection of {}", self.domain), strictest),
+            };
+            let text = format!("{who}: mail to {} has to be encrypted, and {why}", to.named);
             Err(Trouble { is_permanent, text })
         };
         let (mut certificates, mut openpgp) = (Vec::new(), Vec::new());
@@ -310,14 +345,20 @@ impl Letter {
             return without(true, why.to_owned());
         }
         let all = self.recipients.len();
-        if certificates.len() == all {
+        let refusing = |kind| demands().find(|d| !d.takes_encrypted(kind));
+        let smime = (certificates.len() == all).then(|| refusing(Kind::Smime));
+        let pgp = (openpgp.len() == all).then(|| refusing(Kind::Openpgp));
+        if matches!(smime, Some(None)) {
             let (mut certificates, sources): (Vec<_>, _) = certificates.into_iter().unzip();
             certificates.sort();
             certificates.dedup();
             Ok((Some(ForWhom::Smime(certificates)), sources))
-        } else if openpgp.len() == all {
+        } else if matches!(pgp, Some(None)) {
             let (keys, sources) = openpgp.into_iter().unzip();
             Ok((Some(ForWhom::Openpgp(keys)), sources))
+        } else if let Some(Demand { rule, .. }) = smime.or(pgp).flatten() {
+            let why = format!("no key is of a kind that rule {} takes", rule.name);
+            without(true, why)
         } else {
             let why = "some recipients have S/MIME and others OpenPGP. Send to them separately";
             without(true, why.to_owned())

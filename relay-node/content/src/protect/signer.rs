@@ -1,10 +1,11 @@
 //! The key that a domain signs with.
 use super::{ProtectError, error, issuer_and_serial, public_key_info};
 use crate::{
-    ber,
+    ber, certificate,
+    dates::day,
     digest::Hash,
     keys::{Checked, Curve, Padding, PublicKey},
-    oid,
+    oid, printable,
 };
 use aws_lc_rs::{
     digest::digest,
@@ -17,11 +18,16 @@ use aws_lc_rs::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use std::fmt;
+use x509_parser::{certificate::X509Certificate, prelude::FromDer};
 
 /// A private key with its certificate, and those of its issuers.
 pub struct SigningKey {
     certificates: Vec<Vec<u8>>,
     id: Vec<u8>,
+    /// Whom the certificate names, for people.
+    owner: String,
+    /// Seconds since 1970.
+    valid: (i64, i64),
     key: Key,
 }
 
@@ -55,12 +61,22 @@ impl SigningKey {
         let info = public_key_info(&certificates[0]).map_err(|_| unreadable())?;
         let public = PublicKey::from_spki(info.whole).map_err(|_| unreadable())?;
         let id = issuer_and_serial(&certificates[0]).map_err(|_| unreadable())?;
+        let (_, parsed) = X509Certificate::from_der(&certificates[0]).map_err(|_| unreadable())?;
+        let owner = certificate::names(&parsed).into_iter().next();
+        let owner = printable(&owner.unwrap_or_else(|| parsed.subject().to_string()));
+        let validity = parsed.validity();
+        let valid = (
+            validity.not_before.timestamp(),
+            validity.not_after.timestamp(),
+        );
         let Ok(private) = PrivateKeyDer::from_pem_slice(key) else {
             return error("the key is missing or not in PEM; it must not need a password");
         };
         let signer = Self {
             certificates,
             id,
+            owner,
+            valid,
             key: read(&public, &private)?,
         };
         let algorithm = (signer.hash(), Padding::Pkcs1);
@@ -72,6 +88,17 @@ impl SigningKey {
             Ok(Checked::Refused(why)) => error(format!("the certificate cannot sign: {why}")),
             _ => error("the key is not that of the first certificate"),
         }
+    }
+
+    /// Why no recipient would accept its signature at `now`, in seconds since 1970.
+    pub fn check_signing(&self, now: u64) -> Result<(), ProtectError> {
+        let now = i64::try_from(now).unwrap_or(i64::MAX);
+        let why = match self.valid {
+            (from, _) if now < from => format!("is not valid before {}", day(from)),
+            (_, until) if now > until => format!("expired on {}", day(until)),
+            _ => return Ok(()),
+        };
+        error(format!("the certificate of {} {why}", self.owner))
     }
 
     fn hash(&self) -> Hash {

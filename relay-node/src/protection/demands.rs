@@ -1,0 +1,72 @@
+//! What documents of the kind Content ask of a letter. They may have let it pass for what the relay
+//! does to it, so every attempt to deliver it has to do as much.
+use super::plan::Addressee;
+use sealane_content::{Encrypted, Finding, Kind};
+use sealane_policy::{ContentRule, PolicySnapshot};
+use sealane_types::{Mailbox, ReversePath};
+use sealane_wire::v1::{
+    ContentDocument,
+    content_document::{Otherwise, Protection},
+};
+
+/// A rule that rejects or holds mail, and a recipient to whom it applies.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Demand<'a> {
+    pub(super) rule: &'a ContentDocument,
+    pub(super) to: &'a Addressee,
+}
+
+impl<'a> Demand<'a> {
+    /// A rule for an alias applies to the mailboxes behind it.
+    pub(super) fn all(
+        policy: &'a PolicySnapshot,
+        from: &ReversePath,
+        recipients: &'a [Addressee],
+    ) -> Vec<Self> {
+        let mut all = Vec::new();
+        for to in recipients {
+            // A client may write any address into ORCPT.
+            let leads_here = |named: &Mailbox| {
+                let behind = policy.mailboxes(named);
+                behind.is_ok_and(|behind| behind.contains(&to.mailbox))
+            };
+            let named = Mailbox::parse(&to.named).ok();
+            let applies = |rule: &&ContentRule| {
+                let is_alias = |named: &Mailbox| rule.applies(from, named) && leads_here(named);
+                rule.applies(from, &to.mailbox) || named.as_ref().is_some_and(is_alias)
+            };
+            let rules = policy.contents().filter(applies).map(ContentRule::document);
+            let rules = rules.filter(|rule| rule.otherwise() != Otherwise::Tag);
+            all.extend(rules.map(|rule| Self { rule, to }));
+        }
+        all
+    }
+
+    /// Whether the rule takes mail that the relay signs in this way, or does not sign.
+    pub(super) fn takes_signed(&self, kind: Option<Kind>) -> bool {
+        self.rule.signed.is_empty() || kind.is_some_and(|k| self.rule.signed().any(|p| is(p, k)))
+    }
+
+    /// Whether the rule takes mail that is encrypted in this way.
+    pub(super) fn takes_encrypted(&self, kind: Kind) -> bool {
+        self.rule.encrypted().any(|p| is(p, kind))
+    }
+
+    /// Whether the rule asks for more encryption than the sender's own.
+    pub(super) fn lacks_encryption(&self, own: &[Finding]) -> bool {
+        let counts = |f: &Finding| {
+            let is_refused = f.inline && self.rule.mime_only;
+            f.encrypted == Encrypted::Yes && !is_refused && self.takes_encrypted(f.kind)
+        };
+        !self.rule.encrypted.is_empty() && !own.iter().any(counts)
+    }
+}
+
+fn is(protection: Protection, kind: Kind) -> bool {
+    matches!(
+        (protection, kind),
+        (Protection::Smime, Kind::Smime)
+            | (Protection::Openpgp, Kind::Openpgp)
+            | (Protection::Pem, Kind::Pem)
+    )
+}

@@ -1,0 +1,153 @@
+//! What leaves when keys and rights are no longer those with which a message was accepted.
+use super::{Addressee, Facts, ForWhom, Known, Letter, Protector, Trouble};
+use sealane_content::{Kind, Recipients, SigningKey, encrypt, sign};
+use sealane_policy::PolicySnapshot;
+use sealane_types::{Mailbox, ReversePath};
+
+const CLERK: &str = "clerk@law.example";
+const CLERKS_KEY: &str = include_str!("../../content/src/tests/openpgp/clerk.asc");
+const PLAIN: &[u8] = b"From: ann@shop.example\r\nTo: clerk@law.example\r\n\r\nDear clerk\r\n";
+/// Seconds since 1970: a day of 2033, and the end of the certificates, 2040-01-01.
+const NOW: u64 = 2_000_000_000;
+const END: u64 = 2_208_988_800;
+
+/// A certificate from 2020 to [`END`], and its key.
+fn person(address: &str) -> (String, String) {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut parameters = rcgen::CertificateParams::default();
+    parameters.subject_alt_names = vec![rcgen::SanType::Rfc822Name(address.try_into().unwrap())];
+    parameters.not_before = rcgen::date_time_ymd(2020, 1, 1);
+    parameters.not_after = rcgen::date_time_ymd(2040, 1, 1);
+    let certificate = parameters.self_signed(&key).unwrap();
+    (certificate.pem(), key.serialize_pem())
+}
+
+/// `protection` and `rule` are fields of the Protection of shop.example and of a Content document.
+fn policy(protection: &str, rule: &str) -> PolicySnapshot {
+    let mut yaml = format!(
+        "kind: Submitter\nname: shop\nnetworks: 10.0.0.1\nsenders: ann@shop.example\n---\n\
+         kind: Domain\nname: shop.example\naliases: {{lawyer: [{CLERK}]}}\n---\n\
+         kind: Protection\nname: shop.example\n{protection}\n"
+    );
+    if !rule.is_empty() {
+        yaml += &format!("---\nkind: Content\nname: court\n{rule}\n");
+    }
+    let documents = sealane_policy::parse_yaml(&yaml, "t", &mut || [9; 16]).unwrap();
+    PolicySnapshot::new(1, documents.iter().map(|d| d.wire().clone())).unwrap()
+}
+
+/// How a message to the clerk is signed and encrypted when it leaves.
+fn leaves(
+    policy: &PolicySnapshot,
+    (message, orcpt): (&[u8], &str),
+    known: &Known,
+    now: u64,
+) -> Result<(Option<Kind>, Option<Kind>), Trouble> {
+    let to = Addressee::new(Mailbox::parse(CLERK).unwrap(), orcpt);
+    let from = ReversePath::parse("ann@shop.example").unwrap();
+    let letter = Letter::new(policy, (&from, "shop"), vec![to]).unwrap();
+    let protector = Protector::alone("relay.example");
+    let plan = protector.plan(policy, &letter, (&Facts::of(message), known), now)?;
+    protector.make(policy, &letter.domain, &plan, message.to_vec(), now)?;
+    Ok((plan.sign, plan.encryption.as_ref().map(ForWhom::kind)))
+}
+
+fn assert_trouble(trouble: &Trouble, class: u8, words: &str) {
+    assert_eq!(trouble.status(), (class, 7, 5), "{trouble:?}");
+    assert!(trouble.text.contains(words), "{trouble:?}");
+}
+
+#[test]
+fn prefer_is_require_where_a_rule_demands_encryption() {
+    let (certificate, _) = person(CLERK);
+    let given = format!("encrypt: {{prefer: '*', certificates: {certificate:?}}}");
+    let looked_up = "encrypt: {prefer: '*'}";
+    let alias = "rfc822;lawyer@shop.example";
+    let stranger = "rfc822;x@b.example";
+    for (rule, orcpt, is_required) in [
+        ("to: '@law.example'", "", true),
+        ("otherwise: hold", "", true),
+        ("to: lawyer@shop.example", alias, true),
+        ("otherwise: tag", "", false),
+        ("to: '@b.example'", "", false),
+        ("to: '@b.example'", stranger, false),
+    ] {
+        let rule = format!("encrypted: smime\n{rule}");
+        let send = |protection: &str, known: Known, now| {
+            leaves(&policy(protection, &rule), (PLAIN, orcpt), &known, now)
+        };
+        let valid = send(&given, Known::default(), NOW);
+        assert_eq!(valid, Ok((None, Some(Kind::Smime))), "{rule}");
+        let expired = send(&given, Known::default(), END + 1);
+        let unknown = send(looked_up, Known::failed(CLERK), NOW);
+        for (outcome, class) in [(expired, 5), (unknown, 4)] {
+            if is_required {
+                assert_trouble(&outcome.unwrap_err(), class, "Content rule court: mail to");
+            } else {
+                assert_eq!(outcome, Ok((None, None)), "{rule}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_relay_encrypts_only_in_a_way_that_the_rule_takes() {
+    let (certificate, _) = person(CLERK);
+    let send = |more: &str| {
+        let protection = format!("encrypt: {{prefer: '*', certificates: {certificate:?}{more}}}");
+        let policy = policy(&protection, "encrypted: openpgp");
+        leaves(&policy, (PLAIN, ""), &Known::default(), NOW)
+    };
+    let both = send(&format!(", openpgpKeys: {CLERKS_KEY:?}"));
+    assert_eq!(both, Ok((None, Some(Kind::Openpgp))));
+    assert_trouble(&send("").unwrap_err(), 5, "a kind that rule court takes");
+}
+
+#[test]
+fn what_its_sender_encrypted_needs_no_key_at_the_relay() {
+    let (clerk, (certificate, key)) = (person(CLERK).0, person("ann@shop.example"));
+    let clerk = Recipients::from_pem(clerk.as_bytes()).unwrap();
+    let key = SigningKey::from_pem(certificate.as_bytes(), key.as_bytes()).unwrap();
+    let policy = policy("encrypt: {prefer: '*'}", "encrypted: smime");
+    let send = |message: &[u8]| leaves(&policy, (message, ""), &Known::default(), NOW);
+    let encrypted = encrypt(PLAIN, &[clerk.find(CLERK, NOW).unwrap()]).unwrap();
+    let signed = |message: &[u8]| sign(message, &key, NOW).unwrap();
+    assert_eq!(send(&encrypted), Ok((None, None)));
+    assert_eq!(send(&signed(&encrypted)), Ok((None, None)));
+    assert!(send(&signed(PLAIN)).is_err());
+}
+
+#[test]
+fn mail_that_the_relay_may_not_sign_waits_where_a_rule_rejects_it() {
+    let (certificate, key) = person("ann@shop.example");
+    let protection = format!("sign: {{smime: {{certificate: {certificate:?}, key: {key:?}}}}}");
+    let send = |message: &[u8], otherwise: &str| {
+        let rule =
+            format!("signed: smime\notherwise: {otherwise}\ntrust: {{rootsPem: {certificate:?}}}");
+        let policy = policy(&protection, &rule);
+        leaves(&policy, (message, ""), &Known::default(), NOW)
+    };
+    assert_eq!(send(PLAIN, "reject"), Ok((Some(Kind::Smime), None)));
+    let foreign = b"From: ceo@shop.example\r\n\r\nDear clerk\r\n";
+    let waits = send(foreign, "reject").unwrap_err();
+    assert_trouble(&waits, 4, "mail to clerk@law.example has to be signed");
+    assert_eq!(send(foreign, "hold"), Ok((None, None)), "it was released");
+}
+
+#[test]
+fn a_certificate_signs_only_while_it_is_valid() {
+    let (certificate, key) = person("ann@shop.example");
+    let protection = format!("sign: {{smime: {{certificate: {certificate:?}, key: {key:?}}}}}");
+    let policy = policy(&protection, "");
+    let send = |message: &[u8], now| leaves(&policy, (message, ""), &Known::default(), now);
+    assert_eq!(send(PLAIN, END), Ok((Some(Kind::Smime), None)));
+    for (now, why) in [
+        (END + 1, "expired on 2040-01-01"),
+        (0, "is not valid before 2020-01-01"),
+    ] {
+        let words = format!("the certificate of ann@shop.example {why}");
+        assert_trouble(&send(PLAIN, now).unwrap_err(), 4, &words);
+    }
+    let foreign = b"From: ceo@shop.example\r\n\r\nDear clerk\r\n";
+    assert_eq!(send(foreign, END + 1), Ok((None, None)), "it is not signed");
+}
