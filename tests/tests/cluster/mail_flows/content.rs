@@ -1,4 +1,5 @@
-//! Mail that has to be signed, from a client to the next hop.
+//! Mail that has to be signed or encrypted, from a client to the next hop.
+use std::fs;
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
@@ -8,6 +9,7 @@ use sealane_tests::smtp::{Client, Reply};
 use sealane_tests::{ledger, load, wait};
 use serde_json::Value;
 
+use super::protected::{certify_clerk, openssl};
 use super::{PATIENCE, arrived};
 
 const KEYS: &str = include_str!("../../../../relay-node/content/src/tests/openpgp/keys.asc");
@@ -35,9 +37,48 @@ async fn a_domain_gets_signed_mail_only_and_octet_for_octet() -> Result<()> {
         Ok(())
     })
     .await?;
-    let (_, reply) = offer(relay, &damaged).await?;
+    let (damaged, reply) = offer(relay, &damaged).await?;
     ensure!(reply.is(550, "5.7.7"), "{reply}");
     let (message, reply) = offer(relay, SIGNED).await?;
+    ensure!(reply.code == 250, "{reply}");
+    let token = ledger::token(&message).context("no token")?;
+    let octets = arrived(&cluster, &token).await?.octets()?;
+    ensure!(octets.ends_with(&message), "it was changed");
+
+    // The command line finds what the relay found.
+    let folder = tempfile::tempdir()?;
+    let folder = folder.path();
+    fs::write(folder.join("keys"), KEYS)?;
+    for (mail, status, signed) in [(&octets, 0, "pass"), (&damaged, 1, "fail")] {
+        fs::write(folder.join("mail"), mail)?;
+        let mut check = cluster.layout.admin();
+        check.args(["content", "check", "mail", "--keys", "keys", "-o", "json"]);
+        let output = check.current_dir(folder).output()?;
+        ensure!(output.status.code() == Some(status), "{output:?}");
+        let found: Value = serde_json::from_slice(&output.stdout)?;
+        ensure!(found["protections"][0]["signed"] == signed, "{found}");
+    }
+
+    // The same with encryption.
+    cluster
+        .apply_policy(&format!(
+            "kind: Content\nname: court\nto: '@{SERVED}'\nencrypted: smime\n"
+        ))
+        .await?;
+    wait::until("the new rule at the relay", PATIENCE, || async {
+        let (_, reply) = offer(relay, "Dear court\n").await?;
+        let is_named = reply.text().contains("has to be encrypted with S/MIME");
+        ensure!(reply.is(550, "5.7.1") && is_named, "{reply}");
+        Ok(())
+    })
+    .await?;
+    certify_clerk(folder)?;
+    fs::write(folder.join("text"), "\nDear court\n")?;
+    openssl(
+        folder,
+        "cms -encrypt -aes256 -in text -out mail certificate",
+    )?;
+    let (message, reply) = offer_entity(relay, &fs::read_to_string(folder.join("mail"))?).await?;
     ensure!(reply.code == 250, "{reply}");
     let token = ledger::token(&message).context("no token")?;
     let octets = arrived(&cluster, &token).await?.octets()?;
@@ -57,7 +98,7 @@ async fn unsigned_mail_is_held_with_its_reason_until_an_operator_releases_it() -
         "kind: Content\nname: court\nto: '@{SERVED}'\nsigned: openpgp\notherwise: hold\ntrust:\n  openpgpKeys: |\n    {keys}\n"
     );
     let file = cluster.layout.root.join("held.yaml");
-    std::fs::write(&file, rule)?;
+    fs::write(&file, rule)?;
     let file = file.to_str().context("a name in UTF-8")?;
     cluster
         .admin_json(&["policy", "apply", "--wait", "-f", file])
@@ -89,11 +130,18 @@ async fn unsigned_mail_is_held_with_its_reason_until_an_operator_releases_it() -
 
 /// Sends a text from a sender of the keys; what was sent, and the last reply.
 async fn offer(relay: SocketAddr, text: &str) -> Result<(Vec<u8>, Reply)> {
+    offer_entity(relay, &format!("\n{text}")).await
+}
+
+/// The same for a body with header fields of its own. Lines end in LF.
+pub(super) async fn offer_entity(relay: SocketAddr, entity: &str) -> Result<(Vec<u8>, Reply)> {
     let (mut client, _) = Client::starttls(relay).await?;
     client.command("EHLO client.example").await?;
     let token = load::token();
-    let fields = format!("From: <ed25519@law.example>\nX-Ledger: {token}\n\n");
-    let message = format!("{fields}{text}").replace('\n', "\r\n").into_bytes();
+    let fields = format!("From: <ed25519@law.example>\nX-Ledger: {token}\n");
+    let message = format!("{fields}{entity}")
+        .replace('\n', "\r\n")
+        .into_bytes();
     let to = [format!("clerk@{SERVED}")];
     let reply = client.transaction("x@law.example", &to, &message).await?;
     client.quit().await;

@@ -4,11 +4,14 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use data_encoding::BASE64_MIME;
 use sealane_tests::cluster::Cluster;
 use sealane_tests::load::{Kind, connect, token};
-use sealane_tests::policy::{PASSWORD, SUBMITTER};
-use sealane_tests::{tools, wait};
+use sealane_tests::policy::{PASSWORD, SERVED, SUBMITTER};
+use sealane_tests::{ledger, tools, wait};
+use serde_json::Value;
 
+use super::content::offer_entity;
 use super::{PATIENCE, arrived, complete};
 
 const TEXT: &str = "Your order 4711 is on its way.\r\n";
@@ -22,10 +25,19 @@ fn gpg(folder: &Path, arguments: &str) -> Result<Vec<u8>> {
     Ok(tools::run(command.args(arguments.split(' ')))?.stdout)
 }
 
-fn openssl(folder: &Path, arguments: &str) -> Result<()> {
+pub(super) fn openssl(folder: &Path, arguments: &str) -> Result<()> {
     let mut command = Command::new("openssl");
     command.current_dir(folder);
     tools::run(command.args(arguments.split(' '))).map(drop)
+}
+
+/// Writes the files `key`, with RSA, and `certificate`.
+pub(super) fn certify_clerk(folder: &Path) -> Result<()> {
+    openssl(
+        folder,
+        "req -x509 -newkey rsa:2048 -nodes -keyout key -out certificate -subj /CN=clerk \
+         -addext subjectAltName=email:clerk@smime.example",
+    )
 }
 
 /// For a policy.
@@ -41,11 +53,7 @@ async fn plain_mail_of_a_shop_leaves_encrypted_or_not_at_all() -> Result<()> {
         folder,
         "--quick-generate-key bob@pgp.example future-default default 0",
     )?;
-    openssl(
-        folder,
-        "req -x509 -newkey rsa:2048 -nodes -keyout key -out certificate -subj /CN=clerk \
-         -addext subjectAltName=email:clerk@smime.example",
-    )?;
+    certify_clerk(folder)?;
     let cluster = Cluster::builder()
         .control_planes(1)
         .relays(1)
@@ -109,5 +117,56 @@ async fn plain_mail_of_a_shop_leaves_encrypted_or_not_at_all() -> Result<()> {
     client.quit().await;
     let mut stop = Command::new("gpgconf");
     tools::run(stop.args(["--kill", "all"]).env("GNUPGHOME", folder)).context("gpg-agent")?;
+    a_damaged_key_ends_like_damaged_content(&cluster, folder).await?;
     cluster.pass()
+}
+
+/// A difference would tell senders whether the RSA padding was right (RFC 3218 section 2.3).
+async fn a_damaged_key_ends_like_damaged_content(cluster: &Cluster, folder: &Path) -> Result<()> {
+    let pem = |name: &str| fs::read_to_string(folder.join(name)).map(Value::from);
+    let (certificate, key) = (pem("certificate")?, pem("key")?);
+    let file = folder.join("decrypt.yaml");
+    let document = format!(
+        "kind: Protection\nname: {SERVED}\ndecrypt: true\n\
+         sign: {{ smime: {{ certificate: {certificate}, key: {key} }} }}\n"
+    );
+    fs::write(&file, document)?;
+    let file = file.to_str().context("a name in UTF-8")?;
+    cluster
+        .admin_json(&["policy", "apply", "--wait", "-f", file])
+        .await?;
+    fs::write(folder.join("text"), format!("\r\n{TEXT}"))?;
+    openssl(
+        folder,
+        "cms -encrypt -binary -aes-256-gcm -outform DER -in text -out object certificate",
+    )?;
+    let object = fs::read(folder.join("object"))?;
+    // The key is the only OCTET STRING of 256 octets. The content ends 18 octets before the end.
+    let wrapped = object.windows(4).position(|head| head == [4, 0x82, 1, 0]);
+    let in_key = wrapped.context("no wrapped key")? + 100;
+    let mut replies = Vec::new();
+    for damage in [None, Some(in_key), Some(object.len() - 30)] {
+        let mut object = object.clone();
+        if let Some(at) = damage {
+            object[at] ^= 1;
+        }
+        let entity = format!(
+            "Content-Type: application/pkcs7-mime; smime-type=authEnveloped-data\n\
+             Content-Transfer-Encoding: base64\n\n{}",
+            BASE64_MIME.encode(&object).replace('\r', "")
+        );
+        let (message, reply) = offer_entity(cluster.layout.relays[0].mx, &entity).await?;
+        ensure!(reply.code == 250, "{reply}");
+        let token = ledger::token(&message).context("no token")?;
+        let octets = arrived(cluster, &token).await?.octets()?;
+        let text = String::from_utf8_lossy(&octets);
+        let is_opened = damage.is_none();
+        let end = if is_opened { TEXT.as_bytes() } else { &message };
+        ensure!(octets.ends_with(end), "{damage:?}: {text}");
+        ensure!(text.contains("Decrypted-By") == is_opened, "{text}");
+        // Its last word is the id of the message.
+        replies.push(reply.text().rsplit_once(' ').context("no id")?.0.to_owned());
+    }
+    ensure!(replies.iter().all(|r| *r == replies[0]), "{replies:?}");
+    Ok(())
 }
