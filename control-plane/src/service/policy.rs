@@ -305,6 +305,44 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_those_who_may_change_the_password_of_a_route_are_given_it() {
+        let policy = |password: &str| v1::PolicySet {
+            revision: 1,
+            documents: vec![v1::Document {
+                kind: Some(Kind::Destination(v1::DestinationDocument {
+                    name: "*".into(),
+                    route: Some(v1::Route {
+                        host: "provider.example".into(),
+                        login: Some(v1::RouteLogin {
+                            username: "us".into(),
+                            password: password.into(),
+                        }),
+                        ..Default::default()
+                    }),
+                    ..Default::default()
+                })),
+            }],
+        };
+        for (caller, given) in [
+            (Some(Role::Admin), "secret"),
+            (Some(Role::Operator), "secret"),
+            (Some(Role::Viewer), ""),
+            (None, ""),
+        ] {
+            let mut request = Request::new(());
+            if let Some(role) = caller {
+                request.extensions_mut().insert(WorkloadId {
+                    cluster: "test".into(),
+                    role,
+                    name: "ann".into(),
+                });
+            }
+            let answer = shown(policy("secret"), may_know_passwords(&request));
+            assert_eq!(answer, policy(given), "{caller:?}");
+        }
+    }
+
+    #[test]
     fn changes_are_told_only_where_they_were_compared_with_what_was_replaced() {
         let destination = |connections| v1::Document {
             kind: Some(Kind::Destination(v1::DestinationDocument {

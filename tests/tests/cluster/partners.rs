@@ -64,6 +64,17 @@ async fn new1_mail_goes_from_cluster_to_cluster_by_the_port_for_relays() -> Resu
     drop(old);
     // Its last words are what it counted since the last minute.
     here.terminate(RELAY, PATIENCE).await?;
+    let log = here.log(RELAY);
+    let line = log.lines().rfind(|line| line.contains("command refused"));
+    let line = line.with_context(|| format!("no refusal in {log}"))?;
+    for part in [
+        "peer=127.0.0.1",
+        r#"reverse_path="scan@own.example""#,
+        r#"reason="plaintext""#,
+        r#"reply="530 "#,
+    ] {
+        ensure!(line.contains(part), "no {part} in {line}");
+    }
     let refused = here.admin_json(&["tls", "refused"]).await?;
     let clients = refused["clients"].as_array().context("clients")?;
     ensure!(clients.len() == 1, "{refused}");

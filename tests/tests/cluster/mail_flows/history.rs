@@ -1,5 +1,6 @@
 //! What became of a message is known afterwards, to people and in its trace.
 use super::*;
+use sealane_tests::cluster::number;
 use sealane_tests::collector::{Collector, Span, tree};
 use serde_json::Value;
 
@@ -45,21 +46,55 @@ async fn ended(cluster: &Cluster, id: &str) -> Result<Value> {
     .await
 }
 
-fn attempts(spans: &[Span]) -> usize {
-    let named = |span: &&Span| span.name == "delivery.attempt";
-    spans.iter().filter(named).count()
+fn named<'a>(spans: &'a [Span], name: &str) -> Vec<&'a Span> {
+    spans.iter().filter(|span| span.name == name).collect()
+}
+
+/// One tree, with so many attempts and the record of each.
+fn connected(spans: &[Span], attempts: usize) -> bool {
+    let known = |id: &str| spans.iter().any(|span| span.id == id);
+    let roots = spans.iter().filter(|span| !known(&span.parent)).count();
+    let all = |name| named(spans, name).len() >= attempts;
+    roots == 1 && all("delivery.attempt") && all("queue.record")
+}
+
+/// Kills the leader of the message's shard between two attempts, and gives its name.
+async fn fail_over(cluster: &mut Cluster, collector: &Collector) -> Result<String> {
+    // A killed node exports nothing more: first wait for the spans of the message and its report.
+    let exported = |spans: &[Span]| connected(spans, 2);
+    collector.trace_with(PATIENCE, exported).await?;
+    let list = cluster
+        .admin_json(&["queue", "list", "--to", LATER])
+        .await?;
+    let id = list["messages"][0]["id"]
+        .as_str()
+        .context("nothing waits")?;
+    let shown = cluster.admin_json(&["queue", "show", id]).await?;
+    let (leader, _) = cluster.leader_and_follower(number(&shown, "shard")).await?;
+    cluster.kill(&leader)?;
+    let retry = ["queue", "retry", "--all"];
+    wait::until("a retry", PATIENCE, || async {
+        cluster.admin_json(&retry).await?;
+        let left = cluster.admin_json(&["message", "show", id]).await?;
+        ensure!(left["messages"][0]["endedAt"] != "", "{left}");
+        Ok(())
+    })
+    .await?;
+    Ok(leader)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_ended_message_is_known_by_its_message_id_with_every_attempt() -> Result<()> {
     let collector = Collector::start().await?;
     let endpoint = collector.endpoint();
-    let cluster = Cluster::builder()
+    let mut cluster = Cluster::builder()
+        .delays("[1h]")
         .settings(|s| s.otlp = Some(endpoint))
         .start()
         .await?;
     let token = load::token();
     send(&cluster, &token).await?;
+    let killed = fail_over(&mut cluster, &collector).await?;
 
     let message = ended(&cluster, &format!("<{token}@client.example>")).await?;
     println!("{message:#}");
@@ -103,6 +138,14 @@ async fn an_ended_message_is_known_by_its_message_id_with_every_attempt() -> Res
         page.contains(&format!("returned, report {report}")),
         "{page}"
     );
+    let nodes = cluster.layout.control_planes.iter();
+    let log: String = nodes.map(|node| cluster.log(&node.name)).collect();
+    let given_up = |line: &&str| line.contains("recipient given up");
+    let given_up: Vec<&str> = log.lines().filter(given_up).collect();
+    ensure!(given_up.len() == 1, "{given_up:?}");
+    for part in [id, NOBODY, r#"outcome="failed""#, report, "no such user"] {
+        ensure!(given_up[0].contains(part), "no {part} in {given_up:?}");
+    }
     let report = ended(&cluster, report).await?;
     ensure!(report["entry"]["listener"] == "dsn", "{report}");
 
@@ -120,10 +163,13 @@ async fn an_ended_message_is_known_by_its_message_id_with_every_attempt() -> Res
     ensure!(log.contains(&format!("{token}@client.example")), "{log}");
 
     // Both attempts, and that of the report, are in the trace of the message.
-    let whole = |spans: &[Span]| attempts(spans) >= 3;
+    let whole = |spans: &[Span]| connected(spans, 3);
     let spans = collector.trace_with(PATIENCE * 2, whole).await?;
-    let known = |id: &str| spans.iter().any(|span| span.id == id);
-    let roots = spans.iter().filter(|span| !known(&span.parent)).count();
-    ensure!(roots == 1, "{roots} roots\n{}", tree(&spans));
+    let mut attempts = named(&spans, "delivery.attempt");
+    attempts.retain(|span| span.attributes.get("message_id").is_some_and(|of| of == id));
+    ensure!(attempts.len() == 2, "{}", tree(&spans));
+    let records = named(&spans, "queue.record");
+    let by_successor = records.iter().any(|span| span.instance != killed);
+    ensure!(by_successor, "only {killed} in\n{}", tree(&spans));
     cluster.pass()
 }

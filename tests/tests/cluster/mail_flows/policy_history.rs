@@ -1,5 +1,6 @@
 //! A policy says what changed, what it would do, and comes back.
 use super::*;
+use std::collections::HashSet;
 
 /// Fields of a value that have to be as in `expected`.
 fn like(value: &serde_json::Value, expected: &serde_json::Value) -> Result<()> {
@@ -14,6 +15,42 @@ fn like(value: &serde_json::Value, expected: &serde_json::Value) -> Result<()> {
 
 async fn said(client: &mut Client, command: &str) -> Result<String> {
     Ok(client.command(command).await?.to_string())
+}
+
+/// 50,000 domains reach all nodes, `policy get` and the relay.
+async fn a_large_policy_arrives(cluster: &Cluster) -> Result<()> {
+    let long = format!("{0}.{0}.{0}.example", "x".repeat(55));
+    let names: Vec<String> = (0..50_000).map(|n| format!("d{n:05}.{long}")).collect();
+    ensure!(names.iter().map(String::len).sum::<usize>() > 8 << 20);
+    let document = |name| format!("kind: Domain\nname: {name}\nrecipients: any\n");
+    let documents: Vec<String> = names.iter().map(document).collect();
+    let file = cluster.layout.root.join("large.yaml");
+    std::fs::write(&file, documents.join("---\n"))?;
+    let file = file.to_str().context("a path")?;
+    let apply = ["policy", "apply", "--wait", "-f", file];
+    let revision = cluster.admin_json(&apply).await?["revision"].take();
+
+    let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+    said(&mut client, "MAIL FROM:<a@client.example>").await?;
+    let last = format!("RCPT TO:<ann@{}>", names.last().context("a name")?);
+    client.command_expecting(&last, 250).await?;
+    client.quit().await;
+
+    // The node that answers may be a follower that still applies it.
+    let policy = wait::until("the revision", PATIENCE, || async {
+        let policy = cluster.admin_json(&["policy", "get"]).await?;
+        ensure!(policy["revision"] == revision, "{}", policy["revision"]);
+        Ok(policy)
+    })
+    .await?;
+    let documents = policy["documents"].as_array().context("documents")?;
+    let got: HashSet<&str> = documents
+        .iter()
+        .filter_map(|d| d["name"].as_str())
+        .collect();
+    let missing = names.iter().find(|name| !got.contains(name.as_str()));
+    ensure!(missing.is_none(), "{missing:?} is missing");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,6 +71,18 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
     let file = cluster.layout.root.join("second.yaml");
     std::fs::write(&file, second)?;
     let file = file.to_str().context("a path")?;
+    let linted = cluster.admin_json(&["policy", "lint", file]).await?;
+    like(&linted, &json!({ "documents": 3 }))?;
+    let wrong = cluster.layout.root.join("wrong.yaml");
+    std::fs::write(&wrong, first.replace("recipients:", "recipents:"))?;
+    let linted = tools::run(cluster.layout.admin().args(["policy", "lint"]).arg(wrong));
+    let why = linted.err().context("a wrong field passes")?.to_string();
+    ensure!(why.contains("recipents"), "{why}");
+
+    let dry = cluster
+        .admin_json(&["policy", "apply", "--dry-run", "-f", file])
+        .await?;
+    ensure!(run(&["policy", "get"]).await?["revision"] == start);
     let reply = cluster
         .admin_json(&["policy", "apply", "--wait", "-f", file])
         .await?;
@@ -42,6 +91,7 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
         { "document": format!("Submitter/{SUBMITTER}"), "field": "password", "old": "(hidden)", "new": "(hidden)", "items": false },
     ]);
     like(&reply, &json!({ "changes": changes }))?;
+    like(&dry, &json!({ "changes": changes, "dryRun": true }))?;
 
     // The relay has it in force, and says what was foretold.
     let to = format!("eve@{SERVED}");
@@ -64,6 +114,12 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
     ensure!(heard.contains(foretold), "{heard} is not {foretold}");
 
     let old = start.to_string();
+    let shown = cluster.admin_json(&["policy", "show", &old]).await?;
+    like(&shown, &json!({ "revision": start }))?;
+    let documents = shown["documents"].as_array().context("documents")?;
+    let domain = documents.iter().find(|d| d["name"] == SERVED);
+    like(domain.context(SERVED)?, &json!({ "recipients": "any" }))?;
+
     let back = cluster
         .admin_json(&["policy", "rollback", &old, "--yes"])
         .await?;
@@ -96,10 +152,14 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
         &json!({ "updated": [format!("Domain/{SERVED}")], "removed": [] }),
     )?;
 
+    let audit = run(&["audit"]).await?;
+    let change = format!("Domain/{SERVED}: recipients: any → [ann]");
+    ensure!(audit.to_string().contains(&change), "{audit}");
     for secret in [PASSWORD, "other-secret", "argon2"] {
-        for page in [&history, &diff, &reply, &run(&["audit"]).await?] {
+        for page in [&history, &diff, &reply, &dry, &shown, &audit] {
             ensure!(!page.to_string().contains(secret), "{secret}: {page}");
         }
     }
+    a_large_policy_arrives(&cluster).await?;
     cluster.pass()
 }

@@ -17,6 +17,9 @@ use super::PATIENCE;
 
 const DESTINATIONS: usize = 30;
 const MESSAGES: usize = 2010;
+/// Numbers of two destinations, by the order of the next hops.
+const GREYLISTS: usize = 1;
+const SLOW: usize = 3;
 
 /// A next hop that has `act` for everybody who comes to `stage`.
 async fn ill(stage: Stage, act: Act) -> Result<(Sink, TempDir)> {
@@ -58,6 +61,47 @@ fn waiting(list: &Value) -> (usize, Vec<&Value>) {
         .iter()
         .filter(|r| r["reason"].as_str().is_none_or(str::is_empty));
     (all.len(), unexplained.copied().collect())
+}
+
+/// The id of a message to the destination `n` whose reason has these words.
+fn waits_for<'a>(list: &'a Value, n: usize, words: &str) -> Result<&'a str> {
+    let mut messages = list["messages"].as_array().into_iter().flatten();
+    let found = messages.find(|m| {
+        let recipient = &m["recipients"][0];
+        recipient["mailbox"] == format!("a@d{n}.example")
+            && recipient["reason"]
+                .as_str()
+                .is_some_and(|r| r.contains(words))
+    });
+    let id = found.and_then(|m| m["id"].as_str());
+    id.with_context(|| format!("no mail for d{n}.example has the reason {words:?}"))
+}
+
+/// The commands about one message agree with the list, and the policy names the slow host's limit.
+async fn ask_about_one(cluster: &Cluster, list: &Value, slow: SocketAddr) -> Result<()> {
+    let id = waits_for(list, GREYLISTS, "next try")?;
+    let shown = cluster.admin_json(&["queue", "show", id]).await?;
+    let reason = shown["message"]["recipients"][0]["reason"].to_string();
+    ensure!(reason.contains("450 4.7.1 greylisted"), "{shown}");
+
+    let told = cluster.admin_json(&["message", "show", id]).await?;
+    let message = &told["messages"][0];
+    ensure!(message["recipients"][0]["state"] == "waiting", "{told}");
+    let refusals = message["notDelivered"].to_string();
+    ensure!(refusals.contains("greylisted"), "{told}");
+
+    let to = format!("a@d{SLOW}.example");
+    let from = "sender@client.example";
+    let question = [
+        "policy", "explain", "--user", SUBMITTER, "--from", from, "--to", &to,
+    ];
+    let answer = cluster.admin_json(&question).await?;
+    let way = &answer["deliveries"][0];
+    ensure!(way["nextHop"] == slow.to_string(), "{answer}");
+    let document = format!("Destination/d{SLOW}.example");
+    ensure!(way["route"]["document"] == document, "{answer}");
+    ensure!(way["connections"] == 20, "{answer}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,6 +153,9 @@ async fn nobody_waits_without_a_reason() -> Result<()> {
             "{} without: {first:?}",
             unexplained.len()
         );
+        waits_for(&list, SLOW, "being delivered by")?;
+        waits_for(&list, SLOW, "waits for one of 20 connections")?;
+        waits_for(&list, GREYLISTS, "next try")?;
         Ok(list)
     })
     .await?;
@@ -116,6 +163,7 @@ async fn nobody_waits_without_a_reason() -> Result<()> {
     for reason in ["refused", "450 4.7.1 greylisted", "TLS"] {
         ensure!(text.contains(reason), "nobody waits for {reason:?}");
     }
+    ask_about_one(&cluster, &list, slow.0.address()).await?;
     let summary = cluster
         .admin_json(&["queue", "summary", "--limit", "100"])
         .await?;
