@@ -24,6 +24,8 @@
 #                                 ARGS="--only M1,M14" tries some, ARGS=--quick what unit tests catch
 #   make product                  what is installed: control-plane, relay-node and sealane in target/release
 #   make deb                      the same as a Debian package
+#   make test-deb                 install that package on bare Debians, relay mail and grow to three
+#                                 machines, as root; not part of the gate
 #   make fmt | make lint          formatting | what the gate checks before the tests
 
 SHELL := /bin/bash
@@ -52,7 +54,7 @@ BENCH := $(TARGET)/release/sealane-bench
 CHAOS := $(TARGET)/debug/sealane-chaos
 
 .PHONY: help run kill start stop status built test test-k8s e2e-k8s bench sim chaos mutants deb fmt lint release product packages-run packages-test \
-  packages-bench
+  packages-bench test-deb cargo-deb
 
 help:
 	@sed -n '/^[^#]/q; /^$$/q; s/^# \{0,1\}//p' Makefile
@@ -132,9 +134,15 @@ release: packages-run
 product: packages-run
 	$(RELEASE) --bin control-plane --bin relay-node --bin sealane
 
-deb: product
+cargo-deb:
 	@command -v cargo-deb >/dev/null || cargo install cargo-deb --locked
+
+deb: product cargo-deb
 	@tests/debian/build
+
+# The bare Debian is made once, and stays in ~/.cache/sealane/debian.
+test-deb: product cargo-deb
+	@package=$$(tests/debian/build) && tests/debian/check "$$package" && tests/debian/boot "$$package"
 
 fmt:
 	cargo fmt --all
