@@ -72,6 +72,9 @@ fn label(name: &str) -> Option<&'static str> {
         "message-id" => "Message-ID",
         "size" => "Octets",
         "accepted" => "Taken from the sender",
+        "check" => "Check of the message",
+        "content" => "Signature and encryption",
+        "access-rule" => "Rule that let it pass",
         "to" => "To",
         "state" => "Outcome",
         "at" => "At",
@@ -79,6 +82,11 @@ fn label(name: &str) -> Option<&'static str> {
         "over" => "Encrypted with",
         "verification" => "How that server was checked",
         "reply" => "Its reply",
+        "attempts" => "Attempts",
+        "attempt-at" => "Attempt that did not deliver",
+        "attempt-taken-by" => "\u{2013} server",
+        "attempt-over" => "\u{2013} encrypted with",
+        "attempt-reply" => "\u{2013} reason",
         _ => return None,
     })
 }
@@ -147,7 +155,8 @@ mod tests {
     fn the_page_says_who_when_and_how_and_runs_nothing_that_somebody_wrote() {
         let key = SigningKey::new("mail.example/trace", &[8; 32]).unwrap();
         let text = "sealane-delivery/v1\nserver: mail.example\nfrom: <ann@a.example>\nto: bob@b.example\n\
-                    state: delivered\nreply: 250 <script>alert(1)</script>\n";
+                    state: delivered\nreply: 250 <script>alert(1)</script>\n\
+                    attempt-reply: no STARTTLS\n";
         let keys = Keys::from(key.public().clone());
         let shown = page(&note::sign(text, &key), &keys).unwrap();
         for expected in [
@@ -155,6 +164,7 @@ mod tests {
             "<th>To</th><td>bob@b.example</td>",
             "<th>Outcome</th><td>delivered</td>",
             "250 &lt;script&gt;",
+            "reason</th><td>no STARTTLS</td>",
             &BASE64.encode(text.as_bytes()),
         ] {
             assert!(shown.contains(expected), "{expected} in {shown}");

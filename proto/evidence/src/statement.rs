@@ -3,49 +3,131 @@ use crate::{hex, plain, record};
 use sealane_records::v1::{self, recipient_record::State};
 use std::fmt::Write;
 
+/// Octets that the attempts of all recipients take together, roughly: the text has to fit into one answer.
+const ATTEMPTS: usize = 2 << 20;
+
 /// "name: value" lines; `field` is the value of the message's trace field, or empty. Those from a "to" line on are of that recipient, until the next one.
 /// With `only`, no other recipient is named: who gets the text would learn of blind copies.
 pub fn delivery(id: &str, server: &str, field: &str, only: &str, m: &v1::MessageHistory) -> String {
-    let mut text = String::from("sealane-delivery/v1\n");
-    let mut line = |name: &str, value: &str| {
-        if !value.is_empty() {
-            let _ = writeln!(text, "{name}: {}", plain(value, &[]));
-        }
-    };
     let entry = m.entry.clone().unwrap_or_default();
     let envelope = m.envelope.clone().unwrap_or_default();
-    line("server", server);
-    line("id", id);
-    line("message-id", &entry.message_id);
-    line("from", &format!("<{}>", envelope.reverse_path));
-    line("size", &m.size.to_string());
-    line("accepted", &date(entry.accepted_at_ms));
-    line("accepted-by", &entry.relay);
-    line("accepted-over", &record::tls(entry.tls.as_ref(), " "));
-    line("relay-trace", field);
-    let meant = |r: &v1::Recipient| only.is_empty() || r.mailbox.eq_ignore_ascii_case(only);
+    let is_meant = |r: &v1::Recipient| only.is_empty() || r.mailbox.eq_ignore_ascii_case(only);
     let recipients = (0..).zip(&envelope.recipients);
-    for (n, recipient) in recipients.filter(|(_, r)| meant(r)) {
-        line("to", &recipient.mailbox);
+    let (meant, others): (Vec<_>, Vec<_>) = recipients.partition(|(_, r)| is_meant(r));
+    let others = others.iter().map(|(_, r)| r.mailbox.to_ascii_lowercase());
+    let mut s = Statement {
+        text: "sealane-delivery/v1\n".to_owned(),
+        hidden: others.collect(),
+    };
+    s.line("server", server);
+    s.line("id", id);
+    s.line("message-id", &entry.message_id);
+    s.line("from", &format!("<{}>", envelope.reverse_path));
+    s.line("size", &m.size.to_string());
+    s.line("accepted", &date(entry.accepted_at_ms));
+    s.line("accepted-by", &entry.relay);
+    s.line("accepted-over", &record::tls(entry.tls.as_ref(), " "));
+    s.line("relay-trace", field);
+    s.checks(&entry);
+    let room = ATTEMPTS / meant.len().max(1);
+    for (n, recipient) in meant {
+        s.line("to", &recipient.mailbox);
         let Some(part) = m.recipients.iter().find(|p| p.recipients.contains(&n)) else {
             continue;
         };
-        line("state", word(m, part.state()));
-        line("at", &date(part.last_attempt_ms));
-        let reply = part.reply.clone().unwrap_or_default();
-        line("taken-by", &reply.remote);
-        line("over", &record::tls(part.tls.as_ref(), " "));
-        let tls = part.tls.clone().unwrap_or_default();
-        line("verification", &tls.verification);
-        line("certificate-sha256", &hex(&tls.peer_certificate_sha256));
-        line("tls-decision", &reply.tls_row);
-        line("protection", &reply.protection);
-        let code = (reply.code > 0).then(|| reply.code.to_string());
-        let words = [code.unwrap_or_default(), reply.enhanced, reply.text];
-        let words: Vec<String> = words.into_iter().filter(|w| !w.is_empty()).collect();
-        line("reply", &words.join(" "));
+        s.line("state", word(m, part.state()));
+        s.line("at", &date(part.last_attempt_ms));
+        s.hop("", part);
+        if part.attempts > 0 {
+            s.line("attempts", &part.attempts.to_string());
+        }
+        s.failed_attempts(m, n, room);
     }
-    text
+    s.text
+}
+
+/// A text while it is written.
+struct Statement {
+    text: String,
+    /// Recipients whom it must not name, in lower case.
+    hidden: Vec<String>,
+}
+
+impl Statement {
+    fn line(&mut self, name: &str, value: &str) {
+        if !value.is_empty() {
+            let _ = writeln!(self.text, "{name}: {}", plain(value, &[]));
+        }
+    }
+
+    /// What was found of the message before it was taken, and which rules let it pass.
+    fn checks(&mut self, entry: &v1::EntryRecord) {
+        // The record does not say which recipient a rule was for, and a hook may give any recipient as its reason.
+        let names_all = self.hidden.is_empty();
+        for c in &entry.checks {
+            let reason = if names_all { c.reason.as_str() } else { "" };
+            self.line("check", &found(&[&c.method, &c.result, &c.about], reason));
+        }
+        if !names_all {
+            return;
+        }
+        for c in &entry.content {
+            let signed = format!("signed={}", c.signed);
+            let encrypted = if c.encrypted { "encrypted" } else { "" };
+            let words: [&str; 5] = [&c.rule, &c.kind, encrypted, &signed, &c.signer];
+            self.line("content", &found(&words, &c.reason));
+        }
+        for rule in &entry.access_rules {
+            self.line("access-rule", rule);
+        }
+    }
+
+    /// The server of one attempt, its TLS and its reply. All names begin with `prefix`.
+    fn hop(&mut self, prefix: &str, part: &v1::MessageHistoryPart) {
+        let reply = part.reply.clone().unwrap_or_default();
+        let tls = part.tls.clone().unwrap_or_default();
+        let code = (reply.code > 0).then(|| reply.code.to_string());
+        // The reply to the end of a message is the same for all its recipients, and may name one.
+        let lower = reply.text.to_ascii_lowercase();
+        let names_other = self.hidden.iter().any(|other| lower.contains(other));
+        let said = if names_other { "" } else { reply.text.as_str() };
+        let said = found(&[&code.unwrap_or_default(), &reply.enhanced, said], "");
+        for (name, value) in [
+            ("taken-by", reply.remote),
+            ("over", record::tls(part.tls.as_ref(), " ")),
+            ("verification", tls.verification),
+            ("certificate-sha256", hex(&tls.peer_certificate_sha256)),
+            ("tls-decision", reply.tls_row),
+            ("protection", reply.protection),
+            ("reply", said),
+        ] {
+            self.line(&format!("{prefix}{name}"), &value);
+        }
+    }
+
+    /// Those of one recipient, the oldest first, until they have taken `room` octets.
+    fn failed_attempts(&mut self, m: &v1::MessageHistory, recipient: u32, room: usize) {
+        let end = self.text.len() + room;
+        for step in m.steps.iter().filter(|step| !step.relay.is_empty()) {
+            if self.text.len() > end {
+                return;
+            }
+            let mut parts = step.parts.iter();
+            if let Some(part) = parts.find(|p| p.recipients.contains(&recipient)) {
+                self.line("attempt-at", &date(step.at_ms));
+                self.hop("attempt-", part);
+            }
+        }
+    }
+}
+
+/// The words that are not empty, and behind them the reason in brackets.
+fn found(words: &[&str], reason: &str) -> String {
+    let words: Vec<&str> = words.iter().copied().filter(|w| !w.is_empty()).collect();
+    match reason {
+        "" => words.join(" "),
+        reason => format!("{} ({reason})", words.join(" ")),
+    }
 }
 
 /// The lines of a text as names and values.
@@ -125,5 +207,107 @@ mod tests {
         );
         let only = delivery("0abc", "mail.example", "", "Eve@e.example", &m);
         assert!(only.ends_with("size: 7\nto: eve@e.example\nstate: failed\n"));
+    }
+
+    /// Delivered to each mailbox at the second attempt.
+    fn delivered(mailboxes: &[&str]) -> v1::MessageHistory {
+        let recipients = mailboxes.iter().map(|mailbox| v1::Recipient {
+            mailbox: (*mailbox).to_owned(),
+            ..Default::default()
+        });
+        v1::MessageHistory {
+            envelope: Some(v1::Envelope {
+                recipients: recipients.collect(),
+                ..Default::default()
+            }),
+            recipients: vec![v1::MessageHistoryPart {
+                recipients: (0..).take(mailboxes.len()).collect(),
+                state: State::Delivered.into(),
+                attempts: 2,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }
+    }
+
+    fn attempt(recipients: Vec<u32>, code: u32, text: &str) -> v1::MessageHistoryStep {
+        v1::MessageHistoryStep {
+            at_ms: 1_700_000_000_000,
+            relay: "relay-1".into(),
+            parts: vec![v1::MessageHistoryPart {
+                recipients,
+                reply: Some(v1::Reply {
+                    code,
+                    text: text.into(),
+                    ..Default::default()
+                }),
+                ..Default::default()
+            }],
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn checks_rules_and_failed_attempts_are_told_and_give_away_no_blind_copy() {
+        let mut m = delivered(&["bob@b.example", "eve@e.example"]);
+        m.entry = Some(v1::EntryRecord {
+            access_rules: vec!["strangers/eve".into()],
+            checks: vec![v1::MailCheck {
+                method: "spf".into(),
+                result: "pass".into(),
+                about: "a.example".into(),
+                reason: "for eve".into(),
+            }],
+            content: vec![v1::ContentCheck {
+                rule: "eve".into(),
+                kind: "smime".into(),
+                signed: "pass".into(),
+                signer: "ann@a.example".into(),
+                encrypted: true,
+                ..Default::default()
+            }],
+            ..Default::default()
+        });
+        m.steps = vec![
+            attempt(vec![1], 0, "no STARTTLS"),
+            attempt(vec![0, 1], 452, "<Eve@e.example> is full"),
+            // No relay made an attempt.
+            v1::MessageHistoryStep {
+                relay: String::new(),
+                ..attempt(vec![0, 1], 0, "out of time")
+            },
+        ];
+        let head = "sealane-delivery/v1\nfrom: <>\nsize: 0\ncheck: spf pass a.example";
+        let end = "state: delivered\nattempts: 2\n";
+        let tried = "attempt-at: 2023-11-14T22:13:20Z\nattempt-reply:";
+        assert_eq!(
+            delivery("", "", "", "", &m),
+            format!(
+                "{head} (for eve)\ncontent: eve smime encrypted signed=pass ann@a.example\n\
+                 access-rule: strangers/eve\n\
+                 to: bob@b.example\n{end}{tried} 452 <Eve@e.example> is full\n\
+                 to: eve@e.example\n{end}{tried} no STARTTLS\n{tried} 452 <Eve@e.example> is full\n"
+            )
+        );
+        assert_eq!(
+            delivery("", "", "", "bob@b.example", &m),
+            format!("{head}\nto: bob@b.example\n{end}{tried} 452\n")
+        );
+    }
+
+    #[test]
+    fn many_attempts_for_many_recipients_fit_into_one_answer() {
+        let mailboxes: Vec<String> = (0..1000).map(|n| format!("{n}@b.example")).collect();
+        let mut m = delivered(&mailboxes.iter().map(String::as_str).collect::<Vec<_>>());
+        m.steps = vec![attempt((0..1000).collect(), 451, &"x".repeat(500)); 64];
+        let all = delivery("", "", "", "", &m);
+        assert!(all.len() < 2 * ATTEMPTS, "{}", all.len());
+        assert!(
+            all.split("\nto: ")
+                .skip(1)
+                .all(|r| r.contains("attempt-at"))
+        );
+        let one = delivery("", "", "", "7@b.example", &m);
+        assert_eq!(one.matches("attempt-at").count(), 64);
     }
 }

@@ -62,6 +62,26 @@ fn verified(clusters: [&Cluster; 2], message: &[u8]) -> Result<(Option<i32>, Vec
     Ok((output.status.code(), signed.filter_map(told).collect()))
 }
 
+/// The statement in the page of `sealane message proof`, once openssl has checked it as the page says.
+fn signed_statement(cluster: &Cluster, id: &str) -> Result<String> {
+    let folder = tempfile::tempdir()?;
+    let file = |name: &str| folder.path().join(name);
+    let mut proof = cluster.layout.admin();
+    proof.args(["message", "proof", id, "--to"]);
+    tools::run(proof.arg(file("proof.html")))?;
+    let page = std::fs::read_to_string(file("proof.html"))?;
+    for link in page.split("<a download=\"").skip(1) {
+        let (name, rest) = link.split_once('"').context("name of a file")?;
+        let octets = rest.split([',', '"']).nth(2).context("content of a file")?;
+        std::fs::write(file(name), data_encoding::BASE64.decode(octets.as_bytes())?)?;
+    }
+    let how =
+        "pkeyutl -verify -pubin -inkey key.pem -rawin -in statement.txt -sigfile signature.bin";
+    let mut openssl = Command::new("openssl");
+    tools::run(openssl.args(how.split(' ')).current_dir(folder.path()))?;
+    Ok(std::fs::read_to_string(file("statement.txt"))?)
+}
+
 pub(super) async fn trc4_a_message_through_two_clusters_verifies_with_two_keys(
     here: &Cluster,
     there: &Cluster,
@@ -83,7 +103,10 @@ pub(super) async fn trc5_a_host_between_them_is_seen(
     here: &Cluster,
     there: &Cluster,
 ) -> Result<()> {
-    let domain = format!("kind: Domain\nname: {BETWEEN}\nrecipients: any\n");
+    let domain = format!(
+        "kind: Domain\nname: {BETWEEN}\nrecipients: any\n---\n\
+         kind: Access\nname: hosts\nrules: [{{ name: between, to: \"@{BETWEEN}\", then: accept }}]\n"
+    );
     there.apply_policy(&domain).await?;
     here.sink.script().offer_starttls(false);
     let to = format!("ann@{BETWEEN}");
@@ -111,6 +134,12 @@ pub(super) async fn trc5_a_host_between_them_is_seen(
     });
     let shown = shown.await?;
     ensure!(refused(&shown), "{shown}");
+    let signed = signed_statement(here, &id)?;
+    let downgrade = |line: &str| line.starts_with("attempt-reply: ") && line.contains("STARTTLS");
+    ensure!(signed.lines().any(downgrade), "{signed}");
+    for line in ["\nstate: delivered\n", "\nattempt-tls-decision: "] {
+        ensure!(signed.contains(line), "{signed}");
+    }
 
     let changed = taken.replacen("in=submission", "in=submissions", 1);
     ensure!(changed != taken, "{taken}");
@@ -120,8 +149,17 @@ pub(super) async fn trc5_a_host_between_them_is_seen(
         .await?;
     client.quit().await;
     ensure!(reply.code == 250, "{reply}");
-    let found = verified([here, there], &arrived(there, &token).await?)?;
+    let passed_on = String::from_utf8(arrived(there, &token).await?)?;
+    let found = verified([here, there], passed_on.as_bytes())?;
     let expected = ["there: verified", "here: broken"].map(str::to_owned);
     ensure!(found == (Some(1), expected.to_vec()), "{found:?}");
+    let (_, field) = passed_on.split_once("Relay-Trace:").context("field")?;
+    let mut tags = field.split(';').map(str::trim);
+    let id = tags.find_map(|tag| tag.strip_prefix("id=")).context("id")?;
+    let signed = signed_statement(there, id)?;
+    ensure!(
+        signed.contains("\naccess-rule: hosts/between\n"),
+        "{signed}"
+    );
     Ok(())
 }
