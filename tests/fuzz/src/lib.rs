@@ -19,6 +19,7 @@
     reason = "a panic is how a target reports"
 )]
 
+mod certified;
 mod chance;
 mod parsers;
 mod samples;
@@ -68,6 +69,14 @@ pub const TARGETS: &[Target] = &[
     ),
     target("DKIM", parsers::dkim, samples::CONTENT),
     target("signed trace", parsers::trace, samples::CONTENT),
+    target("certified offer", certified::offer, samples::OFFERS),
+    target("reply to an offer", certified::reply, samples::REPLIES),
+    target(
+        "answer of a domain",
+        certified::domain_answer,
+        samples::DOMAIN_ANSWERS,
+    ),
+    target("receipt", certified::receipt, samples::RECEIPTS),
     target("TLS report", parsers::tls_report, samples::REPORTS),
     target("TXT records", parsers::txt_records, samples::TXT),
     target("MTA-STS policy", parsers::sts_policy, samples::STS),

@@ -58,6 +58,22 @@ pub(crate) const TOKENS: &[&[u8]] = &[
     b"{\"keys\":[{\"kty\":\"RSA\",\"n\":\"AQAB\",\"e\":\"AQAB\"},{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"x\":\"AAAA\",\"kid\":\"1\"}]}",
 ];
 
+pub(crate) const DOMAIN_ANSWERS: &[&[u8]] = &[
+    b"sealane-answer/v1\noffer: abababababababababababababababababababababababababababababababab\nanswer: accept\ndomain: b.example\nselector: s1\nkey: iodf/x6zhFFXes1a/uQFRWVo3XyJ4JCGOgVXvHr0nxc=\nsignature: 9UAsm6s16tgny6EBCp5nFpYQOvGN1cxNFUcq8IztjYXIthemxXSL+b29TDppx6AawCuqYg6n2r/Y8xQyS2phCw==\n",
+];
+
+pub(crate) const OFFERS: &[&[u8]] = &[
+    b"Content-Type: multipart/mixed; boundary=a\r\n\r\n--a\r\nContent-Type: text/plain; name=\"offer.txt\"\r\n\r\nYSBub3RlCg==\r\n--a\r\nContent-Type: application/octet-stream; name=message.sealed\n\nAAEC\nAwQF\n--a--\n",
+];
+
+pub(crate) const REPLIES: &[&[u8]] = &[
+    b"In-Reply-To:\r\n <certified.04000000000000000000000000-2@mx.example>\r\n\r\nAccept.\r\n\r\n> abababababababababababababababab\r\n> ABABABABABABABABABABABABABABABAB\r\nREFUSE\r\n",
+];
+
+pub(crate) const RECEIPTS: &[&[u8]] = &[
+    b"{\n  \"format\": \"sealane-certified/v1\",\n  \"offer\": \"sealane-offer/v1\\n\\n\xe2\x80\x94 a AAAAAAAA\\n\",\n  \"answer\": \"\",\n  \"log\": [\n    {\n      \"entry\": \"step: offer\\n\",\n      \"index\": 1,\n      \"path\": [\n        \"ab\"\n      ]\n    }\n  ],\n  \"checkpoint\": \"a\\n2\\nAAAA\\n\",\n  \"key\": \"a+00000000+AQ==\"\n}\n",
+];
+
 pub(crate) const REPORTS: &[&[u8]] = &[
     b"Content-Type: application/tlsrpt+json\r\n\r\n{\"organization-name\":\"a\",\"date-range\":{\"start-datetime\":\"2026-04-01T00:00:00Z\",\"end-datetime\":\"2026-04-01T23:59:59Z\"},\"contact-info\":\"a@a.example\",\"report-id\":\"1\",\"policies\":[{\"policy\":{\"policy-type\":\"sts\",\"policy-string\":[\"version: STSv1\"],\"policy-domain\":\"b.example\",\"mx-host\":[\"*.b.example\"]},\"summary\":{\"total-successful-session-count\":5,\"total-failure-session-count\":1},\"failure-details\":[{\"result-type\":\"certificate-expired\",\"sending-mta-ip\":\"192.0.2.1\",\"receiving-mx-hostname\":\"mx.b.example\",\"failed-session-count\":1}]}]}\r\n",
     b"Content-Type: multipart/report; boundary=a\r\n\r\n--a\r\nContent-Type: application/tlsrpt+gzip\r\nContent-Transfer-Encoding: base64\r\n\r\nH4sIAAAAAAAAA6uuBQBDv6ajAgAAAA==\r\n--a--\r\n",

@@ -1,0 +1,71 @@
+//! What strangers send in a certified delivery.
+use sealane_evidence::{
+    Hash, Keys, SigningKey,
+    certified::{DomainAnswer, Letter, Offer, Proof, answered, parse_tx, tx, verify, word},
+};
+use std::sync::LazyLock;
+
+/// The offer that the samples answer.
+const OFFER: Hash = [0xab; 32];
+
+pub(crate) fn offer(octets: &[u8]) {
+    let Some((note, sealed)) = Letter::read(octets) else {
+        return;
+    };
+    assert_eq!(Offer::parse(&note), None);
+    let again = Letter {
+        files: vec![
+            ("offer.txt", note.clone().into_bytes()),
+            ("message.sealed", sealed.clone()),
+        ],
+        ..Default::default()
+    };
+    assert_eq!(Letter::read(again.write().as_bytes()), Some((note, sealed)));
+}
+
+pub(crate) fn reply(octets: &[u8]) {
+    if let Some((id, recipient)) = answered(octets) {
+        assert_eq!(parse_tx(&tx(id, recipient)), Some((id, recipient)));
+    }
+    let text = String::from_utf8_lossy(octets);
+    if let Some(accepts) = word(&text, &OFFER) {
+        let said = if accepts { "accept" } else { "refuse" };
+        assert!(text.to_ascii_lowercase().contains(said));
+    }
+    assert_eq!(word(&text, &[0x5c; 32]), None, "it answers another offer");
+}
+
+pub(crate) fn domain_answer(octets: &[u8]) {
+    let text = String::from_utf8_lossy(octets);
+    if let Some(answer) = DomainAnswer::parse(&text) {
+        assert!(text.starts_with(&answer.unsigned()));
+        answer.speaks_for("bob@b.example");
+    }
+}
+
+pub(crate) fn receipt(octets: &[u8]) {
+    static KEYS: LazyLock<Keys> = LazyLock::new(|| {
+        let key = SigningKey::new("a", &[3; 32]).unwrap();
+        Keys::from(key.public().clone())
+    });
+    if let Ok(proof) = Proof::read(octets) {
+        assert_eq!(Proof::read(proof.write().as_bytes()).as_ref(), Ok(&proof));
+        assert!(verify(&proof, &KEYS, |_, _, _| Ok((String::new(), true))).is_err());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples;
+
+    #[test]
+    fn the_samples_of_certified_mail_pass_their_parsers() {
+        let text = |samples: &[&[u8]]| String::from_utf8(samples[0].to_vec()).unwrap();
+        assert!(Letter::read(samples::OFFERS[0]).is_some());
+        assert!(answered(samples::REPLIES[0]).is_some());
+        assert_eq!(word(&text(samples::REPLIES), &OFFER), Some(true));
+        assert!(DomainAnswer::parse(&text(samples::DOMAIN_ANSWERS)).is_some());
+        Proof::read(samples::RECEIPTS[0]).unwrap();
+    }
+}
