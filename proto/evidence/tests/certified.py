@@ -9,18 +9,18 @@ said = lambda text: dict(line.split(": ", 1) for line in text.splitlines()[1:])
 seconds = lambda date: datetime.datetime.fromisoformat(date.replace("Z", "+00:00")).timestamp()
 
 def check_signature(key, text, signature):
-    how = "pkeyutl -verify -pubin -keyform DER -inkey key -rawin -in text -sigfile signature"
-    if not key.startswith(FRAME):
-        how = "dgst -sha256 -keyform DER -verify key -signature signature text"
+    how = ("pkeyutl -verify -pubin -keyform DER -inkey key -rawin -in text -sigfile signature" if key.startswith(FRAME)
+           else "dgst -sha256 -keyform DER -verify key -signature signature text")
     with tempfile.TemporaryDirectory() as folder:
         for name, octets in (("key", key), ("text", text), ("signature", signature)):
             open(f"{folder}/{name}", "wb").write(octets)
         assert subprocess.run(["openssl", *how.split()], cwd=folder, capture_output=True).returncode == 0
 
 def open_note(note):
-    text, name, signature = re.fullmatch("(.*\n)\n\u2014 (\\S+) (\\S+)\n", note, re.S).groups()
-    signature = base64.b64decode(signature)
+    text, name, written = re.fullmatch("(.*\n)\n\u2014 (\\S+) (\\S+)\n", note, re.S).groups()
+    signature = base64.b64decode(written)
     signer = f"{name}+{signature[:4].hex()}"
+    assert base64.b64encode(signature).decode() == written
     check_signature(FRAME + keys[signer], text.encode(), signature[4:])
     return text, signer
 
@@ -33,12 +33,10 @@ def climb(leaf, at, last, path):  # RFC 9162 section 2.1.3.2
     return leaf if last == 0 else None
 
 proof = json.load(open(sys.argv[1], encoding="utf-8"))
-keys = [line.strip().split("+", 2) for line in open(sys.argv[2]) if line.strip() and line[0] != "#"]
-keys = {f"{name}+{number}": base64.b64decode(key)[1:] for name, number, key in keys}
+keys = {name: base64.b64decode(key)[1:] for name, key in re.findall(r"(?m)^([^#+\s]+\+\w+)\+(\S+)", open(sys.argv[2]).read())}
 (text, signer), (head, witness) = open_note(proof["offer"]), open_note(proof["checkpoint"])
-offer, offer_id = said(text), sha(text.encode())
-assert signer == witness == offer["log"]
-_, size, top = head.splitlines()
+offer, offer_id, (_, size, top) = said(text), sha(text.encode()), head.splitlines()
+assert proof["format"] == "sealane-certified/v1" and "key" in proof and signer == witness == offer["log"]
 for step in proof["log"]:
     path = map(bytes.fromhex, step["path"])
     assert climb(sha(b"\0", step["entry"].encode()), step["index"], int(size) - 1, path) == base64.b64decode(top)
@@ -57,7 +55,6 @@ if proof["answer"].startswith("sealane-answer/"):
 else:
     print(proof["answer"], end="")
 header, _, body = (b"\r\n" + open(sys.argv[3], "rb").read()).partition(b"\r\n\r\n")
-fields = [field.split(b":", 1) for field in re.split(rb"\n(?![ \t])", header) if b":" in field]
-fields = [(n.strip().lower(), b" ".join(text.split())) for n, text in fields if n.strip().lower() in CONTENT]
-fields = b"".join(name + b":" + text + b"\n" for name, text in fields)
+fields = [(n.strip().lower(), text) for n, text in re.findall(rb"\n([^:\n]*):(.*(?:\n[ \t].*)*)", header)]
+fields = b"".join(n + b":" + b" ".join(re.findall(rb"[^ \t\r\n]+", text)) + b"\n" for n, text in fields if n in CONTENT)
 assert sha(sha(b"sealane-salt/v1\n", key), sha(fields), sha(body.rstrip(b"\r\n"))).hex() == offer["content"]

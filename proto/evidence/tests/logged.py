@@ -33,8 +33,9 @@ head, signatures = proof["checkpoint"].rsplit("\n\n", 1)
 head += "\n"
 of_log, cosigned = False, []
 for line in signatures.splitlines():
-    _, name, signature = line.split(" ")
-    signature = base64.b64decode(signature)
+    dash, name, written = line.split(" ")
+    signature = base64.b64decode(written)
+    assert dash == "\u2014" and base64.b64encode(signature).decode() == written
     signer = f"{name}+{signature[:4].hex()}"
     key = keys.get(signer, b"\0")
     if key[0] == 1:

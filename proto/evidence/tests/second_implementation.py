@@ -17,17 +17,17 @@ def signed_by(key, text, signature):
             with open(f"{folder}/{name}", "wb") as file:
                 file.write(octets)
         return subprocess.run(
-            ["openssl", "pkeyutl", "-verify", "-pubin", "-keyform", "DER", "-inkey", f"{folder}/key", "-rawin",
-             "-in", f"{folder}/text", "-sigfile", f"{folder}/signature"], capture_output=True).returncode == 0
+            "openssl pkeyutl -verify -pubin -keyform DER -inkey key -rawin -in text -sigfile signature".split(),
+            cwd=folder, capture_output=True).returncode == 0
 
 
 def holds(value, below, key):
-    text, mark, signature = value.rpartition(b";s=")
+    text, mark, written = value.rpartition(b";s=")
     try:
-        signature = base64.b64decode(signature, validate=True)
+        signature = base64.b64decode(written)
     except ValueError:
         return False
-    if not signed_by(key, b"relay-trace:" + text + mark, signature):
+    if base64.b64encode(signature) != written or not signed_by(key, b"relay-trace:" + text + mark, signature):
         return False
     tags = dict(tag.split("=", 1) for tag in text.decode().split(";"))
     header, _, body = (b"\r\n" + below).partition(b"\r\n\r\n")

@@ -13,6 +13,43 @@ use std::{fs, path::Path, process::Command, sync::Arc};
 const CONTENT: &str = "Received: from a by b; Tue, 14 Nov 2023 22:13:00 +0000\r\nFrom: ann@a.example\r\n\
     Subject: The\r\n contract\r\n\r\nI agree.\r\n\r\n";
 
+/// Each file that differs in the lowest bit of one octet from `files[changed]`, with what the program makes of it: its exit
+/// status, and how many lines it prints.
+fn every_octet(
+    folder: &Path,
+    program: &str,
+    files: &[(&str, &[u8])],
+    changed: usize,
+) -> Vec<(Vec<u8>, String)> {
+    let tests = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests"));
+    let (name, octets) = files[changed];
+    let mut run = Command::new("python3");
+    run.current_dir(folder).arg(tests.join("every_octet.py"));
+    run.arg(name).arg(tests.join(program));
+    for (name, octets) in files {
+        fs::write(folder.join(name), octets).unwrap();
+        run.arg(name);
+    }
+    let run = run.output().expect("python3 and openssl are installed");
+    let said = String::from_utf8(run.stdout).unwrap();
+    let errors = String::from_utf8_lossy(&run.stderr);
+    assert_eq!(said.lines().count(), octets.len(), "{errors}");
+    let flipped = |(at, verdict): (usize, &str)| {
+        let mut changed = octets.to_vec();
+        changed[at] ^= 1;
+        (changed, verdict.to_owned())
+    };
+    said.lines().enumerate().map(flipped).collect()
+}
+
+fn exit(status: Status) -> i32 {
+    match status {
+        Status::Verified => 0,
+        Status::Broken => 1,
+        Status::Claimed => 2,
+    }
+}
+
 /// Exit status of the other program.
 fn other(folder: &Path, message: &[u8], keys: &str) -> Option<i32> {
     let (file, trusted) = (folder.join("message"), folder.join("keys"));
@@ -46,21 +83,17 @@ fn trc8_a_second_implementation_agrees() {
     let folder = tempfile::tempdir().unwrap();
     let agree = |message: &[u8]| {
         let status = verify(message, &keys).status();
-        let exit = match status {
-            Status::Verified => 0,
-            Status::Broken => 1,
-            Status::Claimed => 2,
-        };
+        let exit = exit(status);
         let text = String::from_utf8_lossy(message);
         assert_eq!(other(folder.path(), message, &line), Some(exit), "{text}");
         status
     };
     assert_eq!(agree(&message), Status::Verified);
-    // In every part of field and message, and few enough to be quick.
-    for at in (0..message.len()).step_by(61) {
-        let mut changed = message.clone();
-        changed[at] ^= 1;
-        assert_ne!(agree(&changed), Status::Verified);
+    let files = [("message", &message[..]), ("keys", line.as_bytes())];
+    for (changed, others) in every_octet(folder.path(), "second_implementation.py", &files, 0) {
+        let (ours, text) = (verify(&changed, &keys), String::from_utf8_lossy(&changed));
+        assert_ne!(ours.status(), Status::Verified, "{text}");
+        assert_eq!(format!("{} 0", exit(ours.status())), others, "{text}");
     }
     let begun = seal.field("0abc", &Covered::new(&CONTENT.as_bytes()[..100], false));
     assert_eq!(
@@ -136,14 +169,27 @@ fn a_second_implementation_says_who_cosigned() {
     let folder = tempfile::tempdir().unwrap();
     let other = |file: &[u8]| other_on_proof(folder.path(), [&message, file, trusted.as_bytes()]);
     assert_eq!(other(&file), Some(expected));
-    // In every part of the proof, and few enough to be quick.
-    for at in (5..file.len()).step_by(97) {
-        let mut changed = file.clone();
-        changed[at] ^= 1;
+    let files = [
+        ("message", &message[..]),
+        ("proof", &file[..]),
+        ("keys", trusted.as_bytes()),
+    ];
+    for (changed, others) in every_octet(folder.path(), "logged.py", &files, 1) {
         let ours = serde_json::from_slice::<proof::File>(&changed).ok();
         let ours = ours.and_then(|file| proof::check_hop(&hop, &file.proof()?, &keys));
         let ours = ours.map(|shown| shown.cosigned.len());
-        let others = other(&changed).map(|said| said.lines().count());
+        let others = others.strip_prefix("0 ").map(|n| n.parse().unwrap());
         assert_eq!(ours, others, "{}", String::from_utf8_lossy(&changed));
+    }
+}
+
+#[test]
+fn a_second_implementation_has_at_most_60_lines() {
+    for program in [
+        include_str!("second_implementation.py"),
+        include_str!("logged.py"),
+        include_str!("certified.py"),
+    ] {
+        assert!(program.lines().count() <= 60, "{program}");
     }
 }

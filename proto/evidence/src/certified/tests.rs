@@ -324,10 +324,23 @@ fn certm11_a_stranger_with_openssl_and_python_agrees() {
     let file = received().write().into_bytes();
     assert_eq!(agrees(&file, MESSAGE), (true, String::new()));
     assert!(!agrees(&file, b"Subject: Other\r\n\r\nText\r\n").0);
-    // In every part of the file, and few enough to be quick.
-    for at in (90..file.len()).step_by(331) {
-        let mut changed = file.clone();
-        changed[at] ^= 1;
-        assert!(!agrees(&changed, MESSAGE).0, "octet {at}");
+    let good = [file, MESSAGE.to_vec()];
+    let paths = [save("receipt", &good[0]), save("m", &good[1])];
+    let driver = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/every_octet.py");
+    for (n, path) in paths.iter().enumerate() {
+        let mut python = std::process::Command::new("python3");
+        python.arg(driver).arg(path).arg(script);
+        let output = python.args([&paths[0], &keys, &paths[1]]).output().unwrap();
+        let said = String::from_utf8(output.stdout).unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(said.lines().count(), good[n].len(), "{errors}");
+        for (at, others) in said.lines().enumerate() {
+            let mut changed = good.clone();
+            changed[n][at] ^= 1;
+            let found = Proof::read(&changed[0]).and_then(|proof| check(&proof));
+            let ours = found.is_ok_and(|found| found.is_about(&changed[1]) == Some(true));
+            let text = String::from_utf8_lossy(&changed[n]);
+            assert_eq!(ours, others.starts_with("0 "), "octet {at}: {text}");
+        }
     }
 }
