@@ -10,6 +10,7 @@ mod check;
 mod condition;
 mod findings;
 mod limit;
+mod postponed;
 mod rule;
 mod shadow;
 mod yaml;
@@ -17,6 +18,7 @@ mod yaml;
 pub(crate) use check::check;
 pub use findings::{Findings, Lookup};
 pub use limit::{Newcomer, Tally};
+pub use postponed::Postponed;
 pub(crate) use rule::Rule;
 pub(crate) use shadow::hints;
 pub(crate) use yaml::YamlAccess;
@@ -103,10 +105,17 @@ impl PolicySnapshot {
     ///
     /// A failure of DNS never refuses mail for good (RFC 2505 section 2.13): what cannot be looked
     /// up counts as not found, and a refusal that may be due to that is temporary.
-    pub fn access(&self, facts: &Facts<'_>, known: &Findings) -> Access {
+    ///
+    /// Rules that ask for checks of the message are passed over, and are given back.
+    pub fn access(&self, facts: &Facts<'_>, known: &Findings) -> (Access, Postponed) {
+        let mut postponed = Postponed::default();
+        (self.first_rule(facts, known, &mut postponed), postponed)
+    }
+
+    fn first_rule(&self, facts: &Facts<'_>, known: &Findings, postponed: &mut Postponed) -> Access {
         // A rule that takes mail might have fitted.
         let mut in_doubt = false;
-        for rule in self.access_rules() {
+        for (place, rule) in self.access_rules().iter().enumerate() {
             if !rule.may_fit(facts) || rule.spares(facts) {
                 continue;
             }
@@ -116,6 +125,10 @@ impl PolicySnapshot {
                 return Access::Needs { rule, lookups };
             }
             let unclear = rule.lookups().iter().any(|l| known.is_unclear(l));
+            if rule.needs_message() && rule.fields_fit(known) {
+                postponed.add((place, rule), (facts, known), (unclear, in_doubt));
+                continue;
+            }
             match rule.fits(facts, known) {
                 Ok(true) if limit::is_limit(rule.said()) => {
                     if let Some(access) = limited(rule, facts, known) {
@@ -124,10 +137,7 @@ impl PolicySnapshot {
                 }
                 Ok(true) => return Access::Ruled(rule.ruling(unclear || in_doubt)),
                 Ok(false) => in_doubt |= unclear && !rule.refuses(),
-                Err(why) => {
-                    let text = format!("Rule {} cannot decide: {why}", rule.key());
-                    return refuse(rule.key(), 451, (4, 3, 5), &text);
-                }
+                Err(why) => return Access::Ruled(rule.undecided(&why)),
             }
         }
         self.domain_check(facts, known, in_doubt)

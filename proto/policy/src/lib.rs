@@ -35,7 +35,7 @@ mod warm_up;
 mod words;
 mod yaml;
 
-pub use access::{Access, Decision, Facts, Findings, Lookup, Newcomer, Ruling, Tally};
+pub use access::{Access, Decision, Facts, Findings, Lookup, Newcomer, Postponed, Ruling, Tally};
 pub use admission::{Door, Taken};
 pub use aliases::TooManyMailboxes;
 pub use certificates::ShownCertificate;

@@ -13,7 +13,7 @@ use crate::{
 use anyhow::Context;
 use bytes::Bytes;
 use sealane_mail_checks::{Checker, Evidence, Finding, Hook, Mail, Session, Verdict};
-use sealane_policy::DmarcRule;
+use sealane_policy::{Decision, DmarcRule, PolicySnapshot, Postponed};
 use sealane_smtp::server::Listener;
 use sealane_types::Reply;
 use std::{sync::Arc, time::Duration};
@@ -47,6 +47,11 @@ impl Inspector {
             metrics,
         })
     }
+
+    /// Whether SPF, DKIM, DMARC and ARC are checked of mail that comes here.
+    pub(super) fn checks(&self, listener: Listener) -> bool {
+        listener == Listener::Mx && self.checker.is_some()
+    }
 }
 
 /// Of one message.
@@ -58,6 +63,8 @@ pub(super) struct Inspection {
     session: Session,
     mail: Mail,
     rule: DmarcRule,
+    /// Access rules that ask for the results, and the policy that has them.
+    postponed: (Postponed, Arc<PolicySnapshot>),
     budget: BodyBudget,
     paid: Option<Paid>,
     /// Octets of the header that are free or paid for.
@@ -74,7 +81,7 @@ impl Inspection {
     ) -> Option<Self> {
         let inspector = inspector?;
         let is_stranger = peer.listener == Listener::Mx;
-        let evidence = (is_stranger && inspector.checker.is_some()).then(Evidence::default);
+        let evidence = inspector.checks(peer.listener).then(Evidence::default);
         if evidence.is_none() && !inspector.hooks.iter().any(|(_, all)| is_stranger || *all) {
             return None;
         }
@@ -102,6 +109,7 @@ impl Inspection {
                 ..Mail::default()
             },
             rule: t.dmarc.clone().unwrap_or_default(),
+            postponed: (t.postponed.clone(), t.policy.clone()),
             budget: budget.clone(),
             paid: None,
             covered: FREE,
@@ -147,6 +155,14 @@ impl Inspection {
                 return Err(Failed {
                     reply,
                     why: Refusal::Authentication,
+                });
+            }
+            let (rules, policy) = &self.postponed;
+            let ruling = rules.ruling(policy, &report.facts.named());
+            if let Some(Decision::Refuse(reply)) = ruling.map(|r| r.decision) {
+                return Err(Failed {
+                    reply,
+                    why: Refusal::Access,
                 });
             }
             self.mail.facts = report.facts;

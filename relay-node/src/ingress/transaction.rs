@@ -5,7 +5,7 @@ use super::{
     intake::Intake,
     timing::Timing,
 };
-use sealane_policy::{DmarcRule, Findings, PolicySnapshot};
+use sealane_policy::{DmarcRule, Findings, PolicySnapshot, Postponed};
 use sealane_smtp::{MailParameters, RcptParameters, server::Listener, xtext};
 use sealane_types::{MAX_RECIPIENTS, Mailbox, Returned, ReversePath, TlsFacts};
 use sealane_wire::v1;
@@ -56,6 +56,8 @@ pub(super) struct Transaction {
     pub(super) intake: Option<Intake>,
     /// What Access rules asked for.
     pub(super) findings: Findings,
+    /// Those that are judged after the final dot: the same for all recipients.
+    pub(super) postponed: Postponed,
     /// Those that let recipients pass.
     pub(super) access_rules: BTreeSet<String>,
 }
@@ -98,6 +100,7 @@ impl Transaction {
             dmarc: None,
             intake: None,
             findings: Findings::default(),
+            postponed: Postponed::default(),
             access_rules: BTreeSet::new(),
         }
     }

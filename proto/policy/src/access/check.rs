@@ -104,9 +104,7 @@ fn rule(x: &v1::AccessRule) -> Result<(), FieldError> {
     }
     lists(x)?;
     rate(x)?;
-    Condition::parse(&x.condition)
-        .map(drop)
-        .or_else(|e| err("if", e))?;
+    condition(x)?;
     let printable = x.text.bytes().all(|b| (0x20..0x7f).contains(&b));
     if !printable || x.text.len() > LONGEST_TEXT {
         let why = format!(
@@ -131,6 +129,24 @@ fn rule(x: &v1::AccessRule) -> Result<(), FieldError> {
         ),
         _ => Ok(()),
     }
+}
+
+fn condition(x: &v1::AccessRule) -> Result<(), FieldError> {
+    match Condition::parse(&x.condition) {
+        Err(e) => return err("if", e),
+        Ok(Some(condition)) if condition.needs_message() => {}
+        Ok(_) => return Ok(()),
+    }
+    if x.rate.is_some() || matches!(x.then(), Decision::Slow | Decision::Greylist) {
+        let why = "spf, dkim, dmarc and arc go with accept, tempfail or reject, and without a rate";
+        return err("if", why);
+    }
+    if x.listener().any(|l| l == Listener::Submission) {
+        let why =
+            "spf, dkim, dmarc and arc are for listener: mx, because submissions are not checked";
+        return err("if", why);
+    }
+    Ok(())
 }
 
 fn rate(x: &v1::AccessRule) -> Result<(), FieldError> {

@@ -27,7 +27,7 @@ const PATTERN_SIZE: usize = 1 << 16;
 const MOST_NAMES: usize = 100;
 
 /// What a condition can read.
-const FACTS: [&str; 11] = [
+const FACTS: [&str; 15] = [
     "client",
     "clientName",
     "helo",
@@ -39,11 +39,20 @@ const FACTS: [&str; 11] = [
     "certificate",
     "certificateNames",
     "submitter",
+    "spf",
+    "dkim",
+    "dmarc",
+    "arc",
 ];
+/// Those of them that are results of checks of the message.
+const RESULTS: [&str; 4] = ["spf", "dkim", "dmarc", "arc"];
 /// What it can call. Operators have names that begin with no letter.
 const FUNCTIONS: [&str; 5] = ["size", "contains", "startsWith", "endsWith", "matches"];
 
 static LANGUAGE: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
+
+/// What a condition reads at RCPT, by name.
+pub(super) type Values = Vec<(&'static str, Value)>;
 
 /// A condition that was checked.
 pub(super) struct Condition {
@@ -125,10 +134,35 @@ impl Condition {
         self.reads.contains(fact)
     }
 
+    /// Whether it looks at results of checks of the message.
+    pub(super) fn needs_message(&self) -> bool {
+        RESULTS.iter().any(|name| self.reads(name))
+    }
+
+    pub(super) fn values(&self, facts: &Facts<'_>, known: &Findings) -> Values {
+        let names = self.reads.iter().filter(|name| !RESULTS.contains(name));
+        names
+            .map(|name| (*name, value(name, facts, known)))
+            .collect()
+    }
+
     pub(super) fn holds(&self, facts: &Facts<'_>, known: &Findings) -> Result<bool, String> {
+        self.holds_for(&self.values(facts, known), &[])
+    }
+
+    /// A check that `results` lacks has found "none".
+    pub(super) fn holds_for(
+        &self,
+        values: &Values,
+        results: &[(&str, &str)],
+    ) -> Result<bool, String> {
         let mut context = Context::with_env(LANGUAGE.clone());
-        for name in &self.reads {
-            context.add_variable_from_value(*name, value(name, facts, known));
+        for (name, value) in values {
+            context.add_variable_from_value(*name, value.clone());
+        }
+        for name in RESULTS.into_iter().filter(|name| self.reads(name)) {
+            let found = results.iter().find(|(check, _)| *check == name);
+            context.add_variable_from_value(name, found.map_or("none", |(_, result)| *result));
         }
         match context.resolve(&self.expression) {
             Ok(Value::Bool(holds)) => Ok(holds),

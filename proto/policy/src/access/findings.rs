@@ -1,5 +1,4 @@
-//! What rules ask for and a relay has to look up. Results of other checks of mail have their place
-//! here too.
+//! What rules ask for and a relay has to look up.
 use super::{EXISTS, MISSING, NO_MAIL, Newcomer, Tally};
 use std::{collections::BTreeMap, fmt};
 

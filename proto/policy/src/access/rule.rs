@@ -78,6 +78,15 @@ impl Rule {
         &self.lookups
     }
 
+    pub(super) fn condition(&self) -> Option<&Condition> {
+        self.condition.as_deref()
+    }
+
+    /// Whether it asks for what is known only after the final dot.
+    pub(super) fn needs_message(&self) -> bool {
+        self.condition().is_some_and(Condition::needs_message)
+    }
+
     pub(super) fn refuses(&self) -> bool {
         use access_rule::Decision::{Greylist, Reject, Tempfail};
         matches!(self.said.then(), Reject | Tempfail | Greylist)
@@ -139,20 +148,20 @@ impl Rule {
 
     /// Whether the rest fits too, once everything is looked up.
     pub(super) fn fits(&self, facts: &Facts<'_>, known: &Findings) -> Result<bool, String> {
+        if !self.fields_fit(known) {
+            return Ok(false);
+        }
+        self.condition().map_or(Ok(true), |c| c.holds(facts, known))
+    }
+
+    /// The same without its condition.
+    pub(super) fn fields_fit(&self, known: &Findings) -> bool {
         let said = &self.said;
         let hosts = known.all(&Lookup::ClientName);
         let named = |pattern: &String| hosts.iter().any(|host| names(pattern, host));
-        if !(said.client_name.is_empty() || said.client_name.iter().any(named)) {
-            return Ok(false);
-        }
-        if !said.from_domain.is_empty() && said.from_domain != known.first(&Lookup::FromDomain) {
-            return Ok(false);
-        }
-        if !self.lists.is_empty() && self.score(known) < said.score {
-            return Ok(false);
-        }
-        let condition = self.condition.as_ref();
-        condition.map_or(Ok(true), |c| c.holds(facts, known))
+        (said.client_name.is_empty() || said.client_name.iter().any(named))
+            && (said.from_domain.is_empty() || said.from_domain == known.first(&Lookup::FromDomain))
+            && (self.lists.is_empty() || self.score(known) >= said.score)
     }
 
     /// What the lists weigh together that have the client's address.
@@ -172,6 +181,15 @@ impl Rule {
             }
         });
         weights.fold(0, u32::saturating_add)
+    }
+
+    /// What the client hears if the condition fails.
+    pub(super) fn undecided(&self, why: &str) -> Ruling {
+        let text = format!("Rule {} cannot decide: {why}", self.key);
+        Ruling {
+            rule: self.key.clone(),
+            decision: Decision::Refuse(Reply::new(451, (4, 3, 5), text)),
+        }
     }
 
     /// What it decides; `in_doubt`: because DNS did not answer, perhaps.

@@ -28,6 +28,15 @@ fn ask<'a>(
     known: &Findings,
     change: impl FnOnce(&mut Facts<'a>),
 ) -> Access {
+    ask_all(policy, known, change).0
+}
+
+/// The same, with the rules that wait for the message.
+fn ask_all<'a>(
+    policy: &PolicySnapshot,
+    known: &Findings,
+    change: impl FnOnce(&mut Facts<'a>),
+) -> (Access, Postponed) {
     let mut facts = Facts {
         door: Door::Mx,
         client: "192.0.2.7".parse().ok(),
@@ -116,7 +125,7 @@ fn documents_are_asked_by_their_order_and_then_by_name() {
 }
 
 #[test]
-fn every_condition_has_to_fit() {
+fn spam7_every_condition_has_to_fit() {
     let one = |fields: &str| rules(&format!("  - {{ name: r, {fields}, then: reject }}\n"));
     let shown = ShownCertificate {
         key: "ab".repeat(32),
@@ -284,6 +293,67 @@ fn postmasters_are_reached_unless_a_rule_names_them() {
 }
 
 #[test]
+fn rules_about_checks_of_the_message_keep_their_place_in_the_order() {
+    let policy = rules(
+        "  - { name: friend, helo: friend.example, then: accept }
+  - { name: sealed, if: \"arc == 'pass'\", then: accept }
+  - { name: other, client: 198.51.100.1, if: \"dkim == 'none'\", then: reject }
+  - { name: forged, if: \"spf != 'pass' && helo != 'list.example'\", then: reject }
+  - { name: rest, helo: .example, then: accept }
+  - { name: weak, if: \"dmarc == 'fail'\", then: tempfail }\n",
+    );
+    let fail = ("spf", "fail");
+    let weak = [("spf", "pass"), ("dmarc", "fail")];
+    for (helo, results, expected) in [
+        ("client.example", &[fail][..], ("a/forged", 550)),
+        ("friend.example", &[fail], ("", 250)),
+        ("list.example", &[fail], ("", 250)),
+        (
+            "client.example",
+            &[fail, ("arc", "pass")],
+            ("a/sealed", 250),
+        ),
+        ("client.example", &weak, ("", 250)),
+        ("client.test", &weak, ("a/weak", 450)),
+        // DNS did not answer the rule itself, or one that might have let the message pass.
+        ("client.example", &[("spf", "temperror")], ("a/forged", 451)),
+        (
+            "a.example",
+            &[fail, ("arc", "temperror")],
+            ("a/forged", 451),
+        ),
+        (
+            "a.example",
+            &[fail, ("dkim", "temperror")],
+            ("a/forged", 550),
+        ),
+    ] {
+        let (access, postponed) = ask_all(&policy, &Findings::default(), |f| f.helo = helo);
+        assert_eq!(decided(access).1, 250, "{helo}");
+        let ruling = postponed.ruling(&policy, results);
+        let (rule, code) = decided(ruling.map_or(Access::Open, Access::Ruled));
+        assert_eq!((rule.as_str(), code), expected, "{helo} {results:?}");
+    }
+}
+
+#[test]
+fn recipients_differ_after_the_final_dot_only_where_a_rule_tells_them_apart() {
+    let ann = Mailbox::parse("ann@served.example").unwrap();
+    for (fields, same) in [
+        ("if: \"spf == 'fail'\"", true),
+        ("to: '@served.example', if: \"spf == 'fail'\"", true),
+        ("to: ann@served.example, if: \"spf == 'fail'\"", false),
+        ("if: \"spf == 'fail' && to.startsWith('a')\"", false),
+    ] {
+        let policy = rules(&format!("  - {{ name: r, {fields}, then: reject }}\n"));
+        let for_ann = ask_all(&policy, &Findings::default(), |f| f.to = &ann).1;
+        let for_bob = ask_all(&policy, &Findings::default(), |_| {}).1;
+        assert_eq!(for_ann.rules(&policy), ["a/r"]);
+        assert_eq!(for_ann == for_bob, same, "{fields}");
+    }
+}
+
+#[test]
 fn replies_name_the_rule() {
     let reply = |then: &str| {
         let policy = rules(&format!("  - {{ name: r, then: {then} }}\n"));
@@ -346,6 +416,16 @@ fn a_rule_that_cannot_be_meant_is_refused_with_the_way_out() {
         ),
         ("per: client, then: slow", "there is none"),
         ("delay: 2d, then: greylist", "from 1s to 1d"),
+        ("if: \"spf == 'fail'\", then: slow", "go with accept"),
+        ("if: \"arc == 'fail'\", then: greylist", "go with accept"),
+        (
+            "if: \"dkim == 'none'\", rate: 5/1h, then: tempfail",
+            "without a rate",
+        ),
+        (
+            "if: \"dmarc == 'fail'\", listener: submission, then: reject",
+            "submissions are not checked",
+        ),
         ("client: 10.0.0.1", "then"),
     ] {
         let error = parsed(&format!("{start}{fields} }}\n"))

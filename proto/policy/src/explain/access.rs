@@ -26,10 +26,11 @@ pub(super) fn ask(
     if let Some(name) = &question.client_name {
         known.add(Lookup::ClientName, Some(vec![name.clone()]));
     }
-    loop {
-        match policy.access(&facts, &known) {
-            Access::Open => return (None, not_asked),
-            Access::Ruled(ruling) => return (Some(ruling), not_asked),
+    let (ruling, postponed) = loop {
+        let (access, postponed) = policy.access(&facts, &known);
+        match access {
+            Access::Open => break (None, postponed),
+            Access::Ruled(ruling) => break (Some(ruling), postponed),
             Access::Needs { rule, lookups } => {
                 for lookup in lookups {
                     not_asked.push(format!("{lookup}, for rule {rule}"));
@@ -37,5 +38,9 @@ pub(super) fn ask(
                 }
             }
         }
+    };
+    for rule in postponed.rules(policy) {
+        not_asked.push(format!("checks of the message, for rule {rule}"));
     }
+    (ruling, not_asked)
 }

@@ -4,9 +4,9 @@ use crate::{
     ingress::{gatekeeper, look_up::look_up, stream::Stream, transaction::Transaction},
     metrics::Refusal,
 };
-use sealane_policy::{Access, Decision, Facts, Ruling, ShownCertificate};
+use sealane_policy::{Access, Decision, Facts, Postponed, Ruling, ShownCertificate};
 use sealane_smtp::{RcptParameters, server::Verdict};
-use sealane_types::Mailbox;
+use sealane_types::{Mailbox, Reply};
 use std::{net::IpAddr, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -44,7 +44,7 @@ impl Connection {
             Ok(taken) => taken,
             Err(refused) => return Ok(Err(refused)),
         };
-        let ruling = self.ruling(t, &taken.named, stream).await?;
+        let (ruling, postponed) = self.ruling(t, &taken.named, stream).await?;
         let (rule, decision) = ruling.map(|r| (r.rule, r.decision)).unzip();
         match decision {
             None | Some(Decision::Accept) => {}
@@ -56,6 +56,19 @@ impl Connection {
                 return Ok(Err(gatekeeper::Refused { reply, why }));
             }
         }
+        let postponed = match &self.context.inspector {
+            Some(inspector) if inspector.checks(self.listener) => postponed,
+            _ => Postponed::default(),
+        };
+        // One reply would have to say yes and no.
+        if !t.recipients.is_empty() && t.postponed != postponed {
+            let text = "This recipient has other rules than the one before, send to it separately";
+            return Ok(Err(gatekeeper::Refused {
+                reply: Reply::new(452, (4, 5, 3), text),
+                why: Refusal::Recipient,
+            }));
+        }
+        t.postponed = postponed;
         if let Err(refused) = self.exists(t, &taken.named, stream).await? {
             return Ok(Err(refused));
         }
@@ -90,7 +103,7 @@ impl Connection {
         t: &mut Transaction,
         to: &Mailbox,
         stream: &mut Stream,
-    ) -> Result<Option<Ruling>, Over> {
+    ) -> Result<(Option<Ruling>, Postponed), Over> {
         let client = self.client();
         loop {
             let facts = Facts {
@@ -104,9 +117,10 @@ impl Connection {
                 submitter: self.session.submitter(),
                 checks_domains: self.context.checks_domains(),
             };
-            let lookups = match t.policy.access(&facts, &t.findings) {
-                Access::Open => return Ok(None),
-                Access::Ruled(ruling) => return Ok(Some(ruling)),
+            let (access, postponed) = t.policy.access(&facts, &t.findings);
+            let lookups = match access {
+                Access::Open => return Ok((None, postponed)),
+                Access::Ruled(ruling) => return Ok((Some(ruling), postponed)),
                 Access::Needs { lookups, .. } => lookups,
             };
             self.flush(stream).await?;

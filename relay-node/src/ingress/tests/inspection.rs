@@ -87,6 +87,59 @@ async fn forged_mail_is_refused_whatever_its_length_unless_its_recipient_only_ob
     assert_eq!(client.say("RCPT TO:<bob@lenient.example>").await, 452);
 }
 
+const RULES: &str = "\
+kind: Domain
+name: served.example
+---
+kind: Access
+name: a
+rules:
+  - { name: desk, to: abuse@served.example, then: accept }
+  - { name: forged, if: \"spf == 'fail' && dkim != 'pass'\", then: reject, text: Sign it }
+";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_about_spf_decides_after_the_final_dot_unless_an_earlier_one_accepts() {
+    let relay = relay(Vec::new()).await;
+    relay.obey(RULES);
+    let mut client = relay.mx().await;
+    let (bank, other) = ("ann@bank.example", "x@client.example");
+    let refused = "550 5.7.1 Sign it (rule a/forged)";
+    for (from, to, octets, said) in [
+        (bank, "bob@served.example", 100, refused),
+        (bank, "bob@served.example", 3 << 20, refused),
+        (other, "bob@served.example", 100, "250"),
+        (bank, "abuse@served.example", 100, "250"),
+        (bank, "postmaster@served.example", 100, "250"),
+    ] {
+        // DMARC has nothing against this author.
+        let (_, text) = client.mail(from, to, &message(other, octets)).await;
+        assert!(text.starts_with(said), "{from} {to}: {text}");
+    }
+    assert_eq!(relay.kept.lock().unwrap().len(), 3);
+    let counted = "sealane_relay_refused_total{listener=\"mx\",reason=\"access\"}";
+    assert_eq!(relay.figure(counted), 2);
+    // Nobody gets past a rule in the company of a recipient whom it spares.
+    for [first, second] in [["abuse", "bob"], ["bob", "abuse"]] {
+        assert_eq!(client.say(&format!("MAIL FROM:<{bank}>")).await, 250);
+        for (to, code) in [(first, 250), (second, 452), (first, 250)] {
+            let rcpt = format!("RCPT TO:<{to}@served.example>");
+            assert_eq!(client.say(&rcpt).await, code, "{to}");
+        }
+        assert_eq!(client.say("RSET").await, 250);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn where_nothing_is_checked_a_rule_about_spf_does_not_count() {
+    let relay = Relay::start(Kind::Durable).await;
+    relay.obey(RULES);
+    let mut client = relay.mx().await;
+    assert_eq!(client.say("MAIL FROM:<ann@bank.example>").await, 250);
+    assert_eq!(client.say("RCPT TO:<bob@served.example>").await, 250);
+    assert_eq!(client.say("RCPT TO:<abuse@served.example>").await, 250);
+}
+
 /// Refuses what has "buy" in it.
 async fn filter() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -109,7 +162,8 @@ async fn filter() -> SocketAddr {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_decides_before_the_250_and_submissions_are_its_business_only_if_configured() {
+async fn spam14_a_program_decides_before_the_250_and_submissions_are_its_business_only_if_configured()
+ {
     let hook = HookConfig {
         name: "rspamd".into(),
         url: format!("http://{}/checkv2", filter().await),
