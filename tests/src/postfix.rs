@@ -57,6 +57,19 @@ impl Postfix {
     /// # Errors
     /// When it is not installed or does not start; the error shows its log.
     pub fn start(folder: &Path, relay_to: SocketAddr, extra: &str) -> Result<Self> {
+        Self::with_services(folder, relay_to, extra, "")
+    }
+
+    /// The same; `services` is added to its `master.cf`.
+    ///
+    /// # Errors
+    /// As for [`Self::start`].
+    pub fn with_services(
+        folder: &Path,
+        relay_to: SocketAddr,
+        extra: &str,
+        services: &str,
+    ) -> Result<Self> {
         let config = folder.join("etc");
         for name in ["etc", "queue", "data", "mail"] {
             fs::create_dir_all(folder.join(name))?;
@@ -99,7 +112,7 @@ impl Postfix {
         )?;
         fs::write(
             config.join("master.cf"),
-            format!("{address} inet n - n - - smtpd\n{SERVICES}"),
+            format!("{address} inet n - n - - smtpd\n{SERVICES}{services}"),
         )?;
         let postfix = Self {
             config,

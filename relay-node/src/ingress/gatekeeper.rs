@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn submitters_send_only_as_themselves_to_anyone() {
+    fn sub7_spam6b_submitters_send_only_as_themselves_to_anyone() {
         let p = policy();
         let path = |s| ReversePath::parse(s).unwrap();
         assert!(

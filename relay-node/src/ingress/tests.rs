@@ -488,7 +488,7 @@ async fn a_dripping_client_is_421() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn submitters_authenticate_and_send_as_themselves() {
+async fn sub8_spam10_submitters_authenticate_and_send_as_themselves() {
     let relay = Relay::start(Kind::Durable).await;
     let tcp = TcpStream::connect(relay.submissions).await.unwrap();
     let mut client = relay.encrypt(tcp).await;

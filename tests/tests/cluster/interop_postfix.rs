@@ -1,4 +1,4 @@
-//! Show 2: Debian's Postfix relays into the MX listener and receives from the cluster, over TLS.
+//! Show 2: Debian's Postfix relays into the MX listener, logs in, and receives from the cluster, over TLS.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,6 +12,48 @@ use sealane_tests::policy::{PASSWORD, SUBMITTER};
 use sealane_tests::postfix::Postfix;
 use sealane_tests::sink::{Sink, SinkConfig};
 use sealane_tests::{ledger, wait};
+
+/// What Debian's SASL modules and a relay both know, and Postfix can use.
+const MECHANISMS: [&str; 3] = ["plain", "login", "scram-sha-256"];
+
+/// Sends mail for `MECHANISM@remote.example` to port 587 with that mechanism, and other mail to the MX.
+fn postfix_before(cluster: &Cluster) -> Result<Postfix> {
+    let relay = &cluster.layout.relays[0];
+    let (host, port) = (relay.submission.ip(), relay.submission.port());
+    let routes = MECHANISMS.map(|name| format!("{name}@remote.example={name}:[{host}]:{port}"));
+    let extra = format!(
+        "transport_maps = inline:{{ {} }}\nsmtp_sasl_security_options = noanonymous\n\
+         smtp_sasl_password_maps = static:{SUBMITTER}:{PASSWORD}\n",
+        routes.join(", ")
+    );
+    let services = MECHANISMS.map(|name| {
+        format!(
+            "{name} unix - - n - - smtp -o smtp_sasl_auth_enable=yes \
+             -o smtp_sasl_mechanism_filter={name}\n"
+        )
+    });
+    let folder = cluster.layout.root.join("postfix");
+    Postfix::with_services(&folder, relay.mx, &extra, &services.concat())
+}
+
+async fn postfix_logs_in(cluster: &Cluster, postfix: &Postfix) -> Result<()> {
+    for mechanism in MECHANISMS {
+        let token = load::token();
+        let to = format!("{mechanism}@remote.example");
+        let message = format!("From: a@postfix.example\nX-Ledger: {token}\n\nHello\n");
+        postfix.inject("a@postfix.example", &to, &message)?;
+        let outcome = wait::until(&to, Duration::from_secs(30), || async {
+            let all = cluster.sink.store().list()?;
+            let mut all = all.iter().filter_map(|one| one.octets().ok());
+            all.find(|octets| ledger::token(octets).as_ref() == Some(&token))
+                .context("not there")
+        })
+        .await;
+        let text = String::from_utf8(outcome.with_context(|| postfix.log())?)?;
+        ensure!(text.contains("with ESMTPSA\r\n"), "{mechanism}: {text}");
+    }
+    Ok(())
+}
 
 /// The anchor: the same checks hold for Postfix alone, without anything of ours in between.
 #[tokio::test(flavor = "multi_thread")]
@@ -41,8 +83,7 @@ async fn postfix_alone_passes_the_same_checks() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn postfix_relays_in_and_receives_over_tls() -> Result<()> {
     let cluster = Cluster::builder().relays(1).start().await?;
-    let mx = cluster.layout.relays[0].mx;
-    let postfix = Postfix::start(&cluster.layout.root.join("postfix"), mx, "")?;
+    let postfix = postfix_before(&cluster)?;
     let (host, port) = (postfix.address.ip(), postfix.address.port());
     cluster
         .apply_policy(&format!(
@@ -94,6 +135,8 @@ async fn postfix_relays_in_and_receives_over_tls() -> Result<()> {
         "{}",
         postfix.log()
     );
+
+    postfix_logs_in(&cluster, &postfix).await?;
 
     // The cluster to Postfix.
     let token = load::token();

@@ -70,7 +70,7 @@ fn a_delivered_message_is_told_of_and_costs_three_rows() {
 }
 
 #[test]
-fn every_attempt_that_did_not_deliver_is_told_with_its_relay_and_the_report() {
+fn spam3_every_attempt_that_did_not_deliver_is_told_with_its_relay_and_the_report() {
     let mut log = Log::default();
     log.commit(named(1, 2, ""), 5);
     let at = epoch(&mut log, 1, vec![0, 1]);

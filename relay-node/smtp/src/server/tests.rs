@@ -69,7 +69,7 @@ impl Peer {
         let listener = config.listener;
         let mut session = ServerSession::new(config);
         session.handle(Event::Connected(
-            (listener == Listener::Submissions).then(TlsFacts::default),
+            listener.is_implicit_tls().then(TlsFacts::default),
         ));
         let mut peer = Self {
             session,
@@ -88,7 +88,7 @@ impl Peer {
 
     fn secure(listener: Listener) -> Self {
         let mut p = Self::new(listener);
-        if listener != Listener::Submissions {
+        if !listener.is_implicit_tls() {
             p.say("EHLO a.example\r\nSTARTTLS\r\n");
             assert!(p.start_tls);
             p.session.handle(Event::TlsEstablished(TlsFacts::default()));
@@ -198,15 +198,27 @@ fn tls1_everything_but_ehlo_noop_starttls_quit_is_530_before_tls() {
         }
         assert!(p.asked.is_empty());
         assert_eq!(p.say("NOOP\r\n"), "250 2.0.0 Ok\r\n");
-        assert_eq!(
-            p.say("STARTTLS now\r\n"),
-            "501 5.5.4 STARTTLS takes no parameter\r\n"
-        );
     }
 }
 
 #[test]
-fn t1_octets_behind_starttls_close_the_connection_and_nothing_is_executed() {
+fn tls2_starttls_takes_no_parameter_and_its_refusal_opens_nothing() {
+    for listener in [Listener::Mx, Listener::Submission] {
+        let mut p = Peer::new(listener);
+        p.say("EHLO x\r\n");
+        assert_eq!(
+            p.say("STARTTLS now\r\n"),
+            "501 5.5.4 STARTTLS takes no parameter\r\n"
+        );
+        assert!(p.say("MAIL FROM:<a@b.example>\r\n").starts_with("530 "));
+        assert!(!p.start_tls);
+        assert!(p.say("STARTTLS\r\n").starts_with("220 2.0.0 "));
+        assert!(p.start_tls);
+    }
+}
+
+#[test]
+fn tls5_tls6_t1_octets_behind_starttls_close_the_connection_and_nothing_is_executed() {
     let mut p = Peer::new(Listener::Mx);
     let said = p.say("EHLO x\r\nSTARTTLS\r\nMAIL FROM:<a@b.example>\r\n");
     assert!(
@@ -217,7 +229,7 @@ fn t1_octets_behind_starttls_close_the_connection_and_nothing_is_executed() {
 }
 
 #[test]
-fn t2_nothing_known_before_tls_survives_it() {
+fn tls3_t2_nothing_known_before_tls_survives_it() {
     let mut p = Peer::new(Listener::Mx);
     p.say("EHLO x\r\nSTARTTLS\r\n");
     p.session.handle(Event::TlsEstablished(TlsFacts::default()));
@@ -287,7 +299,7 @@ fn too_large_is_552_declared_or_not() {
 }
 
 #[test]
-fn order_and_syntax_errors_have_their_codes() {
+fn sub3_sub5_sub6_order_and_syntax_errors_have_their_codes() {
     let mut p = Peer::authenticated();
     for (line, code) in [
         ("RCPT TO:<a@b.example>", "503 5.5.1"),
@@ -322,7 +334,7 @@ fn order_and_syntax_errors_have_their_codes() {
 }
 
 #[test]
-fn vrfy_tells_nothing_and_expn_and_etrn_do_not_exist() {
+fn spam11_spam12_vrfy_tells_nothing_and_expn_and_etrn_do_not_exist() {
     for listener in [Listener::Mx, Listener::Submissions] {
         let mut p = Peer::secure(listener);
         if listener == Listener::Submissions {
@@ -409,7 +421,7 @@ fn s6_an_endless_line_costs_no_memory() {
 }
 
 #[test]
-fn t11_http_is_shown_the_door() {
+fn tls10_t11_http_is_shown_the_door() {
     let mut p = Peer::new(Listener::Mx);
     assert!(p.say("GET / HTTP/1.1\r\nHost: x\r\n").starts_with("554"));
     assert!(p.closed);

@@ -47,7 +47,7 @@ async fn a_message_is_delivered_over_starttls_with_its_facts() {
 
 /// TLS-11, T5: whatever a server does instead of TLS, it never hears of the message.
 #[tokio::test]
-async fn without_tls_nothing_but_ehlo_starttls_and_quit_is_said() {
+async fn tls11_without_tls_nothing_but_ehlo_starttls_and_quit_is_said() {
     let roots = Authority::new().roots;
     for (starttls, expected) in [
         (StartTls::NotOffered, "4.7.4"),

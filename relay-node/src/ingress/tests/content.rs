@@ -225,3 +225,20 @@ async fn slow_senders_do_not_keep_the_memory_that_others_need() {
     }
     assert_eq!(relay.kept.lock().unwrap().len(), 5);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sub4_sub12_addresses_and_signed_parts_of_a_submission_stay_as_they_are() {
+    let relay = Relay::start(Kind::Durable).await;
+    let mut client = relay.alice().await;
+    let sent = "From: alice@own.example\r\nTo:  bob@host,\r\n\tcarol\r\n\
+        Content-Type: multipart/signed; protocol=\"application/pkcs7-signature\"; boundary=b\r\n\r\n\
+        --b\r\nContent-Transfer-Encoding: 8bit\r\n\r\nFrom here: gr\u{fc}n \t\r\n\r\n\
+        --b\r\nContent-Type: application/pkcs7-signature\r\n\r\nAAAA\r\n--b--\r\n\r\n";
+    let (code, text) = client
+        .mail("alice@own.example", "x@elsewhere.example", sent.as_bytes())
+        .await;
+    assert_eq!(code, 250, "{text}");
+    let (_, stored) = relay.kept.lock().unwrap().pop().unwrap();
+    let stored = String::from_utf8(stored).unwrap();
+    assert!(stored.ends_with(sent), "{stored}");
+}

@@ -111,7 +111,7 @@ async fn auth8_scram_is_offered_when_all_have_it_and_bound_to_the_tls_session() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn auth8_a_certificate_or_a_token_logs_in_whom_the_policy_names() {
+async fn imp5_auth8_a_certificate_or_a_token_logs_in_whom_the_policy_names() {
     let folder = tempfile::tempdir().unwrap();
     let made = rcgen::generate_simple_self_signed(vec!["app.example".into()]).unwrap();
     let signer = aws_lc_rs::signature::EcdsaKeyPair::generate(

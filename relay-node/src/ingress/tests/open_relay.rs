@@ -22,6 +22,12 @@ const SENDERS: [&str; 6] = [
     "bob@relay.example",
     "root@[127.0.0.1]",
 ];
+const LISTENERS: [Listener; 4] = [
+    Listener::Mx,
+    Listener::Submission,
+    Listener::Submissions,
+    Listener::SmtpsRelay,
+];
 /// Recipients of one message: with more refusals the session would end.
 const BATCH: usize = 15;
 
@@ -137,19 +143,19 @@ async fn client(
         Listener::SmtpsRelay => relay.smtps_relay,
     };
     let mut plain = behind(at, header.as_bytes()).await;
-    if listener != Listener::Submissions {
+    if !listener.is_implicit_tls() {
         assert_eq!(plain.reply().await.0, 220);
         assert_eq!(plain.say("EHLO client.example").await, 250);
         assert_eq!(plain.say("STARTTLS").await, 220);
     }
-    let mut client = relay.encrypt(plain.0.into_inner()).await;
-    if listener == Listener::Submissions {
+    let mut client = relay.encrypt_at(listener, plain.0.into_inner()).await;
+    if listener.is_implicit_tls() {
         assert_eq!(client.reply().await.0, 220);
     }
     assert_eq!(client.say("EHLO client.example").await, 250);
     if who == Who::LoggedIn {
         let login = data_encoding::BASE64.encode(b"\0alice\0secret");
-        let expected = if listener == Listener::Mx { 502 } else { 235 };
+        let expected = if listener.is_submission() { 235 } else { 502 };
         assert_eq!(client.say(&format!("AUTH PLAIN {login}")).await, expected);
     }
     client
@@ -185,14 +191,14 @@ async fn offered(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a1_strangers_reach_no_foreign_mailbox_however_it_is_written() {
+async fn spam1_a1_strangers_reach_no_foreign_mailbox_however_it_is_written() {
     let relay = trusting(&["127.0.0.0/8"]).await;
     rules(&relay);
     let foreign = foreign();
     let mut nth = 0;
-    for listener in [Listener::Mx, Listener::Submission, Listener::Submissions] {
+    for listener in LISTENERS {
         for who in [Who::Stranger, Who::ByNetwork, Who::LoggedIn] {
-            if listener != Listener::Mx && who != Who::Stranger {
+            if listener.is_submission() && who != Who::Stranger {
                 continue;
             }
             for from in SENDERS {
@@ -209,7 +215,7 @@ async fn a1_strangers_reach_no_foreign_mailbox_however_it_is_written() {
                         others.iter().all(|code| (500..560).contains(code)),
                         "{case}"
                     );
-                    if listener == Listener::Mx {
+                    if !listener.is_submission() {
                         assert_eq!(
                             (*last, got),
                             (250, vec!["bob@served.example".into()]),
@@ -226,7 +232,7 @@ async fn a1_strangers_reach_no_foreign_mailbox_however_it_is_written() {
 
 /// The rules of the tests above do not refuse everything.
 #[tokio::test(flavor = "multi_thread")]
-async fn a1_submitters_reach_whom_they_name_and_aliases_whom_the_policy_names() {
+async fn sub1_a1_submitters_reach_whom_they_name_and_aliases_whom_the_policy_names() {
     let relay = trusting(&["127.0.0.0/8"]).await;
     rules(&relay);
     let named = [
@@ -251,10 +257,10 @@ async fn a1_submitters_reach_whom_they_name_and_aliases_whom_the_policy_names() 
         ("<bob+news@STRICT.example>", "bob+news@STRICT.example"),
         ("<Postmaster>", "postmaster@served.example"),
     ];
-    for listener in [Listener::Mx, Listener::Submission, Listener::Submissions] {
+    for listener in LISTENERS {
         for who in [Who::Stranger, Who::ByNetwork, Who::LoggedIn] {
             let expected = match (listener, who) {
-                (Listener::Mx, _) => served.to_vec(),
+                (Listener::Mx | Listener::SmtpsRelay, _) => served.to_vec(),
                 (_, Who::Stranger) => continue,
                 _ => [&named[..], &served].concat(),
             };

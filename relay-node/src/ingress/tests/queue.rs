@@ -20,7 +20,7 @@ impl Relay {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_cannot_take_it_is_451_in_time() {
+async fn sub9_a_queue_that_cannot_take_it_is_451_in_time() {
     let relay = Relay::start(Kind::Unavailable).await;
     let mut client = relay.mx().await;
     let started = Instant::now();

@@ -17,6 +17,41 @@ fn issued(name: &str) -> (String, CertificateDer<'static>, KeyPair) {
     (authority, own.der().clone(), key)
 }
 
+impl Relay {
+    /// As `encrypt`; on the port for relays the client names their protocol.
+    pub(super) async fn encrypt_at(
+        &self,
+        listener: Listener,
+        tcp: TcpStream,
+    ) -> Client<impl AsyncRead + AsyncWrite + Unpin + use<>> {
+        let mut config = (**self.client.config()).clone();
+        if listener == Listener::SmtpsRelay {
+            config.alpn_protocols = vec![crate::tls::SMTPS_RELAY.to_vec()];
+        }
+        let name = rustls::pki_types::ServerName::try_from("relay.example").unwrap();
+        let connector = TlsConnector::from(Arc::new(config));
+        Client(BufReader::new(connector.connect(name, tcp).await.unwrap()))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tls8_who_lacks_the_certificate_that_a_rule_wants_hears_it_inside_of_tls() {
+    let relay = Relay::start(Kind::Durable).await;
+    relay.obey(
+        "kind: Domain\nname: served.example\n---\nkind: Access\nname: a\nrules:\n  \
+         - { name: partners, if: \"certificate == ''\", then: reject }\n",
+    );
+    let tcp = TcpStream::connect(relay.smtps_relay).await.unwrap();
+    let mut client = relay.encrypt_at(Listener::SmtpsRelay, tcp).await;
+    assert_eq!(client.reply().await.0, 220);
+    assert_eq!(client.say("EHLO client.example").await, 250);
+    let (_, text) = client
+        .mail("x@client.example", "bob@served.example", &body(9))
+        .await;
+    assert!(text.starts_with("550 5.7.1 "), "{text}");
+    assert!(text.contains("a/partners"), "{text}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn new1_to_4_a_partner_shows_its_certificate_and_reaches_served_domains_only() {
     let (authority, own, key) = issued("mx.partner.example");

@@ -4,7 +4,7 @@ use crate::ingress::tls_refusals::TlsRefusals;
 use tokio::{io::AsyncReadExt, net::TcpSocket};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_key_exchange_is_the_one_that_quantum_computers_do_not_break() {
+async fn imp3_the_key_exchange_is_the_one_that_quantum_computers_do_not_break() {
     let relay = Relay::start(Kind::Durable).await;
     let mut client = relay.mx().await;
     let (code, text) = client
@@ -82,4 +82,22 @@ async fn clients_are_remembered_that_never_get_to_tls_and_no_others() {
             expected("127.0.0.3", "odd.example", "", no_tls),
         ]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn imp1_ports_of_implicit_tls_say_nothing_in_clear() {
+    let relay = Relay::start(Kind::Durable).await;
+    for port in [relay.submissions, relay.smtps_relay] {
+        let mut tcp = TcpStream::connect(port).await.unwrap();
+        tcp.write_all(b"EHLO client.example\r\n").await.unwrap();
+        let mut heard = Vec::new();
+        let _ = timeout(PATIENCE, tcp.read_to_end(&mut heard))
+            .await
+            .unwrap();
+        // An alert of TLS at most (RFC 8446 section 6).
+        assert!(
+            matches!(heard[..], [] | [21, _, _, 0, 2, _, _]),
+            "{heard:?}"
+        );
+    }
 }

@@ -86,3 +86,27 @@ fn a_self_signed_certificate_that_nobody_named_is_called_so() {
         assert_eq!(verified(&made(is_ca), OPENSSL, &[], 2030), why);
     }
 }
+
+#[test]
+fn nam1_a_name_counts_in_subject_alt_name_only_and_a_wildcard_is_one_whole_label() {
+    const HOST: &str = "mx.dest.example";
+    let ca = params(&[], "authority", IsCa::Ca(BasicConstraints::Unconstrained));
+    let key = KeyPair::generate().unwrap();
+    let roots = ca.self_signed(&key).unwrap().pem();
+    let authority = Issuer::new(ca, key);
+    for (names, fits) in [
+        (&[HOST][..], true),
+        (&["*.dest.example"], true),
+        (&[], false),
+        (&["other.example"], false),
+        (&["m*.dest.example"], false),
+        (&["*.*.example"], false),
+        (&["mx.*.example"], false),
+        (&["*.example"], false),
+    ] {
+        let key = KeyPair::generate().unwrap();
+        let own = params(names, HOST, IsCa::NoCa).signed_by(&key, &authority);
+        let said = verified(&own.unwrap().pem(), &roots, &[HOST], 2030);
+        assert_eq!(said.starts_with("secure:"), fits, "{names:?}: {said}");
+    }
+}

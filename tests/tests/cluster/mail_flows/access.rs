@@ -7,10 +7,12 @@ name: strangers
 rules:
   - { name: partner, helo: mx.partner.example, then: accept }
   - { name: nobody, helo: localhost, then: reject, text: Call your provider }
+  - { name: forged, if: \"spf == 'fail'\", then: reject }
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_access_rule_is_named_in_the_reply_the_log_and_the_record() -> Result<()> {
+async fn sub13_spam4_spam15_an_access_rule_is_named_in_the_reply_the_log_and_the_record()
+-> Result<()> {
     let cluster = Cluster::builder()
         .control_planes(1)
         .relays(1)
@@ -32,6 +34,11 @@ async fn an_access_rule_is_named_in_the_reply_the_log_and_the_record() -> Result
         told["decidedBy"]["document"] == "Access/strangers",
         "{told}"
     );
+
+    let question = [&question[..6], &["--helo", "client.example"]].concat();
+    let told = cluster.admin_json(&question).await?;
+    let open = told["notAsked"].to_string();
+    ensure!(open.contains("for rule strangers/forged"), "{told}");
 
     let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
     client.command_expecting("EHLO localhost", 250).await?;
@@ -64,6 +71,23 @@ async fn an_access_rule_is_named_in_the_reply_the_log_and_the_record() -> Result
         let shown = cluster.admin_json(&["message", "show", id]).await?;
         let rules = shown["messages"][0]["entry"]["accessRules"].to_string();
         ensure!(rules == "[\"strangers/partner\"]", "{shown}");
+        Ok(())
+    })
+    .await?;
+
+    // Each message that is taken lets the client make more mistakes.
+    let to = [format!("ann@{SERVED}")];
+    for _ in 0..8 {
+        for _ in 0..15 {
+            client.command_expecting("DATA", 503).await?;
+        }
+        let sent = client.transaction("a@client.example", &to, b"Subject: x\r\n\r\nx\r\n");
+        ensure!(sent.await?.code == 250, "a message between the mistakes");
+    }
+    wait::until("a log with all messages", PATIENCE, || async {
+        let log = cluster.log("relay-node-1");
+        let lines = ["message received", "command refused"].map(|l| log.matches(l).count());
+        ensure!(lines == [9, 100], "{lines:?}");
         Ok(())
     })
     .await?;

@@ -1,13 +1,18 @@
 //! Mail programs that people have log in, each by the mechanisms that it knows.
 
 use std::fs::File;
+use std::path::Path;
 use std::process::Command;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
+use data_encoding::BASE64URL_NOPAD;
+use rcgen::{KeyPair, SigningKey};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::load;
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
 use sealane_tests::{tls, tools};
+use serde_json::json;
 
 use super::arrived;
 
@@ -19,20 +24,25 @@ const APP: &str = "
 kind: Submitter
 name: app
 certificates: [app.client.example]
+tokens: [reports]
 senders: [demo@client.example]
 ";
 
-/// Sends standard input; arguments are port, user, password, sender and recipient.
+const ISSUER: &str = "https://login.example";
+
+/// Sends standard input; arguments are port, user, password, sender, recipient and mechanism.
 const SMTPLIB: &str = "
 import smtplib, ssl, sys
-port, user, password, sender, recipient = sys.argv[1:]
+port, user, password, sender, recipient, mechanism = sys.argv[1:]
 with smtplib.SMTP('127.0.0.1', int(port)) as client:
     client.starttls(context=ssl._create_unverified_context())
-    client.login(user, password)
+    client.ehlo()
+    client.user, client.password = user, password
+    client.auth(mechanism, getattr(client, 'auth_' + mechanism.lower()))
     client.sendmail(sender, recipient, sys.stdin.read())
 ";
 
-/// The same in Go, whose PLAIN wants to know the name of the host.
+/// The same in Go, which has PLAIN only. That wants to know the name of the host.
 const GO: &str = r#"package main
 
 import (
@@ -65,12 +75,13 @@ func main() {
 }
 "#;
 
-/// The same with nodemailer; the mechanism is one argument more.
+/// The same with nodemailer. For XOAUTH2, the password is the token.
 const NODEMAILER: &str = "
 const [port, user, pass, from, to, authMethod] = process.argv.slice(1);
 const raw = require('fs').readFileSync(0);
+const auth = authMethod == 'XOAUTH2' ? { type: 'OAuth2', user, accessToken: pass } : { user, pass };
 require('nodemailer').createTransport({
-    host: '127.0.0.1', port, requireTLS: true, tls: { rejectUnauthorized: false }, authMethod, auth: { user, pass },
+    host: '127.0.0.1', port, requireTLS: true, tls: { rejectUnauthorized: false }, authMethod, auth,
 }).sendMail({ envelope: { from, to }, raw }).catch(e => { console.error(e); process.exit(1); });
 ";
 
@@ -80,17 +91,44 @@ fn program(name: &str) -> Result<Command> {
     Ok(Command::new(found))
 }
 
+/// Writes the public key of a new issuer to `keys`, and gives a token of it for `app`.
+fn issue_token(keys: &Path) -> Result<String> {
+    let key = KeyPair::generate_for(&rcgen::PKCS_ED25519)?;
+    let x = BASE64URL_NOPAD.encode(key.public_key_raw());
+    let public = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": x }] });
+    std::fs::write(keys, public.to_string())?;
+    let end = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() + 3600;
+    let claims = json!({ "iss": ISSUER, "aud": "mail", "sub": "reports", "exp": end });
+    let said = [json!({ "alg": "EdDSA" }), claims]
+        .map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes()))
+        .join(".");
+    let signature = BASE64URL_NOPAD.encode(&key.sign(said.as_bytes())?);
+    Ok(format!("{said}.{signature}"))
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn auth8_mail_programs_log_in_by_the_mechanisms_that_they_know() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let [shown, key] = ["app.crt", "app.key"].map(|name| folder.path().join(name));
+    let [shown, key, keys] =
+        ["app.crt", "app.key", "keys.json"].map(|name| folder.path().join(name));
     let made = tls::self_signed_pem(&["app.client.example".to_owned()])?;
     std::fs::write(&shown, made.0)?;
     std::fs::write(&key, made.1)?;
+    let jwt = issue_token(&keys)?;
+    let login = |mechanism: &str| match mechanism.to_lowercase().as_str() {
+        "oauthbearer" | "xoauth2" => ("app", jwt.as_str()),
+        "external" => ("app", "unused"),
+        _ => (SUBMITTER, PASSWORD),
+    };
     // So all of them are asked for a certificate, and most have none.
+    let trusted = json!({
+        "clientCa": shown,
+        "issuers": [{ "issuer": ISSUER, "audience": "mail", "keys": keys, "algorithms": ["EdDSA"] }],
+    });
+    let trusted = format!("login: {trusted}\n");
     let cluster = Cluster::builder()
         .relays(1)
-        .settings(|all| all.client_ca = Some(shown.clone()))
+        .settings(|all| all.relay_lines.push_str(&trusted))
         .start()
         .await?;
     cluster.apply_policy(APP).await?;
@@ -107,13 +145,21 @@ async fn auth8_mail_programs_log_in_by_the_mechanisms_that_they_know() -> Result
         all.push((format!("swaks {mechanism}"), swaks));
     }
     // "on" is the best one that it finds.
-    for mechanism in ["on", "scram-sha-256", "plain", "login"] {
+    for mechanism in [
+        "on",
+        "scram-sha-256",
+        "plain",
+        "login",
+        "oauthbearer",
+        "xoauth2",
+    ] {
+        let (user, password) = login(mechanism);
         let mut msmtp = program("msmtp")?;
         msmtp
             .args(["--host=127.0.0.1", &format!("--port={starttls}")])
             .args(["--tls=on", "--tls-certcheck=off"])
-            .args([&format!("--auth={mechanism}"), "--user", SUBMITTER])
-            .arg(format!("--passwordeval=echo {PASSWORD}"))
+            .args([&format!("--auth={mechanism}"), "--user", user])
+            .arg(format!("--passwordeval=echo {password}"))
             .args([&format!("--from={FROM}"), TO]);
         all.push((format!("msmtp {mechanism}"), msmtp));
     }
@@ -126,27 +172,40 @@ async fn auth8_mail_programs_log_in_by_the_mechanisms_that_they_know() -> Result
         .arg(format!("--tls-key-file={}", key.display()))
         .args([&format!("--from={FROM}"), TO]);
     all.push(("msmtp external".to_owned(), msmtp));
-    for mechanism in ["plain", "login"] {
+    // Its "oauthbearer" is XOAUTH2.
+    for mechanism in ["plain", "login", "oauthbearer", "external"] {
+        let (user, password) = login(mechanism);
         let mut nail = program("s-nail")?;
+        if mechanism == "external" {
+            let (shown, key) = (shown.display(), key.display());
+            nail.arg(format!(
+                "-Stls-config-pairs=Certificate={shown},PrivateKey={key}"
+            ));
+        }
         nail.args(["-:/", "-Sv15-compat", "-Ssendwait", "-t"])
             .arg(format!(
-                "-Smta=smtps://{SUBMITTER}:{PASSWORD}@127.0.0.1:{implicit}"
+                "-Smta=smtps://{user}:{password}@127.0.0.1:{implicit}"
             ))
             .arg(format!("-Ssmtp-auth={mechanism}"))
             .args(["-Stls-verify=ignore", "-Shostname=client.example"])
             .args(["-r", FROM]);
         all.push((format!("s-nail {mechanism}"), nail));
     }
-    let mut python = program("python3")?;
     let port = starttls.to_string();
-    python.args(["-c", SMTPLIB, &port, SUBMITTER, PASSWORD, FROM, TO]);
-    all.push(("smtplib".to_owned(), python));
     for mechanism in ["PLAIN", "LOGIN"] {
+        let mut python = program("python3")?;
+        python.args([
+            "-c", SMTPLIB, &port, SUBMITTER, PASSWORD, FROM, TO, mechanism,
+        ]);
+        all.push((format!("smtplib {mechanism}"), python));
+    }
+    for mechanism in ["PLAIN", "LOGIN", "XOAUTH2"] {
+        let (user, password) = login(mechanism);
         let mut node = program("node")?;
         // Where Debian has the module.
         node.env("NODE_PATH", "/usr/share/nodejs");
         node.args([
-            "-e", NODEMAILER, "--", &port, SUBMITTER, PASSWORD, FROM, TO, mechanism,
+            "-e", NODEMAILER, "--", &port, user, password, FROM, TO, mechanism,
         ]);
         all.push((format!("nodemailer {mechanism}"), node));
     }

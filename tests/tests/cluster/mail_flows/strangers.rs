@@ -9,7 +9,7 @@ use sealane_tests::exim::Exim;
 use sealane_tests::load::{self, Kind};
 use sealane_tests::opensmtpd::OpenSmtpd;
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
-use sealane_tests::{tools, wait};
+use sealane_tests::{ports, tools, wait};
 
 use super::{PATIENCE, arrived, complete};
 
@@ -67,12 +67,12 @@ async fn opensmtpd_takes_our_mail(cluster: &Cluster) -> Result<()> {
 }
 
 /// What sslscan reports that is no good practice (RFC 9325). It writes an element a line.
-fn faults(report: &str) -> Vec<&str> {
+fn faults<'a>(report: &'a str, versions: &[&str]) -> Vec<&'a str> {
     let is_fault = |line: &&str| {
         let has = |word: &str| line.contains(word);
         match line.trim_start().split(' ').next() {
             Some("<protocol") => {
-                let good = has("version=\"1.2\"") || has("version=\"1.3\"");
+                let good = versions.iter().any(|v| has(&format!("version=\"{v}\"")));
                 good != has("enabled=\"1\"")
             }
             // It calls all ciphers of TLS 1.3 acceptable.
@@ -88,38 +88,49 @@ fn faults(report: &str) -> Vec<&str> {
     report.lines().filter(is_fault).collect()
 }
 
-async fn sslscan_finds_nothing(cluster: &Cluster) -> Result<()> {
+/// The port for relays ends a connection without ALPN only behind the handshake, which is all that
+/// sslscan looks at.
+async fn sslscan_finds_nothing(cluster: &Cluster, smtps_relay: SocketAddr) -> Result<()> {
     let relay = &cluster.layout.relays[0];
     let starttls = &["--starttls-smtp"][..];
+    let both = &["1.2", "1.3"][..];
     let listeners = [
-        (relay.mx, starttls),
-        (relay.submission, starttls),
-        (relay.submissions, &[][..]),
+        (relay.mx, starttls, both),
+        (relay.submission, starttls, both),
+        (relay.submissions, &[][..], both),
+        (smtps_relay, &[][..], &["1.3"][..]),
     ];
     // All at once: it takes its time.
-    let scans = listeners.map(|(address, options)| {
+    let scans = listeners.map(|(address, options, versions)| {
         let mut sslscan = Command::new("sslscan");
         sslscan.args(["--no-colour", "--xml=-"]).args(options);
         sslscan.arg(address.to_string());
-        tokio::task::spawn_blocking(move || tools::run(&mut sslscan))
+        let scan = tokio::task::spawn_blocking(move || tools::run(&mut sslscan));
+        (scan, versions)
     });
-    for scan in scans {
+    for (scan, versions) in scans {
         let report = String::from_utf8(scan.await??.stdout)?;
-        ensure!(
-            report.contains("sslversion=\"TLSv1.2\""),
-            "no scan:\n{report}"
-        );
-        let faults = faults(&report);
+        for version in versions {
+            let version = format!("sslversion=\"TLSv{version}\"");
+            let is_cipher = |line: &str| line.contains("<cipher ") && line.contains(&version);
+            ensure!(report.lines().any(is_cipher), "no scan:\n{report}");
+        }
+        let faults = faults(&report, versions);
         ensure!(faults.is_empty(), "{faults:#?}\n{report}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn exim_and_opensmtpd_take_our_mail_and_sslscan_finds_no_fault() -> Result<()> {
-    let cluster = Cluster::builder().relays(1).start().await?;
+async fn tls7_imp2_exim_and_opensmtpd_take_our_mail_and_sslscan_finds_no_fault() -> Result<()> {
+    let smtps_relay = ports::free()?;
+    let cluster = Cluster::builder()
+        .relays(1)
+        .settings(|s| s.listener_lines = format!("  smtpsRelay: \"{smtps_relay}\"\n"))
+        .start()
+        .await?;
     exim_takes_our_mail(&cluster).await?;
     opensmtpd_takes_our_mail(&cluster).await?;
-    sslscan_finds_nothing(&cluster).await?;
+    sslscan_finds_nothing(&cluster, smtps_relay).await?;
     cluster.pass()
 }

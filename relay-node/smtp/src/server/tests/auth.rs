@@ -19,7 +19,7 @@ fn auth_is_offered_only_inside_tls_and_only_on_submission() {
 }
 
 #[test]
-fn a2_submission_without_auth_is_530() {
+fn sub2_a2_submission_without_auth_is_530() {
     for listener in [Listener::Submission, Listener::Submissions] {
         let mut p = Peer::secure(listener);
         assert_eq!(

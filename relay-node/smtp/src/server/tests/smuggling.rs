@@ -7,22 +7,23 @@ const SMUGGLED: &str =
     "MAIL FROM:<e@e.example>\r\nRCPT TO:<e@e.example>\r\nDATA\r\nsmuggled\r\n.\r\n";
 
 /// The listener, and what ends the lines of the session there.
-const SESSIONS: [(Listener, &str); 4] = [
+const SESSIONS: [(Listener, &str); 5] = [
     (Listener::Mx, "\r\n"),
     (Listener::Submission, "\r\n"),
     (Listener::Submissions, "\r\n"),
     (Listener::Submissions, "\n"),
+    (Listener::SmtpsRelay, "\r\n"),
 ];
 
 /// Ready for MAIL.
 fn ready((listener, end): (Listener, &str)) -> Peer {
     let mut p = Peer::new(listener);
-    if listener != Listener::Submissions {
+    if !listener.is_implicit_tls() {
         p.say("EHLO a.example\r\nSTARTTLS\r\n");
         p.session.handle(Event::TlsEstablished(TlsFacts::default()));
     }
     p.say(format!("EHLO a.example{end}"));
-    if listener != Listener::Mx {
+    if listener.is_submission() {
         assert!(
             p.say(format!("AUTH PLAIN AGRlbW8Ac2VjcmV0{end}"))
                 .starts_with("235 ")
@@ -85,7 +86,7 @@ fn without_stuffed_dots(text: &str) -> String {
 }
 
 #[test]
-fn s1_no_sequence_in_data_smuggles_a_message_on_any_listener() {
+fn tls9_s1_no_sequence_in_data_smuggles_a_message_on_any_listener() {
     for session in SESSIONS {
         let end = session.1;
         let [names, smuggled] = [NAMES, SMUGGLED].map(|text| text.replace("\r\n", end));
@@ -118,7 +119,7 @@ fn s1_no_sequence_in_data_smuggles_a_message_on_any_listener() {
 }
 
 #[test]
-fn s1_no_sequence_in_a_chunk_smuggles_a_message_on_any_listener() {
+fn tls9_s1_no_sequence_in_a_chunk_smuggles_a_message_on_any_listener() {
     for session in SESSIONS {
         let end = session.1;
         for sequence in sequences() {
