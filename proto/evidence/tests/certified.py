@@ -21,8 +21,7 @@ def open_note(note):
     signature = base64.b64decode(written)
     signer = f"{name}+{signature[:4].hex()}"
     assert base64.b64encode(signature).decode() == written
-    check_signature(FRAME + keys[signer], text.encode(), signature[4:])
-    return text, signer
+    return text, signer, (FRAME + keys[signer], text.encode(), signature[4:])
 
 def climb(leaf, at, last, path):  # RFC 9162 section 2.1.3.2
     for other in path:
@@ -34,7 +33,7 @@ def climb(leaf, at, last, path):  # RFC 9162 section 2.1.3.2
 
 proof = json.load(open(sys.argv[1], encoding="utf-8"))
 keys = {name: base64.b64decode(key)[1:] for name, key in re.findall(r"(?m)^([^#+\s]+\+\w+)\+(\S+)", open(sys.argv[2]).read())}
-(text, signer), (head, witness) = open_note(proof["offer"]), open_note(proof["checkpoint"])
+(text, signer, of_offer), (head, witness, of_head) = open_note(proof["offer"]), open_note(proof["checkpoint"])
 offer, offer_id, (_, size, top) = said(text), sha(text.encode()), head.splitlines()
 assert proof["format"] == "sealane-certified/v1" and "key" in proof and signer == witness == offer["log"]
 for step in proof["log"]:
@@ -46,6 +45,7 @@ assert [s["value"] for s in steps[:2]] == [offer_id.hex(), sha(proof["answer"].e
 assert int(steps[1]["at"]) <= seconds(offer["answer-by"]) and int(steps[2]["at"]) <= seconds(offer["release-by"])
 key = bytes.fromhex(steps[2]["value"])
 assert sha(b"sealane-key/v1\n", key).hex() == offer["key"]
+check_signature(*of_offer), check_signature(*of_head)
 if proof["answer"].startswith("sealane-answer/"):
     text, _, signature = proof["answer"].rpartition("signature: ")
     answer, text, signature = said(text), text.encode(), base64.b64decode(signature)

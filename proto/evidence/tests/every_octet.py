@@ -3,7 +3,7 @@
 Prints a line for each octet: the exit status, or "raised", and how many lines the program printed. The program is not
 changed. For speed it runs within this process, and openssl is asked the same question only once.
 """
-import contextlib, io, os, subprocess, sys
+import contextlib, io, os, subprocess, sys, tempfile
 
 file, *sys.argv = sys.argv[1:]
 program = compile(open(sys.argv[0], encoding="utf-8").read(), sys.argv[0], "exec")
@@ -31,6 +31,8 @@ def verdict():
 
 
 subprocess.run = run_once
+if os.access("/dev/shm", os.W_OK):  # The programs make a folder for each signature.
+    tempfile.tempdir = "/dev/shm"
 with open(file, "r+b", buffering=0) as changed:
     for at, octet in enumerate(changed.read()):
         os.pwrite(changed.fileno(), bytes([octet ^ 1]), at)
