@@ -1,5 +1,5 @@
 //! What waits: items, and one timer for each.
-use crate::{destination::Ticket, names::Name};
+use crate::{destination::Ticket, names::Name, signature::Signature};
 use sealane_types::{MessageId, ShardId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -17,6 +17,8 @@ pub(crate) struct Item {
     /// The relay that may still have the body, or [`crate::relays::NOBODY`].
     pub(crate) prefer: Name,
     pub(crate) priority: i8,
+    pub(crate) signature: Signature,
+    pub(crate) uneven: bool,
     pub(crate) place: Place,
 }
 

@@ -18,7 +18,7 @@
 //! - **Limited:** places per destination are never exceeded, and where a destination has a rate, a message
 //!   begins only for a token that was given to this index ([`Scheduler::tokens`]). A destination that may not
 //!   go on leaves the turn and comes back by the event that lets it, not by being asked again and again.
-//! - **Cheap:** every step costs O(log n). What is not due costs memory only, about 150 octets.
+//! - **Cheap:** every step costs O(log n). What is not due costs memory only, about 180 octets.
 #![forbid(unsafe_code)]
 
 mod backoff;
@@ -30,6 +30,7 @@ mod names;
 mod relays;
 mod retry;
 mod scheduler;
+mod signature;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
@@ -38,4 +39,7 @@ pub use backoff::Outcome;
 pub use destination::{Limit, Limits};
 pub use leases::ExpiredLease;
 pub use retry::retry_at;
-pub use scheduler::{Assignment, Block, Busy, NewItem, Scheduler, Short, Tally, WorkItem};
+pub use scheduler::{
+    Assignment, Block, Busy, Candidates, NewItem, Scheduler, Short, Standing, Tally, WorkItem,
+};
+pub use signature::Signature;

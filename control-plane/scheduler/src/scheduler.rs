@@ -1,6 +1,8 @@
 //! The index: destinations take turns, as far as they may go on.
+mod search;
 mod survey;
 
+pub use search::{Candidates, Standing};
 pub use survey::{Block, Tally};
 
 use crate::{
@@ -11,6 +13,7 @@ use crate::{
     leases::{ExpiredLease, Lease, Leases, UNSETTLED},
     names::{Name, Names},
     relays::{NOBODY, Relays},
+    signature::Signature,
 };
 use sealane_types::{MessageId, ShardId};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -34,6 +37,10 @@ pub struct NewItem<'a> {
     pub held: bool,
     /// Higher ones go first; most have 0.
     pub priority: i8,
+    /// What an operator may search it by.
+    pub signature: Signature,
+    /// Its recipients are not all due at the same time, or not all held.
+    pub uneven: bool,
 }
 
 /// Something to deliver.
@@ -131,6 +138,8 @@ impl Scheduler {
             sender,
             prefer,
             priority: new.priority,
+            signature: new.signature,
+            uneven: new.uneven,
             place: if new.held {
                 Place::Held
             } else {

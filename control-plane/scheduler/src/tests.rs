@@ -1,5 +1,5 @@
 //! Rules of the index, and random work against what must always hold.
-use crate::{Assignment, Limit, NewItem, Scheduler};
+use crate::{Assignment, Limit, NewItem, Scheduler, Signature};
 use sealane_types::{MessageId, ShardId};
 
 mod limits;
@@ -26,6 +26,8 @@ fn item(n: u64, destination: &str, due_ms: u64) -> NewItem<'_> {
         expires_ms: 1_000_000_000,
         held: false,
         priority: 0,
+        signature: Signature::default(),
+        uneven: false,
     }
 }
 

@@ -1,6 +1,9 @@
 //! Which waiting messages an operator wants to see.
+use crate::queue::dispatch::reasons::Explainer;
 use aho_corasick::AhoCorasick;
+use sealane_scheduler::Signature;
 use sealane_state::queries::StoredMessage;
+use sealane_types::MessageId;
 use sealane_wire::v1::{self, queued_recipient::Reason, recipient_record::State};
 
 /// Octets of a Message-ID field that are stored.
@@ -58,6 +61,15 @@ impl Filter {
         texts.into_iter().all(String::is_empty) && self.reason.is_none()
     }
 
+    /// All that may be wanted of a shard, if its delivery index is here.
+    pub(super) fn candidates(&self, shard: &Explainer<'_>) -> Option<Vec<MessageId>> {
+        let texts = Signature::default()
+            .with_sender(&self.from)
+            .with_recipient(&self.to);
+        let texts = texts.with_message_id(&self.message_id);
+        shard.candidates((&texts, &self.destination), self.reason)
+    }
+
     /// Whether the message with this stored record may be wanted. Much quicker than to decode it.
     pub(super) fn may_want(&self, record: &[u8]) -> bool {
         self.texts.iter().all(|text| text.is_match(record))
@@ -100,7 +112,6 @@ impl Filter {
 mod tests {
     use super::*;
     use prost::Message as _;
-    use sealane_types::MessageId;
 
     /// From Ann, to these; the first one is delivered.
     fn message(to: &[&str]) -> (StoredMessage, v1::QueuedMessage) {

@@ -22,6 +22,10 @@ const MAX_LIMIT: u32 = 1000;
 const PAGE: usize = 200;
 /// The same where few of them are wanted.
 const SIFTED: usize = 2000;
+/// A shard with more messages is searched with the help of its delivery index.
+const LONG: u64 = 1000;
+/// To read one message by its id costs as much as to pass over so many.
+const SCATTERED: u64 = 16;
 /// A request that finds little looks for it no longer than this, milliseconds: the next one goes on.
 const LOOK_MS: u64 = 100;
 /// Octets of an answer, about: it has to fit a message.
@@ -62,23 +66,35 @@ impl AdminRpc {
             }
             reply.shards.push(group.id().0);
             let reader = group.store().reader();
-            reply.total_waiting += queries::count(&reader).map_err(storage)?;
+            let count = queries::count(&reader).map_err(storage)?;
+            reply.total_waiting += count;
             let mut last = match after {
                 Some(id) if id.shard().group() > group.id() => continue,
                 Some(id) if id.shard().group() == group.id() => Some(id),
                 _ => None,
             };
             let mut why = self.dispatch.explainer(&group);
+            // The delivery index is a moment behind: a short queue is read as it is.
+            let is_long = count > LONG && reply.next_page_token.is_empty();
+            let few = (is_long && !filter.takes_all()).then(|| filter.candidates(&why));
+            let few = few
+                .flatten()
+                .filter(|ids| ids.len() as u64 <= count / SCATTERED);
+            let mut sifted = PAGE / 2;
             // A page that is full leaves the other shards to the next one.
             while reply.next_page_token.is_empty() {
                 let room = limit.saturating_sub(reply.messages.len());
+                sifted = (sifted * 2).min(SIFTED);
                 let many = if filter.takes_all() {
                     room.min(PAGE)
                 } else {
-                    SIFTED
+                    sifted
                 };
-                let page = queries::page(&reader, last, many, |record| filter.may_want(record))
-                    .map_err(storage)?;
+                let page = match &few {
+                    Some(ids) => queries::page_of(&reader, ids, last, PAGE),
+                    None => queries::page(&reader, last, many, |record| filter.may_want(record)),
+                };
+                let page = page.map_err(storage)?;
                 let is_young =
                     |id: MessageId| filter.until_ms.is_some_and(|until| id.time_ms() > until);
                 let mut full = false;

@@ -120,6 +120,22 @@ pub fn page(
     Ok(Page { messages, next })
 }
 
+/// The same for the `many` of these ids, which are in order, that are behind `after`.
+pub fn page_of(
+    t: &impl ReadTables,
+    ids: &[MessageId],
+    after: Option<MessageId>,
+    many: usize,
+) -> Result<Page, TableError> {
+    let ids = &ids[ids.partition_point(|id| Some(*id) <= after)..];
+    let (now, later) = ids.split_at(many.min(ids.len()));
+    let found = now.iter().filter_map(|id| message(t, *id).transpose());
+    Ok(Page {
+        messages: found.collect::<Result<_, _>>()?,
+        next: now.last().copied().filter(|_| !later.is_empty()),
+    })
+}
+
 /// The first key behind that message's.
 fn behind(after: Option<MessageId>) -> Vec<u8> {
     after

@@ -3,41 +3,60 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use serde_json::Value;
 
 use crate::run::Bed;
 
 /// Each is asked so often; the median counts.
 const TIMES: usize = 5;
-/// What a question is called, and the arguments of `sealane queue`. The crowd: `crate::waiting`.
-const QUESTIONS: [(&str, &[&str]); 10] = [
-    ("summary", &["summary"]),
-    ("all", &["list"]),
-    ("destination", &["list", "--destination", "d7.waiting"]),
-    ("from", &["list", "--from", "small@"]),
-    ("to", &["list", "--to", "m4321@"]),
-    ("reason", &["list", "--reason", "deferred"]),
-    ("rare reason", &["list", "--reason", "held"]),
-    ("age", &["list", "--older-than", "1s"]),
-    ("message-id", &["list", "--message-id", "1@client.example"]),
-    ("nobody", &["list", "--to", "nobody@else.example"]),
-];
+/// Messages of a page.
+const PAGE: usize = 100;
+
+/// What a question is called, the arguments of `sealane queue list`, and how many of a crowd of
+/// `count` it finds. The crowd: `crate::waiting`.
+fn questions(count: usize) -> [(&'static str, &'static [&'static str], usize); 9] {
+    [
+        ("all", &[], count),
+        (
+            "destination",
+            &["--destination", "d7.waiting.example"],
+            count / 1000,
+        ),
+        ("from", &["--from", "small@"], count / 10),
+        ("to", &["--to", "m123@"], 2),
+        ("reason", &["--reason", "deferred"], count),
+        ("rare reason", &["--reason", "held"], 0),
+        ("age", &["--older-than", "1s"], count),
+        ("message-id", &["--message-id", "1@client.example"], 0),
+        ("nobody", &["--to", "nobody@else.example"], 0),
+    ]
+}
 
 /// Seconds from the start of the command to its end, by question.
-pub(crate) async fn seconds(bed: &Bed) -> Result<BTreeMap<String, f64>> {
-    let mut out = BTreeMap::new();
-    for (name, args) in QUESTIONS {
-        let args = [&["queue"], args].concat();
-        let mut taken = Vec::new();
-        for _ in 0..TIMES {
-            let began = Instant::now();
-            bed.cluster.admin_json(&args).await?;
-            taken.push(began.elapsed().as_secs_f64());
-        }
-        taken.sort_by(f64::total_cmp);
-        let median = taken.get(TIMES / 2).copied().unwrap_or(f64::NAN);
-        eprintln!("   {name}: answered in {:.0} ms", median * 1000.0);
-        out.insert(name.to_owned(), median);
+pub(crate) async fn seconds(bed: &Bed, count: usize) -> Result<BTreeMap<String, f64>> {
+    let (summary, _) = ask(bed, "summary", &["queue", "summary"]).await?;
+    let mut out = BTreeMap::from([("summary".to_owned(), summary)]);
+    let page = PAGE.to_string();
+    for (name, filter, all) in questions(count) {
+        let args = [&["queue", "list", "--limit", &page], filter].concat();
+        let (seconds, answer) = ask(bed, name, &args).await?;
+        let found = answer["messages"].as_array().map(Vec::len);
+        ensure!(found == Some(all.min(PAGE)), "{name}: {found:?} of {all}");
+        out.insert(name.to_owned(), seconds);
     }
     Ok(out)
+}
+
+async fn ask(bed: &Bed, name: &str, args: &[&str]) -> Result<(f64, Value)> {
+    let (mut taken, mut answer) = (Vec::new(), Value::Null);
+    for _ in 0..TIMES {
+        let began = Instant::now();
+        answer = bed.cluster.admin_json(args).await?;
+        taken.push(began.elapsed().as_secs_f64());
+    }
+    taken.sort_by(f64::total_cmp);
+    let median = taken.get(TIMES / 2).copied().unwrap_or(f64::NAN);
+    eprintln!("   {name}: answered in {:.0} ms", median * 1000.0);
+    Ok((median, answer))
 }

@@ -147,7 +147,7 @@ fn main() -> Result<()> {
     }
     if selected.waiting {
         let (count, probe) = if args.smoke {
-            (2_000, 200)
+            (10_000, 200)
         } else {
             (args.waiting, 30_000)
         };

@@ -87,7 +87,7 @@ pub(crate) fn run(count: usize, probe: usize) -> Result<Figures> {
     bed.main.block_on(attempted(&bed, count))?;
     bed.main.block_on(rest(&bed))?;
     let idle_processors = bed.main.block_on(idle(&bed))?;
-    let answers = bed.main.block_on(answers::seconds(&bed))?;
+    let answers = bed.main.block_on(answers::seconds(&bed, count))?;
     let case = Case {
         messages: probe,
         ..Case::base()

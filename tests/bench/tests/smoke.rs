@@ -71,7 +71,7 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
         "no mail beside slow clients: {connections}"
     );
     let waiting = &report["waiting"];
-    ensure!(waiting["waiting"] == 2_000, "nothing waited: {waiting}");
+    ensure!(waiting["waiting"] == 10_000, "nothing waited: {waiting}");
     ensure!(
         waiting["restart_to_first_250"].as_f64().unwrap_or(0.0) > 0.0,
         "no restart: {waiting}"

@@ -1,6 +1,6 @@
 //! What operators are told.
 use super::*;
-use crate::{Block, Outcome, Tally};
+use crate::{Block, Outcome, Standing, Tally};
 use std::collections::HashMap;
 
 fn all(s: &Scheduler, part: usize) -> HashMap<String, Tally> {
@@ -45,6 +45,42 @@ fn everything_that_waits_is_counted_once_whatever_the_parts_are() {
         assert_eq!((all["due"], all["later"]), (due, later), "parts of {part}");
         assert_eq!(due.waiting(), 10);
     }
+}
+
+#[test]
+fn a_search_names_what_may_be_wanted_and_all_that_is_under_way() {
+    let mut s = with_relay(1);
+    s.upsert(item(1, "a", 0));
+    assert_eq!(taken(s.next(1, 9, &places(9))), [1]);
+    let signature = Signature::default().with_recipient("ann@a");
+    for (n, destination, due_ms) in [(2, "a", 5), (3, "a", 50), (4, "b", 50), (5, "a", 50)] {
+        let item = item(n, destination, due_ms);
+        s.upsert(NewItem { signature, ..item });
+    }
+    s.upsert(item(6, "a", 50));
+    s.upsert(NewItem {
+        id: id_in(2, 7),
+        signature,
+        ..item(7, "a", 50)
+    });
+    s.remove(id(5));
+    let found = |destination: &str| {
+        let all = s.search(id(0).shard(), (&signature, destination), 10);
+        let each = |c: &crate::Candidates| {
+            c.ids
+                .iter()
+                .map(|id| (id.time_ms(), c.standing))
+                .collect::<Vec<_>>()
+        };
+        let mut all: Vec<_> = all.iter().flat_map(each).collect();
+        all.sort_by_key(|(n, _)| *n);
+        all
+    };
+    let (under_way, due) = ((1, Standing::Unknown), (2, Standing::Due));
+    let [a, b] = [3, 4].map(|n| (n, Standing::Deferred));
+    assert_eq!(found(""), [under_way, due, a, b]);
+    assert_eq!(found("b"), [under_way, b]);
+    assert_eq!(found("nowhere"), [under_way]);
 }
 
 #[test]

@@ -119,7 +119,7 @@ fn a_deferred_message_costs_little_memory_and_no_work() {
     let (few, _) = steps(1_000);
     let (many, octets) = steps(200_000);
     assert_eq!(few, many);
-    assert!(octets <= 160, "{octets} octets per message");
+    assert!(octets <= 190, "{octets} octets per message");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use sealane_mutants::{
     mutant,
 };
 use sealane_runtime::clock::Now;
-use sealane_scheduler::{Limits, NewItem, Scheduler, WorkItem};
+use sealane_scheduler::{Candidates, Limits, NewItem, Scheduler, Signature, Standing, WorkItem};
 use sealane_state::{Effect, queries::StoredMessage};
 use sealane_types::{GroupId, MessageId, ShardId};
 use sealane_wire::{
@@ -264,6 +264,23 @@ impl Index {
         built.map(|(group, _)| *group).collect()
     }
 
+    /// See [`Scheduler::search`]. `None`: not all messages of the shard are here.
+    pub(super) fn candidates(
+        &self,
+        group: GroupId,
+        wanted: (&Signature, &str),
+        now_ms: u64,
+    ) -> Option<Vec<Candidates>> {
+        let shard = self.shards.get(&group).filter(|s| s.building.is_none())?;
+        let mut all = (self.scheduler).search(ShardId::new(group.0)?, wanted, now_ms);
+        all.push(Candidates {
+            destination: String::new(),
+            standing: Standing::Unknown,
+            ids: shard.pending.iter().copied().collect(),
+        });
+        Some(all)
+    }
+
     /// Whether something is going to happen to a message.
     pub(super) fn knows(&self, id: MessageId) -> bool {
         self.scheduler.knows(id)
@@ -429,7 +446,25 @@ impl Index {
         let envelope = m.record.envelope.as_ref();
         let release = m.record.release_at_ms();
         let priority = envelope.map_or(0, |e| e.priority);
-        let mut waiting: BTreeMap<String, (u64, bool, u64)> = BTreeMap::new();
+        let first = m.recipients.iter().all(|r| r.attempts == 0);
+        let entry = m.record.entry.as_ref();
+        let sender = sender(m);
+        let whole = NewItem {
+            id: m.id,
+            destination: "",
+            sender: &sender,
+            // It keeps the body for the first attempt.
+            prefer: entry.filter(|_| first).map_or("", |e| e.relay.as_str()),
+            due_ms: at.now.steady_ms,
+            expires_ms: at.now.steady_at(m.record.expires_at_ms),
+            held: false,
+            priority: i8::try_from(priority).unwrap_or(0),
+            signature: Signature::default()
+                .with_sender(envelope.map_or("", |e| e.reverse_path.as_str()))
+                .with_message_id(entry.map_or("", |e| e.message_id.as_str())),
+            uneven: false,
+        };
+        let mut waiting: BTreeMap<String, NewItem<'_>> = BTreeMap::new();
         let mut last: BTreeMap<String, (u64, &v1::Reply)> = BTreeMap::new();
         for (n, r) in m.recipients.iter().enumerate() {
             let given = envelope.and_then(|e| e.recipients.get(n));
@@ -437,7 +472,7 @@ impl Index {
             match r.state() {
                 State::Waiting | State::Held => {
                     let held = r.state() == State::Held;
-                    let due = at
+                    let due_ms = at
                         .now
                         .steady_ms
                         .saturating_add(at.left(&destination, r, release));
@@ -448,17 +483,23 @@ impl Index {
                         }
                     }
                     let expires = expires_at(&m.record, r, || (at.tls_lifetime)(&destination));
-                    let entry = waiting.entry(destination).or_insert((due, held, expires));
-                    entry.0 = entry.0.min(due);
-                    entry.1 &= held;
-                    entry.2 = entry.2.min(expires);
+                    let expires_ms = at.now.steady_at(expires);
+                    let item = waiting.entry(destination).or_insert(NewItem {
+                        due_ms,
+                        expires_ms,
+                        held,
+                        ..whole
+                    });
+                    item.uneven |= (item.due_ms, item.held) != (due_ms, held);
+                    item.due_ms = item.due_ms.min(due_ms);
+                    item.held &= held;
+                    item.expires_ms = item.expires_ms.min(expires_ms);
+                    item.signature = item
+                        .signature
+                        .with_recipient(given.map_or("", |g| g.mailbox.as_str()));
                 }
                 State::Leased if mutant(M20) => {
-                    waiting.entry(destination).or_insert((
-                        at.now.steady_ms,
-                        false,
-                        m.record.expires_at_ms,
-                    ));
+                    waiting.entry(destination).or_insert(whole);
                 }
                 State::Leased => {
                     let same = |k: &&Known| k.epoch == r.epoch && k.until_ms == r.lease_until_ms;
@@ -485,20 +526,10 @@ impl Index {
         if !leases.is_empty() {
             shard.leases.insert(m.id, leases);
         }
-        let first = m.recipients.iter().all(|r| r.attempts == 0);
-        let relay = m.record.entry.as_ref().map_or("", |e| e.relay.as_str());
-        let sender = sender(m);
-        for (destination, (due_ms, held, expires)) in waiting {
+        for (destination, item) in &waiting {
             self.scheduler.upsert(NewItem {
-                id: m.id,
-                destination: &destination,
-                sender: &sender,
-                // It keeps the body for the first attempt.
-                prefer: if first { relay } else { "" },
-                due_ms,
-                expires_ms: at.now.steady_at(expires),
-                held,
-                priority: i8::try_from(priority).unwrap_or(0),
+                destination,
+                ..*item
             });
         }
         for (destination, (at_ms, reply)) in last {

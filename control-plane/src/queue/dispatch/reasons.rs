@@ -8,9 +8,9 @@ use super::{
 use crate::raft::Group;
 use sealane_policy::source_of;
 use sealane_runtime::clock::Now;
-use sealane_scheduler::{Limits as _, Tally};
+use sealane_scheduler::{Limits as _, Signature, Standing, Tally};
 use sealane_state::queries::StoredMessage;
-use sealane_types::GroupId;
+use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1::{self, queued_recipient::Reason, recipient_record::State};
 use std::collections::HashMap;
 
@@ -32,6 +32,7 @@ fn held_by(m: &v1::MessageRecord) -> String {
 #[derive(Debug)]
 pub(crate) struct Explainer<'a> {
     dispatch: &'a Dispatch,
+    group: GroupId,
     rules: Rules,
     now: Now,
     /// Whether this node hands them out.
@@ -87,6 +88,40 @@ impl Explainer<'_> {
             text.push('…');
         }
         ((kind, text), expires)
+    }
+
+    /// The messages that may have the `wanted` texts, destination and `reason`, oldest first. Only
+    /// the leader can tell.
+    pub(crate) fn candidates(
+        &self,
+        wanted: (&Signature, &str),
+        reason: Option<Reason>,
+    ) -> Option<Vec<MessageId>> {
+        let all = (self.dispatch.index()).candidates(self.group, wanted, self.now.steady_ms)?;
+        let mut ids: Vec<MessageId> = all
+            .into_iter()
+            .filter(|c| reason.is_none_or(|r| self.may_wait_for(r, &c.destination, c.standing)))
+            .flat_map(|c| c.ids)
+            .collect();
+        ids.sort_unstable();
+        ids.dedup();
+        Some(ids)
+    }
+
+    /// Whether [`Self::of`] may give this reason for a recipient that stands so.
+    fn may_wait_for(&self, reason: Reason, domain: &str, standing: Standing) -> bool {
+        match standing {
+            Standing::Unknown => true,
+            Standing::Held => reason == Reason::Held,
+            Standing::Deferred => {
+                let is_held = self.rules.holds.contains_key(domain);
+                reason == Reason::Deferred || (reason == Reason::Held && is_held)
+            }
+            Standing::Due => {
+                let due = self.due(domain).0;
+                reason == due || (reason, due) == (Reason::Relays, Reason::Ready)
+            }
+        }
     }
 
     fn waiting(&mut self, domain: &str, r: &v1::RecipientRecord, m: &StoredMessage) -> Why {
@@ -158,6 +193,7 @@ impl Dispatch {
         };
         Explainer {
             dispatch: self,
+            group: group.id(),
             rules: self.rules(),
             now: self.now(),
             leads,

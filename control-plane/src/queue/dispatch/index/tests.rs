@@ -372,3 +372,32 @@ fn mail_whose_tls_fails_has_the_shorter_time_of_the_policy() {
         assert_eq!(index.expired(10, 0, 10).1, expired, "{origin:?}");
     }
 }
+
+#[test]
+fn a_message_is_found_by_each_of_its_recipients_however_they_stand() {
+    let waiting = |due_ms| v1::RecipientRecord {
+        state: State::Waiting.into(),
+        attempts: 1,
+        due_ms,
+        ..Default::default()
+    };
+    let mut m = stored(waiting(5_000));
+    let standings = |m: &StoredMessage, to: &str| {
+        let mut index = built();
+        index.replace(id(), Some(m), &at(0, 0));
+        let wanted = Signature::default().with_recipient(to);
+        let all = index.candidates(GroupId(1), (&wanted, "example.org"), 0);
+        let all = all.expect("built").into_iter();
+        let found = all.filter(|c| c.ids == [id()]);
+        found.map(|c| c.standing).collect::<Vec<_>>()
+    };
+    assert_eq!(standings(&m, "a@exa"), [Standing::Deferred]);
+    assert_eq!(standings(&m, "bobby@"), []);
+    let envelope = m.record.envelope.as_mut().expect("it has one");
+    envelope.recipients.push(v1::Recipient {
+        mailbox: "Bobby@example.org".into(),
+        ..Default::default()
+    });
+    m.recipients.push(waiting(0));
+    assert_eq!(standings(&m, "bobby@"), [Standing::Unknown]);
+}
