@@ -3,6 +3,7 @@ mod failure;
 
 use crate::{
     identity::{CONTROL_SERVER_NAME, INSTANCE_KEY, Identity, Role, WorkloadId, peer_identity},
+    read_ahead::ReadAhead,
     world::{Listener, Socket},
 };
 use anyhow::Context;
@@ -51,7 +52,7 @@ const GIVEN_UP: usize = STREAMS as usize;
 
 /// A connection whose peer is known.
 struct Peer {
-    stream: TlsStream<Socket>,
+    stream: TlsStream<ReadAhead<Socket>>,
     workload: WorkloadId,
 }
 
@@ -79,6 +80,16 @@ impl AsyncWrite for Peer {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
+    }
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut TaskContext<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, parts)
+    }
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
     }
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_flush(cx)
@@ -153,7 +164,7 @@ async fn accept(
         );
         tokio::spawn(async move {
             let _slot = slot;
-            let stream = match timeout(HANDSHAKE, acceptor.accept(tcp)).await {
+            let stream = match timeout(HANDSHAKE, acceptor.accept(ReadAhead::new(tcp))).await {
                 Ok(Ok(s)) => s,
                 Ok(Err(e)) => return tracing::info!(%from, error = %e, "gRPC connection refused"),
                 Err(_) => return tracing::info!(%from, "gRPC handshake too slow"),
@@ -298,7 +309,7 @@ pub fn channel(address: &str, identity: &Identity) -> anyhow::Result<Channel> {
                 })??;
             let name = ServerName::try_from(CONTROL_SERVER_NAME).expect("a constant DNS name");
             let connector = TlsConnector::from(identity.client_config());
-            let tls = timeout(HANDSHAKE, connector.connect(name, tcp))
+            let tls = timeout(HANDSHAKE, connector.connect(name, ReadAhead::new(tcp)))
                 .await
                 .map_err(|_| {
                     io::Error::new(

@@ -13,6 +13,7 @@ pub mod one_request;
 pub mod pem;
 pub mod process;
 pub mod public_files;
+pub mod read_ahead;
 pub mod reload;
 pub mod shutdown;
 pub mod telemetry;

@@ -30,7 +30,7 @@ use bytes::BytesMut;
 use jiff::Timestamp;
 use rustls::ServerConnection;
 use sealane_policy::{PolicySnapshot, ShownCertificate};
-use sealane_runtime::{telemetry, world};
+use sealane_runtime::{read_ahead::ReadAhead, telemetry, world};
 use sealane_smtp::server::{
     Action, AuthOutcome, BodyOutcome, Event, Listener, Phase, ServerConfig, ServerSession, Verdict,
 };
@@ -327,7 +327,7 @@ impl Connection {
             Listener::SmtpsRelay => &tls.relays,
             _ => &tls.config,
         };
-        let accept = TlsAcceptor::from(config.clone()).accept(tcp);
+        let accept = TlsAcceptor::from(config.clone()).accept(ReadAhead::new(tcp));
         let accepted = timeout(self.context.limits.handshake_timeout.0, accept).await;
         // Load balancers look whether a port is open, and go.
         let is_probe = self.listener.is_implicit_tls()

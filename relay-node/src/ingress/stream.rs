@@ -1,4 +1,5 @@
 //! A connection before and after STARTTLS.
+use sealane_runtime::read_ahead::ReadAhead;
 use std::{
     io,
     pin::Pin,
@@ -13,7 +14,7 @@ use tokio_rustls::server::TlsStream;
 #[derive(Debug)]
 pub(super) enum Stream {
     Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<ReadAhead<TcpStream>>>),
 }
 
 impl AsyncRead for Stream {

@@ -1,0 +1,97 @@
+//! Long reads beneath TLS.
+//!
+//! rustls asks its socket for 4 KiB at a time (`READ_SIZE` in its `msgs/deframer/buffers.rs`), and
+//! each time is a system call.
+use bytes::{Buf, BytesMut};
+use std::{
+    io::{self, IoSlice},
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_util::io::poll_read_buf;
+
+/// Octets of one read.
+const AHEAD: usize = 64 << 10;
+
+/// Unlike `BufReader` it has a buffer only while something is in it: idle connections cost nothing.
+#[derive(Debug)]
+pub struct ReadAhead<S> {
+    stream: S,
+    unread: BytesMut,
+}
+
+impl<S> ReadAhead<S> {
+    /// What is written passes as it is.
+    pub fn new(stream: S) -> Self {
+        let unread = BytesMut::new();
+        Self { stream, unread }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        out: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let Self { stream, unread } = self.get_mut();
+        if unread.is_empty() {
+            let mut fresh = BytesMut::with_capacity(AHEAD);
+            ready!(poll_read_buf(Pin::new(stream), cx, &mut fresh))?;
+            *unread = fresh;
+        }
+        let octets = unread.len().min(out.remaining());
+        out.put_slice(&unread[..octets]);
+        unread.advance(octets);
+        if unread.is_empty() {
+            *unread = BytesMut::new();
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for ReadAhead<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        octets: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, octets)
+    }
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, parts)
+    }
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use tokio::io::AsyncReadExt;
+
+    #[tokio::test]
+    async fn short_reads_share_a_long_one_and_nothing_is_kept_behind_them() {
+        let sent: Vec<u8> = (0..=250).cycle().take(AHEAD + 5).collect();
+        let mut stream = ReadAhead::new(sent.as_slice());
+        let mut came = vec![0; 10];
+        stream.read_exact(&mut came).await.unwrap();
+        assert_eq!(stream.stream.len(), 5);
+        stream.read_to_end(&mut came).await.unwrap();
+        assert_eq!(came, sent);
+        assert_eq!(stream.unread.capacity(), 0);
+    }
+}
