@@ -50,7 +50,7 @@ impl Inspector {
 
     /// Whether SPF, DKIM, DMARC and ARC are checked of mail that comes here.
     pub(super) fn checks(&self, listener: Listener) -> bool {
-        listener == Listener::Mx && self.checker.is_some()
+        !listener.is_submission() && self.checker.is_some()
     }
 }
 
@@ -58,6 +58,7 @@ impl Inspector {
 #[derive(Debug)]
 pub(super) struct Inspection {
     inspector: Arc<Inspector>,
+    is_stranger: bool,
     /// Of mail from strangers.
     evidence: Option<Evidence>,
     session: Session,
@@ -80,7 +81,8 @@ impl Inspection {
         budget: &BodyBudget,
     ) -> Option<Self> {
         let inspector = inspector?;
-        let is_stranger = peer.listener == Listener::Mx;
+        // Everybody can reach the port for relays, too.
+        let is_stranger = !peer.listener.is_submission();
         let evidence = inspector.checks(peer.listener).then(Evidence::default);
         if evidence.is_none() && !inspector.hooks.iter().any(|(_, all)| is_stranger || *all) {
             return None;
@@ -90,6 +92,7 @@ impl Inspection {
         let from = from.unwrap_or_default();
         Some(Self {
             inspector: inspector.clone(),
+            is_stranger,
             evidence,
             session: Session {
                 client,
@@ -169,9 +172,8 @@ impl Inspection {
             findings = report.findings;
         }
         self.mail.content = content;
-        let is_stranger = self.mail.listener == Listener::Mx.as_str();
         for (hook, judges_all) in &self.inspector.hooks {
-            if !is_stranger && !judges_all {
+            if !self.is_stranger && !judges_all {
                 continue;
             }
             let name = &hook.settings().name;

@@ -87,6 +87,19 @@ async fn forged_mail_is_refused_whatever_its_length_unless_its_recipient_only_ob
     assert_eq!(client.say("RCPT TO:<bob@lenient.example>").await, 452);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_port_for_relays_is_no_way_around_the_checks() {
+    let relay = relay(Vec::new()).await;
+    let tcp = TcpStream::connect(relay.smtps_relay).await.unwrap();
+    let mut client = relay.encrypt_at(Listener::SmtpsRelay, tcp).await;
+    assert_eq!(client.reply().await.0, 220);
+    assert_eq!(client.say("EHLO client.example").await, 250);
+    let from = "ann@bank.example";
+    let forged = message(from, 100);
+    let (_, text) = client.mail(from, "bob@served.example", &forged).await;
+    assert!(text.starts_with("550 5.7.26 "), "{text}");
+}
+
 const RULES: &str = "\
 kind: Domain
 name: served.example
