@@ -326,16 +326,26 @@ impl ProtectionRule {
 }
 
 impl PolicySnapshot {
-    /// Whether the domain of its sender forbids that this mail crosses the Internet in clear.
+    /// Whether the domain of its sender, or a Content rule, forbids that mail which the relay encrypts
+    /// crosses the Internet in clear.
     pub fn has_to_be_encrypted(&self, envelope: &v1::Envelope) -> bool {
-        let from = ReversePath::parse(&envelope.reverse_path).ok();
-        let domain = from.as_ref().and_then(|from| from.mailbox()?.domain());
+        let Ok(from) = ReversePath::parse(&envelope.reverse_path) else {
+            return false;
+        };
+        let domain = from.mailbox().and_then(Mailbox::domain);
         let Some(rule) = domain.and_then(|domain| self.protection(domain)) else {
             return false;
         };
-        envelope.recipients.iter().any(|r| {
-            let to = Mailbox::parse(&r.mailbox);
-            to.is_ok_and(|to| rule.encryption(&to) == Encryption::Required)
+        let is_demanded = |to: &Mailbox| {
+            let mut rules = self.contents().filter(|rule| rule.applies(&from, to));
+            rules.any(|rule| !rule.document().encrypted.is_empty())
+        };
+        let recipients = envelope.recipients.iter();
+        let mut recipients = recipients.filter_map(|r| Mailbox::parse(&r.mailbox).ok());
+        recipients.any(|to| match rule.encryption(&to) {
+            Encryption::Required => true,
+            Encryption::Preferred => is_demanded(&to),
+            Encryption::Never => false,
         })
     }
 }
@@ -385,8 +395,11 @@ mod tests {
         assert_eq!(wish("clerk@court.example"), Encryption::Required);
         assert_eq!(wish("bob@other.example"), Encryption::Preferred);
 
+        let demand = "kind: Content\nname: bank\nto: '@bank.example'\nencrypted: smime\n";
+        let documents = [documents, parsed(demand).unwrap()].concat();
         let policy = PolicySnapshot::new(1, documents).unwrap();
         for (from, to, expected) in [
+            ("ann@law.example", "kim@bank.example", true),
             ("ann@law.example", "clerk@court.example", true),
             ("ann@law.example", "bob@other.example", false),
             ("ann@other.example", "clerk@court.example", false),
