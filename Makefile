@@ -42,7 +42,7 @@ BUILD_PACKAGES := g++ pkg-config libclang-dev
 RUN_PACKAGES := $(BUILD_PACKAGES) swaks libnet-ssleay-perl openssl
 # perf, for ARGS=--profile.
 BENCH_PACKAGES := linux-perf
-TEST_PACKAGES := $(RUN_PACKAGES) postfix strace tcpdump iproute2 iptables nsd ldnsutils unbound dns-root-data gnutls-bin \
+TEST_PACKAGES := $(RUN_PACKAGES) postfix libsasl2-modules strace tcpdump iproute2 iptables nsd ldnsutils unbound dns-root-data gnutls-bin \
   gnupg gpgsm sq rnp opendkim-tools sslscan python3 python3-dkim python3-nacl msmtp s-nail nodejs node-nodemailer libidn12 \
   $(if $(shell command -v go),,golang-go)
 

@@ -103,8 +103,6 @@ pub struct Settings {
     pub relay_lines: String,
     /// Relay nodes look up the domains of strangers: most tests have no name server.
     pub sender_domains: bool,
-    /// Relays ask clients for a certificate of these issuers.
-    pub client_ca: Option<PathBuf>,
 }
 
 impl Default for Settings {
@@ -126,7 +124,6 @@ impl Default for Settings {
             control_lines: BTreeMap::new(),
             relay_lines: "checks: { senders: false }\n".to_owned(),
             sender_domains: false,
-            client_ca: None,
         }
     }
 }
@@ -356,7 +353,7 @@ impl Layout {
             "{named}hostname: {name}.{cluster}.example\nlisteners:\n  mx: \"{mx}\"\n  submission: \"{submission}\"\n  \
              submissions: \"{submissions}\"\n{listeners}certificate:\n  certificate: {certificate}\n  key: {key}\n{identity}\
              controlPlane: [{control}]\nbodyBudget: {budget}\nmaxMessageSize: {max}\nconnections: {connections}\n\
-             metricsListen: \"{metrics}\"\ndrainTimeout: {drain}\nsessions:\n  senderDomains: {domains}\n{sessions}{login}{telemetry}{more}",
+             metricsListen: \"{metrics}\"\ndrainTimeout: {drain}\nsessions:\n  senderDomains: {domains}\n{sessions}{telemetry}{more}",
             name = node.name,
             cluster = self.cluster,
             more = self.settings.relay_lines,
@@ -374,10 +371,6 @@ impl Layout {
             connections = self.settings.connections,
             metrics = node.metrics,
             drain = self.settings.drain,
-            login = (self.settings.client_ca.as_ref()).map_or(String::new(), |file| format!(
-                "login:\n  clientCa: {}\n",
-                quoted(file)
-            )),
             sessions = self
                 .settings
                 .enqueue_timeout
