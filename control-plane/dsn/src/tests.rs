@@ -2,6 +2,10 @@
 use super::*;
 use sealane_records::v1::reply::Origin;
 use sealane_types::{CHUNK_SIZE, ShardId};
+use std::{
+    io::Write,
+    process::{Command, Stdio},
+};
 
 const DAY: u64 = 86_400_000;
 const ACCEPTED: u64 = 1_700_000_000_000;
@@ -416,5 +420,58 @@ fn a_report_says_by_when_the_message_was_wanted_and_until_when_it_was_held() {
             assert!(text.contains(line), "{line}: {text}");
         }
         assert_eq!(built.envelope.priority, 4);
+    }
+}
+
+/// Checks a report by RFC 6522 and RFC 3464. Prints each recipient's fields, and the type of the last part.
+const READER: &str = r#"
+import email, email.policy, sys
+message = email.message_from_binary_file(sys.stdin.buffer, policy=email.policy.default)
+for part in message.walk():
+    assert not part.defects, part.defects
+    for name, value in part.items():
+        assert not value.defects, (name, value.defects)
+assert message.get_content_type() == "multipart/report"
+assert message.get_param("report-type") == "delivery-status"
+text, status, original = message.iter_parts()
+assert text.get_content_type() == "text/plain"
+assert status.get_content_type() == "message/delivery-status"
+about, *recipients = status.get_payload()
+assert about["Reporting-MTA"] == "dns; relay.near.example"
+for one in recipients:
+    assert one["Final-Recipient"].removeprefix("rfc822; ") in text.get_content()
+    print(one["Final-Recipient"], one["Action"], one["Status"], sep="|")
+returned = original.get_content()
+if isinstance(returned, str):
+    returned = email.message_from_string(returned)
+assert returned["Subject"] == "hello"
+print(original.get_content_type())
+"#;
+
+#[test]
+fn python_reads_notices_of_failure_delay_and_success() {
+    let (ann, bob) = (recipient("ann@far.example"), recipient("bob@far.example"));
+    let unknown = reply(550, "5.1.1", "no such user\r\nInjected: yes", Origin::Host);
+    let expired = reply(0, "4.7.5", "certificate not accepted: expired", Origin::Tls);
+    let taken = reply(250, "2.0.0", "queued", Origin::Host);
+    let delayed = End::Delayed(ACCEPTED + DAY);
+    let (header, whole) = ("text/rfc822-headers", "message/rfc822");
+    for (reply, end, fields, last) in [
+        (&unknown, End::Refused, "failed|5.1.1", header),
+        (&expired, End::Expired, "failed|4.7.5", whole),
+        (&expired, delayed, "delayed|4.7.5", header),
+        (&taken, End::Relayed, "relayed|2.0.0", header),
+    ] {
+        let outcomes = [&ann, &bob].map(|to| outcome(to, Some(reply), end));
+        let original = (last == whole).then_some(HEADER);
+        let (_, text) = told("alice@near.example", &outcomes, original);
+        let mut python = Command::new("python3");
+        let piped = python.args(["-c", READER]).stdin(Stdio::piped());
+        let mut process = piped.stdout(Stdio::piped()).spawn().unwrap();
+        process.stdin.take().unwrap().write_all(&text).unwrap();
+        let said = String::from_utf8(process.wait_with_output().unwrap().stdout).unwrap();
+        let expected =
+            format!("rfc822; ann@far.example|{fields}\nrfc822; bob@far.example|{fields}\n{last}\n");
+        assert_eq!(said, expected);
     }
 }
