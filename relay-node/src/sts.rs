@@ -3,6 +3,7 @@ use crate::resolve::sts::{Keeps, Mode, StsPolicy};
 use futures_util::future::BoxFuture;
 use sealane_client::{Members, TransportClient};
 use sealane_wire::v1::{StsPolicyRecord, sts_policy_record};
+use tonic::{Code, Status};
 
 /// The cluster's memory.
 #[derive(Debug)]
@@ -16,10 +17,7 @@ impl KeptPolicies {
 
 impl Keeps for KeptPolicies {
     fn kept<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
-        Box::pin(async move {
-            let kept = self.0.sts_policy(domain).await;
-            Ok(kept.map_err(|e| format!("{e:#}"))?.map(from_record))
-        })
+        Box::pin(async move { from_answer(self.0.sts_policy(domain).await) })
     }
 
     fn keep<'a>(&'a self, domain: &'a str, policy: &'a StsPolicy) -> BoxFuture<'a, ()> {
@@ -33,6 +31,19 @@ impl Keeps for KeptPolicies {
                 );
             }
         })
+    }
+}
+
+/// An older control plane keeps no policies. It does not know the call, or has no rule that allows it.
+fn from_answer(
+    answer: anyhow::Result<Option<StsPolicyRecord>>,
+) -> Result<Option<StsPolicy>, String> {
+    match answer {
+        Ok(record) => Ok(record.map(from_record)),
+        Err(error) => match error.downcast_ref().map(Status::code) {
+            Some(Code::Unimplemented | Code::PermissionDenied) => Ok(None),
+            _ => Err(format!("{error:#}")),
+        },
     }
 }
 
@@ -62,5 +73,22 @@ fn to_record(policy: &StsPolicy) -> StsPolicyRecord {
         mx: policy.mx.clone(),
         max_age_s: policy.max_age,
         fetched_at_ms: policy.fetched_at,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_control_plane_without_the_call_keeps_no_policy() {
+        let said = |code| {
+            let error = anyhow::Error::new(Status::new(code, "no")).context("node".to_owned());
+            from_answer(Err(error))
+        };
+        assert_eq!(said(Code::Unimplemented), Ok(None));
+        assert_eq!(said(Code::PermissionDenied), Ok(None));
+        assert!(said(Code::Unavailable).is_err());
+        assert!(from_answer(Err(anyhow::anyhow!("no answer"))).is_err());
     }
 }

@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use nix::sys::signal::Signal;
 use tokio::net::TcpStream;
 
 use crate::process::Running;
@@ -22,7 +23,7 @@ pub const APEX: &str =
 #[derive(Debug)]
 pub struct Nsd {
     pub address: SocketAddr,
-    _process: Running,
+    process: Running,
 }
 
 impl Nsd {
@@ -47,9 +48,11 @@ impl Nsd {
             Ok(TcpStream::connect(address).await.map(drop)?)
         })
         .await?;
-        Ok(Self {
-            address,
-            _process: process,
-        })
+        Ok(Self { address, process })
+    }
+
+    /// Makes it read the file of its zone again. It serves the old zone until it is done.
+    pub fn reload(&self) {
+        self.process.signal(Signal::SIGHUP);
     }
 }

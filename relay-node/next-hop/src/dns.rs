@@ -54,23 +54,31 @@ fn classify(error: &NetError) -> Missing {
             response,
             proof: Proof::Insecure,
             ..
-        }) => absent(response.response_code, false, error),
+        }) => absent(response.response_code, false),
         NetError::Dns(DnsError::Nsec { .. }) => Missing::Bogus,
         NetError::Dns(DnsError::NoRecordsFound(none)) => {
             let proof = none.authorities.as_deref().unwrap_or_default();
-            absent(none.response_code, is_secure(proof.iter()), error)
+            absent(none.response_code, is_secure(proof.iter()))
         }
+        NetError::Dns(DnsError::ResponseCode(code)) => answered(*code),
+        NetError::Timeout => Missing::Temporary("no answer in time".to_owned()),
+        // hickory says this also where every server answered SERVFAIL.
+        NetError::NoConnections => Missing::Temporary("no name server could answer".to_owned()),
         _ => Missing::Temporary(error.to_string()),
     }
 }
 
-fn absent(code: ResponseCode, secure: bool, error: &NetError) -> Missing {
+fn absent(code: ResponseCode, secure: bool) -> Missing {
     match code {
         ResponseCode::NXDomain => Missing::NoDomain,
         ResponseCode::NoError => Missing::NoData { secure },
         // A SERVFAIL-like code without records is no proof of absence.
-        _ => Missing::Temporary(error.to_string()),
+        _ => answered(code),
     }
+}
+
+fn answered(code: ResponseCode) -> Missing {
+    Missing::Temporary(format!("the name server says: {code}"))
 }
 
 /// Signatures prove others and are not proven themselves.

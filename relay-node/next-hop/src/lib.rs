@@ -63,7 +63,7 @@ pub enum ResolveError {
     /// The signatures of the domain are missing or wrong: 4.4.3.
     #[error("the domain's DNSSEC signatures are missing or wrong")]
     Bogus,
-    /// SERVFAIL, timeout, refused, malformed: 4.4.3. The text goes to the log only.
+    /// SERVFAIL, timeout, refused, malformed: 4.4.3. The text may have any octets and length.
     #[error("DNS lookup failed: {0}")]
     Temporary(String),
 }

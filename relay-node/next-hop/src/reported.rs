@@ -37,15 +37,23 @@ impl Resolved {
                 let records = evidence.records.iter().map(ToString::to_string);
                 (PolicyKind::Tlsa, records.collect(), Vec::new())
             }
-            (_, Some(sts)) if sts.mode != Mode::None => {
-                (PolicyKind::Sts, lines(sts), sts.mx.clone())
-            }
+            (_, Some(sts)) if sts.mode != Mode::None => return self.reported_sts(),
             _ => (PolicyKind::None, Vec::new(), Vec::new()),
         };
         ReportedPolicy {
             kind,
             policy,
             mx_host,
+        }
+    }
+
+    /// The MTA-STS policy, whatever else is published. It has no lines where none was fetched.
+    pub fn reported_sts(&self) -> ReportedPolicy {
+        let sts = self.sts.as_deref();
+        ReportedPolicy {
+            kind: PolicyKind::Sts,
+            policy: sts.map(lines).unwrap_or_default(),
+            mx_host: sts.map(|sts| sts.mx.clone()).unwrap_or_default(),
         }
     }
 }
@@ -91,6 +99,7 @@ mod tests {
             mx: MxSecurity::Secure,
             hosts: BTreeMap::from([("a.example".to_owned(), Arc::new(evidence))]),
             sts: Some(Arc::new(sts(Mode::Enforce))),
+            sts_trouble: Default::default(),
         };
         let a = resolved.reported("a.example");
         assert_eq!(

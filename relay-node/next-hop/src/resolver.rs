@@ -11,7 +11,7 @@ use super::{
     dns::{self, Addresses, Found, Missing},
     dnssec::Dns,
     exchange::{self, Exchange, Exchanges},
-    sts::{Mode, StsPolicies, StsPolicy},
+    sts::{Mode, StsPolicies, StsPolicy, StsTrouble},
     tlsa,
 };
 use futures_util::future::join_all;
@@ -92,6 +92,8 @@ pub struct Resolved {
     pub hosts: BTreeMap<String, Arc<HostEvidence>>,
     /// The MTA-STS policy of the domain, if there is one.
     pub sts: Option<Arc<StsPolicy>>,
+    /// What was amiss in the search for it.
+    pub sts_trouble: StsTrouble,
 }
 
 impl Resolved {
@@ -103,6 +105,7 @@ impl Resolved {
             mx,
             hosts: BTreeMap::new(),
             sts: None,
+            sts_trouble: StsTrouble::default(),
         }
     }
 
@@ -203,11 +206,16 @@ impl Resolver {
                 let sts = async {
                     match &self.options.sts {
                         Some(sts) => sts.of(&self.dns, domain).await,
-                        None => None,
+                        None => (None, StsTrouble::default()),
                     }
                 };
                 let (resolved, sts) = tokio::join!(self.exchanges(domain, until), Box::pin(sts));
-                Ok(Resolved { sts, ..resolved? })
+                let (sts, sts_trouble) = sts;
+                Ok(Resolved {
+                    sts,
+                    sts_trouble,
+                    ..resolved?
+                })
             }
         }
     }
@@ -419,7 +427,7 @@ async fn in_time<T>(
 ) -> Result<T, Missing> {
     match timeout_at(until, lookup).await {
         Ok(answer) => answer,
-        Err(_) => Err(Missing::Temporary("deadline exceeded".into())),
+        Err(_) => Err(Missing::Temporary("no answer in time".into())),
     }
 }
 

@@ -12,7 +12,7 @@ mod policy;
 mod record;
 
 pub use fetch::{FetchError, WebClient};
-pub use keeper::{Keeps, NobodyKeeps, StsPolicies};
+pub use keeper::{FetchFailure, Keeps, NobodyKeeps, StsPolicies, StsTrouble};
 pub use policy::{Mode, PolicyFault, StsPolicy};
 
 /// Where web servers with policies listen.

@@ -12,7 +12,7 @@ use crate::{
     tls::{CertificateRequirement, TlsConnector, failed_with_host},
 };
 use sealane_smtp::client::{Action, Awaited, ClientConfig, ClientSession, Failure};
-use sealane_tls_policy::{HopRequirement, Judgement, SessionFacts, TlsSession, decide, judge};
+use sealane_tls_policy::{HopRequirement, Judgement, Row, SessionFacts, TlsSession, decide, judge};
 use sealane_types::TlsFacts;
 use sealane_wire::v1::TlsRequirement;
 use sha2::{Digest, Sha256};
@@ -56,6 +56,11 @@ impl Requirements {
             let require_tls = lease.require_tls && !lease.reverse_path.is_null();
             let facts = hop_facts(tls, resolved, hop, require_tls, lease.tls_optional);
             let decision = decide(facts);
+            let exempt = hop.smtps_relay || matches!(decision.row, Row::D18 | Row::D19);
+            if resolved.sts_trouble.unknown && !exempt {
+                let text = "the control plane did not say whether the domain enforces MTA-STS";
+                return Err(Box::new(HopFailure::own((4, 3, 0), text)));
+            }
             let published = facts::published(decision.checks, lease, resolved, hop);
             let certificate = published.unwrap_or_else(|| by_policy.clone());
             let mut key = Sha256::new_with_prefix(certificate.key());

@@ -1,4 +1,5 @@
 //! One attempt from lease to report: its turn → resolve → decide → place → connect → converse → report.
+mod counts;
 mod form;
 mod progress;
 mod waits;
@@ -21,9 +22,7 @@ use super::{
 use crate::{
     certified::Desk,
     protection::Protector,
-    resolve::{
-        Hop, HopSource, ReportedPolicy, ResolveError, Resolved, Resolver, StaticRoute, sts::Mode,
-    },
+    resolve::{Hop, HopSource, ResolveError, Resolved, Resolver, StaticRoute, sts::Mode},
     tls::TlsConnector,
     tls_reports::Sessions,
 };
@@ -33,6 +32,7 @@ use sealane_policy::{Destination, PolicySnapshot};
 use sealane_runtime::telemetry;
 use sealane_shares::Kind;
 use sealane_tls_policy::DecidedBy;
+use sealane_types::sanitize;
 use sealane_wire::v1;
 use std::{
     pin::{Pin, pin},
@@ -53,6 +53,8 @@ const SLOW: Duration = Duration::from_secs(10);
 const OPENING: usize = 4;
 /// Hops and transactions of one attempt: a host that takes one recipient at a time gets no thousand copies at once.
 const STEPS: usize = 100;
+/// Octets of the reason why a look-up failed.
+const DNS_REASON: usize = 200;
 
 /// Carries messages to other servers. Shared by all attempts of a relay node.
 #[derive(Debug)]
@@ -326,6 +328,7 @@ impl<C: ControlPlane> Courier<C> {
         mut at: At<'_>,
         resolved: Resolved,
     ) -> Result<Vec<RecipientOutcome>, Ended> {
+        self.count_unused(lease, &at, &resolved);
         let unknown = resolved.unknown.as_ref().map(resolve_failure);
         let hidden = resolved.hidden.as_ref().map(resolve_failure);
         let enforced = resolved.sts.is_some_and(|sts| sts.mode == Mode::Enforce);
@@ -422,7 +425,11 @@ impl<C: ControlPlane> Courier<C> {
             login: r.login.as_ref().map(login::of_route),
         });
         // Boxed: an attempt does not carry the state of its look-ups.
-        Box::pin(self.resolver.resolve(&lease.destination, route.as_ref())).await
+        let found = Box::pin(self.resolver.resolve(&lease.destination, route.as_ref())).await;
+        if route.is_none() {
+            self.count_look_up(lease, &found);
+        }
+        found
     }
 
     /// An idle connection, at the place of this destination.
@@ -494,20 +501,6 @@ impl<C: ControlPlane> Courier<C> {
                 }
                 Err(HopEnd::Next(failure))
             }
-        }
-    }
-
-    /// A session for TLS reports, unless it carries a report itself (RFC 8460 section 5.3).
-    fn count(
-        &self,
-        lease: &Lease,
-        hop: &Hop,
-        reported: &ReportedPolicy,
-        failure: Option<&HopFailure>,
-    ) {
-        if !lease.own {
-            let domain = lease.destination.as_str();
-            self.sessions.note(domain, hop, reported, failure);
         }
     }
 
@@ -671,13 +664,7 @@ fn note_row(ended: &mut Result<Vec<RecipientOutcome>, HopEnd>, row: DecidedBy) {
 }
 
 fn resolve_failure(error: &ResolveError) -> HopFailure {
-    let text = match error {
-        ResolveError::Temporary(cause) => {
-            tracing::debug!(cause, "DNS lookup failed");
-            "DNS lookup failed".to_owned()
-        }
-        other => other.to_string(),
-    };
+    let text = sanitize(error.to_string().as_bytes(), DNS_REASON);
     let failure = HopFailure::own(error.status(), text);
     match error.row() {
         Some(row) => failure.by_row(row.into()),

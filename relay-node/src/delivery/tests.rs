@@ -18,6 +18,7 @@ mod protection;
 mod replies;
 mod rows;
 mod signing;
+mod sts;
 mod tls;
 
 use super::RecipientOutcome;

@@ -25,8 +25,7 @@ type Counted = BTreeMap<(u32, String), v1::TlsSessions>;
 pub(crate) struct Sessions(Arc<Mutex<Counted>>);
 
 impl Sessions {
-    /// A new connection to a host that DNS names for `domain`: it met the requirement, or failed for its TLS. What the
-    /// policy routes elsewhere says nothing about the domain.
+    /// A new connection to a host that DNS names for `domain`: it met the requirement, or failed for its TLS.
     pub(crate) fn note(
         &self,
         domain: &str,
@@ -34,7 +33,19 @@ impl Sessions {
         applied: &ReportedPolicy,
         failure: Option<&HopFailure>,
     ) {
-        if hop.source != HopSource::Exchange || hop.smtps_relay {
+        self.add(domain, Some(hop), applied, failure.map(result));
+    }
+
+    /// A success, or a failure with this result type. Without a hop it is about the domain as a whole. What the policy
+    /// routes elsewhere says nothing about the domain.
+    pub(crate) fn add(
+        &self,
+        domain: &str,
+        hop: Option<&Hop>,
+        applied: &ReportedPolicy,
+        result: Option<&str>,
+    ) {
+        if hop.is_some_and(|hop| hop.source != HopSource::Exchange || hop.smtps_relay) {
             return;
         }
         let day = u32::try_from(world::now_ms() / DAY).unwrap_or(u32::MAX);
@@ -66,15 +77,15 @@ impl Sessions {
             policies.len() - 1
         });
         let policy = &mut policies[n];
-        let Some(failure) = failure else {
+        let Some(result) = result else {
             policy.successful += 1;
             return;
         };
         let new = v1::TlsFailures {
-            result: result(failure).to_owned(),
+            result: result.to_owned(),
             sending_ip: String::new(),
-            mx_host: hop.host.clone(),
-            receiving_ip: hop.address.ip().to_string(),
+            mx_host: hop.map(|h| h.host.clone()).unwrap_or_default(),
+            receiving_ip: hop.map(|h| h.address.ip().to_string()).unwrap_or_default(),
             sessions: 1,
         };
         let same = |f: &v1::TlsFailures| {
@@ -88,7 +99,7 @@ impl Sessions {
     }
 
     /// All of it, by day.
-    pub(super) fn take(&self) -> BTreeMap<u32, Vec<v1::TlsSessions>> {
+    pub(crate) fn take(&self) -> BTreeMap<u32, Vec<v1::TlsSessions>> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut days: BTreeMap<u32, Vec<v1::TlsSessions>> = BTreeMap::new();
         for ((day, _), sessions) in std::mem::take(&mut *all) {
@@ -122,7 +133,8 @@ fn result(failure: &HopFailure) -> &'static str {
     let Some((_, why)) = failure.reply.text.split_once("certificate not accepted: ") else {
         return "validation-failure";
     };
-    match why {
+    match why.trim_start_matches("a TLSA record matches its CA, but ") {
+        "no TLSA record matches the certificate" => "tlsa-invalid",
         "expired" | "not valid yet" => "certificate-expired",
         _ if why.contains("wanted: ") => "certificate-host-mismatch",
         "self-signed certificate" | "unknown issuer" => "certificate-not-trusted",
@@ -158,7 +170,10 @@ mod tests {
         let reasons = [
             failed((4, 7, 4), "no STARTTLS"),
             failed((4, 7, 5), "certificate not accepted: expired"),
-            failed((4, 7, 5), "certificate not accepted: expired"),
+            failed(
+                (4, 7, 5),
+                "certificate not accepted: a TLSA record matches its CA, but expired",
+            ),
             failed(
                 (4, 7, 5),
                 "certificate not accepted: the certificate is for b; wanted: a",

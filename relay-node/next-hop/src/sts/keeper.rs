@@ -1,5 +1,5 @@
 //! Which policy holds for a domain now.
-use super::{Mode, StsPolicy, WebClient, record};
+use super::{FetchError, Mode, StsPolicy, WebClient, record};
 use crate::{
     dns::{self, Missing},
     dnssec::Dns,
@@ -23,8 +23,8 @@ const DOMAINS: usize = 20_000;
 const AGAIN: Duration = Duration::from_secs(300);
 /// A policy is fetched again before it is over: once a day, and when half of its time is gone.
 const DAY_MS: u64 = 86_400_000;
-/// Whoever keeps policies answers within this.
-const KEPT: Duration = Duration::from_secs(2);
+/// Whoever keeps policies answers within this, also where several of its nodes are silent.
+const KEPT: Duration = Duration::from_secs(5);
 
 /// Remembers policies that are enforced for longer than this process lives.
 pub trait Keeps: Debug + Send + Sync {
@@ -47,12 +47,44 @@ impl Keeps for NobodyKeeps {
     }
 }
 
+/// What is amiss in the search for a domain's policy.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct StsTrouble {
+    /// No policy is at hand, and whoever keeps policies did not answer. The domain may enforce one.
+    pub unknown: bool,
+    /// This search tried a fetch, which failed.
+    pub fetch: Option<FetchFailure>,
+}
+
+/// Why a fetch failed, as TLS reports tell it (RFC 8460 section 4.3.2.2).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FetchFailure {
+    /// The web server gave no file.
+    NoFile,
+    /// The web server did not prove its name.
+    Certificate,
+    /// The file is no policy.
+    Invalid,
+}
+
+impl From<&FetchError> for FetchFailure {
+    fn from(error: &FetchError) -> Self {
+        match error {
+            FetchError::Certificate(_) => Self::Certificate,
+            FetchError::Policy(_) => Self::Invalid,
+            _ => Self::NoFile,
+        }
+    }
+}
+
 /// What is known of one domain.
 #[derive(Debug, Default)]
 struct Known {
     policy: Option<Arc<StsPolicy>>,
     /// When whoever keeps policies is to be asked.
     ask: Option<Instant>,
+    /// It did not answer the last time, and no policy was fetched since.
+    unanswered: bool,
     /// When a fetch may be tried again.
     retry: Option<Instant>,
     /// The policy did not fit the hosts: there may be a newer one (RFC 8461 section 5.1).
@@ -104,64 +136,81 @@ impl StsPolicies {
     }
 
     /// The policy that holds for a domain, lower case.
-    pub(crate) async fn of(&self, dns: &Dns, domain: &str) -> Option<Arc<StsPolicy>> {
+    pub(crate) async fn of(&self, dns: &Dns, domain: &str) -> (Option<Arc<StsPolicy>>, StsTrouble) {
+        let came = Instant::now();
         let known = self.known(domain);
         // Of several messages to one domain the first one looks, and the others hear what it found.
         let mut known = known.lock().await;
-        let now = Instant::now();
-        if known.policy.is_none() && known.ask.is_none_or(|at| at <= now) {
-            match timeout(KEPT, self.keeps.kept(domain)).await {
-                Ok(Ok(policy)) => {
-                    known.policy = policy.map(Arc::new);
-                    known.ask = Some(now + AGAIN);
-                }
-                Ok(Err(why)) => tracing::debug!(domain, why, "kept MTA-STS policies are not known"),
-                Err(_) => tracing::debug!(domain, "kept MTA-STS policies are not known in time"),
-            }
-        }
-        if known
-            .policy
-            .as_ref()
-            .is_some_and(|p| p.ends() <= world::now_ms())
-        {
-            known.policy = None;
+        known.policy.take_if(|p| p.ends() <= world::now_ms());
+        if known.policy.is_none() && known.ask.is_none_or(|at| at <= came) {
+            self.ask(domain, &mut known).await;
         }
         let texts = dns::texts(dns, &format!("_mta-sts.{domain}")).await;
         let id = texts.ok().and_then(|records| record::id(&records));
+        let mut fetch = None;
         if let Some(id) = id
             && known.wants(&id)
-            && known.retry.is_none_or(|at| at <= now)
+            && known.retry.is_none_or(|at| at <= Instant::now())
         {
-            self.fetch(dns, domain, &id, &mut known).await;
+            fetch = self.fetch(dns, domain, &id, &mut known).await.err();
         }
-        known.policy.clone()
+        let unknown = known.unanswered;
+        (known.policy.clone(), StsTrouble { unknown, fetch })
     }
 
-    async fn fetch(&self, dns: &Dns, domain: &str, id: &str, known: &mut Known) {
+    /// Takes the policy that is kept.
+    async fn ask(&self, domain: &str, known: &mut Known) {
+        let kept = timeout(KEPT, self.keeps.kept(domain)).await;
+        let kept = kept.unwrap_or_else(|_| Err("no answer in time".to_owned()));
+        known.unanswered = kept.is_err();
+        match kept {
+            Ok(policy) => {
+                known.policy = policy.filter(|p| world::now_ms() < p.ends()).map(Arc::new);
+                known.ask = Some(Instant::now() + AGAIN);
+            }
+            Err(why) => {
+                tracing::warn!(domain, why, "kept MTA-STS policies are not known");
+                // The next message asks again. Those that waited for this answer do not.
+                known.ask = Some(Instant::now());
+            }
+        }
+    }
+
+    async fn fetch(
+        &self,
+        dns: &Dns,
+        domain: &str,
+        id: &str,
+        known: &mut Known,
+    ) -> Result<(), FetchFailure> {
         let host = format!("mta-sts.{domain}.");
         let fetched = match dns::addresses(dns, &host).await {
             Ok(found) => {
                 let fetched = self.web.fetch(domain, &found.value.all, id).await;
-                fetched.map_err(|e| e.to_string())
+                fetched.map_err(|e| (FetchFailure::from(&e), e.to_string()))
             }
-            Err(Missing::Temporary(why)) => Err(why),
-            Err(_) => Err(format!("{host} has no address")),
+            Err(Missing::Temporary(why)) => Err((FetchFailure::NoFile, why)),
+            Err(_) => Err((FetchFailure::NoFile, format!("{host} has no address"))),
         };
         known.doubted = false;
         match fetched {
             Ok(policy) => {
                 tracing::info!(domain, mode = %policy.mode, id, "MTA-STS policy fetched");
                 let is_new = known.policy.as_ref().is_none_or(|old| **old != policy);
-                if is_new && (known.policy.is_some() || policy.mode == Mode::Enforce) {
+                let may_be_kept = known.policy.is_some() || known.unanswered;
+                if is_new && (may_be_kept || policy.mode == Mode::Enforce) {
                     self.keeps.keep(domain, &policy).await;
                 }
                 known.retry = None;
+                known.unanswered = false;
                 known.policy = Some(Arc::new(policy));
+                Ok(())
             }
-            Err(why) => {
+            Err((failure, why)) => {
                 let old = known.policy.is_some();
                 tracing::warn!(domain, why, old, "MTA-STS policy not fetched");
                 known.retry = Some(Instant::now() + AGAIN);
+                Err(failure)
             }
         }
     }

@@ -293,6 +293,17 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
 }
 
 impl Bench {
+    /// Failures that were counted for TLS reports since the last call, as "policy type result type".
+    pub(super) fn counted(&self) -> Vec<String> {
+        let domains = self.courier.sessions.take().into_values().flatten();
+        let mut all = Vec::new();
+        for policy in domains.flat_map(|d| d.policies) {
+            let failures = policy.failures.iter();
+            all.extend(failures.map(|f| format!("{:?} {}", policy.r#type(), f.result)));
+        }
+        all
+    }
+
     /// One attempt; the outcomes that were reported, empty if none.
     pub(super) async fn deliver(&self, lease: Lease) -> Vec<RecipientOutcome> {
         let clock = LeaseClock::new(Instant::now(), lease.length);

@@ -15,6 +15,7 @@ use crate::{
 use hickory_resolver::proto::{op::ResponseCode, rr::RecordType};
 use sealane_runtime::config::ConfigSpan;
 use sealane_types::DomainName;
+use sealane_wire::v1;
 use std::{net::SocketAddr, time::Duration};
 use tokio::{
     net::{TcpListener, TcpSocket},
@@ -421,6 +422,17 @@ async fn mail_waits_while_nothing_is_known_of_an_exchange_behind_one_that_takes_
     let outcomes = bench.deliver(lease(&[BOB])).await;
     assert_eq!(outcomes[0].kind, OutcomeKind::Deferred);
     assert_eq!(status(&outcomes[0]), "4.4.3");
+    let said = "DNS lookup failed: no name server could answer";
+    assert_eq!(outcomes[0].reply.text, said);
+
+    let mut setup = by_dns(dns, closed.address.port(), &authority);
+    setup.route = Some(v1::Route {
+        host: "nowhere.example".into(),
+        ..Default::default()
+    });
+    let outcomes = setup.build().deliver(lease(&[BOB])).await;
+    let said = "DNS lookup failed: the host of the route has no address";
+    assert_eq!(outcomes[0].reply.text, said);
 }
 
 #[tokio::test]

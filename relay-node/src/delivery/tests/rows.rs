@@ -1,7 +1,7 @@
 //! Every row of the TLS decision, from a signed DNS tree to the outcome that is reported.
 use super::{
     BOB,
-    bench::{Setup, lease},
+    bench::{Bench, Setup, lease},
     fake_server::{Authority, FakeServer, Script, ServerCertificate, StartTls},
     status,
 };
@@ -185,11 +185,35 @@ fn cases() -> Vec<Case> {
             ..case("d17.example", "D17 4.7.5")
         },
         Case {
+            tlsa: Unusable,
+            level: Level::DaneOnly,
+            ..case("d17-unusable.example", "D17 4.7.5")
+        },
+        Case {
             sts: Some((Mode::Enforce, false)),
             valid: true,
             ..case("d22.plain.example", "D22 4.7.5")
         },
+        Case {
+            tlsa: Right,
+            sts: Some((Mode::Enforce, false)),
+            ..case("d22.example", "D22 4.7.5")
+        },
     ]
+}
+
+/// The failure that a TLS report tells of a case.
+fn reported(name: &str) -> &'static str {
+    match name.trim_end_matches(".example") {
+        "d4-wrong" | "d5-dane" | "d17-unusable" => "Tlsa tlsa-invalid",
+        "d5-sts" | "d7-not" => "Tlsa certificate-not-trusted",
+        "d8" => "Tlsa dnssec-invalid",
+        "d9-not" | "d13-not.plain" => "Sts certificate-not-trusted",
+        "d11-not" => "NoPolicyFound certificate-not-trusted",
+        "d17" => "NoPolicyFound dane-required",
+        "d22" | "d22.plain" => "Sts validation-failure",
+        _ => "",
+    }
 }
 
 /// The records of a case, whose server listens at `port`, and a zone of its own if it needs one.
@@ -233,12 +257,16 @@ pub(super) fn resolver(
 
 /// One attempt to `domain`, as "row outcome".
 pub(super) async fn outcome(setup: Setup, domain: &str, lease: Lease) -> String {
+    attempt(&setup.build(), domain, lease).await
+}
+
+async fn attempt(bench: &Bench, domain: &str, lease: Lease) -> String {
     let destination = DomainName::parse(domain).unwrap();
     let lease = Lease {
         destination,
         ..lease
     };
-    let outcomes = setup.build().deliver(lease).await;
+    let outcomes = bench.deliver(lease).await;
     let o = &outcomes[0];
     let end = if o.kind == OutcomeKind::Delivered {
         let tls = o.tls.as_ref().unwrap();
@@ -310,8 +338,11 @@ async fn what_a_domain_publishes_decides_what_its_hosts_must_prove() {
             resolver: resolver(&tree, server.address.port(), kept.clone()),
             ..Setup::route_to(server.address, &authority.roots)
         };
-        let found = outcome(setup, case.name, lease(&[BOB])).await;
+        let bench = setup.build();
+        let found = attempt(&bench, case.name, lease(&[BOB])).await;
         assert_eq!(found, case.expected, "{}", case.name);
+        let counted = bench.counted().join(", ");
+        assert_eq!(counted, reported(case.name), "{}", case.name);
         let sent = server.seen(|s| s.commands.iter().any(|c| c.starts_with("MAIL")));
         assert_eq!(sent, found.contains("delivered"), "{}", case.name);
         // RFC 7672 section 8.1.
@@ -376,7 +407,10 @@ async fn rows_that_no_certificate_changes() {
             resolver: resolver(&tree, port, HashMap::new()),
             ..Setup::route_to(server.address, &Authority::new().roots)
         };
-        assert_eq!(outcome(setup, domain, lease).await, expected, "{domain}");
+        let bench = setup.build();
+        assert_eq!(attempt(&bench, domain, lease).await, expected, "{domain}");
+        let bogus = bench.counted() == ["NoPolicyFound dnssec-invalid"];
+        assert_eq!(bogus, domain == "expired.example", "{domain}");
     }
 }
 

@@ -12,6 +12,7 @@ use sealane_tests::nsd::{APEX, Nsd};
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
 use sealane_tests::sink::{Sink, SinkConfig};
 use sealane_tests::{load, ports, tls, tools, wait};
+use serde_json::json;
 
 use super::PATIENCE;
 
@@ -84,7 +85,7 @@ fn published(sink: SocketAddr) -> Result<String> {
     Ok(digest)
 }
 
-/// Signs and serves a root with both domains; `anchor` gets its key.
+/// Signs and serves a root with both domains; `zone.key` gets its key.
 async fn zone(folder: &Path, sink: SocketAddr) -> Result<Nsd> {
     let (port, digest) = (sink.port(), published(sink)?);
     let wrong = "7".repeat(64);
@@ -99,11 +100,71 @@ async fn zone(folder: &Path, sink: SocketAddr) -> Result<Nsd> {
     keygen.args(["-a", "ECDSAP256SHA256", "-k", "."]);
     let key = tools::run(keygen.current_dir(folder))?.stdout;
     let key = String::from_utf8(key)?.trim().to_owned();
-    let mut sign = Command::new("ldns-signzone");
-    sign.args(["-o", ".", "-f", "root.signed", "root", &key]);
-    tools::run(sign.current_dir(folder))?;
-    fs::rename(folder.join(format!("{key}.key")), folder.join("anchor"))?;
+    for (end, name) in [("key", "zone.key"), ("private", "zone.private")] {
+        fs::rename(folder.join(format!("{key}.{end}")), folder.join(name))?;
+    }
+    sign(folder)?;
     Nsd::start(folder, "root.signed").await
+}
+
+fn sign(folder: &Path) -> Result<()> {
+    let mut sign = Command::new("ldns-signzone");
+    sign.args(["-o", ".", "-f", "root.signed", "root", "zone"]);
+    tools::run(sign.current_dir(folder)).map(drop)
+}
+
+/// The name server denies the TXT record of [`STRICT`] by now.
+async fn remove_record(folder: &Path, zone: &Nsd) -> Result<()> {
+    let name = format!("_mta-sts.{STRICT}.");
+    let text = fs::read_to_string(folder.join("root"))?;
+    let others = text.split_inclusive('\n').filter(|l| !l.starts_with(&name));
+    fs::write(folder.join("root"), others.collect::<String>())?;
+    sign(folder)?;
+    zone.reload();
+    let (ip, port) = (zone.address.ip(), zone.address.port());
+    wait::until("the end of the TXT record", PATIENCE, || async {
+        let mut drill = Command::new("drill");
+        drill.args(["-p", &port.to_string(), &name, &format!("@{ip}"), "TXT"]);
+        let said = String::from_utf8(tools::run(&mut drill)?.stdout)?;
+        ensure!(said.contains("NXDOMAIN"), "{said}");
+        Ok(())
+    })
+    .await
+}
+
+/// Submits one message.
+async fn send(cluster: &Cluster, to: &str) -> Result<()> {
+    let target = cluster.targets(load::Kind::Submission).remove(0);
+    let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
+    let (to, content) = ([to.to_owned()], b"Subject: x\r\n\r\nx\r\n");
+    let reply = client.transaction("demo@client.example", &to, content);
+    let reply = reply.await?;
+    ensure!(reply.code == 250, "{reply}");
+    client.quit().await;
+    Ok(())
+}
+
+/// No process remembers anything. A new message for [`STRICT`] still meets its policy.
+async fn enforced_after_a_restart(cluster: &mut Cluster) -> Result<()> {
+    let names = cluster.layout.names();
+    names.iter().try_for_each(|name| cluster.kill(name))?;
+    names.iter().try_for_each(|name| cluster.start(name))?;
+    for name in &names {
+        cluster.ready(name, PATIENCE).await?;
+    }
+    let (cluster, to) = (&*cluster, format!("again@{STRICT}"));
+    wait::until("a 250", PATIENCE, || send(cluster, &to)).await?;
+    wait::until("the row of the new message", PATIENCE, || async {
+        let queue = cluster.admin_json(&["queue", "list"]).await?;
+        let mut all = queue["messages"].as_array().into_iter().flatten();
+        let new = all.find(|m| m["recipients"][0]["mailbox"] == to.as_str());
+        let id = new.and_then(|m| m["id"].as_str()).context("not listed")?;
+        let shown = cluster.admin_json(&["queue", "show", id]).await?;
+        let reply = &shown["message"]["recipients"][0]["lastReply"];
+        ensure!(reply["tlsRow"] == "D22", "{shown}");
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,14 +175,14 @@ async fn a_host_gets_mail_only_if_it_is_what_its_domain_publishes() -> Result<()
     let zone = zone(folder.path(), sink.address()).await?;
     let server = zone.address;
     let web = web(folder.path()).await?;
-    let anchor = folder.path().join("anchor").display().to_string();
+    let anchor = folder.path().join("zone.key").display().to_string();
     let cas = folder.path().join("web.pem").display().to_string();
     let lines = format!(
         "resolver:\n  nameservers: [\"{server}\"]\n  dnssec: require\n  trustAnchors: {anchor}\n\
          trustedCas: {cas}\nallowPrivateDestinations: true\n"
     );
     let cluster = Cluster::builder().settings(|s| s.relay_lines = lines);
-    let cluster = cluster.start().await?;
+    let mut cluster = cluster.start().await?;
     let port = sink.address().port();
     let route = |domain: &str| {
         format!(
@@ -135,16 +196,9 @@ async fn a_host_gets_mail_only_if_it_is_what_its_domain_publishes() -> Result<()
     remove.args(["policy", "apply", "--remove", "Destination/*", "-f"]);
     tools::run(remove.arg(cluster.layout.root.join("config/policy.yaml")))?;
 
-    let target = cluster.targets(load::Kind::Submission).remove(0);
-    let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     for domain in [BAD, STRICT, GOOD] {
-        let to = [format!("you@{domain}")];
-        let reply = client
-            .transaction("demo@client.example", &to, b"Subject: x\r\n\r\nx\r\n")
-            .await?;
-        ensure!(reply.code == 250, "{reply}");
+        send(&cluster, &format!("you@{domain}")).await?;
     }
-    client.quit().await;
     wait::until("the message in the sink", PATIENCE, || async {
         let all = sink.store().list()?;
         let first = all.first().context("not there")?;
@@ -166,6 +220,7 @@ async fn a_host_gets_mail_only_if_it_is_what_its_domain_publishes() -> Result<()
             queue.contains("MTA-STS policy does not name the host"),
             "{queue}"
         );
+        ensure!(!queue.contains(GOOD), "{queue}");
         Ok(())
     })
     .await?;
@@ -200,5 +255,22 @@ async fn a_host_gets_mail_only_if_it_is_what_its_domain_publishes() -> Result<()
     ensure!(host["row"] == "D22" && host["used"] == false, "{said}");
     let sts = said["mtaSts"].as_str().unwrap_or_default();
     ensure!(sts.starts_with("enforce, mx.other.example"), "{said}");
+
+    // Nothing is proposed for a domain with a route.
+    let direct = format!("kind: Destination\nname: {GOOD}\ntls: {{ level: encrypt }}\n");
+    cluster.apply_policy(&direct).await?;
+    wait::until("a stricter level", PATIENCE, || async {
+        let said = cluster.admin_json(&["tls", "learn", "--least=1"]).await?;
+        let first = &said["proposals"][0];
+        ensure!(first["domain"] == GOOD, "{said}");
+        ensure!(first["level"] == "dane-only", "{said}");
+        Ok(())
+    })
+    .await?;
+    let said = cluster.admin_json(&["tls", "report"]).await?;
+    ensure!(said == json!({ "reports": [] }), "{said}");
+
+    remove_record(folder.path(), &zone).await?;
+    enforced_after_a_restart(&mut cluster).await?;
     cluster.pass()
 }

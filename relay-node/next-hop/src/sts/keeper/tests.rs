@@ -22,6 +22,8 @@ struct World {
     response: String,
     fetches: usize,
     kept: HashMap<String, StsPolicy>,
+    /// The cluster does not say what it keeps.
+    silent: bool,
 }
 
 type Shared = Arc<Mutex<World>>;
@@ -31,8 +33,12 @@ struct Cluster(Shared);
 
 impl Keeps for Cluster {
     fn kept<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
-        let kept = self.0.lock().unwrap().kept.get(domain).cloned();
-        Box::pin(async { Ok(kept) })
+        let world = self.0.lock().unwrap();
+        let kept = match world.silent {
+            true => Err("no answer".to_owned()),
+            false => Ok(world.kept.get(domain).cloned()),
+        };
+        Box::pin(async { kept })
     }
     fn keep<'a>(&'a self, domain: &'a str, policy: &'a StsPolicy) -> BoxFuture<'a, ()> {
         let mut world = self.0.lock().unwrap();
@@ -118,9 +124,17 @@ impl Setup {
     }
 
     /// The domain's policy, as `relay` knows it; a relay that asks anew has no DNS cache.
-    async fn mode(&self, relay: &StsPolicies) -> Option<Mode> {
+    async fn found(&self, relay: &StsPolicies) -> (Option<Mode>, StsTrouble) {
         self.dns.forget();
-        relay.of(&self.dns, "dest.example").await.map(|p| p.mode)
+        let (policy, trouble) = relay.of(&self.dns, "dest.example").await;
+        (policy.map(|p| p.mode), trouble)
+    }
+
+    /// The same, where there is no doubt.
+    async fn mode(&self, relay: &StsPolicies) -> Option<Mode> {
+        let (mode, trouble) = self.found(relay).await;
+        assert!(!trouble.unknown);
+        mode
     }
 }
 
@@ -167,21 +181,23 @@ async fn a_new_id_leads_to_a_new_policy_and_a_policy_that_is_over_to_none() {
 
 #[tokio::test]
 async fn what_is_no_policy_from_the_right_server_is_not_taken() {
+    use FetchFailure::{Certificate, Invalid, NoFile};
     let moved = "HTTP/1.1 301 go\r\nlocation: https://mta-sts.dest.example/other\r\n\r\n";
     let long = format!("{POLICY}{}", "x: y\n".repeat(20_000));
-    for (response, names) in [
-        (moved.to_owned(), WEB),
-        (ok("text/html", POLICY), WEB),
-        (ok("text/plain", "version: STSv1\n"), WEB),
-        (ok("text/plain", &long), WEB),
-        (ok("text/plain", POLICY).replace(": 86400", ""), WEB),
-        (String::new(), WEB),
-        (ok("text/plain", POLICY), &["dest.example"]),
+    for (response, names, failure) in [
+        (moved.to_owned(), WEB, NoFile),
+        (ok("text/html", POLICY), WEB, NoFile),
+        (ok("text/plain", "version: STSv1\n"), WEB, Invalid),
+        (ok("text/plain", &long), WEB, NoFile),
+        (ok("text/plain", POLICY).replace(": 86400", ""), WEB, NoFile),
+        (String::new(), WEB, NoFile),
+        (ok("text/plain", POLICY), &["dest.example"], Certificate),
     ] {
         let s = Setup::new("1", response.clone(), names).await;
         let relay = s.relay();
         let said: String = response.chars().take(99).collect();
-        assert_eq!(s.mode(&relay).await, None, "{said}");
+        let (mode, trouble) = s.found(&relay).await;
+        assert_eq!((mode, trouble.fetch), (None, Some(failure)), "{said}");
         let fetches = s.world.lock().unwrap().fetches;
         assert_eq!(s.mode(&relay).await, None, "{said}");
         assert_eq!(
@@ -190,4 +206,42 @@ async fn what_is_no_policy_from_the_right_server_is_not_taken() {
             "not tried again at once"
         );
     }
+}
+
+#[tokio::test]
+async fn a_silent_cluster_leaves_the_policy_unknown_unless_one_is_fetched() {
+    let s = Setup::new("1", ok("text/plain", POLICY), WEB).await;
+    s.world.lock().unwrap().silent = true;
+    assert_eq!(s.mode(&s.relay()).await, Some(Mode::Enforce));
+    s.world.lock().unwrap().response.clear();
+    // Without the web server, and without the record.
+    for id in ["1", ""] {
+        s.world.lock().unwrap().id = id.to_owned();
+        s.world.lock().unwrap().silent = true;
+        let relay = s.relay();
+        let (mode, trouble) = s.found(&relay).await;
+        assert_eq!((mode, trouble.unknown), (None, true), "{id}");
+        s.world.lock().unwrap().silent = false;
+        assert_eq!(s.mode(&relay).await, Some(Mode::Enforce), "{id}");
+    }
+}
+
+#[tokio::test]
+async fn a_doubted_policy_is_fetched_again_unless_it_is_fresh() {
+    let s = Setup::new("1", ok("text/plain", POLICY), WEB).await;
+    let relay = s.relay();
+    assert_eq!(s.mode(&relay).await, Some(Mode::Enforce));
+    {
+        // The domain changes its policy, and forgets to change the id.
+        let mut world = s.world.lock().unwrap();
+        world.response = ok("text/plain", &POLICY.replace("enforce", "testing"));
+        world.kept.get_mut("dest.example").unwrap().fetched_at -= AGAIN.as_secs() * 1000;
+    }
+    relay.doubt("dest.example").await;
+    assert_eq!(s.mode(&relay).await, Some(Mode::Enforce));
+    // This relay has the older copy.
+    let relay = s.relay();
+    assert_eq!(s.mode(&relay).await, Some(Mode::Enforce));
+    relay.doubt("dest.example").await;
+    assert_eq!(s.mode(&relay).await, Some(Mode::Testing));
 }

@@ -1,0 +1,121 @@
+//! Attempts where the MTA-STS policy cannot be had.
+use super::{
+    BOB,
+    bench::{Bench, Setup, lease},
+    fake_server::{FakeServer, Script, StartTls},
+    status, valid,
+};
+use crate::{
+    delivery::{Lease, OutcomeKind},
+    resolve::{
+        AddressGuard, ResolverOptions,
+        sts::{Keeps, Mode, StsPolicies, StsPolicy, WebClient},
+        testing::{dns_server, ip, web_server},
+    },
+};
+use futures_util::future::BoxFuture;
+use hickory_resolver::proto::rr::{RData, RecordType, rdata::TXT};
+use std::sync::Arc;
+
+const WEB: &str = "mta-sts.dest.example";
+
+/// What the cluster says of every domain.
+type Kept = Result<Option<StsPolicy>, String>;
+
+#[derive(Debug)]
+struct Cluster(Kept);
+
+impl Keeps for Cluster {
+    fn kept<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Kept> {
+        Box::pin(async { self.0.clone() })
+    }
+    fn keep<'a>(&'a self, _: &'a str, _: &'a StsPolicy) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+}
+
+/// The domain announces a policy. Its web server has a certificate for `name`, and an empty answer with `status`.
+async fn domain(kept: Kept, name: &str, status: &'static str) -> (FakeServer, Bench) {
+    let (authority, certificate) = valid();
+    let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
+    let dns = dns_server(|name, kind| {
+        Ok(match (name, kind) {
+            ("_mta-sts.dest.example", RecordType::TXT) => {
+                vec![RData::TXT(TXT::new(vec!["v=STSv1; id=1;".to_owned()]))]
+            }
+            (_, RecordType::A) => vec![ip("127.0.0.1")],
+            _ => vec![],
+        })
+    })
+    .await;
+    let guard = AddressGuard {
+        allow_private: true,
+    };
+    let web = web_server(name, status).await;
+    let web = WebClient::new(web.roots, guard, web.address.port());
+    let setup = Setup {
+        route: None,
+        resolver: ResolverOptions {
+            nameservers: vec![dns],
+            sts: Some(Arc::new(StsPolicies::new(web, Arc::new(Cluster(kept))))),
+            allow_private: true,
+            exchange_port: server.address.port(),
+            ..ResolverOptions::default()
+        },
+        ..Setup::route_to(server.address, &authority.roots)
+    };
+    (server, setup.build())
+}
+
+#[tokio::test]
+async fn mail_waits_while_nobody_knows_whether_mta_sts_is_enforced() {
+    let (server, bench) = domain(Err("no answer".into()), WEB, "404 Not Found").await;
+    let o = bench.deliver(lease(&[BOB])).await.remove(0);
+    assert_eq!((o.kind, o.tls_caused), (OutcomeKind::Deferred, false));
+    assert_eq!(status(&o), "4.3.0");
+    let said = "the control plane did not say whether the domain enforces MTA-STS";
+    assert_eq!(o.reply.text, said);
+    assert_eq!(server.seen(|s| s.connections), 0);
+    // No policy would hold for this one.
+    let exempt = Lease {
+        tls_optional: true,
+        ..lease(&[BOB])
+    };
+    assert_eq!(bench.deliver(exempt).await[0].kind, OutcomeKind::Delivered);
+}
+
+#[tokio::test]
+async fn a_failed_fetch_is_counted_once_and_stops_no_mail() {
+    let empty = "200 OK\r\ncontent-type: text/plain";
+    for (name, status, expected) in [
+        (WEB, "404 Not Found", "Sts sts-policy-fetch-error"),
+        (WEB, empty, "Sts sts-policy-invalid"),
+        ("other.example", empty, "Sts sts-webpki-invalid"),
+    ] {
+        let (_server, bench) = domain(Ok(None), name, status).await;
+        for counted in [expected, ""] {
+            let outcomes = bench.deliver(lease(&[BOB])).await;
+            assert_eq!(outcomes[0].kind, OutcomeKind::Delivered);
+            assert_eq!(bench.counted().join(", "), counted);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_policy_that_no_host_meets_is_fetched_again_by_the_next_attempt() {
+    let policy = StsPolicy {
+        id: "1".into(),
+        mode: Mode::Enforce,
+        mx: vec!["mx.other.example".into()],
+        max_age: 86_400,
+        fetched_at: sealane_runtime::world::now_ms() - 3_600_000,
+    };
+    let (_server, bench) = domain(Ok(Some(policy)), WEB, "404 Not Found").await;
+    for counted in [
+        "Sts validation-failure",
+        "Sts sts-policy-fetch-error, Sts validation-failure",
+    ] {
+        assert_eq!(status(&bench.deliver(lease(&[BOB])).await[0]), "4.7.5");
+        assert_eq!(bench.counted().join(", "), counted);
+    }
+}
