@@ -1,4 +1,4 @@
-//! The protocol for programs of one's own: docs/policy.md describes it.
+//! The protocol for programs of one's own: docs/incoming.md describes it.
 use super::{Action, Answer, HookError, Mail, Sent, client::Request};
 use crate::finding::Facts;
 use data_encoding::BASE64;
