@@ -169,7 +169,7 @@ fn bring_up(
         interrupt,
         deadline,
         "the control plane elects its leaders",
-        || settled(&state.layout),
+        || settled(&state.layout).and_then(|()| in_place(&state.layout)),
     )?;
     state
         .layout
@@ -180,6 +180,16 @@ fn bring_up(
             runtime.block_on(http_ok(relay.metrics, "/readyz"))
         })?;
     }
+    Ok(())
+}
+
+/// Whether every shard is where the placement wants it, and has said so.
+fn in_place(layout: &Layout) -> Result<()> {
+    let nodes = layout.admin_json(&["node", "list"])?;
+    ensure!(
+        nodes.get("settled") == Some(&true.into()),
+        "replicas are moving: {nodes}"
+    );
     Ok(())
 }
 
