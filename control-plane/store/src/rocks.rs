@@ -1,20 +1,22 @@
 //! The database of the product: the only code that names rocksdb.
+mod options;
+mod wal;
+
 use crate::{
     core::Options,
-    descriptors,
     engine::{Batch, Engine, Family, OwnedRow, Patience, Range, Reads, Row, Written},
     error::StoreError,
-    layout::{BODY, FAMILIES, LOG, SM},
+    layout::{BODY, FAMILIES},
 };
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB,
-    DBAccess, DBCompressionType, DBRawIteratorWithThreadMode, DBRecoveryMode, LruCacheOptions,
-    ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
+    Cache, ColumnFamily, DB, DBAccess, DBRawIteratorWithThreadMode, DBRecoveryMode,
+    LruCacheOptions, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 use std::{
     path::Path,
     sync::atomic::{AtomicU64, Ordering},
 };
+use wal::WalPages;
 
 /// What RocksDB says where a file or a family is gone. It calls neither damage.
 const GONE: [&str; 2] = ["No such file or directory", "Column family not found"];
@@ -36,10 +38,12 @@ pub(crate) struct Rocks {
     db: DB,
     /// How much content compactions copy: see [`share_to_copy`].
     copies: AtomicU64,
+    wal: WalPages,
 }
 
 struct RocksBatch<'a> {
     db: &'a DB,
+    wal: &'a WalPages,
     batch: WriteBatch,
 }
 
@@ -55,6 +59,7 @@ fn handle(db: &DB, family: Family) -> &ColumnFamily {
 impl Rocks {
     fn new(db: DB) -> Self {
         Self {
+            wal: WalPages::new(db.path()),
             db,
             copies: AtomicU64::new(0),
         }
@@ -90,14 +95,14 @@ impl Rocks {
         lru.set_num_shard_bits(2);
         let cache = Cache::new_lru_cache_opts(&lru);
         let open = |mode, tracked| {
-            let mut all = db_options(options, tracked)?;
+            let mut all = options::database(options, tracked)?;
             all.create_if_missing(new);
             all.create_missing_column_families(new);
             all.set_wal_recovery_mode(mode);
-            let families = FAMILIES.iter().map(|f| family(f, options, &cache));
-            DB::open_cf_descriptors(&all, dir, families)
+            let families = FAMILIES.iter().map(|f| options::family(f, options, &cache));
+            DB::open_cf_descriptors(&all, dir, families.collect::<Result<Vec<_>, _>>()?)
         };
-        if has_no_wal(dir)? {
+        if dir.join("CURRENT").exists() && wal::newest(dir)?.is_none() {
             // A first start that ended early, or the names of new files went with the power. That alone is no damage,
             // but would be refused as such; now there is one.
             drop(open(DBRecoveryMode::TolerateCorruptedTailRecords, false)?);
@@ -117,19 +122,6 @@ impl Rocks {
             }
         }
     }
-}
-
-/// Whether there is a database without any file of a WAL.
-fn has_no_wal(dir: &Path) -> Result<bool, StoreError> {
-    if !dir.join("CURRENT").exists() {
-        return Ok(false);
-    }
-    for file in std::fs::read_dir(dir)? {
-        if file?.path().extension().is_some_and(|e| e == "log") {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 fn scan<D: DBAccess>(
@@ -183,11 +175,14 @@ impl Engine for Rocks {
     fn batch(&self, octets: usize) -> Box<dyn Batch + '_> {
         Box::new(RocksBatch {
             db: &self.db,
+            wal: &self.wal,
             batch: WriteBatch::with_capacity_bytes(octets),
         })
     }
     fn flush(&self) -> Result<(), StoreError> {
-        Ok(self.db.flush_wal(true)?)
+        self.db.flush_wal(true)?;
+        self.wal.release();
+        Ok(())
     }
     fn pin(&self) -> Box<dyn Reads + '_> {
         Box::new(Pinned {
@@ -284,6 +279,7 @@ impl Batch for RocksBatch<'_> {
     fn write(self: Box<Self>, patience: Patience) -> Result<Written, StoreError> {
         let mut options = WriteOptions::default();
         options.set_no_slowdown(patience == Patience::None);
+        self.wal.count(self.batch.size_in_bytes());
         match self.db.write_opt(self.batch, &options) {
             Ok(()) => Ok(Written::Done),
             Err(e) if patience == Patience::None && e.kind() == rocksdb::ErrorKind::Incomplete => {
@@ -294,69 +290,11 @@ impl Batch for RocksBatch<'_> {
     }
 }
 
-/// `tracked`: each file of the WAL says how long the one before it was. Files reach the disk in any order: after a power loss a
-/// later one may be there and the end of an earlier one gone, and without this nobody would notice the hole.
-fn db_options(o: &Options, tracked: bool) -> Result<rocksdb::Options, rocksdb::Error> {
-    // The crate has no function for it.
-    let mut db = rocksdb::Options::default()
-        .get_options_from_string(format!("track_and_verify_wals={tracked}"))?;
-    db.set_manual_wal_flush(true);
-    db.set_recycle_log_file_num(0);
-    db.set_paranoid_checks(true);
-    db.set_track_and_verify_wals_in_manifest(true);
-    db.set_db_write_buffer_size(o.write_buffers);
-    db.set_max_total_wal_size(512 << 20);
-    db.set_max_background_jobs(2);
-    db.set_max_open_files(descriptors::for_database());
-    db.set_bytes_per_sync(1 << 20);
-    db.set_keep_log_file_num(4);
-    db.set_max_log_file_size(4 << 20);
-    Ok(db)
-}
-
-fn family(name: &str, o: &Options, cache: &Cache) -> ColumnFamilyDescriptor {
-    let mut cf = rocksdb::Options::default();
-    let mut table = BlockBasedOptions::default();
-    table.set_block_cache(cache);
-    table.set_bloom_filter(10.0, false);
-    table.set_cache_index_and_filter_blocks(true);
-    // In pieces: whole, the index and the filter of a large file are read again and again, for no part
-    // of the cache is large enough to keep them (seen with 350,000 waiting messages).
-    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    table.set_partition_filters(true);
-    table.set_metadata_block_size(4 << 10);
-    table.set_pin_top_level_index_and_filter(true);
-    table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    table.set_format_version(5);
-    cf.set_block_based_table_factory(&table);
-    cf.set_compression_type(DBCompressionType::Lz4);
-    cf.set_level_compaction_dynamic_level_bytes(true);
-    // What a compaction writes before it deletes anything, whatever waits: less than the reserve.
-    cf.set_max_compaction_bytes(256 << 20);
-    // Most lookups are for what does not exist: an id that is new, a body that nobody released.
-    cf.set_memtable_prefix_bloom_ratio(0.02);
-    cf.set_memtable_whole_key_filtering(true);
-    match name {
-        BODY => {
-            // Values live in blob files: compaction moves references, not mail.
-            cf.set_enable_blob_files(true);
-            cf.set_min_blob_size(4 << 10);
-            // See `share_to_copy`. It begins by itself where a quarter of the older half was deleted.
-            cf.set_enable_blob_gc(false);
-            cf.set_blob_gc_age_cutoff(0.5);
-            cf.set_blob_gc_force_threshold(0.25);
-            cf.set_blob_file_size(64 << 20);
-            cf.set_write_buffer_size((o.write_buffers / 4).max(8 << 20));
-        }
-        LOG | SM => cf.set_write_buffer_size((o.write_buffers / 8).max(4 << 20)),
-        _ => cf.set_write_buffer_size(4 << 20),
-    }
-    ColumnFamilyDescriptor::new(name, cf)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::layout::{LOG, SM, sm_key};
+    use sealane_types::GroupId;
     use std::fs;
 
     fn write(db: &Rocks, family: Family, key: &[u8]) {
@@ -415,6 +353,21 @@ mod tests {
         }
         let (_db, found) = Rocks::open(dir.path(), &Options::default(), false).expect("opened");
         assert!(found.is_none(), "{found:?}");
+    }
+
+    #[test]
+    fn a_compaction_leaves_each_series_in_files_of_its_own() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (db, _) = Rocks::open(dir.path(), &Options::default(), true).expect("new");
+        for (group, table) in [(1, 1), (1, 2), (2, 1)] {
+            for id in [b"\x01first", b"\x01later"] {
+                write(&db, SM, &sm_key(GroupId(group), table, id));
+            }
+        }
+        db.reclaim(u64::MAX).expect("compacted");
+        let files = db.db.live_files().expect("listed");
+        let files: Vec<u64> = files.iter().map(|f| f.num_entries).collect();
+        assert_eq!(files, [2, 2, 2]);
     }
 
     #[test]
