@@ -32,7 +32,7 @@ use std::{
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, info_span};
 
-/// Fewer entries are not worth a purge, unless the volume is full: each may have a body.
+/// Fewer entries are not worth a purge, unless their bodies are long or the volume is full.
 const PURGE_AT_LEAST: u64 = 32;
 /// Octets of an entry with mail, in whatever version.
 const MAX_ENTRY: usize = (8 << 20) - (64 << 10);
@@ -534,7 +534,8 @@ impl Group {
         let needed = if full { u64::MAX } else { limit };
         let old = retention.settled().max(by_count).max(by_size);
         let upto = old.min(v.applied).min(needed);
-        let worth = if full { 1 } else { PURGE_AT_LEAST };
+        let urgent = full || self.inner.store.is_long(v.purged, upto);
+        let worth = if urgent { 1 } else { PURGE_AT_LEAST };
         if upto.saturating_sub(v.purged) < worth {
             return;
         }

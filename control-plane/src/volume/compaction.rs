@@ -12,7 +12,7 @@ use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 /// Logs are shortened this often: a body whose entry goes before its memtable is flushed is written once.
-const LOOK: Duration = Duration::from_millis(200);
+const LOOK: Duration = Duration::from_millis(50);
 const SWEEP: Duration = Duration::from_secs(60);
 /// An upload that was not completed by then is dropped. Relays end a message sooner: `ingress/pace.rs`.
 const UPLOAD_MS: u64 = 3600 * 1000;

@@ -350,22 +350,39 @@ impl GroupStore {
         } else {
             self.core.noticed(self.last_of(next, last + 1))?
         };
+        let released = self.core.noticed(self.released(next, last))?;
         self.core.write(0, |batch| {
             if let Some(p) = position.filter(|_| !mutant(M10)) {
                 self.put_meta(batch, Meta::Purged, &encode_position(p));
             }
             for index in first.into_iter().flat_map(|first| first..=last) {
-                let key = index_key(self.id(), index);
-                batch.delete(LOG, &key);
-                if self.core.engine.has(BODY_GC, &key)? {
-                    batch.delete(BODY, &key);
-                    batch.delete(BODY_GC, &key);
+                batch.delete(LOG, &index_key(self.id(), index));
+            }
+            for family in [BODY, BODY_GC] {
+                for index in &released {
+                    batch.delete(family, &index_key(self.id(), *index));
                 }
             }
             Ok(())
         })?;
         self.recent().purge(last);
         Ok(last + 1)
+    }
+
+    /// The entries of `from..=last` whose bodies nothing refers to.
+    fn released(&self, from: u64, last: u64) -> Result<Vec<u64>, StoreError> {
+        let mut released = Vec::new();
+        let range = Range {
+            family: BODY_GC,
+            from: &index_key(self.id(), from),
+            to: &index_key(self.id(), last + 1),
+            cache: true,
+        };
+        self.core.engine.scan(range, &mut |key, _| {
+            released.extend(key_index(self.id(), key));
+            Ok(true)
+        })?;
+        Ok(released)
     }
 
     /// The first index of `from..=last` that a purge has something to do for.
@@ -391,6 +408,13 @@ impl GroupStore {
     pub fn oldest_within(&self, octets: u64) -> u64 {
         let mut sizes = self.shared.sizes.lock().expect("no panic while held");
         sizes.oldest_within(octets)
+    }
+
+    /// Whether the entries behind `after` and up to `upto` have a MiB or more, as far as they were
+    /// written since the start.
+    pub fn is_long(&self, after: u64, upto: u64) -> bool {
+        let sizes = self.shared.sizes.lock().expect("no panic while held");
+        sizes.is_long(after, upto)
     }
 
     // ---- state machine

@@ -28,6 +28,13 @@ impl LogSizes {
         self.total = self.total.saturating_add(octets);
     }
 
+    /// Whether two marks are behind `after` and up to `upto`: a MiB lies between them.
+    pub(crate) fn is_long(&self, after: u64, upto: u64) -> bool {
+        let marks = self.marks.iter().rev().map(|(_, index)| *index);
+        let mut behind = marks.take_while(|index| *index > after);
+        behind.any(|index| index <= upto) && behind.next().is_some()
+    }
+
     /// Entries before the answer exceed `octets`; 0 if none do.
     pub(crate) fn oldest_within(&mut self, octets: u64) -> u64 {
         let mut oldest = 0;
@@ -179,6 +186,7 @@ mod tests {
         for index in 1..=100 {
             s.push(index, 1 << 20);
         }
+        assert!(s.is_long(50, 52) && !s.is_long(50, 51) && !s.is_long(99, 200));
         assert_eq!(s.oldest_within(100 << 20), 0);
         let oldest = s.oldest_within(10 << 20);
         assert!((89..=91).contains(&oldest), "{oldest}");
