@@ -145,7 +145,7 @@ async fn serve(
         &config.name,
         members,
         submit.clone(),
-        config.delivery.credits,
+        config.delivery.leases(),
         &tasks,
         last.clone(),
     );

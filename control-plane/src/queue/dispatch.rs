@@ -56,8 +56,8 @@ const BATCH: usize = 128;
 /// lease: the relay's may run a little slower.
 const LEASE_GRACE_MS: u64 = 2_000;
 /// Leases given out per connection that a destination may have: a connection never waits for the
-/// commit of its next lease.
-const LEASES_PER_CONNECTION: u32 = 8;
+/// commit of its next lease. On a busy node most of them wait for a commit, not for a connection.
+const LEASES_PER_CONNECTION: u32 = 16;
 
 /// Pause after an expiry that was not recorded.
 const EXPIRE_AGAIN: Duration = Duration::from_secs(5);

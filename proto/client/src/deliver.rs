@@ -163,6 +163,15 @@ impl DeliverClient {
         self.desk.settled().await;
     }
 
+    /// Waits until fewer than `most` outcomes wait for their acknowledgement, of the leases from the
+    /// node that gave out this one.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub async fn until_recorded(&self, id: MessageId, epoch: u64, most: usize) {
+        self.desk.until_recorded((id, epoch), most).await;
+    }
+
     /// Leases that will not be worked on: due again at once. Best effort, leases run out by themselves.
     pub fn give_back(&self, leases: Vec<v1::LeaseRef>) {
         self.desk.give_back(leases, None);

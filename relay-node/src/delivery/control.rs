@@ -19,6 +19,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn renew(&self, key: LeaseKey) -> impl Future<Output = Renewal> + Send;
     /// Hands over outcomes.
     fn report(&self, report: Report) -> impl Future<Output = ()> + Send;
+    /// Waits until fewer than `most` outcomes wait to be recorded by the node that gave out this lease.
+    fn until_recorded(&self, key: LeaseKey, most: usize) -> impl Future<Output = ()> + Send;
     /// Returns a lease that nothing was done with; others can deliver it if an address of ours is `spent`.
     fn give_back(
         &self,

@@ -268,9 +268,7 @@ impl<C: ControlPlane> Courier<C> {
         let lease = part.as_ref().unwrap_or(lease);
         let destination = policy.destination(lease.destination.as_str());
         let until = Instant::now() + patience(lease);
-        let turn = self
-            .places
-            .enter(lease.destination.as_str(), &destination.limits);
+        let turn = self.turn(lease, &destination);
         let turn = tokio::select! {
             biased;
             () = self.stopping.cancelled() => return Err(Ended::NotStarted),

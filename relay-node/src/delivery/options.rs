@@ -3,12 +3,15 @@ use sealane_runtime::config::{ConfigError, ConfigSpan};
 use serde::Deserialize;
 use std::time::Duration;
 
+/// See [`DeliveryOptions::leases`].
+const LEASES_PER_CREDIT: u32 = 4;
+
 /// `delivery:` of the configuration. Deadlines of RFC 5321 section 4.5.3.2: a peer that is slow to begin is busy, or wants
 /// to know who is patient.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct DeliveryOptions {
-    /// Messages on their way at once, and leases of each control-plane node, without slow ones. Default 100.
+    /// Messages on their way at once, without slow ones. Default 100.
     pub credits: u32,
     /// TCP connection to one address. Default 30 s.
     pub connect_timeout: ConfigSpan,
@@ -52,6 +55,15 @@ impl Default for DeliveryOptions {
 }
 
 impl DeliveryOptions {
+    /// Leases that each control-plane node may give this relay, without slow ones.
+    ///
+    /// A lease counts from before its commit until after the commit of its outcome, which is far longer
+    /// than its delivery. New mail that finds no credit needs a second log entry for its lease. That
+    /// makes a busy cluster a quarter slower.
+    pub fn leases(&self) -> u32 {
+        self.credits.saturating_mul(LEASES_PER_CREDIT)
+    }
+
     /// Names the first wrong field.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if self.credits == 0 || self.credits > 10_000 {

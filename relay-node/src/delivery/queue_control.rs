@@ -139,6 +139,9 @@ impl ControlPlane for QueueControl {
         self.kept.forget(report.key.id);
         self.client.report(report.into());
     }
+    async fn until_recorded(&self, key: LeaseKey, most: usize) {
+        self.client.until_recorded(key.id, key.epoch, most).await;
+    }
     async fn give_back(&self, key: LeaseKey, spent: Option<v1::SpentAddress>) {
         let lease = v1::LeaseRef {
             id: key.id.as_bytes().to_vec().into(),

@@ -1,4 +1,6 @@
 //! What is held, what was reported, and over which stream to speak.
+mod unrecorded;
+
 use crate::{members::Line, submit::SubmitClient};
 use bytes::Bytes;
 use sealane_types::{MessageId, NodeId};
@@ -112,8 +114,7 @@ impl Held {
     }
 
     fn is_over(&self, now: Instant) -> bool {
-        let told = self.sent.is_none() && self.queued.is_empty();
-        now > self.until + if told { GRACE } else { UNTOLD }
+        now > self.until + if self.is_unrecorded() { UNTOLD } else { GRACE }
     }
 }
 
@@ -291,28 +292,8 @@ impl Desk {
             t.send_report(key, &self.submit);
         } else if held.open.is_empty() || !ack.accepted {
             t.end(key);
-            self.settled.notify_waiters();
         }
-    }
-
-    pub(super) fn unacknowledged(&self) -> usize {
-        self.lock()
-            .held
-            .values()
-            .filter(|h| h.sent.is_some() || !h.queued.is_empty())
-            .count()
-    }
-
-    pub(super) async fn settled(&self) {
-        loop {
-            let changed = self.settled.notified();
-            tokio::pin!(changed);
-            changed.as_mut().enable();
-            if self.unacknowledged() == 0 {
-                return;
-            }
-            changed.await;
-        }
+        self.settled.notify_waiters();
     }
 
     /// `spent` is of one lease: its destination is told as its leader calls it.
@@ -332,7 +313,7 @@ impl Desk {
             }
             match t.held.get_mut(&key) {
                 // What was reported before is still to be acknowledged.
-                Some(h) if h.sent.is_some() || !h.queued.is_empty() => h.open.clear(),
+                Some(h) if h.is_unrecorded() => h.open.clear(),
                 Some(_) => t.end(key),
                 None => {}
             }
@@ -419,10 +400,10 @@ impl Desk {
         let late = t.held.iter().filter(|(_, h)| now > h.until + GRACE);
         let late = late.map(|(k, h)| (*k, h.is_over(now)));
         let (over, untold): (Vec<_>, Vec<_>) = late.partition(|(_, over)| *over);
+        let ended = !over.is_empty() || !untold.is_empty();
         for (key, _) in untold {
             t.lasts(key);
         }
-        let ended = !over.is_empty();
         for (key, _) in over {
             tracing::info!(message.id = %key.0, epoch = key.1, "lease ran out before its outcome was recorded");
             t.end(key);

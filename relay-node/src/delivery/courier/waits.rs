@@ -5,6 +5,7 @@ use crate::delivery::{
     connect::Requirements,
     places::{Place, Turn},
 };
+use futures_util::FutureExt;
 use sealane_policy::Destination;
 use sealane_shares::Kind;
 use std::time::Duration;
@@ -48,6 +49,23 @@ impl At<'_> {
 }
 
 impl<C: ControlPlane> Courier<C> {
+    /// The lease's turn at its destination. No attempt begins while the control plane is far behind
+    /// with recording outcomes: the relay may be cut off, and then all that it delivers comes twice.
+    pub(super) async fn turn(&self, lease: &Lease, destination: &Destination) -> Turn {
+        let most = self.options.credits as usize;
+        let recorded = || self.control.until_recorded(lease.key, most);
+        loop {
+            let name = lease.destination.as_str();
+            let turn = self.places.enter(name, &destination.limits).await;
+            if recorded().now_or_never().is_some() {
+                return turn;
+            }
+            // Mail from other control-plane nodes goes meanwhile.
+            drop(turn);
+            recorded().await;
+        }
+    }
+
     /// A place for a connection; idle ones to the same destination make room.
     pub(super) async fn place(&self, at: &At<'_>) -> Option<Place> {
         let changed = at.turn.changed();

@@ -56,6 +56,7 @@ impl ControlPlane for BenchControl {
     async fn report(&self, report: Report) {
         self.reports.lock().unwrap().push(report);
     }
+    async fn until_recorded(&self, _: LeaseKey, _: usize) {}
     async fn give_back(&self, key: LeaseKey, spent: Option<v1::SpentAddress>) {
         self.given_back.lock().unwrap().push(key);
         self.spent.lock().unwrap().extend(spent);

@@ -227,3 +227,32 @@ async fn a_node_hears_which_addresses_we_have_before_it_has_credit_and_when_they
     desk.grant(NODE, generation);
     assert_eq!(heard(), ["8"], "it knows them");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_waits_while_too_many_outcomes_of_its_node_are_not_recorded() {
+    use futures_util::FutureExt;
+    let (desk, generation, _sent) = desk(7);
+    for (epoch, node) in [(1, NODE), (2, NODE), (3, NODE), (4, NodeId(8))] {
+        let lease = v1::Lease { epoch, ..lease(1) };
+        desk.leased(&lease, node, generation, Instant::now());
+    }
+    for epoch in [1, 2] {
+        desk.report(v1::Report {
+            id: id(),
+            epoch,
+            recipients: vec![v1::RecipientReport::default()],
+            ..Default::default()
+        });
+    }
+    let message = message_id("id", &id()).unwrap();
+    let of_another_node = desk.until_recorded((message, 4), 2);
+    assert!(of_another_node.now_or_never().is_some());
+    let mut third = std::pin::pin!(desk.until_recorded((message, 3), 2));
+    assert!(third.as_mut().now_or_never().is_none());
+    desk.acknowledged(&v1::ReportAck {
+        id: id(),
+        epoch: 1,
+        accepted: true,
+    });
+    assert!(third.now_or_never().is_some());
+}

@@ -1,0 +1,40 @@
+//! Outcomes that wait for their acknowledgement. If the relay is cut off now, their mail comes twice.
+use super::{Desk, Held, Key, Tables};
+
+impl Held {
+    pub(super) fn is_unrecorded(&self) -> bool {
+        self.sent.is_some() || !self.queued.is_empty()
+    }
+}
+
+impl Desk {
+    pub(in crate::deliver) fn unacknowledged(&self) -> usize {
+        let tables = self.lock();
+        tables.held.values().filter(|h| h.is_unrecorded()).count()
+    }
+
+    pub(in crate::deliver) async fn settled(&self) {
+        self.until(|t| !t.held.values().any(Held::is_unrecorded))
+            .await;
+    }
+
+    /// Leases that last do not count: a shard without a quorum does not stop its node's other shards.
+    pub(in crate::deliver) async fn until_recorded(&self, key: Key, most: usize) {
+        self.until(|t| {
+            let from = t.held.get(&key).map(|h| h.from);
+            let counts = |h: &&Held| Some(h.from) == from && !h.lasts && h.is_unrecorded();
+            t.held.len() < most || t.held.values().filter(counts).count() < most
+        })
+        .await;
+    }
+
+    async fn until(&self, holds: impl Fn(&Tables) -> bool) {
+        loop {
+            let changed = self.settled.notified();
+            if holds(&self.lock()) {
+                return;
+            }
+            changed.await;
+        }
+    }
+}
