@@ -1,6 +1,6 @@
 //! Fields of the text log. Peers choose what some of them say, so whatever is more than one word is quoted: none looks like
 //! another field, or like a line of ours.
-use std::fmt::{self, Debug};
+use std::fmt::{self, Debug, Write as _};
 use tracing::field::Field;
 use tracing_subscriber::{
     field::MakeExt,
@@ -16,8 +16,13 @@ pub(super) fn fields() -> impl for<'a> FormatFields<'a> + Send + Sync + 'static 
 }
 
 fn write(out: &mut Writer<'_>, field: &Field, value: &dyn Debug) -> fmt::Result {
-    let text = format!("{value:?}");
+    // Long enough for most values: a text that grows costs more than writing it.
+    let mut text = String::with_capacity(128);
+    write!(text, "{value:?}")?;
     if field.name() == "message" {
+        if !text.contains(char::is_control) {
+            return out.write_str(&text);
+        }
         return text.chars().try_for_each(|c| match c {
             c if c.is_control() => write!(out, "{}", c.escape_default()),
             c => out.write_char(c),
