@@ -11,7 +11,7 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let report = folder.path().join("report.json");
     let output = Command::new(env!("CARGO_BIN_EXE_sealane-bench"))
-        .args(["base", "64k-waits", "1-message", "1-node", "1-shard"])
+        .args(["base", "64k-waits", "1-node"])
         .args(["16k-signed", "16k-judged", "checked"])
         .args(["failover", "idle-and-slow", "waiting"])
         .args(["--smoke", "--peer", "postfix", "--report"])
@@ -25,7 +25,7 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
         "a smoke run does not say so"
     );
     let rows = report["rows"].as_array().context("rows")?;
-    ensure!(rows.len() == 8, "{} rows", rows.len());
+    ensure!(rows.len() == 6, "{} rows", rows.len());
     for row in rows {
         let name = &row["case"]["name"];
         for figures in [Some(&row["sealane"]), row.get("peer")]

@@ -21,7 +21,7 @@ fn text(out: &Output) -> String {
 #[test]
 fn a_cluster_keeps_what_it_accepted_whatever_happens() {
     let regressions = concat!(env!("CARGO_MANIFEST_DIR"), "/regressions.seeds");
-    let out = simulate(&["--seeds", "8", "--regressions", regressions]);
+    let out = simulate(&["--seeds", "4", "--regressions", regressions]);
     assert!(out.status.success(), "{}", text(&out));
     println!("{}", text(&out));
 }

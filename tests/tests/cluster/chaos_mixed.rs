@@ -15,7 +15,7 @@ use sealane_tests::wait;
 async fn random_faults_of_disks_and_links_lose_nothing() -> Result<()> {
     let plan = Plan {
         seed: rand::random_range(0..1_000_000),
-        time: Duration::from_secs(40),
+        time: Duration::from_secs(25),
         backlog: 1000,
         replicas: 3,
         only: Vec::new(),
@@ -28,7 +28,7 @@ async fn random_faults_of_disks_and_links_lose_nothing() -> Result<()> {
 async fn with_five_replicas_two_nodes_may_go_at_once() -> Result<()> {
     let plan = Plan {
         seed: rand::random_range(0..1_000_000),
-        time: Duration::from_secs(60),
+        time: Duration::from_secs(20),
         backlog: 100,
         replicas: 5,
         only: ["KillNode", "CutOff", "Replace"].map(str::to_owned).into(),

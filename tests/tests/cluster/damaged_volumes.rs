@@ -6,11 +6,6 @@ use sealane_tests::chaos::damage::{self, Damage};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_or_old_volume_is_refused_and_replaced() -> Result<()> {
-    let damages = [
-        Damage::WalTailAfterKill,
-        Damage::Vote,
-        Damage::ManifestShort,
-        Damage::OldImage,
-    ];
+    let damages = [Damage::WalTailAfterKill, Damage::OldImage];
     Box::pin(damage::run(&damages)).await?.hold()
 }

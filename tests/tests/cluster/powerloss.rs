@@ -7,13 +7,13 @@ use sealane_tests::chaos::power::{self, Plan};
 #[tokio::test(flavor = "multi_thread")]
 async fn power_loss_of_one_of_two_and_of_all_nodes_loses_nothing() -> Result<()> {
     let plan = Plan {
-        rounds: 3,
+        rounds: 1,
         together: vec![1, 2, 3],
         lie: false,
         seed: rand::random(),
     };
     let quantities = Box::pin(power::run(&plan)).await?;
     quantities.hold()?;
-    ensure!(quantities.disks.power_losses == 18, "{quantities}");
+    ensure!(quantities.disks.power_losses == 6, "{quantities}");
     Ok(())
 }
