@@ -32,8 +32,8 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 
-# rustup installs here without touching the PATH of running shells.
-export PATH := $(HOME)/.cargo/bin:$(PATH)
+# rustup installs here without touching the PATH of running shells. Tests start servers from sbin.
+export PATH := $(HOME)/.cargo/bin:$(PATH):/usr/sbin:/sbin
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 DEV := $(TARGET)/debug/sealane-dev
 
