@@ -359,10 +359,12 @@ mod tests {
     fn a_compaction_leaves_each_series_in_files_of_its_own() {
         let dir = tempfile::tempdir().expect("a folder");
         let (db, _) = Rocks::open(dir.path(), &Options::default(), true).expect("new");
-        for (group, table) in [(1, 1), (1, 2), (2, 1)] {
-            for id in [b"\x01first", b"\x01later"] {
+        // Two files: a single one would be moved as it is.
+        for id in [b"\x01first", b"\x01later"] {
+            for (group, table) in [(1, 1), (1, 2), (2, 1)] {
                 write(&db, SM, &sm_key(GroupId(group), table, id));
             }
+            db.db.flush_cf(handle(&db.db, SM)).expect("flushed");
         }
         db.reclaim(u64::MAX).expect("compacted");
         let files = db.db.live_files().expect("listed");
