@@ -37,6 +37,8 @@ pub(super) struct BenchControl {
     pub(super) renewal: Renewal,
     /// How often a renewal was asked for.
     pub(super) renewals: watch::Sender<u64>,
+    /// Outcomes that wait to be recorded.
+    pub(super) unrecorded: watch::Sender<usize>,
 }
 
 impl std::fmt::Debug for BenchControl {
@@ -56,7 +58,10 @@ impl ControlPlane for BenchControl {
     async fn report(&self, report: Report) {
         self.reports.lock().unwrap().push(report);
     }
-    async fn until_recorded(&self, _: LeaseKey, _: usize) {}
+    async fn until_recorded(&self, _: LeaseKey, most: usize) {
+        let mut unrecorded = self.unrecorded.subscribe();
+        unrecorded.wait_for(|n| *n < most).await.unwrap();
+    }
     async fn give_back(&self, key: LeaseKey, spent: Option<v1::SpentAddress>) {
         self.given_back.lock().unwrap().push(key);
         self.spent.lock().unwrap().extend(spent);
@@ -192,6 +197,7 @@ impl Setup {
             warmed: Arc::default(),
             renewal: self.renewal,
             renewals: watch::Sender::new(0),
+            unrecorded: watch::Sender::new(0),
         };
         let metrics = DeliveryMetrics::default();
         let mut tls = TlsConnector::with_roots(self.roots);

@@ -46,6 +46,26 @@ async fn a_lease_that_finds_no_place_in_time_goes_back() {
 }
 
 #[tokio::test]
+async fn no_attempt_begins_while_as_many_outcomes_as_credits_are_not_recorded() {
+    let (authority, certificate) = valid();
+    let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
+    let bench = Setup::route_to(server.address, &authority.roots).build();
+    let credits = bench.courier.options.credits as usize;
+    bench.control.unrecorded.send_replace(credits);
+    let mut short = lease(&[BOB]);
+    short.length = Duration::from_millis(200);
+    // The clock outlasts the lease's patience, so only the unrecorded outcomes hold it back.
+    let clock = LeaseClock::new(Instant::now(), Duration::from_secs(60));
+    assert!(bench.deliver_within(short, clock).await.is_empty());
+    assert_eq!(bench.control.given_back.lock().unwrap().len(), 1);
+    assert_eq!(server.seen(|s| s.connections), 0);
+
+    let recorded = async { bench.control.unrecorded.send_replace(credits - 1) };
+    let (outcomes, _) = tokio::join!(biased; bench.deliver(lease(&[BOB])), recorded);
+    assert_eq!(outcomes[0].kind, OutcomeKind::Delivered);
+}
+
+#[tokio::test]
 async fn a_lost_lease_stops_before_the_dot_and_reports_nothing() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
