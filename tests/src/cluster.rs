@@ -30,8 +30,8 @@ mod status;
 pub use builder::Builder;
 pub use namespaces::{Loss, Namespaces};
 use status::leader_and_follower;
-pub(crate) use status::settled;
 pub use status::{http_get, http_ok, number};
+pub(crate) use status::{in_place, settled};
 
 /// Clusters of this process that run at a time: while one waits, another works.
 const AT_A_TIME: u32 = 2;

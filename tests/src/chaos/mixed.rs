@@ -23,7 +23,7 @@ use serde_json::Value;
 
 use super::quantities::{Quantities, is_storm, waiting};
 use super::traffic::Traffic;
-use crate::cluster::{Cluster, number};
+use crate::cluster::{Cluster, in_place, number};
 use crate::ledger::Ledger;
 use crate::load::{self, Kind, Load, Mail};
 use crate::sink::Hole;
@@ -554,10 +554,7 @@ impl Run {
 
     async fn settled(&mut self) -> Result<()> {
         let outcome = wait::until("every replica in its place", RECOVERY, || async {
-            let nodes = self.cluster.admin_json(&["node", "list"]).await?;
-            let settled = nodes.get("settled").and_then(Value::as_bool);
-            ensure!(settled == Some(true), "{nodes}");
-            Ok(())
+            in_place(&self.cluster.admin_json(&["node", "list"]).await?)
         })
         .await;
         self.cluster.all_alive()?;

@@ -65,6 +65,13 @@ pub(crate) fn settled(layout: &Layout) -> Result<()> {
     Ok(())
 }
 
+/// Whether `sealane node list` says that every group is where the placement wants it.
+pub(crate) fn in_place(nodes: &Value) -> Result<()> {
+    let settled = nodes.get("settled").and_then(Value::as_bool);
+    ensure!(settled == Some(true), "replicas are moving: {nodes}");
+    Ok(())
+}
+
 fn groups(status: &Value) -> Result<&Vec<Value>> {
     status
         .get("groups")

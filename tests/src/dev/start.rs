@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::state::{RunFolder, SINK, State};
 use super::{RunArgs, banner, runtime, stop, supervise};
-use crate::cluster::{http_ok, settled};
+use crate::cluster::{http_ok, in_place, settled};
 use crate::layout::{ControlPlane, Layout, Relay, Settings};
 use crate::{policy, tools};
 
@@ -169,7 +169,10 @@ fn bring_up(
         interrupt,
         deadline,
         "the control plane elects its leaders",
-        || settled(&state.layout).and_then(|()| in_place(&state.layout)),
+        || {
+            settled(&state.layout)?;
+            in_place(&state.layout.admin_json(&["node", "list"])?)
+        },
     )?;
     state
         .layout
@@ -180,16 +183,6 @@ fn bring_up(
             runtime.block_on(http_ok(relay.metrics, "/readyz"))
         })?;
     }
-    Ok(())
-}
-
-/// Whether every shard is where the placement wants it, and has said so.
-fn in_place(layout: &Layout) -> Result<()> {
-    let nodes = layout.admin_json(&["node", "list"])?;
-    ensure!(
-        nodes.get("settled") == Some(&true.into()),
-        "replicas are moving: {nodes}"
-    );
     Ok(())
 }
 
