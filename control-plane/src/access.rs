@@ -1,4 +1,5 @@
-//! Who may call what: one table, default deny. A method that is missing here is refused, and a test names it.
+//! Who may call what: one table, default deny. A method that is missing here is refused, and a test
+//! names it.
 use sealane_runtime::identity::Role::{self, Admin, Control, Operator, Relay, Viewer};
 
 /// Methods that take requests with a whole policy, each the only one of its service.
@@ -92,7 +93,8 @@ mod tests {
         }
     }
 
-    /// A viewer asks and changes nothing, and reads no mail. An administrator may whatever a viewer may.
+    /// A viewer asks and changes nothing, and reads no mail. An administrator may whatever a viewer
+    /// may.
     #[test]
     fn a_viewer_only_looks() {
         const QUESTIONS: [&str; 7] = [

@@ -15,7 +15,8 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ControlPlaneConfig {
-    /// For people and for the certificate: `spiffe://<cluster>/control/<name>`. May be left to `--name`.
+    /// For people and for the certificate: `spiffe://<cluster>/control/<name>`. May be left to
+    /// `--name`.
     #[serde(default)]
     pub name: String,
     /// gRPC listener.
@@ -47,7 +48,8 @@ pub struct ControlPlaneConfig {
     /// New mail is refused when the volume has less than this free.
     #[serde(default = "default_reserve")]
     pub disk_reserve: ByteSize,
-    /// Kept back in a file beside the database, so that a node whose volume is full can go on or start again; 0: none.
+    /// Kept back in a file beside the database, so that a node whose volume is full can go on or
+    /// start again; 0: none.
     #[serde(default = "default_ballast")]
     pub disk_ballast: ByteSize,
     /// How the volume is read for damage that nobody would notice otherwise.
@@ -112,7 +114,8 @@ pub struct ClusterConfig {
     /// Queue shards, fixed when the cluster is founded.
     #[serde(default = "default_shards")]
     pub shards: u32,
-    /// Copies of everything, fixed when the cluster is founded. Mail is taken once a shard has them.
+    /// Copies of everything, fixed when the cluster is founded. Mail is taken once a shard has
+    /// them.
     #[serde(default = "default_replicas")]
     pub replicas: u32,
 }

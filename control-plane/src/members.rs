@@ -1,8 +1,9 @@
 //! Who belongs to the cluster, who holds and leads which group, and how this node finds them.
 //!
-//! A node joins ([`bootstrap`]), asks whether it still belongs ([`standing`]) and says when it is of use ([`readiness`]).
-//! Leaders bring their groups to the placement ([`membership`], [`leadership`]) and [`report`] what became of it; what
-//! moved away is deleted ([`reclaim`]). [`proposer`] reaches the leader of any group.
+//! A node joins ([`bootstrap`]), asks whether it still belongs ([`standing`]) and says when it is
+//! of use ([`readiness`]). Leaders bring their groups to the placement ([`membership`],
+//! [`leadership`]) and [`report`] what became of it; what moved away is deleted ([`reclaim`]).
+//! [`proposer`] reaches the leader of any group.
 //!
 //! It may import `raft` and no other folder of this crate.
 pub(crate) mod bootstrap;

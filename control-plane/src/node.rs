@@ -1,4 +1,5 @@
-//! The composition root: every part of a control-plane node is made here, in the order in which they need each other.
+//! The composition root: every part of a control-plane node is made here, in the order in which
+//! they need each other.
 //!
 //! It may import all other folders; only the binary and tests import it.
 mod background;
@@ -112,7 +113,8 @@ pub async fn serve_on(
 
     let (ready_tx, ready) = watch::channel(false);
     let (why_tx, why) = watch::channel(String::new());
-    // The HTTP server and the gRPC server outlive `stop`: the node is observed, and hands over, while it drains.
+    // The HTTP server and the gRPC server outlive `stop`: the node is observed, and hands over,
+    // while it drains.
     let last = CancellationToken::new();
     let end_serving = last.child_token();
     let tasks = Tasks::default();
@@ -227,8 +229,8 @@ async fn serve_log(
     Ok(())
 }
 
-/// Compares this volume with what others know of it, before the node takes part in anything. `None`: it was removed while
-/// it was away, and starts nothing.
+/// Compares this volume with what others know of it, before the node takes part in anything.
+/// `None`: it was removed while it was away, and starts nothing.
 async fn ask_others(
     config: &ControlPlaneConfig,
     identity: &Identity,

@@ -17,7 +17,8 @@ use watchers::Watchers;
 #[derive(Clone)]
 pub(crate) struct PolicyRevision {
     pub(crate) parsed: Arc<PolicySnapshot>,
-    /// Each document, encoded, with its "Kind/name". Decoded it would take several times the memory.
+    /// Each document, encoded, with its "Kind/name". Decoded it would take several times the
+    /// memory.
     stored: Arc<Vec<(Bytes, Bytes)>>,
 }
 
@@ -78,7 +79,8 @@ impl PolicyView {
         })
     }
 
-    /// The state machine has changed: reads its policy again where that changed too, beside whatever runs.
+    /// The state machine has changed: reads its policy again where that changed too, beside
+    /// whatever runs.
     pub(crate) fn refresh(&self) {
         let view = self.clone();
         tokio::spawn(async move {
@@ -108,8 +110,8 @@ impl PolicyView {
         self.tx.borrow().clone()
     }
 
-    /// What has to be applied to `current` so that it is as it was at `revision`: documents, and the "Kind/name" of those
-    /// to remove. `None`: it is not known any more.
+    /// What has to be applied to `current` so that it is as it was at `revision`: documents, and
+    /// the "Kind/name" of those to remove. `None`: it is not known any more.
     pub(crate) fn way_back(
         &self,
         current: &PolicyRevision,
@@ -130,8 +132,8 @@ impl PolicyView {
         Ok(Some((documents, remove)))
     }
 
-    /// Up to `limit` changes before the revision `before`, the newest first, and the oldest revision that there is a way
-    /// back to.
+    /// Up to `limit` changes before the revision `before`, the newest first, and the oldest
+    /// revision that there is a way back to.
     pub(crate) fn changes(
         &self,
         before: u64,

@@ -1,4 +1,5 @@
-//! The nodes, the placement and the whereabouts of the groups, as this node's copy of the metadata group has them.
+//! The nodes, the placement and the whereabouts of the groups, as this node's copy of the metadata
+//! group has them.
 use sealane_state::queries;
 use sealane_store::GroupStore;
 use sealane_types::GroupId;
@@ -89,7 +90,8 @@ impl Registry {
             .map_or(State::Unspecified, v1::NodeRecord::state)
     }
 
-    /// Whether nothing this node says about Raft counts any more: it may hold an old copy of its volume.
+    /// Whether nothing this node says about Raft counts any more: it may hold an old copy of its
+    /// volume.
     pub(crate) fn refused(&self, node: u64) -> bool {
         matches!(self.state(node), State::Lost | State::Removed)
     }
@@ -139,8 +141,8 @@ impl Registry {
     }
 
     /// Whether the last word about a group is that this node has no part in it: no membership that
-    /// counts can need it. `membership` is where the last one is in the node's own log: of a later one than was
-    /// reported the leader may have died before it said so.
+    /// counts can need it. `membership` is where the last one is in the node's own log: of a later
+    /// one than was reported the leader may have died before it said so.
     pub(crate) fn left_out(&self, group: GroupId, node: u64, membership: Option<u64>) -> bool {
         let placed = self
             .placement
@@ -154,8 +156,8 @@ impl Registry {
         reported && !placed
     }
 
-    /// Voters of a group that are listened to, as its leader last said. A lost one is named until another votes in
-    /// its place.
+    /// Voters of a group that are listened to, as its leader last said. A lost one is named until
+    /// another votes in its place.
     pub(crate) fn living(&self, group: GroupId) -> usize {
         let voters = self.reports.get(&group).map(|r| &r.voters);
         voters
@@ -302,7 +304,8 @@ pub(crate) mod tests {
         r.reports.insert(GroupId(1), said);
         assert!(r.left_out(GroupId(1), 3, None), "it was emptied");
         assert!(r.left_out(GroupId(1), 3, Some(50)));
-        // Its leader made it a voter, and died before it said so: its vote may be the one that is needed.
+        // Its leader made it a voter, and died before it said so: its vote may be the one that is
+        // needed.
         assert!(!r.left_out(GroupId(1), 3, Some(51)));
     }
 

@@ -1,5 +1,5 @@
-//! The gRPC services of a control-plane node. Each translates between requests and the rest of the node; none keeps
-//! state of its own.
+//! The gRPC services of a control-plane node. Each translates between requests and the rest of the
+//! node; none keeps state of its own.
 //!
 //! It may import all other folders; none of them imports it.
 pub(crate) mod admin;

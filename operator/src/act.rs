@@ -1,5 +1,6 @@
-//! The one disruptive step of a pass, and volumes that grow. Each is repeated harmlessly: a deletion names the object that was
-//! seen, not its successor, and a change of a member is decided once by the control plane.
+//! The one disruptive step of a pass, and volumes that grow. Each is repeated harmlessly: a
+//! deletion names the object that was seen, not its successor, and a change of a member is decided
+//! once by the control plane.
 use crate::{apply::gone, context::Context, failure::Failure, observe::Seen};
 use k8s_openapi::{
     NamespaceResourceScope,
@@ -31,7 +32,8 @@ const SEVERAL: u16 = 500;
 /// Reason of the Event when a volume cannot grow.
 const GROWTH_REFUSED: &str = "VolumeGrowthRefused";
 
-/// Takes the step of `plan`. If the control plane refuses it, the plan says from then on that it waits.
+/// Takes the step of `plan`. If the control plane refuses it, the plan says from then on that it
+/// waits.
 pub(crate) async fn act(
     context: &Context,
     cluster: &RelayCluster,
@@ -63,7 +65,8 @@ pub(crate) async fn act(
     Ok(())
 }
 
-/// The outer result is a failure, the inner one a refusal: by the control plane, or by a PodDisruptionBudget.
+/// The outer result is a failure, the inner one a refusal: by the control plane, or by a
+/// PodDisruptionBudget.
 async fn take(
     context: &Context,
     cluster: &RelayCluster,
@@ -115,7 +118,8 @@ async fn change(context: &Context, seen: &Seen, action: Action, name: &str) -> R
     changed.map(drop).map_err(|e| e.to_string())
 }
 
-/// With the time that the pod has to end. `Api::evict` would send the precondition under a name that the API server does not know.
+/// With the time that the pod has to end. `Api::evict` would send the precondition under a name
+/// that the API server does not know.
 async fn evict(
     context: &Context,
     cluster: &RelayCluster,
@@ -168,8 +172,8 @@ where
     gone(deleted).map_err(Failure::api(format!("delete {} {name}", K::kind(&()))))
 }
 
-/// Asks for larger volumes. What the StorageClass does not allow needs a person: the plan says so from then on, and the pass goes
-/// on.
+/// Asks for larger volumes. What the StorageClass does not allow needs a person: the plan says so
+/// from then on, and the pass goes on.
 pub(crate) async fn grow(context: &Context, cluster: &RelayCluster, plan: &mut Plan) {
     let namespace = cluster.namespace().unwrap_or_default();
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &namespace);

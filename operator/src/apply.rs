@@ -1,8 +1,8 @@
 //! Server-side apply of everything that was built, and removal of what is not built any more.
 //!
-//! Everything is applied in every pass: what did not change makes no write and no event, and what somebody changed by hand
-//! is put back. Nothing but the operator's own objects is changed or removed: those that this RelayCluster owns or that have its
-//! labels.
+//! Everything is applied in every pass: what did not change makes no write and no event, and what
+//! somebody changed by hand is put back. Nothing but the operator's own objects is changed or
+//! removed: those that this RelayCluster owns or that have its labels.
 use crate::{context::Context, events::CONTROLLER, failure::Failure};
 use kube::{
     Api, Resource, ResourceExt,
@@ -18,7 +18,8 @@ use sealane_plan::{
     names,
 };
 
-/// Applies, then removes. Answers with the objects as the API server has them now, with their statuses.
+/// Applies, then removes. Answers with the objects as the API server has them now, with their
+/// statuses.
 pub(crate) async fn apply(
     context: &Context,
     valid: &ValidCluster,

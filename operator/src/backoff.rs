@@ -14,7 +14,8 @@ const LAST: Duration = Duration::from_secs(60);
 pub(crate) struct Backoff(Mutex<HashMap<String, Duration>>);
 
 impl Backoff {
-    /// The pause after one more failure of `key`, from the upper half of what it may be, so that many do not come back at once.
+    /// The pause after one more failure of `key`, from the upper half of what it may be, so that
+    /// many do not come back at once.
     pub(crate) fn failed(&self, key: &str) -> Duration {
         let mut pauses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let pause = pauses.get(key).copied().unwrap_or(FIRST);

@@ -1,8 +1,10 @@
-//! Certificates of the workloads, in Secrets. What is to be made is decided by sealane-plan; here it is made and written.
+//! Certificates of the workloads, in Secrets. What is to be made is decided by sealane-plan; here
+//! it is made and written.
 //!
-//! A Secret is written whole, and only over the version that was read: a process that lost the Lease without knowing it yet
-//! cannot put an old CA over a new one. Private keys are in Secrets and in memory; the operator's own passes through a file
-//! when it is read (`control_client`). They are never logged.
+//! A Secret is written whole, and only over the version that was read: a process that lost the
+//! Lease without knowing it yet cannot put an old CA over a new one. Private keys are in Secrets
+//! and in memory; the operator's own passes through a file when it is read (`control_client`). They
+//! are never logged.
 mod draft;
 mod issue;
 mod read;
@@ -70,7 +72,8 @@ pub(crate) struct Certificates {
     pub(crate) public: PublicFacts,
 }
 
-/// Reads the Secrets that are the same in every pass; those of cert-manager are read when it is known how many there are.
+/// Reads the Secrets that are the same in every pass; those of cert-manager are read when it is
+/// known how many there are.
 pub(crate) async fn secrets(context: &Context, valid: &ValidCluster) -> Result<Secrets, Failure> {
     let n = valid.names();
     let mut secrets = Secrets::default();
@@ -101,8 +104,8 @@ async fn fetch(
     Ok(())
 }
 
-/// Issues and writes what is due for the ordinals below `ordinals`. If `paused`, only says how it stands. What could not be written
-/// is no end of the pass: why is the second answer.
+/// Issues and writes what is due for the ordinals below `ordinals`. If `paused`, only says how it
+/// stands. What could not be written is no end of the pass: why is the second answer.
 pub(crate) async fn ensure(
     context: &Context,
     cluster: &RelayCluster,

@@ -1,5 +1,6 @@
-//! The finalizer: a RelayCluster that is deleted goes in order. Relay nodes first, while there is a control plane that takes
-//! back what they hold; then the rest, by its owner references. Volumes and the CA stay (docs/kubernetes.md).
+//! The finalizer: a RelayCluster that is deleted goes in order. Relay nodes first, while there is a
+//! control plane that takes back what they hold; then the rest, by its owner references. Volumes
+//! and the CA stay (docs/kubernetes.md).
 use crate::{
     apply::gone, context::Context, events::CONTROLLER, failure::Failure, metrics::Outcome, observe,
     policies,
@@ -20,7 +21,8 @@ use std::time::Duration;
 
 /// Between two looks at relay nodes that finish what they began.
 const LOOK: Duration = Duration::from_secs(2);
-/// Who is still there so many seconds after its grace period is on a machine that is gone, most likely.
+/// Who is still there so many seconds after its grace period is on a machine that is gone, most
+/// likely.
 const LATE: i64 = 60;
 
 /// Sees to it that the finalizer is there, and answers with the resource that has it.
@@ -82,7 +84,8 @@ pub(crate) async fn leave(
                 policies::abandon(context, &p).await?;
             }
         }
-        // Nothing waits for it: those that can be read are told when they are looked at the next time.
+        // Nothing waits for it: those that can be read are told when they are looked at the next
+        // time.
         Err(e @ Failure::Unreadable { .. }) => tracing::warn!(error = %e, "a RelayPolicy is left"),
         Err(e) => return Err(e),
     }

@@ -32,12 +32,13 @@ pub(crate) struct RunArgs {
     /// Lease, as NAMESPACE/NAME, that only one operator holds at a time. Without it, run only one.
     #[arg(long, env = "SEALANE_LEADER_ELECTION")]
     pub(crate) leader_election: Option<LeaseName>,
-    /// Seconds after which a Secret that changed is in all pods, and was read again there. A new CA is trusted everywhere for
-    /// this long before it signs. At least kubelet's syncFrequency and the time that its cache lives.
+    /// Seconds after which a Secret that changed is in all pods, and was read again there. A new CA
+    /// is trusted everywhere for this long before it signs. At least kubelet's syncFrequency and
+    /// the time that its cache lives.
     #[arg(long, env = "SEALANE_SECRET_PROPAGATION", default_value_t = sealane_plan::certs::MOUNT)]
     pub(crate) secret_propagation: u64,
-    /// Follow the annotation sealane.io/control-endpoints on a RelayCluster to reach its control plane. For tests: whoever
-    /// may annotate then decides whom the operator talks to.
+    /// Follow the annotation sealane.io/control-endpoints on a RelayCluster to reach its control
+    /// plane. For tests: whoever may annotate then decides whom the operator talks to.
     #[arg(long, env = "SEALANE_ALLOW_ENDPOINT_OVERRIDE")]
     pub(crate) allow_endpoint_override: bool,
     #[command(flatten)]
@@ -54,7 +55,8 @@ pub(crate) struct TelemetryArgs {
     log_format: Format,
     /// As in RUST_LOG.
     ///
-    /// The client's warnings are left out: they quote what could not be read, which may be a Secret.
+    /// The client's warnings are left out: they quote what could not be read, which may be a
+    /// Secret.
     #[arg(
         long,
         env = "SEALANE_LOG_FILTER",

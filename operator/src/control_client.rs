@@ -1,7 +1,8 @@
 //! What the operator asks of a cluster's control plane, with its own identity.
 //!
-//! Every node is asked, all at the same time: each knows best about the groups that it leads, and of the lists of nodes the
-//! newest counts. Nothing is kept between passes, so a certificate that was changed is used at once.
+//! Every node is asked, all at the same time: each knows best about the groups that it leads, and
+//! of the lists of nodes the newest counts. Nothing is kept between passes, so a certificate that
+//! was changed is used at once.
 use futures_util::future::join_all;
 use sealane_policy::MAX_ANSWER;
 use sealane_runtime::{
@@ -115,7 +116,8 @@ impl ControlPlane {
         }
     }
 
-    /// Asks every node, those too that only the others know. `None`: nobody answered, and why is in the second part.
+    /// Asks every node, those too that only the others know. `None`: nobody answered, and why is in
+    /// the second part.
     pub(crate) async fn ask(&mut self) -> (Option<Answers>, Vec<(String, String)>) {
         let mut all = Answers::default();
         let mut asked: Vec<String> = Vec::new();
@@ -269,8 +271,8 @@ fn cause(s: &Status) -> String {
     text
 }
 
-/// An identity from the PEM texts of a Secret. They pass through files that only this process can read, in a folder that is
-/// gone when this returns: the runtime reads identities from files.
+/// An identity from the PEM texts of a Secret. They pass through files that only this process can
+/// read, in a folder that is gone when this returns: the runtime reads identities from files.
 pub(crate) fn identity(certificate: &[u8], key: &[u8], ca: &[u8]) -> anyhow::Result<Identity> {
     let folder = tempfile::tempdir()?;
     let write = |name: &str, text: &[u8]| {

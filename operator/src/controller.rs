@@ -1,8 +1,10 @@
-//! When a pass is made: what is watched, which cluster it is about, and how long after a pass the next one comes.
+//! When a pass is made: what is watched, which cluster it is about, and how long after a pass the
+//! next one comes.
 //!
-//! Everything but RelayPolicies is watched by its metadata only: no Secret is kept in memory, and an object that cannot be read
-//! stops its own pass, not the watch of all. Of RelayClusters only changes of what people write count, not those of the status
-//! that this process writes; children lead to their cluster by a label.
+//! Everything but RelayPolicies is watched by its metadata only: no Secret is kept in memory, and
+//! an object that cannot be read stops its own pass, not the watch of all. Of RelayClusters only
+//! changes of what people write count, not those of the status that this process writes; children
+//! lead to their cluster by a label.
 use crate::{
     context::Context,
     failure::Failure,
@@ -119,7 +121,8 @@ fn from_policies(scope: &Scope, client: &Client) -> Requests {
         .default_backoff()
         .touched_objects()
         .predicate_filter(policies::changed, PredicateConfig::default())
-        // Of one that cannot be read nobody knows the cluster: its next pass comes without a change too.
+        // Of one that cannot be read nobody knows the cluster: its next pass comes without a change
+        // too.
         .try_filter_map(|policy| ready(Ok(policy.0.ok())));
     trigger_with::<_, ClusterMeta, _, _>(changes, move |policy| routes.clusters(&policy)).boxed()
 }
@@ -161,7 +164,8 @@ pub(crate) fn clusters(
     drain(passes, "RelayCluster")
 }
 
-/// Tells RelayPolicies that their cluster does not exist; those of clusters that do are told by the cluster's pass.
+/// Tells RelayPolicies that their cluster does not exist; those of clusters that do are told by the
+/// cluster's pass.
 pub(crate) fn orphans(
     scope: &Scope,
     context: Arc<Context>,
@@ -215,7 +219,8 @@ where
     T: Send + 'static,
 {
     Box::pin(passes.for_each(move |pass| async move {
-        // Failed passes were said by the error policy. The rest is: an object that is gone, a watch that begins anew.
+        // Failed passes were said by the error policy. The rest is: an object that is gone, a watch
+        // that begins anew.
         if let Err(e) = pass {
             tracing::debug!(error = %e, kind, "no pass was made, or it failed");
         }

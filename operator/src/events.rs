@@ -49,7 +49,8 @@ impl Events {
         }
     }
 
-    /// Something was done. `action` is a verb ("RestartPod"), `reason` a word of the past ("PodRestarted").
+    /// Something was done. `action` is a verb ("RestartPod"), `reason` a word of the past
+    /// ("PodRestarted").
     pub(crate) async fn did<K>(&self, on: &K, action: &str, reason: &'static str, note: String)
     where
         K: Resource<DynamicType = ()>,
@@ -83,7 +84,8 @@ impl Events {
         }
     }
 
-    /// Something that is as it should be takes its time. Said again only when the note is another one.
+    /// Something that is as it should be takes its time. Said again only when the note is another
+    /// one.
     pub(crate) async fn waits<K>(&self, on: &K, action: &str, reason: &'static str, note: String)
     where
         K: Resource<DynamicType = ()>,
@@ -142,7 +144,8 @@ impl Events {
             action: action.to_owned(),
             secondary: None,
         };
-        // A recorder of its own: one that remembers would count a second pod's restart as the first one's, note and all.
+        // A recorder of its own: one that remembers would count a second pod's restart as the first
+        // one's, note and all.
         let recorder = Recorder::new(self.client.clone(), self.reporter.clone());
         if let Err(e) = recorder.publish(&event, &about).await {
             tracing::warn!(error = %e, reason, "an event was not published");

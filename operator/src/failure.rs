@@ -78,7 +78,8 @@ impl Failure {
         }
     }
 
-    /// It will be the same again until a person changes something: the API server says so, or the object.
+    /// It will be the same again until a person changes something: the API server says so, or the
+    /// object.
     pub(crate) fn is_refusal(&self) -> bool {
         match self {
             Self::Unreadable { .. } | Self::Taken { .. } => true,

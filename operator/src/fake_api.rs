@@ -1,4 +1,5 @@
-//! An API server of a few lines, for tests: objects by path, versions, conflicts, merge for every patch.
+//! An API server of a few lines, for tests: objects by path, versions, conflicts, merge for every
+//! patch.
 use http::{Method, Request, Response, StatusCode};
 use kube::{Client, client::Body};
 use serde_json::{Map, Value, json};

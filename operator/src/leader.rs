@@ -1,5 +1,5 @@
-//! One operator acts at a time: it holds a `coordination.k8s.io` Lease. Who loses it ends the process, so that nothing
-//! that it had begun goes on.
+//! One operator acts at a time: it holds a `coordination.k8s.io` Lease. Who loses it ends the
+//! process, so that nothing that it had begun goes on.
 mod election;
 
 pub(crate) use election::Terms;
@@ -177,7 +177,8 @@ impl Leader {
         }
     }
 
-    /// Writes ourselves into the Lease. Its version stays, so that a write after another one's is refused.
+    /// Writes ourselves into the Lease. Its version stays, so that a write after another one's is
+    /// refused.
     fn fill(&self, lease: &mut Lease, taken: bool) {
         let now = MicroTime(jiff::Timestamp::now());
         let spec = lease.spec.get_or_insert_with(LeaseSpec::default);

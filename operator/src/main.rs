@@ -1,8 +1,10 @@
-//! `operator run` keeps Sealane clusters in Kubernetes as their resources say; `operator crds` prints the CRDs.
+//! `operator run` keeps Sealane clusters in Kubernetes as their resources say; `operator crds`
+//! prints the CRDs.
 //!
-//! A pass over one `RelayCluster` is a pipeline, a file for each stage: dereference ([`observe`], [`control_client`]) →
-//! validate, plan, build (the pure crate sealane-plan) → [`certificates`], [`apply`] → [`act`] → [`policies`] → [`status`].
-//! [`reconcile`] is the pipeline, [`controller`] says when it runs, [`leader`] who may run it, [`run`] makes all tasks.
+//! A pass over one `RelayCluster` is a pipeline, a file for each stage: dereference ([`observe`],
+//! [`control_client`]) → validate, plan, build (the pure crate sealane-plan) → [`certificates`],
+//! [`apply`] → [`act`] → [`policies`] → [`status`]. [`reconcile`] is the pipeline, [`controller`]
+//! says when it runs, [`leader`] who may run it, [`run`] makes all tasks.
 #![forbid(unsafe_code)]
 
 mod act;

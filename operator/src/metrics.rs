@@ -1,4 +1,5 @@
-//! Prometheus metrics of the operator. Labels come from closed sets, and from the names of the clusters that it keeps.
+//! Prometheus metrics of the operator. Labels come from closed sets, and from the names of the
+//! clusters that it keeps.
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{

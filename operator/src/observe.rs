@@ -1,5 +1,5 @@
-//! Dereference: reads everything that a pass is about. From the API server itself, in this pass, and not from a cache: a pod
-//! that was deleted a moment ago must not be seen as running.
+//! Dereference: reads everything that a pass is about. From the API server itself, in this pass,
+//! and not from a cache: a pod that was deleted a moment ago must not be seen as running.
 mod facts;
 
 use crate::{
@@ -25,8 +25,8 @@ use sealane_plan::{
 };
 use serde::de::DeserializeOwned;
 
-/// Annotation of a RelayCluster: addresses of its control plane, host:port, comma-separated. Followed only with
-/// `--allow-endpoint-override`.
+/// Annotation of a RelayCluster: addresses of its control plane, host:port, comma-separated.
+/// Followed only with `--allow-endpoint-override`.
 pub(crate) const ENDPOINTS: &str = "sealane.io/control-endpoints";
 
 /// What there is.
@@ -37,7 +37,8 @@ pub(crate) struct Seen {
     /// The StatefulSet that it is about, for a precondition.
     pub(crate) stateful_set: Option<StatefulSet>,
     pub(crate) secrets: Secrets,
-    /// With addresses of the nodes that answered; `None`: nobody can be asked yet, or nobody answered.
+    /// With addresses of the nodes that answered; `None`: nobody can be asked yet, or nobody
+    /// answered.
     pub(crate) control: Option<ControlPlane>,
     /// What they said.
     pub(crate) answers: Option<Answers>,
@@ -198,7 +199,8 @@ fn wanted(valid: &ValidCluster) -> Wanted {
     }
 }
 
-/// Where nodes may be: behind the client Service those that are ready, by their pods' names the others too.
+/// Where nodes may be: behind the client Service those that are ready, by their pods' names the
+/// others too.
 fn addresses(
     context: &Context,
     cluster: &RelayCluster,

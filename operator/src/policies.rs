@@ -1,4 +1,5 @@
-//! RelayPolicies: all of a cluster together become its policy. What they mean together is decided by sealane-plan.
+//! RelayPolicies: all of a cluster together become its policy. What they mean together is decided
+//! by sealane-plan.
 mod routes;
 
 pub(crate) use routes::Routes;
@@ -43,7 +44,8 @@ pub(crate) fn changed<K: Resource>(policy: &K) -> Option<u64> {
     Some(hasher.finish())
 }
 
-/// A deletion tells how the object was last, which is nothing new to [`changed`]: it is marked as what it is.
+/// A deletion tells how the object was last, which is nothing new to [`changed`]: it is marked as
+/// what it is.
 pub(crate) fn marked<K: Resource>(event: Event<K>) -> Event<K> {
     match event {
         Event::Delete(mut policy) => {
@@ -55,8 +57,9 @@ pub(crate) fn marked<K: Resource>(event: Event<K>) -> Event<K> {
     }
 }
 
-/// The policies of a cluster, in no order; those that are going are left out. One that cannot be read may be of any cluster of its
-/// namespace, and a policy with a part missing may send mail where it must not go: so it is a failure for all of them.
+/// The policies of a cluster, in no order; those that are going are left out. One that cannot be
+/// read may be of any cluster of its namespace, and a policy with a part missing may send mail
+/// where it must not go: so it is a failure for all of them.
 pub(crate) async fn of_cluster(
     context: &Context,
     namespace: &str,
@@ -82,8 +85,9 @@ pub(crate) async fn of_cluster(
     Ok(ours)
 }
 
-/// Brings the merged policy to the control plane if it is not live there, and says in each RelayPolicy how it stands.
-/// `control`: `None` if no node answers, or if nothing may be changed; then `why_not` says so.
+/// Brings the merged policy to the control plane if it is not live there, and says in each
+/// RelayPolicy how it stands. `control`: `None` if no node answers, or if nothing may be changed;
+/// then `why_not` says so.
 pub(crate) async fn sync(
     context: &Context,
     cluster: &RelayCluster,

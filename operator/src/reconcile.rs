@@ -28,7 +28,8 @@ use tracing::Instrument;
 const LONGEST: Duration = Duration::from_secs(120);
 /// To the next pass while something is in motion.
 const SOON: Duration = Duration::from_secs(3);
-/// To the next one at the latest: Secrets that are only named, and the control plane, are not watched.
+/// To the next one at the latest: Secrets that are only named, and the control plane, are not
+/// watched.
 const LATEST: Duration = Duration::from_secs(60);
 /// Reason of the Event about a spec that is refused.
 const SPEC_REFUSED: &str = "SpecRefused";
@@ -87,7 +88,8 @@ async fn whole(cluster: &ClusterMeta, context: &Context) -> Result<(Outcome, Act
     }
 }
 
-/// Nothing is changed. What runs goes on: its certificates are renewed, its policy is brought, and its status is true.
+/// Nothing is changed. What runs goes on: its certificates are renewed, its policy is brought, and
+/// its status is true.
 async fn refuse(
     context: &Context,
     cluster: &RelayCluster,
@@ -127,7 +129,8 @@ async fn work(
     };
     let (relays, mut failed) = match changed {
         Ok(relays) => (relays, None),
-        // Nothing more is changed. The cluster runs on: its policy is brought, and its status is true.
+        // Nothing more is changed. The cluster runs on: its policy is brought, and its status is
+        // true.
         Err(failure) => {
             plan.step = None;
             if failure.is_refusal() {
@@ -248,7 +251,8 @@ fn next(plan: &Plan, certs: &CertPlan, policy: &PolicyState) -> (Outcome, Action
     (Outcome::Settled, Action::requeue(due.clamp(SOON, LATEST)))
 }
 
-/// A failure that only a person can mend: the API server does not take what we apply, or does not let us.
+/// A failure that only a person can mend: the API server does not take what we apply, or does not
+/// let us.
 async fn say_failure(context: &Context, cluster: &ClusterMeta, failure: &Failure) {
     let note = failure.to_string();
     context

@@ -75,8 +75,8 @@ async fn serve(args: RunArgs, instance: &str, stop: CancellationToken) -> anyhow
     result
 }
 
-/// Every answer is heard at once. By itself the client would ask again for minutes where a PodDisruptionBudget says "not now", and
-/// the pass would say nothing; it is made again anyway.
+/// Every answer is heard at once. By itself the client would ask again for minutes where a
+/// PodDisruptionBudget says "not now", and the pass would say nothing; it is made again anyway.
 fn client(mut config: Config) -> kube::Result<Client> {
     config.default_retry = false;
     Client::try_from(config)

@@ -7,7 +7,8 @@
 //!  delivered once accepted ◄── control plane ◄── answer ◄┘ mail
 //! ```
 //!
-//! Offers and answers are ordinary mail. So they pass every server, and wait in the queue when something fails.
+//! Offers and answers are ordinary mail. So they pass every server, and wait in the queue when
+//! something fails.
 mod answers;
 mod desk;
 mod keys;

@@ -26,8 +26,9 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RelayNodeConfig {
-    /// Which relay this is. The certificate says `spiffe://<cluster>/relay/<name>`; where several relays share one,
-    /// each has another name here, and is known as `<certificate's name>/<name>`. May be left to `--name`.
+    /// Which relay this is. The certificate says `spiffe://<cluster>/relay/<name>`; where several
+    /// relays share one, each has another name here, and is known as `<certificate's name>/<name>`.
+    /// May be left to `--name`.
     #[serde(default)]
     pub name: String,
     /// Our name in greetings, in EHLO and in Received headers.
@@ -45,13 +46,15 @@ pub struct RelayNodeConfig {
     /// coming in, half for mail going out. Default 256MiB.
     #[serde(default = "default_body_budget")]
     pub body_budget: ByteSize,
-    /// Octets of one message, headers counted. Default 64MiB: 50 MiB and room for what is added on the way.
+    /// Octets of one message, headers counted. Default 64MiB: 50 MiB and room for what is added on
+    /// the way.
     #[serde(default = "default_max_message_size")]
     pub max_message_size: ByteSize,
     /// SMTP connections at once to each listener. Default 1000.
     #[serde(default = "default_connections")]
     pub connections: usize,
-    /// Of these from one address (IPv6: from one /64); loopback addresses are not counted. Default 100.
+    /// Of these from one address (IPv6: from one /64); loopback addresses are not counted.
+    /// Default 100.
     #[serde(default = "default_connections_per_address")]
     pub connections_per_address: usize,
     /// What submitters may log in with beside passwords.
@@ -69,10 +72,12 @@ pub struct RelayNodeConfig {
     /// Name resolution.
     #[serde(default)]
     pub resolver: ResolverConfig,
-    /// PEM or DER file of CAs that vouch for other servers beside those that Mozilla trusts. Default: none.
+    /// PEM or DER file of CAs that vouch for other servers beside those that Mozilla trusts.
+    /// Default: none.
     #[serde(default)]
     pub trusted_cas: Option<PathBuf>,
-    /// Dial loopback, private and link-local addresses that DNS names. Static routes may always. Default false.
+    /// Dial loopback, private and link-local addresses that DNS names. Static routes may always.
+    /// Default false.
     #[serde(default)]
     pub allow_private_destinations: bool,
     /// Logs and traces.
@@ -95,11 +100,11 @@ pub struct Listeners {
     pub submission: Option<SocketAddr>,
     /// Submission over implicit TLS, AUTH required (port 465).
     pub submissions: Option<SocketAddr>,
-    /// Mail for served domains from relays of other clusters and partners: TLS 1.3 from the first octet, with certificates on
-    /// both sides.
+    /// Mail for served domains from relays of other clusters and partners: TLS 1.3 from the first
+    /// octet, with certificates on both sides.
     pub smtps_relay: Option<SocketAddr>,
-    /// Load balancers that announce the client in a PROXY header (version 1 or 2). Every connection from these
-    /// networks has to begin with one; from all others it is never read. Default: none.
+    /// Load balancers that announce the client in a PROXY header (version 1 or 2). Every connection
+    /// from these networks has to begin with one; from all others it is never read. Default: none.
     #[serde(default)]
     pub proxy_protocol_from: Vec<Network>,
 }
@@ -121,13 +126,15 @@ pub struct ResolverConfig {
     /// Servers to ask; empty: those of the system.
     #[serde(default)]
     pub nameservers: Vec<SocketAddr>,
-    /// Names besides `hostname` under which MX records lead to this relay or to another one of its cluster. Default: none.
+    /// Names besides `hostname` under which MX records lead to this relay or to another one of its
+    /// cluster. Default: none.
     #[serde(default)]
     pub exchange_names: Vec<String>,
     /// Who checks the signatures of DNSSEC: `auto`, `require`, `server` or `ignore`. Default auto.
     #[serde(default, deserialize_with = "dnssec")]
     pub dnssec: Dnssec,
-    /// File with DNSKEY records of zones whose signatures are believed. Default: the keys of the root.
+    /// File with DNSKEY records of zones whose signatures are believed. Default: the keys of the
+    /// root.
     #[serde(default)]
     pub trust_anchors: Option<PathBuf>,
     /// Look for MTA-STS policies. Default true.
@@ -193,10 +200,11 @@ pub struct SessionLimits {
     pub data_timeout: ConfigSpan,
     /// TLS handshake. Default 30s.
     pub handshake_timeout: ConfigSpan,
-    /// Octets per second that a peer must reach on average while it sends a message, after the first
-    /// half minute. Default 512.
+    /// Octets per second that a peer must reach on average while it sends a message, after the
+    /// first half minute. Default 512.
     pub minimum_rate: u64,
-    /// From the final dot to the reply: 451 if the queue cannot take the message in this time. Default 27s.
+    /// From the final dot to the reply: 451 if the queue cannot take the message in this time.
+    /// Default 27s.
     pub enqueue_timeout: ConfigSpan,
     /// Wait for memory of the body budget before 452. Default 30s.
     pub budget_timeout: ConfigSpan,

@@ -1,7 +1,8 @@
-//! Answers requests for lists of revoked certificates (RFC 1424). The request goes on to its mailbox as any other mail.
+//! Answers requests for lists of revoked certificates (RFC 1424). The request goes on to its
+//! mailbox as any other mail.
 //!
-//! Two programs that answer each other would never stop. So nothing automatic is answered, the answer has no sender, and one
-//! sender gets few answers a day.
+//! Two programs that answer each other would never stop. So nothing automatic is answered, the
+//! answer has no sender, and one sender gets few answers a day.
 use crate::ingress::trust;
 use bytes::Bytes;
 use jiff::{Timestamp, fmt::rfc2822, tz::TimeZone};

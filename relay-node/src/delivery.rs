@@ -12,10 +12,12 @@
 //! ```
 //!
 //! Invariants:
-//! - a server without TLS hears EHLO, STARTTLS and QUIT, nothing else; there is no retry without TLS;
+//! - a server without TLS hears EHLO, STARTTLS and QUIT, nothing else; there is no retry without
+//!   TLS;
 //! - the final dot is sent only while the lease holds by the monotonic clock;
 //! - every recipient of a lease gets exactly one outcome, or the lease is lost and nothing is said;
-//! - memory is bounded by `bodyBudget`: one piece of content per attempt, which is paid for until it is sent.
+//! - memory is bounded by `bodyBudget`: one piece of content per attempt, which is paid for until
+//!   it is sent.
 
 mod account;
 mod addresses;

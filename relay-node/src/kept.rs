@@ -21,7 +21,8 @@ pub(crate) struct KeptBodies {
     bodies: Arc<Mutex<Bodies>>,
 }
 
-/// A body in the pieces in which it went to the queue. Given up when there is no room for all of it.
+/// A body in the pieces in which it went to the queue. Given up when there is no room for all of
+/// it.
 #[derive(Debug)]
 pub(crate) struct Collected {
     kept: KeptBodies,
@@ -79,7 +80,8 @@ impl KeptBodies {
         self.budget.whole() / 4
     }
 
-    /// Memory for a body, or for what matters more; the oldest bodies make room. `None`: others have it.
+    /// Memory for a body, or for what matters more; the oldest bodies make room. `None`: others
+    /// have it.
     pub(crate) fn room(&self, octets: usize) -> Option<Paid> {
         let mut bodies = self.lock();
         loop {
@@ -91,7 +93,8 @@ impl KeptBodies {
         }
     }
 
-    /// Memory for a body that took the place of another one, which had `paid`. `None`: it needs more, and others have it.
+    /// Memory for a body that took the place of another one, which had `paid`. `None`: it needs
+    /// more, and others have it.
     pub(crate) fn instead(&self, mut paid: Paid, octets: usize) -> Option<Paid> {
         let (has, needs) = (paid.whole(), octets.min(self.budget.whole()));
         if needs > has {

@@ -5,7 +5,8 @@ use clap::Parser;
 use relay_node::{config::RelayNodeConfig, node};
 use std::{path::PathBuf, process::ExitCode};
 
-/// Sealane's relay node: accepts mail over TLS, hands it to the replicated queue, delivers it over TLS.
+/// Sealane's relay node: accepts mail over TLS, hands it to the replicated queue, delivers it over
+/// TLS.
 ///
 /// Keeps nothing on disk. Exits with 64 when the configuration is wrong, naming the field, before
 /// anything binds.
@@ -15,7 +16,8 @@ struct Arguments {
     /// YAML configuration; docs/configuration.md describes every field.
     #[arg(long, env = "SEALANE_CONFIG")]
     config: PathBuf,
-    /// The node's name, in place of `name` in the configuration. Relays with the same certificate need different ones.
+    /// The node's name, in place of `name` in the configuration. Relays with the same certificate
+    /// need different ones.
     #[arg(long, env = "SEALANE_NAME")]
     name: Option<String>,
 }

@@ -227,7 +227,8 @@ async fn serve(
     Ok(())
 }
 
-/// Ready: there is a policy and at least one shard with a leader; and no drain. Full disks change nothing: 452 is an answer.
+/// Ready: there is a policy and at least one shard with a leader; and no drain. Full disks change
+/// nothing: 452 is an answer.
 async fn readiness(
     submit: SubmitClient,
     mut policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,

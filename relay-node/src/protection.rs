@@ -1,12 +1,13 @@
-//! What relays do to content on behalf of a domain, by documents of the kind Protection: they sign and encrypt what its users
-//! send, and decrypt what it gets.
+//! What relays do to content on behalf of a domain, by documents of the kind Protection: they sign
+//! and encrypt what its users send, and decrypt what it gets.
 //!
 //! ```text
 //!  client ─► keys of recipients? ─► 250, the message as it came ─► queue ─► keys of recipients ─► sign, encrypt ─► next hop
 //!                  └─► 550, 451                                                   └─► fails, waits
 //! ```
 //!
-//! The queue has each message as it came, and what is made of it lives as long as one attempt to deliver it.
+//! The queue has each message as it came, and what is made of it lives as long as one attempt to
+//! deliver it.
 mod demands;
 mod finder;
 mod keys;
@@ -29,7 +30,8 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 /// Messages that are made anew at the same time.
 const AT_ONCE: u32 = 2;
-/// Octets of a message that has no other one beside it: it takes several times its memory, for a second.
+/// Octets of a message that has no other one beside it: it takes several times its memory, for a
+/// second.
 const LONG: usize = 8 << 20;
 
 /// One per process: ingress asks it what will be possible, delivery does it.
@@ -75,7 +77,8 @@ impl Protector {
         Self::new(hostname.to_owned(), Finder::default(), kept)
     }
 
-    /// Memory for a message and what becomes of it: base64 is longer by a third. `None`: others have it now.
+    /// Memory for a message and what becomes of it: base64 is longer by a third. `None`: others
+    /// have it now.
     pub(crate) fn room(&self, octets: usize) -> Option<Paid> {
         self.kept.room(octets.saturating_add(octets / 5 * 2))
     }
@@ -106,7 +109,8 @@ impl Protector {
         ))
     }
 
-    /// Looks for the keys that are not in the policy; `all`: also for mail that leaves without them.
+    /// Looks for the keys that are not in the policy; `all`: also for mail that leaves without
+    /// them.
     pub(crate) async fn look_up(
         &self,
         policy: &PolicySnapshot,

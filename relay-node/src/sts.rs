@@ -34,7 +34,8 @@ impl Keeps for KeptPolicies {
     }
 }
 
-/// An older control plane keeps no policies. It does not know the call, or has no rule that allows it.
+/// An older control plane keeps no policies. It does not know the call, or has no rule that allows
+/// it.
 fn from_answer(
     answer: anyhow::Result<Option<StsPolicyRecord>>,
 ) -> Result<Option<StsPolicy>, String> {

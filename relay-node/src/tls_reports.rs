@@ -1,11 +1,13 @@
-//! TLS reports (RFC 8460): what happened to sessions with other domains is counted, and told to those that ask for it.
+//! TLS reports (RFC 8460): what happened to sessions with other domains is counted, and told to
+//! those that ask for it.
 //!
 //! ```text
 //!  delivery ─note─▶ Sessions ─every minute─▶ control plane ─a day later─▶ one relay ─▶ report, by mail
 //!  ingress ─▶ Inbox ─▶ what others say of our domains ─▶ control plane ─▶ `sealane tls report`
 //! ```
 //!
-//! Nothing is counted until a DKIM key signs mail from our own host name: reports have to be signed.
+//! Nothing is counted until a DKIM key signs mail from our own host name: reports have to be
+//! signed.
 mod dns;
 mod inbox;
 mod sessions;

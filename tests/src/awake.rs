@@ -1,8 +1,9 @@
 //! Time in which this process ran.
 //!
-//! A machine that suspends its processes (a debugger, a frozen control group, a paused virtual machine) stops the
-//! harness together with what it watches. Limits are limits of what is watched, so such time does not count; and
-//! each such interval is a pause of every process at once, which is counted as a fault.
+//! A machine that suspends its processes (a debugger, a frozen control group, a paused virtual
+//! machine) stops the harness together with what it watches. Limits are limits of what is watched,
+//! so such time does not count; and each such interval is a pause of every process at once, which
+//! is counted as a fault.
 
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! Clocks that are wrong: the time of day of a real process, set from outside. Monotonic time stays.
+//! Clocks that are wrong: the time of day of a real process, set from outside. Monotonic time
+//! stays.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;

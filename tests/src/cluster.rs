@@ -1,7 +1,8 @@
 //! A cluster of real processes for one test.
 //!
-//! Clusters of one test binary run one after another: each has the machine for itself. Unless a test
-//! ends with [`Cluster::pass`], the folder with configuration and logs stays and its path is printed.
+//! Clusters of one test binary run one after another: each has the machine for itself. Unless a
+//! test ends with [`Cluster::pass`], the folder with configuration and logs stays and its path is
+//! printed.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -241,8 +242,8 @@ impl Cluster {
         .await?
     }
 
-    /// Name of the control-plane node that leads a group now, and of one that does not. Leaders may be on their way
-    /// to their places: waits for one.
+    /// Name of the control-plane node that leads a group now, and of one that does not. Leaders may
+    /// be on their way to their places: waits for one.
     ///
     /// # Errors
     /// When the group gets no leader.

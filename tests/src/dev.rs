@@ -1,7 +1,7 @@
 //! The local cluster of `make run`: real processes that outlive the command that started them.
 //!
-//! A folder (`.run`) holds everything: what [`crate::layout`] writes, `state.json` (which process is
-//! which), `cluster.env` (the same for shells), and the sink's mail. Every command takes the
+//! A folder (`.run`) holds everything: what [`crate::layout`] writes, `state.json` (which process
+//! is which), `cluster.env` (the same for shells), and the sink's mail. Every command takes the
 //! folder's lock, so `make kill` beside a foreground `make run` is safe.
 
 mod banner;

@@ -99,7 +99,8 @@ pub struct Settings {
     pub listener_lines: String,
     /// More lines of the configuration of control-plane nodes, by their names.
     pub control_lines: BTreeMap<String, String>,
-    /// More lines of the configuration of relay nodes. By default they ask no name server about senders.
+    /// More lines of the configuration of relay nodes. By default they ask no name server about
+    /// senders.
     pub relay_lines: String,
     /// Relay nodes look up the domains of strangers: most tests have no name server.
     pub sender_domains: bool,

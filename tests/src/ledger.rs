@@ -130,8 +130,8 @@ impl Book {
 /// See the module's documentation.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// Written down and not in the book yet: who offers mail, and the cluster's network beside it, must not wait for
-    /// who judges hundreds of thousands of entries.
+    /// Written down and not in the book yet: who offers mail, and the cluster's network beside it,
+    /// must not wait for who judges hundreds of thousands of entries.
     notes: Mutex<Vec<Note>>,
     /// When each 250 was read.
     accepted_at: Mutex<Vec<Instant>>,
@@ -207,8 +207,9 @@ impl Ledger {
         Ok(judge::judge(&self.lock()))
     }
 
-    /// Milliseconds from the 250 to the arrival, sorted, of messages that were accepted in this time (by the
-    /// machine's clock) and are of interest. Who has not arrived counts as arriving at `to`.
+    /// Milliseconds from the 250 to the arrival, sorted, of messages that were accepted in this
+    /// time (by the machine's clock) and are of interest. Who has not arrived counts as arriving at
+    /// `to`.
     #[must_use]
     pub fn delays(
         &self,
@@ -239,8 +240,8 @@ impl Ledger {
         delays
     }
 
-    /// Judges again and again until nothing accepted is missing, or no more of it has come for `limit`; gives the last
-    /// verdict.
+    /// Judges again and again until nothing accepted is missing, or no more of it has come for
+    /// `limit`; gives the last verdict.
     ///
     /// # Errors
     /// When a file of the sink cannot be read.

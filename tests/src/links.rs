@@ -1,10 +1,11 @@
-//! The network between processes, in user space: who speaks to a control-plane node speaks through here.
+//! The network between processes, in user space: who speaks to a control-plane node speaks through
+//! here.
 //!
-//! Each node advertises a listener of this process, which passes octets on to where the node listens. The
-//! address of a namespace says which process opened a connection, or the kernel does (`/proc/net/tcp` and the
-//! sockets of its pid), so each
-//! direction between two processes can be cut or delayed by itself. A cut holds octets back, as a
-//! network that drops packets does: what was sent arrives after the cut is healed, if anybody still waits.
+//! Each node advertises a listener of this process, which passes octets on to where the node
+//! listens. The address of a namespace says which process opened a connection, or the kernel does
+//! (`/proc/net/tcp` and the sockets of its pid), so each direction between two processes can be cut
+//! or delayed by itself. A cut holds octets back, as a network that drops packets does: what was
+//! sent arrives after the cut is healed, if anybody still waits.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,5 @@
-//! Control-plane nodes that come and go, seen through `sealane node list` and `sealane cluster status`.
+//! Control-plane nodes that come and go, seen through `sealane node list` and
+//! `sealane cluster status`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -82,8 +83,8 @@ fn even(counts: &[u64]) -> bool {
     most - least <= 1
 }
 
-/// Waits until the active nodes are exactly `names`, and replicas and leaders of the shards are spread
-/// evenly over them: counted from the groups' own voters and leaders.
+/// Waits until the active nodes are exactly `names`, and replicas and leaders of the shards are
+/// spread evenly over them: counted from the groups' own voters and leaders.
 ///
 /// # Errors
 /// When they are not in time.
@@ -168,12 +169,12 @@ pub struct Grown {
     pub verdict: Verdict,
 }
 
-/// Three nodes become five and three again, two of the first ones leave, while `connections` offer mail with
-/// a pause between messages.
+/// Three nodes become five and three again, two of the first ones leave, while `connections` offer
+/// mail with a pause between messages.
 ///
 /// # Errors
-/// When mail is lost, damaged, doubled, refused for good or of unknown outcome; when replicas and leaders are not
-/// spread evenly after a step.
+/// When mail is lost, damaged, doubled, refused for good or of unknown outcome; when replicas and
+/// leaders are not spread evenly after a step.
 pub async fn three_five_three(connections: usize, pause: Duration) -> Result<Grown> {
     let names: Vec<String> = (1..=5).map(|n| short(&n.to_string())).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();

@@ -5,8 +5,8 @@
 //!                                          without a mutant it is green
 //! ```
 //!
-//! A catcher that is red is believed only if the process said that the broken place was reached, and if
-//! the named test or invariant is what failed: a test that does not start proves nothing.
+//! A catcher that is red is believed only if the process said that the broken place was reached,
+//! and if the named test or invariant is what failed: a test that does not start proves nothing.
 
 mod build;
 mod catch;

@@ -27,7 +27,8 @@ pub struct OpenSmtpd {
 }
 
 impl OpenSmtpd {
-    /// Starts one that sends everything to `relay_to`. `None` where its packages cannot be fetched: standard error says why.
+    /// Starts one that sends everything to `relay_to`. `None` where its packages cannot be fetched:
+    /// standard error says why.
     ///
     /// # Errors
     /// When it cannot be unpacked or started.

@@ -52,7 +52,8 @@ pub struct Postfix {
 }
 
 impl Postfix {
-    /// Starts one in `folder` that sends everything to `relay_to`; `extra` is added to its `main.cf`.
+    /// Starts one in `folder` that sends everything to `relay_to`; `extra` is added to its
+    /// `main.cf`.
     ///
     /// # Errors
     /// When it is not installed or does not start; the error shows its log.

@@ -1,4 +1,5 @@
-//! A folder that loses what was not synced: the process `sealane-powerloss-fs`, and its control socket.
+//! A folder that loses what was not synced: the process `sealane-powerloss-fs`, and its control
+//! socket.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;

@@ -4,8 +4,9 @@
 //!   probe ── SMTP, STARTTLS ──▶ relay ──▶ queue ──▶ relay ── SMTP, STARTTLS ──▶ sink of the probe
 //! ```
 //!
-//! The relay needs a policy that takes mail for the recipient and routes it to where the probe listens.
-//! It may not have it yet when the probe starts, so refusals are tried again until the time is over.
+//! The relay needs a policy that takes mail for the recipient and routes it to where the probe
+//! listens. It may not have it yet when the probe starts, so refusals are tried again until the
+//! time is over.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Licences, bans and sources of every dependency, by the rules of `deny.toml`; and which of our crates may use what.
+//! Licences, bans and sources of every dependency, by the rules of `deny.toml`; and which of our
+//! crates may use what.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -101,7 +102,8 @@ fn packages() -> Vec<Package> {
     metadata.packages
 }
 
-/// Name and version of what is really compiled; metadata also lists optional dependencies nobody asks for.
+/// Name and version of what is really compiled; metadata also lists optional dependencies nobody
+/// asks for.
 fn compiled() -> BTreeSet<(String, String)> {
     let mut arguments = vec!["tree", "--workspace", "--target", "all"];
     arguments.extend(["--prefix", "none", "--format", "{p}"]);

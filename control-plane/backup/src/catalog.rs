@@ -100,7 +100,8 @@ fn seal(f: &Frame) -> Result<(u64, Digest), BackupError> {
 struct Pass {
     at: u64,
     frames: u64,
-    /// Of everything before the last frame that [`Pass::next`] gave, and of it unless it is the trailer.
+    /// Of everything before the last frame that [`Pass::next`] gave, and of it unless it is the
+    /// trailer.
     digest: Sha256,
 }
 

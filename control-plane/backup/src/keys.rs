@@ -6,7 +6,8 @@
 //!  keys                       = Argon2id of the passphrase with the salt
 //! ```
 //!
-//! Readers that know no `KeysOfDocument` pass over it, as over every field of Protobuf that is new to them.
+//! Readers that know no `KeysOfDocument` pass over it, as over every field of Protobuf that is new
+//! to them.
 use crate::BackupError;
 use argon2::Argon2;
 use aws_lc_rs::{
@@ -87,7 +88,8 @@ impl Seal {
     }
 }
 
-/// A stored policy document as it stands in a backup; `None`: as it is, because it has no private keys.
+/// A stored policy document as it stands in a backup; `None`: as it is, because it has no private
+/// keys.
 pub fn without_private_keys(stored: &[u8], seal: Option<&Seal>) -> Option<Vec<u8>> {
     let document = v1::Document::decode(stored).ok()?;
     let mut shown = document.clone();

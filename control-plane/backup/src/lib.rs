@@ -10,13 +10,13 @@
 //!  TRAILER = number of frames before it (u64)  SHA-256 of all octets before it
 //! ```
 //!
-//! Numbers are big-endian. Records stand in the order of a snapshot: tables upwards, bodies last, keys
-//! upwards; count and digest of a group are those that its leader computed while it sent them. So one
-//! flipped octet, one missing octet or one too many anywhere is found by [`Catalog::read`], which is the
-//! only way to an [`Archive`]: nothing of a damaged file is ever used.
+//! Numbers are big-endian. Records stand in the order of a snapshot: tables upwards, bodies last,
+//! keys upwards; count and digest of a group are those that its leader computed while it sent them.
+//! So one flipped octet, one missing octet or one too many anywhere is found by [`Catalog::read`],
+//! which is the only way to an [`Archive`]: nothing of a damaged file is ever used.
 //!
-//! Memory is bounded by the largest frame ([`FRAME`]) and some octets per frame of the file, whatever
-//! the file says. Pure but for [`std::io`] traits: it opens no file and knows no network.
+//! Memory is bounded by the largest frame ([`FRAME`]) and some octets per frame of the file,
+//! whatever the file says. Pure but for [`std::io`] traits: it opens no file and knows no network.
 #![forbid(unsafe_code)]
 
 mod archive;

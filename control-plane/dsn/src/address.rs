@@ -1,8 +1,8 @@
 //! Addresses, as the parts of a report need them.
 use std::borrow::Cow;
 
-/// The address for a header field, where a local part that is no dot-atom has quotes (RFC 5322 section 3.4.1). Envelopes may
-/// have it without.
+/// The address for a header field, where a local part that is no dot-atom has quotes (RFC 5322
+/// section 3.4.1). Envelopes may have it without.
 pub(crate) fn quoted(mailbox: &str) -> Cow<'_, str> {
     let is_atext =
         |b: u8| !b.is_ascii() || b.is_ascii_alphanumeric() || b"!#$%&'*+-/=?^_`{|}~".contains(&b);
@@ -16,13 +16,15 @@ pub(crate) fn quoted(mailbox: &str) -> Cow<'_, str> {
     }
 }
 
-/// The field for who gets the report. It has the address as it is, for with another one it would reach nobody.
+/// The field for who gets the report. It has the address as it is, for with another one it would
+/// reach nobody.
 pub(crate) fn to(mailbox: &str) -> String {
     let safe = quoted(mailbox).replace(char::is_control, "?");
     format!("To: <{safe}>\r\n")
 }
 
-/// The address as it was given. Characters that 7 bits have no room for get the form of RFC 6533 section 3.
+/// The address as it was given. Characters that 7 bits have no room for get the form of RFC 6533
+/// section 3.
 pub(crate) fn ascii(mailbox: &str) -> Cow<'_, str> {
     if mailbox.is_ascii() {
         return mailbox.into();
@@ -44,8 +46,9 @@ pub(crate) fn typed(mailbox: &str) -> String {
     format!("{kind}; {}", ascii(mailbox))
 }
 
-/// The value of ORCPT without its encoding, in which `+` and two digits are an octet (RFC 3461 section 4). It stays as it
-/// was given if it is not encoded like this, or has an octet that no report can have.
+/// The value of ORCPT without its encoding, in which `+` and two digits are an octet (RFC 3461
+/// section 4). It stays as it was given if it is not encoded like this, or has an octet that no
+/// report can have.
 pub(crate) fn original(orcpt: &str) -> Cow<'_, str> {
     let mut parts = orcpt.split('+');
     let mut out = parts.next().unwrap_or_default().to_owned();

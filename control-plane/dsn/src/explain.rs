@@ -1,5 +1,5 @@
-//! The part for people: it says what happened and what to do, in words that need no knowledge of mail systems. What
-//! administrators want to know stands behind that.
+//! The part for people: it says what happened and what to do, in words that need no knowledge of
+//! mail systems. What administrators want to know stands behind that.
 use crate::{
     End, Outcome, Report,
     address::ascii,
@@ -73,7 +73,8 @@ fn by_words<'a>(r: &Report<'a>) -> Vec<(Vec<&'a str>, Said)> {
     all
 }
 
-/// What one recipient's failure means for the sender. Its lines fit 78 columns (RFC 5322 section 2.1.1).
+/// What one recipient's failure means for the sender. Its lines fit 78 columns (RFC 5322 section
+/// 2.1.1).
 fn words(f: &Outcome<'_>, r: &Report<'_>) -> String {
     let matter = f.reply.map(|reply| matter(status(f), reply.word_of()));
     let (what, advice) = matter.unwrap_or((
@@ -122,8 +123,9 @@ fn words(f: &Outcome<'_>, r: &Report<'_>) -> String {
 
 const LATER: &str = "Send the message again later, or reach the recipient in another way.";
 
-/// What is the matter, and what the sender can do. A status means the same whoever gave it (RFC 3463 section 3), with one
-/// exception: security is a matter of TLS in our own words, and of rules in a host's.
+/// What is the matter, and what the sender can do. A status means the same whoever gave it (RFC
+/// 3463 section 3), with one exception: security is a matter of TLS in our own words, and of rules
+/// in a host's.
 fn matter(status: EnhancedStatus, of: Origin) -> (&'static str, &'static str) {
     match (of, status.1, status.2) {
         (_, 1, 1) => (

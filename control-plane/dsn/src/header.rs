@@ -6,11 +6,12 @@ use std::{borrow::Cow, fmt::Write};
 const LIMIT: usize = 64 << 10;
 /// A longer line is no 7-bit data (RFC 2045 section 2.7).
 const LINE: usize = 998;
-/// A quoted-printable line has so many characters at most, one of which may say that it goes on (RFC 2045 section 6.7).
+/// A quoted-printable line has so many characters at most, one of which may say that it goes on
+/// (RFC 2045 section 6.7).
 const ENCODED: usize = 76;
 
-/// The header stands there as it is if 7 bits can hold it, and else quoted-printable (RFC 6522 section 4). Mail programs
-/// show the text of both.
+/// The header stands there as it is if 7 bits can hold it, and else quoted-printable (RFC 6522
+/// section 4). Mail programs show the text of both.
 pub(crate) fn part(out: &mut String, r: &Report<'_>) {
     let fields = fields(r.original_header);
     let plain = fields.iter().all(|f| is_plain(f));
@@ -37,7 +38,8 @@ pub(crate) fn part(out: &mut String, r: &Report<'_>) {
     }
 }
 
-/// The fields up to the blank line, with their continuation lines. A line without its end was cut off, and is none.
+/// The fields up to the blank line, with their continuation lines. A line without its end was cut
+/// off, and is none.
 fn fields(message: &[u8]) -> Vec<Vec<u8>> {
     let all: Vec<&[u8]> = lines(message).take_while(|l| l.len() > 2).collect();
     let goes_on = |_: &&[u8], next: &&[u8]| next.starts_with(b" ") || next.starts_with(b"\t");
@@ -64,7 +66,8 @@ fn is_plain(field: &[u8]) -> bool {
     })
 }
 
-/// A field that is no UTF-8 is read as ISO 8859-1: that is likely, and has a character for every octet.
+/// A field that is no UTF-8 is read as ISO 8859-1: that is likely, and has a character for every
+/// octet.
 fn text(field: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(field) {
         Ok(text) => text.into(),

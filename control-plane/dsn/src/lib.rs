@@ -1,10 +1,11 @@
 //! Builds reports to senders, of failures above all: `multipart/report` of RFC 6522 with
 //! `message/delivery-status` of RFC 3464 and the header of the original.
 //!
-//! Pure: time and ids are arguments; the same arguments give the same octets. A report is 7-bit text,
-//! whatever it is about, so that no host refuses it for its octets: a report has no report. There are two
-//! exceptions: a sender whose address is not ASCII, and one who wants the message back and wrote it in 8 bits.
-//! Everything that came from a peer is reduced to printable ASCII, every line ends with CRLF and stays below 998 octets.
+//! Pure: time and ids are arguments; the same arguments give the same octets. A report is 7-bit
+//! text, whatever it is about, so that no host refuses it for its octets: a report has no report.
+//! There are two exceptions: a sender whose address is not ASCII, and one who wants the message
+//! back and wrote it in 8 bits. Everything that came from a peer is reduced to printable ASCII,
+//! every line ends with CRLF and stays below 998 octets.
 #![forbid(unsafe_code)]
 
 mod address;
@@ -55,7 +56,8 @@ pub struct Outcome<'a> {
     pub reply: Option<&'a v1::Reply>,
     /// What follows from it.
     pub end: End,
-    /// Delayed: who asked for what the host did not do, such as "Destination/far.example"; empty: nobody in particular.
+    /// Delayed: who asked for what the host did not do, such as "Destination/far.example"; empty:
+    /// nobody in particular.
     pub rule: &'a str,
     /// So many were made.
     pub attempts: u32,
@@ -76,7 +78,8 @@ pub struct Report<'a> {
     pub outcomes: &'a [Outcome<'a>],
     /// The first octets of the message, header included.
     pub original_header: &'a [u8],
-    /// All of it, if the sender wants it back (RFC 3461 section 4.3). It is left out where there is no room for it.
+    /// All of it, if the sender wants it back (RFC 3461 section 4.3). It is left out where there is
+    /// no room for it.
     pub original: Option<&'a [u8]>,
     /// Reporting-MTA.
     pub reporting_mta: &'a str,

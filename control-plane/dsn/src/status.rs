@@ -91,8 +91,9 @@ fn recipient(out: &mut String, f: &Outcome<'_>, r: &Report<'_>) {
     }
 }
 
-/// What the last attempt came to. After days of attempts it still may be of class 4 (RFC 3464 section 2.3.3): sending again may
-/// help. X.4.7, delivery time expired, is for failures without a status of their own (RFC 3463 section 3.5).
+/// What the last attempt came to. After days of attempts it still may be of class 4 (RFC 3464
+/// section 2.3.3): sending again may help. X.4.7, delivery time expired, is for failures without a
+/// status of their own (RFC 3463 section 3.5).
 pub(crate) fn status(f: &Outcome<'_>) -> EnhancedStatus {
     let fits = |s: &EnhancedStatus| match f.end {
         End::Relayed => s.0 == 2,

@@ -423,7 +423,8 @@ fn a_report_says_by_when_the_message_was_wanted_and_until_when_it_was_held() {
     }
 }
 
-/// Checks a report by RFC 6522 and RFC 3464. Prints each recipient's fields, and the type of the last part.
+/// Checks a report by RFC 6522 and RFC 3464. Prints each recipient's fields, and the type of the
+/// last part.
 const READER: &str = r#"
 import email, email.policy, sys
 message = email.message_from_binary_file(sys.stdin.buffer, policy=email.policy.default)

@@ -60,13 +60,15 @@ impl Backoff {
         }
     }
 
-    /// Somebody says that it takes mail again: one message may ask at once, and the pauses begin anew.
+    /// Somebody says that it takes mail again: one message may ask at once, and the pauses begin
+    /// anew.
     pub(crate) fn lift(&mut self) {
         self.refusals = self.refusals.min(1);
         self.until_ms = 0;
     }
 
-    /// What was given out found no place there: half of it is enough, as long as nothing is delivered.
+    /// What was given out found no place there: half of it is enough, as long as nothing is
+    /// delivered.
     pub(crate) fn crowded(&mut self, limit: u32, now_ms: u64) {
         if now_ms >= self.crowded_until_ms {
             self.ceiling = Some((self.ceiling.unwrap_or(limit).min(limit) / 2).max(1));
@@ -85,7 +87,8 @@ impl Backoff {
         }
     }
 
-    /// When a destination that nobody asked meanwhile begins anew; `None`: there is nothing to forget.
+    /// When a destination that nobody asked meanwhile begins anew; `None`: there is nothing to
+    /// forget.
     pub(crate) fn remembered_until(&self) -> Option<u64> {
         let clear = self.refusals == 0 && self.ceiling.is_none();
         (!clear).then(|| {

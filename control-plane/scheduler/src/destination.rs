@@ -67,7 +67,8 @@ impl Destination {
         self.ready += 1;
     }
 
-    /// The next item; `live` tells whether a ticket still stands, and `served` whether somebody can take mail of a sender now.
+    /// The next item; `live` tells whether a ticket still stands, and `served` whether somebody can
+    /// take mail of a sender now.
     pub(crate) fn pop(
         &mut self,
         live: impl Fn(Ticket) -> bool,

@@ -31,8 +31,8 @@ impl Lanes {
         queue.push_back(ticket);
     }
 
-    /// The next item of the sender whose turn it is; `live` tells whether a ticket still stands, and `served` whether
-    /// somebody can take mail of a sender now. The others are passed over.
+    /// The next item of the sender whose turn it is; `live` tells whether a ticket still stands,
+    /// and `served` whether somebody can take mail of a sender now. The others are passed over.
     pub(crate) fn pop(
         &mut self,
         live: impl Fn(Ticket) -> bool,

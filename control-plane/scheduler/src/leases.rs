@@ -81,7 +81,8 @@ impl Leases {
         found.map(|(destination, _)| *destination)
     }
 
-    /// Those that ended before `now_ms`, at most `max`. Named again ten seconds later if nothing changed.
+    /// Those that ended before `now_ms`, at most `max`. Named again ten seconds later if nothing
+    /// changed.
     pub(crate) fn expired(&mut self, now_ms: u64, max: usize) -> Vec<ExpiredLease> {
         let mut out = Vec::new();
         while out.len() < max {

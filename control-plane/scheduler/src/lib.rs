@@ -1,4 +1,5 @@
-//! What to attempt next, where, how fast: an index of the open recipients of all shards that a node leads.
+//! What to attempt next, where, how fast: an index of the open recipients of all shards that a node
+//! leads.
 //!
 //! Pure: time and jitter are arguments. It holds no truth: everything in it can be rebuilt from the
 //! state machine, and a wrong guess costs a lease that is not granted.
@@ -10,14 +11,15 @@
 //!  reserve (with the enqueue) ──────────────────► leased ─ remove, or its end
 //! ```
 //!
-//! - **Fair:** destinations take turns, one item each; within a destination its senders take turns. So
-//!   a message waits for at most one item of every other destination, and of every other sender to
-//!   its own: how much mail the others have does not matter.
+//! - **Fair:** destinations take turns, one item each; within a destination its senders take turns.
+//!   So a message waits for at most one item of every other destination, and of every other sender
+//!   to its own: how much mail the others have does not matter.
 //! - **Urgent mail first:** what has a higher priority goes before the rest, four times in a row at
 //!   most.
-//! - **Limited:** places per destination are never exceeded, and where a destination has a rate, a message
-//!   begins only for a token that was given to this index ([`Scheduler::tokens`]). A destination that may not
-//!   go on leaves the turn and comes back by the event that lets it, not by being asked again and again.
+//! - **Limited:** places per destination are never exceeded, and where a destination has a rate, a
+//!   message begins only for a token that was given to this index ([`Scheduler::tokens`]). A
+//!   destination that may not go on leaves the turn and comes back by the event that lets it, not
+//!   by being asked again and again.
 //! - **Cheap:** every step costs O(log n). What is not due costs memory only, about 180 octets.
 #![forbid(unsafe_code)]
 

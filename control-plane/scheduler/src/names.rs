@@ -1,4 +1,5 @@
-//! Names as small numbers, counted: a million items name their destination and sender in four octets each.
+//! Names as small numbers, counted: a million items name their destination and sender in four
+//! octets each.
 use std::collections::HashMap;
 
 /// A name in a [`Names`] table.

@@ -74,8 +74,9 @@ impl Relays {
         }
     }
 
-    /// Who holds the body, else who served the destination last, else who has most credits. While the destination
-    /// refuses they take turns: it may have something against the address of one of them. Only who `suits` is chosen.
+    /// Who holds the body, else who served the destination last, else who has most credits. While
+    /// the destination refuses they take turns: it may have something against the address of one of
+    /// them. Only who `suits` is chosen.
     pub(crate) fn choose(
         &self,
         prefer: Name,

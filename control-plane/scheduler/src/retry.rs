@@ -1,6 +1,7 @@
 //! When to try again.
 
-/// The time of the next attempt: the delay after attempt number `attempts` (from 1), with ±10 % jitter.
+/// The time of the next attempt: the delay after attempt number `attempts` (from 1), with ±10 %
+/// jitter.
 ///
 /// `delays_ms` is the schedule; its last delay repeats; empty means one hour. `jitter` is a random
 /// number in 0..1000. Overflow saturates.

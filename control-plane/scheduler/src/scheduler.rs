@@ -251,14 +251,15 @@ impl Scheduler {
         self.drop_name(name);
     }
 
-    /// Leases that ended before `now_ms`, at most `max`. Named again ten seconds later if nothing changed.
+    /// Leases that ended before `now_ms`, at most `max`. Named again ten seconds later if nothing
+    /// changed.
     pub fn expired_leases(&mut self, now_ms: u64, max: usize) -> Vec<ExpiredLease> {
         self.leases.expired(now_ms, max)
     }
 
-    /// A place for a message that is just being enqueued by `worker`, who would deliver it at once: if
-    /// nobody waits for its destination, and place, rate and credit allow it. Until the message is
-    /// noted as leased or removed, it counts.
+    /// A place for a message that is just being enqueued by `worker`, who would deliver it at once:
+    /// if nobody waits for its destination, and place, rate and credit allow it. Until the message
+    /// is noted as leased or removed, it counts.
     pub fn reserve(
         &mut self,
         id: MessageId,
@@ -460,8 +461,8 @@ impl Scheduler {
         }
     }
 
-    /// Messages with waiting recipients whose time is up, at most `max`; they left the index. Leased
-    /// recipients are not named: a lease is not renewed beyond the message's time.
+    /// Messages with waiting recipients whose time is up, at most `max`; they left the index.
+    /// Leased recipients are not named: a lease is not renewed beyond the message's time.
     pub fn expired_messages(&mut self, now_ms: u64, max: usize) -> Vec<MessageId> {
         self.look_at_timers(now_ms);
         let n = self.expired.len().min(max);
@@ -502,8 +503,8 @@ impl Scheduler {
 
     // ---- rates
 
-    /// Destinations that wait for nothing but tokens, at most `max`; none while no relay has credit, since
-    /// tokens do not keep.
+    /// Destinations that wait for nothing but tokens, at most `max`; none while no relay has
+    /// credit, since tokens do not keep.
     pub fn short(&mut self, now_ms: u64, max: usize, limits: &impl Limits) -> Vec<Short> {
         if !self.relays.any_able() {
             return Vec::new();
@@ -550,7 +551,8 @@ impl Scheduler {
         }
     }
 
-    /// Its lease came back because it found no place at its destination: fewer are to be under way there.
+    /// Its lease came back because it found no place at its destination: fewer are to be under way
+    /// there.
     pub fn crowded(&mut self, id: MessageId, epoch: u64, now_ms: u64, limits: &impl Limits) {
         if let Some(name) = self.leases.destination(id, epoch)
             && let Some(d) = self.destinations.get_mut(&name)

@@ -30,13 +30,15 @@ const MAX_MESSAGE: usize = 16 << 20;
 pub(crate) enum BackupCommand {
     /// Copy everything into a file while mail flows. Role admin; audited.
     ///
-    /// Each shard is copied as it is when its turn comes: everything that was accepted before the command
-    /// began is in the file, unless it was delivered meanwhile. The file holds message bodies and password
-    /// verifiers: keep it as you keep the volumes. It appears under its name only when it is complete.
+    /// Each shard is copied as it is when its turn comes: everything that was accepted before the
+    /// command began is in the file, unless it was delivered meanwhile. The file holds message
+    /// bodies and password verifiers: keep it as you keep the volumes. It appears under its name
+    /// only when it is complete.
     ///
     /// Private keys of the policy, such as those of DKIM, are in it only with a passphrase.
     ///
-    /// Example: sealane backup create --to /backups/$(date +%F).sealane --passphrase-file /root/backup.passphrase
+    /// Example: sealane backup create --to /backups/$(date +%F).sealane --passphrase-file
+    /// /root/backup.passphrase
     Create {
         /// The file to write; must not exist.
         #[arg(long, value_name = "FILE")]

@@ -23,7 +23,8 @@ pub(crate) enum CertifiedCommand {
         /// As in `certified list`, such as 0c3dq2v7k5m1x8n4b6t9w0y2ra-1.
         tx: String,
     },
-    /// Write the file that proves how a delivery ended. Anybody can check it with `certified verify`.
+    /// Write the file that proves how a delivery ended. Anybody can check it with
+    /// `certified verify`.
     Evidence {
         /// As in `certified list`.
         tx: String,
@@ -33,9 +34,10 @@ pub(crate) enum CertifiedCommand {
     },
     /// Check a receipt. Asks nobody.
     ///
-    /// Exit status: 0 if the recipient has the message and signed for it; 1 if the file was changed or forged; 2 if it is
-    /// sound and proves no receipt; 3 if the signature is worth less than --assurance asks for; 4 if a newer version wrote
-    /// it, or it is something else; 64 if a file cannot be read.
+    /// Exit status: 0 if the recipient has the message and signed for it; 1 if the file was changed
+    /// or forged; 2 if it is sound and proves no receipt; 3 if the signature is worth less than
+    /// --assurance asks for; 4 if a newer version wrote it, or it is something else; 64 if a file
+    /// cannot be read.
     ///
     /// Example: sealane certified verify receipt.json --message letter.eml --keys KEYS
     Verify {
@@ -44,7 +46,8 @@ pub(crate) enum CertifiedCommand {
         /// The message that it should be about, as a mail program saves it (.eml).
         #[arg(long)]
         message: Option<PathBuf>,
-        /// Keys of clusters that are trusted, as `sealane trace keys` prints them. Without it: the one in the file.
+        /// Keys of clusters that are trusted, as `sealane trace keys` prints them. Without it: the
+        /// one in the file.
         #[arg(long)]
         keys: Option<PathBuf>,
         /// Issuers of certificates (PEM) for answers that a person signed with S/MIME.

@@ -45,8 +45,8 @@ impl Connection {
             .collect()
     }
 
-    /// Channels to the configured addresses, and to the other nodes that the first one to answer knows of:
-    /// not every node holds every shard.
+    /// Channels to the configured addresses, and to the other nodes that the first one to answer
+    /// knows of: not every node holds every shard.
     pub(crate) async fn all_nodes(&self) -> anyhow::Result<Vec<(String, Channel)>> {
         let mut all = self.channels()?;
         let identity = self.identity()?;
@@ -67,7 +67,8 @@ impl Connection {
         Ok(all)
     }
 
-    /// Whom to ask about each group: the first node that holds it. Who does not answer is named on standard error.
+    /// Whom to ask about each group: the first node that holds it. Who does not answer is named on
+    /// standard error.
     pub(crate) async fn holders(&self) -> anyhow::Result<Vec<(Channel, Vec<u32>)>> {
         let (mut holders, mut known) = (Vec::new(), BTreeSet::new());
         for (address, channel) in self.all_nodes().await? {

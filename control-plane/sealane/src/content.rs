@@ -17,11 +17,11 @@ const NOTHING: u8 = 2;
 pub(crate) enum ContentCommand {
     /// Say what protects a saved message: S/MIME, OpenPGP or PEM, signed or encrypted.
     ///
-    /// The message is not sent anywhere, and nobody is asked. Without --roots and --keys it can be seen that a signature
-    /// is there, and not whose it is.
+    /// The message is not sent anywhere, and nobody is asked. Without --roots and --keys it can be
+    /// seen that a signature is there, and not whose it is.
     ///
-    /// Exit status: 0 if something holds and nothing fails; 1 if a signature fails or is not accepted; 2 if nothing is
-    /// found that can be judged; 64 if a file cannot be read.
+    /// Exit status: 0 if something holds and nothing fails; 1 if a signature fails or is not
+    /// accepted; 2 if nothing is found that can be judged; 64 if a file cannot be read.
     ///
     /// Example: sealane content check letter.eml --roots issuers.pem --keys friends.asc
     Check {

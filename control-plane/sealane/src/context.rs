@@ -1,7 +1,7 @@
 //! Named clusters, so that nobody types addresses and paths: `sealane context`.
 //!
-//! The user's own file comes first, then that of the machine, which `sealane setup` writes. Keys stay where they are: the
-//! files name their paths.
+//! The user's own file comes first, then that of the machine, which `sealane setup` writes. Keys
+//! stay where they are: the files name their paths.
 use crate::{
     Connection, Output, setup,
     show::{print, table},
@@ -22,7 +22,8 @@ use std::{
 pub(crate) enum ContextCommand {
     /// Keep the present flags or environment variables under a name.
     ///
-    /// Example: sealane context add lab --control 10.0.0.1:7000 --cert pki/me.crt --key pki/me.key --ca pki/ca.crt
+    /// Example: sealane context add lab --control 10.0.0.1:7000 --cert pki/me.crt --key pki/me.key
+    /// --ca pki/ca.crt
     Add {
         /// Any name without spaces.
         name: String,

@@ -25,8 +25,8 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 pub(crate) enum ExplainCommand {
     /// Which hosts mail for a domain would go to, and what TLS there would have to prove.
     ///
-    /// Names are looked up now, from this machine. Relay nodes may have other name servers: give the settings of their
-    /// `resolver` here. No mail server is connected to.
+    /// Names are looked up now, from this machine. Relay nodes may have other name servers: give
+    /// the settings of their `resolver` here. No mail server is connected to.
     Destination(DestinationArgs),
 }
 
@@ -34,7 +34,8 @@ pub(crate) enum ExplainCommand {
 pub(crate) struct DestinationArgs {
     /// The part behind the @ of an address.
     domain: String,
-    /// address:port of a DNS server; may be repeated. Default: those of this machine. As `resolver.nameservers`.
+    /// address:port of a DNS server; may be repeated. Default: those of this machine. As
+    /// `resolver.nameservers`.
     #[arg(long, alias = "name-server")]
     nameserver: Vec<SocketAddr>,
     /// Who checks the signatures of DNSSEC: auto, require, server or ignore. As `resolver.dnssec`.

@@ -107,7 +107,8 @@ impl Nodes {
         })
     }
 
-    /// Calls `attempt` with a channel to one node after another, or to where one points, until it is done.
+    /// Calls `attempt` with a channel to one node after another, or to where one points, until it
+    /// is done.
     pub(crate) async fn at_leader<T>(
         &self,
         what: &str,

@@ -23,18 +23,22 @@ const DEADLINE: Duration = Duration::from_secs(10);
 pub(crate) enum MessageCommand {
     /// What became of a message: who brought it, every attempt, the end of each recipient.
     ///
-    /// Ended messages are known for a week, or as long as the control plane is configured to remember them.
+    /// Ended messages are known for a week, or as long as the control plane is configured to
+    /// remember them.
     Show {
-        /// 26 characters, as in the Received header and in the log; or the Message-ID field of the message.
+        /// 26 characters, as in the Received header and in the log; or the Message-ID field of the
+        /// message.
         id: String,
     },
     /// Write a page that shows others what became of a message, signed by the cluster.
     ///
-    /// Who, to whom, when, which server took it, over which TLS, with which reply. Anybody can check it with openssl.
+    /// Who, to whom, when, which server took it, over which TLS, with which reply. Anybody can
+    /// check it with openssl.
     Proof {
         /// As for `show`.
         id: String,
-        /// The page is about this recipient only. Without it, it names all of them, blind copies too.
+        /// The page is about this recipient only. Without it, it names all of them, blind copies
+        /// too.
         #[arg(long, default_value = "", hide_default_value = true)]
         recipient: String,
         /// The page, in HTML. A file that exists is not written over.

@@ -150,8 +150,8 @@ pub(crate) async fn change(
     Ok(())
 }
 
-/// Waits; says on a terminal how far it is. A node that does not answer is not the end: the change goes
-/// on by itself.
+/// Waits; says on a terminal how far it is. A node that does not answer is not the end: the change
+/// goes on by itself.
 async fn settled(connection: &Connection, holder: u64) -> anyhow::Result<v1::ListNodesReply> {
     let terminal = std::io::stderr().is_terminal();
     let mut said = String::new();

@@ -1,4 +1,5 @@
-//! `sealane message proof`: one page for people who have no Sealane, with everything that checks it.
+//! `sealane message proof`: one page for people who have no Sealane, with everything that checks
+//! it.
 use crate::{Connection, message, trace};
 use anyhow::{Context, bail};
 use data_encoding::BASE64;

@@ -51,8 +51,8 @@ pub(crate) enum QueueCommand {
     },
     /// Try deferred messages now, not at their next retry.
     ///
-    /// If their destination refused everybody a moment ago, its pause ends too: one message asks whether it takes mail again.
-    /// Held messages stay held.
+    /// If their destination refused everybody a moment ago, its pause ends too: one message asks
+    /// whether it takes mail again. Held messages stay held.
     Retry {
         #[command(flatten)]
         which: Which,
@@ -62,7 +62,8 @@ pub(crate) enum QueueCommand {
         #[command(flatten)]
         which: Which,
     },
-    /// End messages without a report: neither senders nor recipients hear of it. It cannot be undone.
+    /// End messages without a report: neither senders nor recipients hear of it. It cannot be
+    /// undone.
     Delete {
         #[command(flatten)]
         which: Which,
@@ -78,7 +79,8 @@ pub(crate) struct Which {
     /// As in `queue list`.
     #[arg(required_unless_present_any = ["destination", "all"])]
     ids: Vec<String>,
-    /// Instead of ids: all mail for this domain. Recipients of the same messages in other domains are left alone.
+    /// Instead of ids: all mail for this domain. Recipients of the same messages in other domains
+    /// are left alone.
     // An unset variable in a script must not mean everything.
     #[arg(long, conflicts_with = "ids", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     destination: Option<String>,

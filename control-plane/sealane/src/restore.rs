@@ -57,7 +57,8 @@ pub(crate) struct RestoreArgs {
     /// The passphrase for the private keys in it, as the first line of a file.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// Restore without private keys that are sealed. What needs them does not work until you apply them again.
+    /// Restore without private keys that are sealed. What needs them does not work until you apply
+    /// them again.
     #[arg(long, conflicts_with = "passphrase_file")]
     without_keys: bool,
     /// Do not ask.

@@ -1,4 +1,5 @@
-//! `sealane setup`: from programs on a bare server to one that relays mail; and how more machines join it.
+//! `sealane setup`: from programs on a bare server to one that relays mail; and how more machines
+//! join it.
 mod files;
 pub(crate) mod invite;
 pub(crate) mod join;
@@ -60,7 +61,8 @@ pub(crate) struct SetupArgs {
     /// Certificate chain that SMTP clients see, with its key in --key. Default: a self-signed one.
     #[arg(long, value_name = "FILE")]
     certificate: Option<PathBuf>,
-    /// Where other machines of the cluster reach this one. Default: its address in the network that leads out.
+    /// Where other machines of the cluster reach this one. Default: its address in the network that
+    /// leads out.
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
     /// Folder with control-plane and relay-node. Default: that of this program.

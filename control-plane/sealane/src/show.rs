@@ -49,7 +49,8 @@ pub(crate) fn write_line(line: std::fmt::Arguments<'_>) {
 pub(crate) fn print(output: Output, json: &Value, table: impl FnOnce() -> String) {
     match output {
         Output::Table => {
-            // Cells are as wide as the longest one: the last blanks would wrap on a narrow terminal.
+            // Cells are as wide as the longest one: the last blanks would wrap on a narrow
+            // terminal.
             let text = table();
             let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
             say!("{}", lines.join("\n"));

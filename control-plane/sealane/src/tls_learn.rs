@@ -1,4 +1,5 @@
-//! `sealane tls learn`: stricter policies for partners, from how their mail was delivered. Nothing is applied.
+//! `sealane tls learn`: stricter policies for partners, from how their mail was delivered. Nothing
+//! is applied.
 use crate::{
     Connection, Output,
     connect::cause,
@@ -24,8 +25,8 @@ const DAY: u64 = 86_400_000;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Hosts that a policy names. A domain with more changes them often.
 const HOSTS: usize = 8;
-/// Rows of the TLS decision under which a valid certificate meets the level `verified`: MX records are signed, or an
-/// MTA-STS policy names the host.
+/// Rows of the TLS decision under which a valid certificate meets the level `verified`: MX records
+/// are signed, or an MTA-STS policy names the host.
 const VOUCHED: [&str; 6] = ["D5", "D7", "D9", "D10", "D11", "D13"];
 
 #[derive(Args, Debug)]
@@ -48,7 +49,8 @@ struct Proposal {
     reason: &'static str,
 }
 
-/// The strictest level that everything delivered would have met; `None`: some host had no valid certificate.
+/// The strictest level that everything delivered would have met; `None`: some host had no valid
+/// certificate.
 fn propose(delivered: &[v1::DeliveredTls]) -> Option<Proposal> {
     let row = |d: &v1::DeliveredTls| d.tls_row.trim_start_matches("D16:").to_owned();
     let by_dane = |d: &v1::DeliveredTls| {

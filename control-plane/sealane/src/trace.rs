@@ -1,4 +1,5 @@
-//! `sealane trace`: checks the way of a message without asking anybody, and opens what the cluster keeps of it.
+//! `sealane trace`: checks the way of a message without asking anybody, and opens what the cluster
+//! keeps of it.
 mod check;
 
 use crate::{
@@ -24,18 +25,20 @@ const ANSWER: usize = 16 << 20;
 pub(crate) enum TraceCommand {
     /// Say which servers a saved message passed, and what of it is proven. Asks nobody.
     ///
-    /// Exit status: 0 if all hops of the keys in KEYS are verified; 1 if one of them is broken, or the proof; 2 if there is
-    /// none; 3 if fewer cosigned than --cosigned asks for; 64 if a file cannot be read.
+    /// Exit status: 0 if all hops of the keys in KEYS are verified; 1 if one of them is broken, or
+    /// the proof; 2 if there is none; 3 if fewer cosigned than --cosigned asks for; 64 if a file
+    /// cannot be read.
     ///
     /// Example: sealane trace verify letter.eml --keys KEYS
     Verify(check::VerifyArgs),
-    /// Print the public keys of this cluster, for those who check its traces. Earlier keys are among them.
+    /// Print the public keys of this cluster, for those who check its traces. Earlier keys are
+    /// among them.
     Keys {
         #[command(subcommand)]
         command: Option<KeysCommand>,
     },
-    /// Open what is recorded of a message: who brought it, over which TLS, by which rule; and each attempt to pass it on, with
-    /// what TLS had to prove and what it proved.
+    /// Open what is recorded of a message: who brought it, over which TLS, by which rule; and each
+    /// attempt to pass it on, with what TLS had to prove and what it proved.
     Show {
         /// 26 characters, as `id` in the Relay-Trace field, in the Received field and in the log.
         id: String,
@@ -44,7 +47,8 @@ pub(crate) enum TraceCommand {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeysCommand {
-    /// Have relays sign with a new key. What they signed before still verifies with the key of that time.
+    /// Have relays sign with a new key. What they signed before still verifies with the key of that
+    /// time.
     Rotate,
 }
 
@@ -130,7 +134,8 @@ fn cosigners(cosigned: &[Cosigned]) -> String {
     }
 }
 
-/// What the nodes know of a message: the latest word, with a proof if anybody has one. `recipient`: as in the request.
+/// What the nodes know of a message: the latest word, with a proof if anybody has one. `recipient`:
+/// as in the request.
 pub(crate) async fn open(
     connection: &Connection,
     id: MessageId,

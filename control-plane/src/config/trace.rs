@@ -9,15 +9,16 @@ use sealane_runtime::{
 use serde::Deserialize;
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
-/// Certified deliveries are evidence that somebody asked for: they are kept for longer than what became of other mail.
+/// Certified deliveries are evidence that somebody asked for: they are kept for longer than what
+/// became of other mail.
 const CERTIFIED: Duration = Duration::from_secs(90 * 24 * 3600);
 
 /// The log of signed traces, and what it proves.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct TraceConfig {
-    /// How long records are kept whose hashes are in the log. Default: of messages as long as `history` says, of certified
-    /// deliveries 90d.
+    /// How long records are kept whose hashes are in the log. Default: of messages as long as
+    /// `history` says, of certified deliveries 90d.
     pub retention: Option<ConfigSpan>,
     /// HTTPS listener of the log, for everybody.
     pub listen: Option<SocketAddr>,

@@ -79,8 +79,8 @@ impl LocalDealer {
         })
     }
 
-    /// Begins to deal with each new leadership, until `stop`. The sooner a dealer begins, the sooner it knows what
-    /// everybody holds.
+    /// Begins to deal with each new leadership, until `stop`. The sooner a dealer begins, the
+    /// sooner it knows what everybody holds.
     pub(crate) async fn follow_leadership(self: Arc<Self>, stop: CancellationToken) {
         loop {
             tokio::select! {

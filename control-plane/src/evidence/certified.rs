@@ -86,8 +86,8 @@ fn proof(meta: &impl ReadTables, r: &v1::CertifiedRecord) -> Result<String, Tabl
     Ok(Proof::new(parts, logged, (head, key.public().line())).write())
 }
 
-/// Before an administrator takes a message back: ends its offers to these recipients, so that no receipt follows. False:
-/// somebody accepted it already.
+/// Before an administrator takes a message back: ends its offers to these recipients, so that no
+/// receipt follows. False: somebody accepted it already.
 pub(crate) async fn withdraw(
     groups: &Groups,
     proposer: &Proposer,
@@ -162,7 +162,8 @@ impl CertifiedRpc {
         ))
     }
 
-    /// Once its time is over, silence is recorded too. The relays do not ask any more if the message ended meanwhile.
+    /// Once its time is over, silence is recorded too. The relays do not ask any more if the
+    /// message ended meanwhile.
     async fn settled(&self, record: &v1::CertifiedRecord) -> Result<v1::CertifiedRecord, Status> {
         let now = self.groups.clock().now().wall_ms;
         if !evidence::certified::is_open(record) || now <= record.answer_by_ms {
@@ -223,7 +224,8 @@ impl Certified for CertifiedRpc {
             return Err(Status::invalid_argument(why));
         }
         let record = self.commit(Op::AnswerOffer(request)).await?;
-        // The message waits in its shard for this. If nobody wakes it, it looks by itself at its next attempt.
+        // The message waits in its shard for this. If nobody wakes it, it looks by itself at its
+        // next attempt.
         let wake = Op::Retry(v1::RetryOp {
             ids: vec![record.message.clone()],
             actor: "certified delivery".to_owned(),

@@ -1,8 +1,9 @@
-//! Each node makes sure that the log only grows, and signs that (C2SP tlog-cosignature). The leader of group 0 says which
-//! heads of the log are signed: there is one for each size, in the state of all nodes, before anybody signs it.
+//! Each node makes sure that the log only grows, and signs that (C2SP tlog-cosignature). The leader
+//! of group 0 says which heads of the log are signed: there is one for each size, in the state of
+//! all nodes, before anybody signs it.
 //!
-//! What a node signed last stands on its own volume before the signature leaves it. So a node notices if the log is another
-//! one than before, even if all the others agree.
+//! What a node signed last stands on its own volume before the signature leaves it. So a node
+//! notices if the log is another one than before, even if all the others agree.
 use super::signer;
 use crate::{members::proposer::Proposer, raft::Groups};
 use anyhow::Context;
@@ -89,7 +90,8 @@ impl Cosigner {
         Ok(true)
     }
 
-    /// Signs the newest head, if this node did not. The answer: its size, and what is wrong with it.
+    /// Signs the newest head, if this node did not. The answer: its size, and what is wrong with
+    /// it.
     async fn cosign(&self) -> anyhow::Result<Option<(u64, Refusal)>> {
         let signed = blocking::in_place(|| self.sign())?;
         let op = match signed {

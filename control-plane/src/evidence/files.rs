@@ -1,5 +1,5 @@
-//! The log as static files, for anybody who wants to watch it (C2SP tlog-tiles): under `/trace` of the HTTP listener, and at
-//! the root of an HTTPS listener of its own.
+//! The log as static files, for anybody who wants to watch it (C2SP tlog-tiles): under `/trace` of
+//! the HTTP listener, and at the root of an HTTPS listener of its own.
 use super::signer;
 use crate::raft::Groups;
 use sealane_evidence::merkle::Tree;
@@ -109,7 +109,8 @@ fn entries(
     Ok(Some(bundle))
 }
 
-/// Where a tile begins, and how wide it is: "x001/x234/067", or "067.p/12" for one that is not full yet.
+/// Where a tile begins, and how wide it is: "x001/x234/067", or "067.p/12" for one that is not full
+/// yet.
 fn place(tile: &str) -> Option<(u64, u64)> {
     let (number, width) = match tile.split_once(".p/") {
         Some((number, width)) => (

@@ -3,7 +3,8 @@ use sealane_evidence::{SigningKey, checkpoint::Head, merkle::Tree, note};
 use sealane_state::{ReadTables, TableError, evidence};
 use sealane_wire::v1;
 
-/// Keys that sign the head of the log: who watches it learns of a new key while the one before still signs.
+/// Keys that sign the head of the log: who watches it learns of a new key while the one before
+/// still signs.
 const SIGNERS: usize = 2;
 
 /// All keys that can be used, the newest first.

@@ -1,5 +1,5 @@
-//! Asks witnesses outside the cluster to sign the heads of the log (C2SP tlog-witness). The leader of group 0 does so, with
-//! a task for each witness: nobody waits for one that does not answer.
+//! Asks witnesses outside the cluster to sign the heads of the log (C2SP tlog-witness). The leader
+//! of group 0 does so, with a task for each witness: nobody waits for one that does not answer.
 mod client;
 
 use super::signer;

@@ -1,11 +1,11 @@
 //! How a node with an empty volume gets its identity: founds the cluster, or joins it.
 //!
-//! A cluster is founded once: the founding node first asks its peers whether there is one already, and
-//! founds only after a majority of the configured nodes said that they know none. Peers that are
-//! silent may be its quorum, restarting. Two nodes that were told to found it end: each would. Until it is
-//! a member a node serves [`Candidate`].
-//! Node ids are allocated by the metadata group (the log index of the allocation), kept on the
-//! volume and never reused; a wiped volume is a new node.
+//! A cluster is founded once: the founding node first asks its peers whether there is one already,
+//! and founds only after a majority of the configured nodes said that they know none. Peers that
+//! are silent may be its quorum, restarting. Two nodes that were told to found it end: each would.
+//! Until it is a member a node serves [`Candidate`]. Node ids are allocated by the metadata group
+//! (the log index of the allocation), kept on the volume and never reused; a wiped volume is a new
+//! node.
 use super::{cluster_client, proposer::Proposer};
 use crate::{access, config::ControlPlaneConfig, raft::Groups, registry::Registry};
 use anyhow::Context;
@@ -83,8 +83,9 @@ pub(crate) async fn identity(
     Ok(identity)
 }
 
-/// Refuses the volume of a node with another name: two volumes were swapped, or one was copied and its node runs
-/// elsewhere. A volume that does not know its own name yet passes: nobody had time to mistake it.
+/// Refuses the volume of a node with another name: two volumes were swapped, or one was copied and
+/// its node runs elsewhere. A volume that does not know its own name yet passes: nobody had time to
+/// mistake it.
 fn belongs_to(name: &str, node_id: u64, registry: &Registry) -> anyhow::Result<()> {
     let owner = registry
         .nodes
@@ -111,7 +112,8 @@ async fn found_or_join(
     let mut round = 0u32;
     loop {
         let mut member_seen = false;
-        // Nodes that know no cluster, by incarnation: a peer may be this node under another address.
+        // Nodes that know no cluster, by incarnation: a peer may be this node under another
+        // address.
         let mut strangers = BTreeSet::from([Bytes::copy_from_slice(&incarnation)]);
         for address in &config.cluster.peers {
             match ask(config, tls, address, &incarnation).await {
@@ -165,7 +167,8 @@ async fn found_or_join(
     }
 }
 
-/// Makes this node the first member and records the cluster. Both are idempotent: a founder that died half-way resumes.
+/// Makes this node the first member and records the cluster. Both are idempotent: a founder that
+/// died half-way resumes.
 pub(crate) async fn found(
     config: &ControlPlaneConfig,
     groups: &Groups,

@@ -1,4 +1,5 @@
-//! The rebalancer: brings every group's members to the placement, one step at a time, by the group's leader.
+//! The rebalancer: brings every group's members to the placement, one step at a time, by the
+//! group's leader.
 //!
 //! ```text
 //!  add learner ─► caught up ─► vote, in the place of one that is not wanted ─► (learner that is not wanted) out
@@ -21,7 +22,8 @@ const LOOK: Duration = Duration::from_millis(500);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// A learner that lacks at most this many entries becomes a voter.
 const CAUGHT_UP: u64 = 128;
-/// A change that takes longer (a quorum is gone) is left alone: what it left behind is finished later.
+/// A change that takes longer (a quorum is gone) is left alone: what it left behind is finished
+/// later.
 const CHANGE: Duration = Duration::from_secs(10);
 /// An heir that does not lead after this time may be down: the next one is asked.
 const HEIR: Duration = Duration::from_secs(1);
@@ -32,7 +34,8 @@ enum Step {
     /// A change of voters was begun by somebody who died.
     Finish,
     AddLearner(u64),
-    /// A caught-up learner votes from now on, in the place of a voter that is not wanted, if there is one.
+    /// A caught-up learner votes from now on, in the place of a voter that is not wanted, if there
+    /// is one.
     Promote {
         node: u64,
         instead_of: Option<u64>,
@@ -84,7 +87,8 @@ async fn look(groups: &Groups) -> bool {
     for group in groups.iter().filter(Group::is_leader) {
         let (wanted, view) = (registry.wanted(group.id()), group.view());
         let task = next(groups.node_id(), &wanted, &view);
-        // The metadata group is small, and a group that lacks voters is in danger: they do not wait.
+        // The metadata group is small, and a group that lacks voters is in danger: they do not
+        // wait.
         let waits = group.id() != GroupId::META && view.voters.len() >= wanted.voters.len();
         if task == Task::Nothing || (waits && moving) {
             continue;
@@ -120,7 +124,8 @@ fn next(me: u64, wanted: &Wanted, view: &GroupView) -> Task {
     };
     let missing = || wanted.voters.difference(&view.voters).copied();
     let learner = |n: &u64| view.learners.contains(n);
-    // One that died since it caught up does not vote, and of those that leave the dead one goes first.
+    // One that died since it caught up does not vote, and of those that leave the dead one goes
+    // first.
     let answers = |n: &u64| view.awake.contains(n);
     if let Some(node) = missing().find(|n| learner(n) && caught_up(n) && answers(n)) {
         let unwanted = || view.voters.difference(&wanted.voters).copied();
@@ -192,7 +197,8 @@ async fn act(group: &Group, registry: &Registry, step: Step) -> bool {
     }
 }
 
-/// Whether somebody else leads now. One that died a moment ago has everything too: it is not the only one asked.
+/// Whether somebody else leads now. One that died a moment ago has everything too: it is not the
+/// only one asked.
 async fn hand_over(group: &Group, heirs: &[u64]) -> bool {
     for heir in heirs {
         group.transfer_to(*heir).await;

@@ -22,7 +22,8 @@ const ATTEMPTS: u32 = 20;
 /// The leader of a group answers within this, unless it is sent a large policy.
 const FORWARD: Duration = Duration::from_secs(5);
 
-/// In the refusal of an empty command: what the state machine of the asked node knows. Version 0.1.0 refuses without it.
+/// In the refusal of an empty command: what the state machine of the asked node knows. Version
+/// 0.1.0 refuses without it.
 pub(crate) const LEVEL_HEADER: &str = "sealane-level";
 
 async fn level_of(
@@ -49,7 +50,8 @@ fn older_leader(node: u64, group: GroupId) -> Status {
 }
 
 impl Proposer {
-    /// Proposes `op` to `group`, here or at its leader; waits out an election. `op` must be idempotent: it may be proposed twice.
+    /// Proposes `op` to `group`, here or at its leader; waits out an election. `op` must be
+    /// idempotent: it may be proposed twice.
     pub(crate) async fn propose(
         &self,
         group: GroupId,
@@ -99,8 +101,8 @@ impl Proposer {
         )))
     }
 
-    /// The leader that this node's own log names; and, where that is nobody or out of date because this
-    /// node does not hold the group, the one that was reported last.
+    /// The leader that this node's own log names; and, where that is nobody or out of date because
+    /// this node does not hold the group, the one that was reported last.
     fn may_lead(&self, group: GroupId, named: Option<u64>) -> Vec<u64> {
         let registry = self.groups.registry();
         let reported = registry.reports.get(&group).map(|r| r.leader);

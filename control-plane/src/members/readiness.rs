@@ -6,8 +6,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// Replicas of this node that could take over now. One that came back late or was stopped is of no use to
-/// a quorum before it has what the others have: who restarts nodes one after the other waits for it.
+/// Replicas of this node that could take over now. One that came back late or was stopped is of no
+/// use to a quorum before it has what the others have: who restarts nodes one after the other waits
+/// for it.
 #[derive(Debug, Default)]
 struct Current(BTreeSet<GroupId>);
 
@@ -33,9 +34,9 @@ impl Current {
     }
 }
 
-/// Ready: the metadata group has a leader that speaks to this node and counts it, and so does every group that is
-/// placed here, with all its replicas, and this node's replica is current. A group on its way to this node is ready as
-/// long as it is whole where it is.
+/// Ready: the metadata group has a leader that speaks to this node and counts it, and so does every
+/// group that is placed here, with all its replicas, and this node's replica is current. A group on
+/// its way to this node is ready as long as it is whole where it is.
 fn is_ready(groups: &Groups, current: &mut Current) -> bool {
     let (me, registry) = (groups.node_id(), groups.registry());
     let full =

@@ -1,10 +1,11 @@
 //! Gives the space of replicas that were moved away back.
 //!
 //! Safe once nobody can need what is deleted: the group's leader reported a membership without this
-//! node that every member's log holds, so no member would count this node's vote; the transport refuses
-//! votes of a node that is left out, so no former member can collect it either; and the vote itself
-//! is kept. The replica stops before the metadata group is asked the last time: from that entry on
-//! this node can only be added as an empty one, so no leader sees its log go backwards.
+//! node that every member's log holds, so no member would count this node's vote; the transport
+//! refuses votes of a node that is left out, so no former member can collect it either; and the
+//! vote itself is kept. The replica stops before the metadata group is asked the last time: from
+//! that entry on this node can only be added as an empty one, so no leader sees its log go
+//! backwards.
 use super::proposer::Proposer;
 use crate::raft::Groups;
 use sealane_types::GroupId;

@@ -1,4 +1,5 @@
-//! Tells the metadata group who the members of each group are: by the group's leader, once committed.
+//! Tells the metadata group who the members of each group are: by the group's leader, once
+//! committed.
 //!
 //! Nodes that do not hold a group know it from there, and a node that leaves is removed by it.
 use super::proposer::Proposer;

@@ -1,6 +1,7 @@
-//! Whether this node still is a member, whether its volume is what it was, and what time it is. A node
-//! that was removed while it was away, or that nobody speaks to any more, hears of it from nobody: it asks.
-//! Removal is for good, so any member's word is enough; of the time, see [`sealane_runtime::clock`].
+//! Whether this node still is a member, whether its volume is what it was, and what time it is. A
+//! node that was removed while it was away, or that nobody speaks to any more, hears of it from
+//! nobody: it asks. Removal is for good, so any member's word is enough; of the time, see
+//! [`sealane_runtime::clock`].
 use super::cluster_client;
 use crate::{
     config::ControlPlaneConfig,
@@ -21,7 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 /// All are asked at once; a start waits no longer than this for those that do not answer.
 const ASK: Duration = Duration::from_secs(1);
-/// Nobody listens there, as a rule, and that is known at once. Who does may be busy, and must not be missed.
+/// Nobody listens there, as a rule, and that is known at once. Who does may be busy, and must not
+/// be missed.
 const ASK_TWIN: Duration = Duration::from_secs(10);
 /// How often a running node asks.
 const LOOK: Duration = Duration::from_secs(5);
@@ -42,8 +44,8 @@ pub(crate) struct Standing {
 }
 
 impl Standing {
-    /// Refuses a volume that is behind what this node once said of it: an old copy of the whole volume
-    /// looks right by itself. Those who lead or led the groups remember.
+    /// Refuses a volume that is behind what this node once said of it: an old copy of the whole
+    /// volume looks right by itself. Those who lead or led the groups remember.
     pub(crate) fn check(&self, store: &Store) -> Result<(), StoreError> {
         for (group, last) in self.durable.values().flatten() {
             store.check_against(*group, *last)?;
@@ -60,7 +62,8 @@ impl Standing {
     }
 }
 
-/// Asks the configured peers, before this node takes part in anything. Fails if another process is this node.
+/// Asks the configured peers, before this node takes part in anything. Fails if another process is
+/// this node.
 pub(crate) async fn before_start(
     config: &ControlPlaneConfig,
     tls: &Identity,
@@ -70,7 +73,8 @@ pub(crate) async fn before_start(
     let me = identity.node_id;
     let of = (identity.cluster_id.as_str(), me);
     let peers = config.cluster.peers.iter().cloned().collect();
-    // This process does not answer yet: whoever does is on a machine that was copied with its volume.
+    // This process does not answer yet: whoever does is on a machine that was copied with its
+    // volume.
     let own = BTreeSet::from([config.advertised()]);
     let (standing, twin) = tokio::join!(
         ask(peers, tls, of, clock, ASK),
@@ -118,8 +122,8 @@ pub(crate) async fn run(
         if asked.removed {
             groups.expel();
         }
-        // Who could not be asked at the start may know that the volume is an old copy, or learns only now that what
-        // it lacks is committed.
+        // Who could not be asked at the start may know that the volume is an old copy, or learns
+        // only now that what it lacks is committed.
         if let Err(e) = blocking::in_place(|| asked.check(&store)) {
             store.give_up(&e);
             return;
@@ -138,8 +142,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Leaders write down what others can never be without again: after another election, and after all were
-/// restarted, they can still tell a node that its volume is an old copy.
+/// Leaders write down what others can never be without again: after another election, and after all
+/// were restarted, they can still tell a node that its volume is an old copy.
 fn remember(groups: &Groups) {
     for group in groups.iter() {
         let Some(now) = group.witnessed() else {

@@ -30,7 +30,8 @@ use tonic_health::server::HealthReporter;
 
 /// Most octets of one gRPC message, unless it has a whole policy.
 const MAX_MESSAGE: usize = 8 << 20;
-/// The same of a group's state on its way into a backup: the longest document may come with a batch of others.
+/// The same of a group's state on its way into a backup: the longest document may come with a batch
+/// of others.
 const MAX_EXPORTED: usize = 16 << 20;
 
 /// Serves them until `stop`. The answer decides what the health service says.

@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Looks with every policy and once a day, until `stop`. The figure is every node's. The leader of group 0 has it in its log,
-/// each thing once a day.
+/// Looks with every policy and once a day, until `stop`. The figure is every node's. The leader of
+/// group 0 has it in its log, each thing once a day.
 pub(crate) async fn run(
     policy: PolicyView,
     groups: Arc<Groups>,

@@ -53,8 +53,8 @@ struct Session {
     relay: String,
     number: u64,
     events: Events,
-    /// A relay that reaches this node under two addresses drops one of the streams before it gives credit on it: only
-    /// credit makes a worker.
+    /// A relay that reaches this node under two addresses drops one of the streams before it gives
+    /// credit on it: only credit makes a worker.
     joined: bool,
     reports: Arc<Semaphore>,
 }

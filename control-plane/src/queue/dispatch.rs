@@ -52,8 +52,8 @@ const TICK: Duration = Duration::from_millis(50);
 const LOOK: Duration = Duration::from_millis(100);
 /// Messages leased in one entry at most.
 const BATCH: usize = 128;
-/// A lease is taken back this long after its end, by this node's steady clock from when it proposed or found the
-/// lease: the relay's may run a little slower.
+/// A lease is taken back this long after its end, by this node's steady clock from when it proposed
+/// or found the lease: the relay's may run a little slower.
 const LEASE_GRACE_MS: u64 = 2_000;
 /// Leases given out per connection that a destination may have: a connection never waits for the
 /// commit of its next lease. On a busy node most of them wait for a commit, not for a connection.
@@ -84,8 +84,8 @@ struct Shared {
     short: Notify,
 }
 
-/// When a recipient is returned if nothing changes: with its message, or earlier where TLS failed last and the policy
-/// gives that less time. What is held has all the time of its message.
+/// When a recipient is returned if nothing changes: with its message, or earlier where TLS failed
+/// last and the policy gives that less time. What is held has all the time of its message.
 pub(crate) fn expires_at(
     m: &v1::MessageRecord,
     r: &v1::RecipientRecord,
@@ -99,8 +99,9 @@ pub(crate) fn expires_at(
     m.expires_at_ms.min(short)
 }
 
-/// In which term a shard is to be followed. A quorum that is late takes nothing away from an index that is there: to
-/// read all of a long queue again after each hiccup is what keeps a busy machine busy.
+/// In which term a shard is to be followed. A quorum that is late takes nothing away from an index
+/// that is there: to read all of a long queue again after each hiccup is what keeps a busy machine
+/// busy.
 fn followed(known: Option<u64>, leading: Option<u64>, lately: Option<u64>) -> Option<u64> {
     leading.or(lately.filter(|_| lately == known))
 }
@@ -237,8 +238,9 @@ impl Dispatch {
 
     // ---- from submit streams
 
-    /// Takes a place for a message that `relay` is enqueueing and would deliver at once. True: propose
-    /// the enqueue with its lease, and call [`Self::unreserve`] unless the relay is told of it.
+    /// Takes a place for a message that `relay` is enqueueing and would deliver at once. True:
+    /// propose the enqueue with its lease, and call [`Self::unreserve`] unless the relay is told of
+    /// it.
     pub(crate) fn reserve(
         &self,
         id: MessageId,
@@ -340,7 +342,8 @@ impl Dispatch {
         let reader = g.store().reader();
         self.at(|at| {
             for id in ids {
-                // Read under the lock: whatever is applied from here on is told to the index afterwards.
+                // Read under the lock: whatever is applied from here on is told to the index
+                // afterwards.
                 let mut index = self.index();
                 match queries::message(&reader, id) {
                     Ok(m) => index.replace(id, m.as_ref(), at),
@@ -389,7 +392,8 @@ impl Dispatch {
         let (leases, messages) = self.index().expired(now, LEASE_GRACE_MS, BATCH);
         for (group, leases) in leases {
             let group = self.0.groups.group(group);
-            // While its quorum is late, reports wait for it too: a take-back in the log would be before them.
+            // While its quorum is late, reports wait for it too: a take-back in the log would be
+            // before them.
             let Some(group) = group.filter(|g| g.leads().is_some()) else {
                 continue;
             };
@@ -422,7 +426,8 @@ impl Dispatch {
         }
     }
 
-    /// A proposal about these messages came to its end: what the index did not hear of is read again.
+    /// A proposal about these messages came to its end: what the index did not hear of is read
+    /// again.
     fn settled(&self, group: GroupId, ids: Vec<MessageId>, relay: &str, unused_credits: u32) {
         {
             let mut index = self.index();

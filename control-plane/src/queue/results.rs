@@ -1,4 +1,5 @@
-//! Outcomes of many messages in one entry: nobody waits for one of them, so they wait for each other.
+//! Outcomes of many messages in one entry: nobody waits for one of them, so they wait for each
+//! other.
 use crate::raft::{Committed, Group};
 use bytes::Bytes;
 use prost::Message;
@@ -10,7 +11,8 @@ use tokio::sync::{mpsc, oneshot};
 const LINGER: Duration = Duration::from_millis(4);
 /// Messages settled by one entry.
 const BATCH: usize = 256;
-/// Octets of them: replies are as long as peers like, and an entry has to fit a message to other nodes.
+/// Octets of them: replies are as long as peers like, and an entry has to fit a message to other
+/// nodes.
 const OCTETS: usize = 1 << 20;
 /// Recipients of a message settled by one entry, which has the report of them too.
 const RESULTS: usize = sealane_dsn::RECIPIENTS;

@@ -200,7 +200,8 @@ impl SubmitStreams {
         .await
     }
 
-    /// Asks for a place at the message's destination, and if there is one puts the lease into the enqueue.
+    /// Asks for a place at the message's destination, and if there is one puts the lease into the
+    /// enqueue.
     fn reserve(&self, id: MessageId, relay: &str, op: &mut v1::EnqueueOp) -> bool {
         let now = self.groups.clock().wall_ms();
         let due = op.envelope.as_ref().filter(|e| e.release_at_ms <= now);
@@ -349,8 +350,8 @@ impl SubmitStreams {
     }
 }
 
-/// Whether a proposal is refused where there is no space for mail. One without octets of mail settles something: an abort, or the
-/// end of a message whose pieces are here already.
+/// Whether a proposal is refused where there is no space for mail. One without octets of mail
+/// settles something: an abort, or the end of a message whose pieces are here already.
 fn takes_space(body: &Bytes) -> bool {
     !body.is_empty()
 }

@@ -38,7 +38,8 @@ impl Group {
             .await
     }
 
-    /// Makes a caught-up learner a voter, in one change with the removal of the voter that it replaces.
+    /// Makes a caught-up learner a voter, in one change with the removal of the voter that it
+    /// replaces.
     pub async fn promote(&self, node: u64, instead_of: Option<u64>) -> Result<(), ProposeError> {
         let mut voters = self.view().voters;
         voters.insert(node);
@@ -60,7 +61,8 @@ impl Group {
             .await
     }
 
-    /// Ends a joint membership that an earlier leader left behind: its target becomes the membership.
+    /// Ends a joint membership that an earlier leader left behind: its target becomes the
+    /// membership.
     pub async fn finish_change(&self) -> Result<(), ProposeError> {
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new()))
             .await

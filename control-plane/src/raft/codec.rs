@@ -1,6 +1,7 @@
 //! Conversions between openraft's types, our stored records and our wire messages.
 //!
-//! Nothing here can panic on foreign bytes: a malformed record is an [`std::io::Error`] that names it.
+//! Nothing here can panic on foreign bytes: a malformed record is an [`std::io::Error`] that names
+//! it.
 use super::types::{Entry, LeaderId, LogId, Membership, Peer, Proposal, StoredMembership, Vote};
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -168,8 +169,8 @@ pub(super) fn membership_bytes(m: &Membership) -> Bytes {
 /// Octets.
 const LONG: usize = 1 << 20;
 
-/// Whether an entry is a large policy. What is done with one takes long, and keeps no worker from heartbeats; with others it
-/// takes microseconds, and stays on its worker.
+/// Whether an entry is a large policy. What is done with one takes long, and keeps no worker from
+/// heartbeats; with others it takes microseconds, and stays on its worker.
 pub(super) fn is_long(e: &Entry) -> bool {
     matches!(&e.payload, EntryPayload::Normal(p) if p.header.len() > LONG)
 }

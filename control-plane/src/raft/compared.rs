@@ -1,8 +1,8 @@
 //! With whose word this node's volume was compared since the process began.
 //!
 //! An old copy of a whole volume looks right by itself; peers remember what this node had promised
-//! (`members/standing.rs`). A leader counts on it. So nobody's Raft request is answered before his word is
-//! here: what is an old copy ends before a leader hears that a promise is gone.
+//! (`members/standing.rs`). A leader counts on it. So nobody's Raft request is answered before his
+//! word is here: what is an old copy ends before a leader hears that a promise is gone.
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Mutex, PoisonError},
@@ -13,8 +13,8 @@ use tokio::{
     time::Instant,
 };
 
-/// Who asks, but cannot be asked at any address that this node knows, is answered after so long: its new address may be in
-/// the entries that it sends.
+/// Who asks, but cannot be asked at any address that this node knows, is answered after so long:
+/// its new address may be in the entries that it sends.
 const UNREACHABLE: Duration = Duration::from_secs(10);
 
 /// See the module.

@@ -1,8 +1,9 @@
-//! Proposals of one group enter the log in batches: while one batch is on its way to a majority, the
-//! next one gathers.
+//! Proposals of one group enter the log in batches: while one batch is on its way to a majority,
+//! the next one gathers.
 //!
-//! What a batch costs (an append, its syncs, a frame to each peer, an apply) hardly depends on how many
-//! proposals it has. Nothing waits when nothing is under way, so a quiet group answers as fast as ever.
+//! What a batch costs (an append, its syncs, a frame to each peer, an apply) hardly depends on how
+//! many proposals it has. Nothing waits when nothing is under way, so a quiet group answers as fast
+//! as ever.
 use super::types::{Proposal, TypeConfig};
 use openraft::type_config::alias::WriteResponderOf;
 use std::{future::Future, time::Duration};
@@ -40,8 +41,8 @@ impl std::fmt::Debug for Gate {
 }
 
 impl Gate {
-    /// `propose` puts one proposal into the log of the group's present instance. A batch waits for the one
-    /// before for at most `patience`.
+    /// `propose` puts one proposal into the log of the group's present instance. A batch waits for
+    /// the one before for at most `patience`.
     pub(super) fn new<F>(
         patience: Duration,
         propose: impl Fn(Proposal, Responder) -> F + Send + 'static,

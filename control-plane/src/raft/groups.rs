@@ -36,8 +36,8 @@ use tracing::{Instrument, info_span};
 const PURGE_AT_LEAST: u64 = 32;
 /// Octets of an entry with mail, in whatever version.
 const MAX_ENTRY: usize = (8 << 20) - (64 << 10);
-/// Octets of an entry of the metadata group that still fits a message to a peer: what is around it there takes far less
-/// than the rest.
+/// Octets of an entry of the metadata group that still fits a message to a peer: what is around it
+/// there takes far less than the rest.
 const MAX_META_ENTRY: usize = MAX_MESSAGE - (64 << 10);
 
 /// What the groups of a node need to know.
@@ -49,13 +49,15 @@ pub struct GroupsConfig {
     pub node_id: u64,
     /// Queue shards; the groups are 0..=shards.
     pub shards: u32,
-    /// A group with fewer voters commits, but takes no mail. As it was when this node joined: group 0 knows better.
+    /// A group with fewer voters commits, but takes no mail. As it was when this node joined: group
+    /// 0 knows better.
     pub replicas: u32,
     /// For mTLS to the peers.
     pub identity: Identity,
     /// Between heartbeats of a leader.
     pub heartbeat: Duration,
-    /// A follower that hears nothing for this long (randomly up to `election_max`) stands for election.
+    /// A follower that hears nothing for this long (randomly up to `election_max`) stands for
+    /// election.
     pub election_min: Duration,
     /// Upper end of that range.
     pub election_max: Duration,
@@ -210,8 +212,8 @@ pub struct Group {
 impl Groups {
     /// Opens every group and starts its Raft.
     ///
-    /// `effects` receives what applied entries changed; when it is full, `missed` names the group and the
-    /// consumer rereads the state.
+    /// `effects` receives what applied entries changed; when it is full, `missed` names the group
+    /// and the consumer rereads the state.
     pub async fn start(
         config: GroupsConfig,
         store: &Store,
@@ -263,8 +265,8 @@ impl Groups {
     pub(crate) fn clock(&self) -> &Clock {
         &self.config.clock
     }
-    /// Whether this node may say that the time of a message is up. It asks others what time it is, unless
-    /// there are none.
+    /// Whether this node may say that the time of a message is up. It asks others what time it is,
+    /// unless there are none.
     pub(crate) fn may_expire(&self) -> bool {
         let registry = self.registry();
         let me = self.config.node_id;
@@ -324,8 +326,8 @@ impl Groups {
         self.groups.keys().filter_map(|id| self.group(*id))
     }
 
-    /// Empties this node's replica of a group that it is no member of any more, if `may` says so after
-    /// the replica has stopped to take part. Its Raft starts anew in any case.
+    /// Empties this node's replica of a group that it is no member of any more, if `may` says so
+    /// after the replica has stopped to take part. Its Raft starts anew in any case.
     pub(crate) async fn forget(
         &self,
         id: GroupId,
@@ -351,7 +353,8 @@ impl Groups {
         Ok(yes)
     }
 
-    /// Hands every leadership over to a caught-up voter, waits until it is gone or `limit` has passed, then stops.
+    /// Hands every leadership over to a caught-up voter, waits until it is gone or `limit` has
+    /// passed, then stops.
     pub async fn shutdown(&self, limit: Duration) {
         let deadline = tokio::time::Instant::now() + limit;
         loop {
@@ -391,7 +394,8 @@ impl Group {
         self.inner.raft().is_leader()
     }
 
-    /// Proposes `command` with this node's clock and waits until it is fsynced on a majority and applied here.
+    /// Proposes `command` with this node's clock and waits until it is fsynced on a majority and
+    /// applied here.
     ///
     /// # Cancel safety
     /// A dropped call leaves the outcome unknown.
@@ -470,8 +474,8 @@ impl Group {
         }
     }
 
-    /// Returns once a quorum confirmed that this node leads, and what is applied here holds everything
-    /// that was acknowledged before the call.
+    /// Returns once a quorum confirmed that this node leads, and what is applied here holds
+    /// everything that was acknowledged before the call.
     pub async fn confirm_leading(&self) -> Result<(), ProposeError> {
         match self
             .inner
@@ -489,9 +493,10 @@ impl Group {
         }
     }
 
-    /// Whether this node stands for election. It does not where its log does not hold the last membership
-    /// that is known to be committed: it could not win among those, and must not among members of
-    /// old. An emptied replica that is filled again reads memberships in which it was alone (pitfall P7).
+    /// Whether this node stands for election. It does not where its log does not hold the last
+    /// membership that is known to be committed: it could not win among those, and must not among
+    /// members of old. An emptied replica that is filled again reads memberships in which it was
+    /// alone (pitfall P7).
     pub fn may_elect(&self, yes: bool) {
         self.inner.raft().runtime_config().elect(yes);
     }
@@ -503,12 +508,12 @@ impl Group {
         }
     }
 
-    /// Drops the part of the log that is applied here and that every member has, and what exceeds the
-    /// limits for members that lag; where the volume is `full`, also what a member needs that is sent a snapshot. A
-    /// snapshot is a position here: this is cheap.
+    /// Drops the part of the log that is applied here and that every member has, and what exceeds
+    /// the limits for members that lag; where the volume is `full`, also what a member needs that
+    /// is sent a snapshot. A snapshot is a position here: this is cheap.
     ///
-    /// The sooner an entry goes, the better: a body that is deleted while it still is in the memtable
-    /// is never written again.
+    /// The sooner an entry goes, the better: a body that is deleted while it still is in the
+    /// memtable is never written again.
     pub async fn compact(&self, full: bool, now: tokio::time::Instant) {
         let v = self.view();
         let retention = &self.inner.retention;

@@ -1,4 +1,5 @@
-//! One running Raft of one group. Usually for as long as the process; a replica that was emptied gets another.
+//! One running Raft of one group. Usually for as long as the process; a replica that was emptied
+//! gets another.
 use super::{
     groups::GroupsConfig,
     levels::Levels,
@@ -124,8 +125,8 @@ impl Instance {
     /// Stops it for good: nothing of it writes to the store any more when this returns.
     pub(super) async fn retire(&self) -> anyhow::Result<()> {
         self.raft.shutdown().await?;
-        // openraft does not wait for its state machine: what it still would apply is refused. A snapshot that is being
-        // installed is waited for, and that may take minutes.
+        // openraft does not wait for its state machine: what it still would apply is refused. A
+        // snapshot that is being installed is waited for, and that may take minutes.
         blocking::in_place(|| *self.retired.lock().expect("no panic while held") = true);
         Ok(())
     }

@@ -28,7 +28,8 @@ impl Groups {
     pub(crate) fn expel(&self) {
         self.expelled.send_replace(true);
     }
-    /// Whether this node is no member any more, by its own copy of the registry or by another node's word.
+    /// Whether this node is no member any more, by its own copy of the registry or by another
+    /// node's word.
     pub(crate) fn removed(&self) -> bool {
         *self.expelled.borrow() || self.registry.borrow().refused(self.config.node_id)
     }
@@ -46,8 +47,8 @@ impl Groups {
         }
     }
 
-    /// Whether this node's state of a group is one to answer from: it votes there, by its own log and by
-    /// the last word of the group's leader. What was moved away leaves an old state behind.
+    /// Whether this node's state of a group is one to answer from: it votes there, by its own log
+    /// and by the last word of the group's leader. What was moved away leaves an old state behind.
     pub(crate) fn holds(&self, id: GroupId) -> bool {
         let Some(group) = self.group(id) else {
             return false;

@@ -1,5 +1,5 @@
-//! Which levels of the state machine the members of a group know ([`sealane_state::levels`]). They say it with every answer
-//! to their leader, who writes only what all of them know.
+//! Which levels of the state machine the members of a group know ([`sealane_state::levels`]). They
+//! say it with every answer to their leader, who writes only what all of them know.
 use super::groups::{Group, ProposeError};
 use bytes::Bytes;
 use openraft::{ServerState, async_runtime::WatchReceiver};
@@ -49,7 +49,8 @@ impl Levels {
         said.get(&peer).copied()
     }
 
-    /// Refuses a peer that does not know what a group's log holds: its state would be another one for good.
+    /// Refuses a peer that does not know what a group's log holds: its state would be another one
+    /// for good.
     pub(super) fn check_peer(&self, peer: u64, store: &GroupStore) -> Result<(), Status> {
         let Some(said) = self.of(peer).filter(|said| *said < LEVEL) else {
             return Ok(());
@@ -117,8 +118,8 @@ impl Group {
         fitting
     }
 
-    /// As soon as all members know this version's level, their leader writes that into the log: a member that is gone by then
-    /// says nothing to the next leader.
+    /// As soon as all members know this version's level, their leader writes that into the log: a
+    /// member that is gone by then says nothing to the next leader.
     pub(crate) async fn reach_level(&self) {
         if self.leads().is_none()
             || self.lacks_level().is_some()
@@ -154,8 +155,8 @@ impl Group {
         refusal(&older, &silent)
     }
 
-    /// Whether the log needs this version's level already. Then all members knew it, and nobody is asked again: one of them
-    /// may be gone for good.
+    /// Whether the log needs this version's level already. Then all members knew it, and nobody is
+    /// asked again: one of them may be gone for good.
     fn has_reached(&self) -> Result<bool, ProposeError> {
         let known = &self.inner.level;
         if known.load(Ordering::Relaxed) < LEVEL {

@@ -22,7 +22,8 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// Most octets of entries that one read (and so one AppendEntries request) takes, beyond its first entry.
+/// Most octets of entries that one read (and so one AppendEntries request) takes, beyond its first
+/// entry.
 const READ_LIMIT: usize = 2 << 20;
 
 /// The log of one group.

@@ -41,10 +41,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-/// Most octets of a message from node to node: an entry of the metadata group may have a whole policy in it.
+/// Most octets of a message from node to node: an entry of the metadata group may have a whole
+/// policy in it.
 pub(crate) const MAX_MESSAGE: usize = sealane_policy::MAX_REQUEST + (1 << 20);
-/// A peer that owes an answer for this long is given up and dialled again. What is longer than an entry with mail has as
-/// long for each [`USUAL`] octets.
+/// A peer that owes an answer for this long is given up and dialled again. What is longer than an
+/// entry with mail has as long for each [`USUAL`] octets.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
 const USUAL: usize = 8 << 20;
 /// After a stream that could not be opened: this, doubled [`DOUBLINGS`] times at most.
@@ -67,8 +68,8 @@ pub(super) struct Connections {
     pub(super) node_id: u64,
     identity: Identity,
     channels: std::sync::Mutex<HashMap<(String, Lane), Channel>>,
-    /// By address: one shard is copied there at a time. What others sent meanwhile would wait in the connection and leave
-    /// the one no room.
+    /// By address: one shard is copied there at a time. What others sent meanwhile would wait in
+    /// the connection and leave the one no room.
     copying: std::sync::Mutex<HashMap<String, Arc<Semaphore>>>,
     /// By node id: see [`super::room`].
     full: std::sync::Mutex<BTreeSet<u64>>,
@@ -158,7 +159,8 @@ impl NetworkFactory {
 
     fn network(&self, target: u64, node: &Peer, lane: Lane) -> Network {
         let from = self.connections.node_id;
-        // P16: openraft never asks for a client to itself; if it did, the peer check would refuse it.
+        // P16: openraft never asks for a client to itself; if it did, the peer check would refuse
+        // it.
         Network {
             connections: self.connections.clone(),
             store: self.store.clone(),
@@ -265,9 +267,9 @@ impl Network {
             .map_err(RPCError::Unreachable)
     }
 
-    /// Opens an append stream. openraft opens the next one at once: its own pauses are in the stream of
-    /// requests, which nobody reads before the peer took the call. A peer whose process is gone refuses
-    /// within microseconds, so the pause has to be here.
+    /// Opens an append stream. openraft opens the next one at once: its own pauses are in the
+    /// stream of requests, which nobody reads before the peer took the call. A peer whose process
+    /// is gone refuses within microseconds, so the pause has to be here.
     async fn open<S>(
         &mut self,
         requests: S,
@@ -575,7 +577,8 @@ async fn overdue(sent: &mut tokio::sync::watch::Receiver<Sent>, answered: u64) {
     }
 }
 
-/// Header, batches of records, end with count and digest. The header names the position that was pinned.
+/// Header, batches of records, end with count and digest. The header names the position that was
+/// pinned.
 fn send_records(
     source: &GroupStore,
     header: v1::SnapshotHeader,

@@ -63,10 +63,11 @@ impl Retention {
 
     /// Who is left behind from now on, of the members with what each was last known to have.
     ///
-    /// openraft purges nothing while it is to purge what a stream to a member may still send (`try_purge_log` of its
-    /// `ReplicationHandler`), and a stream lives as long as answers come. So a member that is slow, but answers, would let the
-    /// log grow until the volume is full. One that comes nearer to the end of the log is let alone: after a long snapshot it
-    /// has to read what happened meanwhile, and another snapshot would take as long.
+    /// openraft purges nothing while it is to purge what a stream to a member may still send
+    /// (`try_purge_log` of its `ReplicationHandler`), and a stream lives as long as answers come.
+    /// So a member that is slow, but answers, would let the log grow until the volume is full. One
+    /// that comes nearer to the end of the log is let alone: after a long snapshot it has to read
+    /// what happened meanwhile, and another snapshot would take as long.
     pub(super) fn leave_behind(
         &self,
         matched: &BTreeMap<u64, u64>,
@@ -98,7 +99,8 @@ impl Retention {
         left
     }
 
-    /// Whether the stream of log entries to this member is to end: then the log is purged, and a snapshot follows.
+    /// Whether the stream of log entries to this member is to end: then the log is purged, and a
+    /// snapshot follows.
     pub(super) fn is_left_behind(&self, member: u64) -> bool {
         self.late().get(&member).is_some_and(|l| l.left_behind)
     }
@@ -125,9 +127,9 @@ impl Retention {
         self.copies().remove(&to);
     }
 
-    /// The last entry that may go: a member whose snapshot is older than the log would need another one, and under load
-    /// one after another for ever. `matched` is what each member was last known to have. Who lags beyond the limits and is not left
-    /// behind reads on from there.
+    /// The last entry that may go: a member whose snapshot is older than the log would need another
+    /// one, and under load one after another for ever. `matched` is what each member was last known
+    /// to have. Who lags beyond the limits and is not left behind reads on from there.
     pub(super) fn limit(&self, matched: &BTreeMap<u64, u64>) -> u64 {
         let copied = self.copied(matched);
         let late = self.late();

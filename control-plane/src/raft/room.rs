@@ -1,5 +1,5 @@
-//! Whose volumes have room for new mail. A majority writes what is committed: a leader that looked at its own volume only would
-//! fill those of the others, who refuse mail themselves.
+//! Whose volumes have room for new mail. A majority writes what is committed: a leader that looked
+//! at its own volume only would fill those of the others, who refuse mail themselves.
 use super::{
     groups::{Group, Groups},
     view::GroupView,
@@ -7,7 +7,8 @@ use super::{
 use std::{collections::BTreeSet, sync::atomic::Ordering};
 
 impl Groups {
-    /// Says whether this node's volume is too full for new mail. Its peers hear it with their next heartbeat.
+    /// Says whether this node's volume is too full for new mail. Its peers hear it with their next
+    /// heartbeat.
     pub(crate) fn set_full(&self, full: bool) {
         self.full.store(full, Ordering::Relaxed);
     }

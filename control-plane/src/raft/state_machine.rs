@@ -39,8 +39,8 @@ pub struct EffectBatch {
     pub effects: Vec<Effect>,
 }
 
-/// How often changes of a group were not told one by one, because there were too many or a snapshot brought them: who
-/// follows it reads it again.
+/// How often changes of a group were not told one by one, because there were too many or a snapshot
+/// brought them: who follows it reads it again.
 pub type Missed = BTreeMap<GroupId, u64>;
 
 /// Bytes of a snapshot: read when sent, or staged on disk after receipt.

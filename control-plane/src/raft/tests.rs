@@ -65,7 +65,8 @@ fn identity(folder: &Path) -> Identity {
     Identity::load(&config).unwrap()
 }
 
-/// A member that answers each request at once, and has one more entry then. It takes snapshots as fast as anybody.
+/// A member that answers each request at once, and has one more entry then. It takes snapshots as
+/// fast as anybody.
 #[derive(Debug, Clone)]
 struct Slow {
     /// As it says with every answer.

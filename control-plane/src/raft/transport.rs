@@ -30,7 +30,8 @@ pub struct RaftTransport {
     compared: Arc<Compared>,
     /// Octets that a snapshot leaves free.
     reserve: u64,
-    /// One shard is copied here at a time: after a long absence all of them are, and each needs its space twice.
+    /// One shard is copied here at a time: after a long absence all of them are, and each needs its
+    /// space twice.
     copying: Arc<Semaphore>,
 }
 
@@ -51,8 +52,8 @@ impl RaftTransport {
         .max_encoding_message_size(MAX_MESSAGE)
     }
 
-    /// The group that a request is for, if it is from this cluster and meant for this node. Waits until the sender's word
-    /// is here.
+    /// The group that a request is for, if it is from this cluster and meant for this node. Waits
+    /// until the sender's word is here.
     async fn group(
         &self,
         address: Option<&v1::RaftAddress>,
@@ -88,9 +89,10 @@ impl RaftTransport {
         })
     }
 
-    /// The same where this node may vote: nobody needs the vote of one that the group's leader left out, as far as its own log
-    /// knows too, and its replica may have been emptied. One that was emptied and is a member again gives its vote to nobody who
-    /// lacks what it had: it promised to keep that, and its log does not show it any more.
+    /// The same where this node may vote: nobody needs the vote of one that the group's leader left
+    /// out, as far as its own log knows too, and its replica may have been emptied. One that was
+    /// emptied and is a member again gives its vote to nobody who lacks what it had: it promised to
+    /// keep that, and its log does not show it any more.
     async fn voter(&self, request: &v1::VoteRequest) -> Result<&super::groups::RaftGroup, Status> {
         let group = self.group(request.address.as_ref()).await?;
         let membership = self
@@ -127,7 +129,8 @@ fn left(stage: &SnapshotStage) -> Result<u64, Status> {
     blocking::in_place(|| stage.left()).map_err(|e| Status::internal(e.to_string()))
 }
 
-/// Refuses what would leave less than the reserve: a full volume ends the process, and its next start may need space.
+/// Refuses what would leave less than the reserve: a full volume ends the process, and its next
+/// start may need space.
 async fn spare(left: u64, reserve: u64) -> Result<(), Status> {
     if left >= reserve {
         return Ok(());
@@ -313,7 +316,8 @@ impl RaftService for RaftTransport {
         };
         let mut stage: SnapshotStage = blocking::in_place(|| group.store.stage_snapshot())
             .map_err(|e| Status::internal(e.to_string()))?;
-        // It takes the place of what is here: on a volume that is nearly full it is what makes room.
+        // It takes the place of what is here: on a volume that is nearly full it is what makes
+        // room.
         let reserve = self.reserve.min(left(&stage)? / 2);
         let staged = loop {
             match frames.message().await?.and_then(|f| f.frame) {

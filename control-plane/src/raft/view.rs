@@ -1,4 +1,5 @@
-//! What this node knows of a group, without asking anybody: who leads, who its members are, how far each of them is.
+//! What this node knows of a group, without asking anybody: who leads, who its members are, how far
+//! each of them is.
 use super::{
     codec,
     groups::Group,
@@ -23,8 +24,8 @@ pub struct GroupView {
     pub leader: Option<u64>,
     /// Current term.
     pub term: u64,
-    /// A leader spoke to this node lately. One that is cut off knows its last leader for ever: with pre-votes
-    /// nothing makes it forget.
+    /// A leader spoke to this node lately. One that is cut off knows its last leader for ever: with
+    /// pre-votes nothing makes it forget.
     pub heard: bool,
     /// This node leads and heard from a quorum within an election timeout.
     pub quorum: bool,
@@ -48,15 +49,16 @@ pub struct GroupView {
     pub committed: bool,
     /// On the leader: entries acknowledged by each peer.
     pub matched: BTreeMap<u64, u64>,
-    /// On the leader: peers that answered it lately. What is in `matched` may be of one that died since.
+    /// On the leader: peers that answered it lately. What is in `matched` may be of one that died
+    /// since.
     pub awake: BTreeSet<u64>,
 }
 
 impl GroupView {
-    /// Who may take leadership over from `leader`, as far as it knows: voters that answer. One that does not is
-    /// never asked: a leader that hands over sends no heartbeats any more, so the group would be without one until
-    /// the others elect. A leader without a quorum has nothing to lose: perhaps their answers only come too late to
-    /// count, and any of them would lead better.
+    /// Who may take leadership over from `leader`, as far as it knows: voters that answer. One that
+    /// does not is never asked: a leader that hands over sends no heartbeats any more, so the group
+    /// would be without one until the others elect. A leader without a quorum has nothing to lose:
+    /// perhaps their answers only come too late to count, and any of them would lead better.
     pub(crate) fn heirs_of(&self, leader: u64) -> impl Iterator<Item = u64> {
         let others = self.voters.iter().copied().filter(move |n| *n != leader);
         others.filter(move |n| !self.quorum || self.awake.contains(n))
@@ -106,8 +108,8 @@ impl Group {
         }
     }
 
-    /// How far the logs of other members are durable and committed, if this node is a leader: what they can never be
-    /// without again.
+    /// How far the logs of other members are durable and committed, if this node is a leader: what
+    /// they can never be without again.
     pub(crate) fn witnessed(&self) -> Option<BTreeMap<u64, LogPosition>> {
         witnessed(&self.inner.raft().metrics().borrow_watched())
     }
@@ -133,8 +135,8 @@ impl Group {
             .map(|(n, _)| *n)
     }
 
-    /// The term in which this node may take mail for this group: it leads, its state machine holds an entry of its own term,
-    /// a quorum answered lately, and the group has all its replicas.
+    /// The term in which this node may take mail for this group: it leads, its state machine holds
+    /// an entry of its own term, a quorum answered lately, and the group has all its replicas.
     pub fn leading(&self) -> Option<u64> {
         let voters = {
             let m = self.inner.raft().metrics();
@@ -145,9 +147,9 @@ impl Group {
         self.leads().filter(|_| full)
     }
 
-    /// The term in which this node leads this group: it holds an entry of its own term, and a quorum
-    /// answered within the time that followers wait before they elect another. So it says no more
-    /// when it was replaced `overlap` ago.
+    /// The term in which this node leads this group: it holds an entry of its own term, and a
+    /// quorum answered within the time that followers wait before they elect another. So it says no
+    /// more when it was replaced `overlap` ago.
     pub fn leads(&self) -> Option<u64> {
         self.leads_within(self.election_max)
     }
@@ -174,8 +176,9 @@ impl Group {
     }
 }
 
-/// True for ever, so a leader that lost its quorum says it too: the one that made it a quorum may come back with an old
-/// copy of its volume. A follower answers when its disk has what it was sent, so a power loss takes nothing of this.
+/// True for ever, so a leader that lost its quorum says it too: the one that made it a quorum may
+/// come back with an old copy of its volume. A follower answers when its disk has what it was sent,
+/// so a power loss takes nothing of this.
 fn witnessed(m: &RaftMetrics<TypeConfig>) -> Option<BTreeMap<u64, LogPosition>> {
     let committed = codec::position(m.last_applied.as_ref()?);
     let others = m.replication.as_ref()?.iter().filter(|(n, _)| **n != m.id);

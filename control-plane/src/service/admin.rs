@@ -1,4 +1,5 @@
-//! `Admin`: what an operator asks, answered from this node's state. What is about messages is in `messages` and `content`.
+//! `Admin`: what an operator asks, answered from this node's state. What is about messages is in
+//! `messages` and `content`.
 mod copies;
 
 use super::content::Pieces;
@@ -22,7 +23,8 @@ use tonic::{Request, Response, Status};
 const DECIDED: Duration = Duration::from_secs(3);
 /// How often that is looked at.
 const SEEN: Duration = Duration::from_millis(20);
-/// Octets of what an audit record says that are shown: a change of the policy may name a hundred thousand documents.
+/// Octets of what an audit record says that are shown: a change of the policy may name a hundred
+/// thousand documents.
 const DETAIL: usize = 3 << 20;
 
 /// The service.

@@ -1,7 +1,8 @@
-//! `Backup`: a group's state to an operator, and back into a fresh cluster (see [`super::restore`]).
+//! `Backup`: a group's state to an operator, and back into a fresh cluster (see
+//! [`super::restore`]).
 //!
-//! Whoever reads it reads bodies and password verifiers: role admin only, and audited before the first
-//! octet leaves. Private keys leave sealed, or not at all.
+//! Whoever reads it reads bodies and password verifiers: role admin only, and audited before the
+//! first octet leaves. Private keys leave sealed, or not at all.
 use super::restore;
 use crate::{
     members::proposer::Proposer,
@@ -30,9 +31,9 @@ use tokio::{
 use tokio_stream::{Stream, wrappers::ReceiverStream};
 use tonic::{Request, Response, Status, Streaming};
 
-/// What became of messages is no part of a backup: a restored cluster delivers what waits, and all else is of the old one.
-/// Neither is its word: who finds a backup cannot sign with the cluster's key, nor open what waits for a signature. Nor are
-/// earlier policies, with their keys.
+/// What became of messages is no part of a backup: a restored cluster delivers what waits, and all
+/// else is of the old one. Neither is its word: who finds a backup cannot sign with the cluster's
+/// key, nor open what waits for a signature. Nor are earlier policies, with their keys.
 const TOLD: [Table; 12] = [
     Table::PolicyHistory,
     Table::History,

@@ -23,7 +23,8 @@ pub(crate) struct ClusterRpc {
 const ALIVE: Duration = Duration::from_secs(1);
 
 impl ClusterRpc {
-    /// The node that runs under the name of one that wants to join with another volume. It would be removed for good.
+    /// The node that runs under the name of one that wants to join with another volume. It would be
+    /// removed for good.
     async fn namesake(&self, r: &v1::JoinRequest) -> Option<u64> {
         let groups = &self.proposer.groups;
         let known = groups.registry();
@@ -44,7 +45,8 @@ impl ClusterRpc {
     }
 }
 
-/// What this node, as a leader, knows another to have for good; or what it remembers of when it led last.
+/// What this node, as a leader, knows another to have for good; or what it remembers of when it led
+/// last.
 fn durable(groups: &Groups, node: u64) -> Vec<v1::DurableLog> {
     let of = |g: Group| {
         let all = [g.witnessed(), g.store().read_witnessed().ok()];

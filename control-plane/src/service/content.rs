@@ -79,7 +79,8 @@ fn send(
     Ok(())
 }
 
-/// Takes the wanted part out of content that comes in pieces. The empty line behind the header belongs to it.
+/// Takes the wanted part out of content that comes in pieces. The empty line behind the header
+/// belongs to it.
 struct Cut {
     part: Part,
     in_header: bool,

@@ -5,7 +5,8 @@ use sealane_runtime::{blocking, pem};
 use sealane_wire::v1::{self, document::Kind};
 use tonic::Status;
 
-/// The documents with both halves of every key. True if a private key was taken from `old`. Making one takes a while.
+/// The documents with both halves of every key. True if a private key was taken from `old`. Making
+/// one takes a while.
 pub(super) async fn complete(
     documents: Vec<v1::Document>,
     old: Vec<v1::Document>,

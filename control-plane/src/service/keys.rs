@@ -1,12 +1,13 @@
-//! Certificates and keys in documents about content: what relays could not use is refused when it is applied.
+//! Certificates and keys in documents about content: what relays could not use is refused when it
+//! is applied.
 use sealane_content::{
     DecryptionKey, Keyring, OpenpgpKey, Recipients, SignerRule, SigningKey, Trust,
 };
 use sealane_runtime::world;
 use sealane_wire::v1::{self, document::Kind};
 
-/// The first document with something that cannot be used, with the reason. One that is stored like that already stops no
-/// other change.
+/// The first document with something that cannot be used, with the reason. One that is stored like
+/// that already stops no other change.
 pub(super) fn unusable(
     documents: &[v1::Document],
     old: &[v1::Document],

@@ -26,7 +26,8 @@ const SIFTED: usize = 2000;
 const LONG: u64 = 1000;
 /// To read one message by its id costs as much as to pass over so many.
 const SCATTERED: u64 = 16;
-/// A request that finds little looks for it no longer than this, milliseconds: the next one goes on.
+/// A request that finds little looks for it no longer than this, milliseconds: the next one goes
+/// on.
 const LOOK_MS: u64 = 100;
 /// Octets of an answer, about: it has to fit a message.
 const OCTETS: usize = 2 << 20;
@@ -218,8 +219,8 @@ impl AdminRpc {
         Ok(reply)
     }
 
-    /// Withdraws the offers of certified messages. The answer is all that may be returned or deleted then: not what a relay
-    /// works on, nor what somebody accepted.
+    /// Withdraws the offers of certified messages. The answer is all that may be returned or
+    /// deleted then: not what a relay works on, nor what somebody accepted.
     async fn withdraw(
         &self,
         group: GroupId,
@@ -257,7 +258,8 @@ impl AdminRpc {
         Ok(free)
     }
 
-    /// Returns recipients at `destination` of messages that go elsewhere too. The answer is the messages that do not.
+    /// Returns recipients at `destination` of messages that go elsewhere too. The answer is the
+    /// messages that do not.
     async fn return_some(
         &self,
         group: &Group,

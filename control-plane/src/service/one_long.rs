@@ -1,4 +1,5 @@
-//! A service of which one method takes long requests: tonic has one limit for all methods, and others may call those.
+//! A service of which one method takes long requests: tonic has one limit for all methods, and
+//! others may call those.
 use sealane_runtime::blocking;
 use std::{
     future::Future,
@@ -48,8 +49,8 @@ where
     }
 }
 
-/// A call under way. To decode and check tens of thousands of documents takes seconds where processors are short: others on
-/// the same worker, heartbeats among them, do not wait for it.
+/// A call under way. To decode and check tens of thousands of documents takes seconds where
+/// processors are short: others on the same worker, heartbeats among them, do not wait for it.
 #[derive(Debug)]
 pub(crate) enum Call<F> {
     Long(F),

@@ -199,7 +199,8 @@ impl PolicyRpc {
                 return Ok(reply);
             }
             let changes = blocking::in_place(|| updates(&documents, &old));
-            // Passwords that are kept are those of the revision that was read, and go with no other one.
+            // Passwords that are kept are those of the revision that was read, and go with no other
+            // one.
             let ours = kept && r.expected_revision == 0;
             let expected_revision = if ours { revision } else { r.expected_revision };
             // This node may not have heard yet of the revision that the caller knows.
@@ -232,8 +233,8 @@ impl PolicyRpc {
     }
 }
 
-/// The first document whose `tls.rootsPem` cannot be read, with the reason: no mail would reach its destination. One that
-/// is stored like that already stops no other change.
+/// The first document whose `tls.rootsPem` cannot be read, with the reason: no mail would reach its
+/// destination. One that is stored like that already stops no other change.
 fn unreadable_roots(documents: &[v1::Document], old: &[v1::Document]) -> Option<(usize, String)> {
     documents.iter().enumerate().find_map(|(n, document)| {
         let Some(Kind::Destination(destination)) = &document.kind else {
@@ -269,7 +270,8 @@ fn updates(documents: &[v1::Document], old: &[v1::Document]) -> v1::PolicyApplyR
     reply
 }
 
-/// The answer of the state machine, with the changes since the revision `of` if that is what it replaced.
+/// The answer of the state machine, with the changes since the revision `of` if that is what it
+/// replaced.
 fn with_changes(
     committed: v1::PolicyApplyReply,
     changes: v1::PolicyApplyReply,

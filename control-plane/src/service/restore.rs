@@ -1,8 +1,8 @@
-//! One shard's part of a restore: every frame is an entry of the shard's log, and answered once that is
-//! fsynced on a majority and applied.
+//! One shard's part of a restore: every frame is an entry of the shard's log, and answered once
+//! that is fsynced on a majority and applied.
 //!
-//! One frame after the other: what the state machine says of its order is then never a race. The frames
-//! that wait are bounded by HTTP/2 flow control.
+//! One frame after the other: what the state machine says of its order is then never a race. The
+//! frames that wait are bounded by HTTP/2 flow control.
 use super::backup::{BackupRpc, elsewhere, other_leader, refusal};
 use crate::raft::{Group, Groups, ProposeError};
 use bytes::Bytes;
@@ -81,7 +81,8 @@ async fn say(tx: &Replies, reply: Reply) -> bool {
         .is_ok()
 }
 
-/// Addresses are judged here: whoever applies the entry takes them as they are. What has no envelope is refused there.
+/// Addresses are judged here: whoever applies the entry takes them as they are. What has no
+/// envelope is refused there.
 fn judge(message: &v1::RestoredMessage) -> Result<(), FieldError> {
     let record = message.record.as_ref();
     let envelope = record.and_then(|r| r.envelope.as_ref());

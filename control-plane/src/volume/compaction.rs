@@ -11,15 +11,18 @@ use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
-/// Logs are shortened this often: a body whose entry goes before its memtable is flushed is written once.
+/// Logs are shortened this often: a body whose entry goes before its memtable is flushed is written
+/// once.
 const LOOK: Duration = Duration::from_millis(50);
 const SWEEP: Duration = Duration::from_secs(60);
-/// An upload that was not completed by then is dropped. Relays end a message sooner: `ingress/pace.rs`.
+/// An upload that was not completed by then is dropped. Relays end a message sooner:
+/// `ingress/pace.rs`.
 const UPLOAD_MS: u64 = 3600 * 1000;
 const SWEEP_LIMIT: u32 = 1000;
 /// Rounds of one sweep: a shard may finish this many thousand messages a minute.
 const SWEEP_ROUNDS: usize = 1000;
-/// For one round. A group that just lost its quorum answers when it has one again; until then all logs would grow.
+/// For one round. A group that just lost its quorum answers when it has one again; until then all
+/// logs would grow.
 const SWEPT: Duration = Duration::from_secs(2);
 
 /// On a full volume only one in so many ended messages is remembered.

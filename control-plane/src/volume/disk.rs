@@ -1,4 +1,5 @@
-//! Watches the volume: new mail is refused before it is full, and what mail took that is gone is given back.
+//! Watches the volume: new mail is refused before it is full, and what mail took that is gone is
+//! given back.
 use crate::{metrics::Metrics, raft::Groups};
 use sealane_runtime::blocking;
 use sealane_store::{Store, StoreError};
@@ -9,7 +10,8 @@ use tokio_util::sync::CancellationToken;
 /// Others may fill the volume within a second.
 const LOOK: Duration = Duration::from_millis(200);
 const TIDY: Duration = Duration::from_secs(2);
-/// Space is reclaimed this often at most, and during a tenth of the time: what still waits may be written again for it.
+/// Space is reclaimed this often at most, and during a tenth of the time: what still waits may be
+/// written again for it.
 const RECLAIM: Duration = Duration::from_secs(30);
 const IDLE_PER_BUSY: u32 = 9;
 
@@ -28,7 +30,8 @@ pub(crate) struct Space {
 impl Space {
     /// As configured.
     pub(crate) fn new(reserve: u64, ballast: u64) -> Self {
-        // Who spends the ballast, with half as much free, still takes no new mail: that space is not for it.
+        // Who spends the ballast, with half as much free, still takes no new mail: that space is
+        // not for it.
         let reserve = reserve.max(ballast.saturating_add(ballast / 4));
         let left = if ballast == 0 { LEFT } else { ballast / 2 };
         Self {
@@ -42,8 +45,8 @@ impl Space {
         self.reserve.saturating_add(self.reserve / 4)
     }
 
-    /// Whether the volume is too full for new mail, if it `was` a moment ago. A ballast that was spent comes back first: new mail
-    /// would take its space, and the next start could need it.
+    /// Whether the volume is too full for new mail, if it `was` a moment ago. A ballast that was
+    /// spent comes back first: new mail would take its space, and the next start could need it.
     fn is_full(self, was: bool, free: u64, missing_ballast: u64) -> bool {
         free < if was {
             self.enough().saturating_add(missing_ballast)
@@ -52,8 +55,8 @@ impl Space {
         }
     }
 
-    /// What the database may take for a while to give more back. Where new mail is refused anyway most of the reserve is for
-    /// this.
+    /// What the database may take for a while to give more back. Where new mail is refused anyway
+    /// most of the reserve is for this.
     fn room(self, full: bool, free: u64) -> u64 {
         free.saturating_sub(if full { self.left } else { self.enough() })
     }

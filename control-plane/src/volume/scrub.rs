@@ -1,5 +1,5 @@
-//! Reads the whole volume now and then, slowly: damage that nobody reads would be noticed when the other copies
-//! are gone too. What is damaged ends the node, as with any other read.
+//! Reads the whole volume now and then, slowly: damage that nobody reads would be noticed when the
+//! other copies are gone too. What is damaged ends the node, as with any other read.
 use crate::{config::ScrubConfig, metrics::Metrics};
 use sealane_runtime::blocking;
 use sealane_store::Store;

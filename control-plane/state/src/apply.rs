@@ -14,10 +14,12 @@ use sealane_mutants::{Mutant::M26, mutant};
 use sealane_records::v1::{self, command::Op, command_reply::Result as Answer};
 use sealane_types::{GroupId, MessageId};
 
-/// Applies the entry at `index`. `header` is an encoded [`v1::Command`]; `body_len` octets are stored under `index`.
+/// Applies the entry at `index`. `header` is an encoded [`v1::Command`]; `body_len` octets are
+/// stored under `index`.
 ///
 /// Foreign bytes are refused, not an error; [`TableError`] means that storage failed. A refused
-/// command changes nothing but the group's clock and level; undecodable bytes change nothing at all.
+/// command changes nothing but the group's clock and level; undecodable bytes change nothing at
+/// all.
 pub fn apply(
     tables: &mut impl WriteTables,
     group: GroupId,
@@ -71,20 +73,22 @@ pub fn apply(
 /// A leader's stamp may be ahead of a shard's time by this much without confirmation.
 const JUMP_MS: u64 = 3_600_000;
 
-/// The group's time after a command that its leader stamped `stamp`: the bound of what a leader may say.
-/// It never runs backwards, and one wrong stamp does not push a shard far ahead:
+/// The group's time after a command that its leader stamped `stamp`: the bound of what a leader may
+/// say. It never runs backwards, and one wrong stamp does not push a shard far ahead:
 ///
-/// 1. The first command of a group sets the time; where it names a message, the later of the leader's and the
-///    relay's word counts. A leader that was years behind here had mail returned as soon as its clock was right.
+/// 1. The first command of a group sets the time; where it names a message, the later of the
+///    leader's and the relay's word counts. A leader that was years behind here had mail returned
+///    as soon as its clock was right.
 /// 2. A stamp up to one hour ahead is the new time; one behind leaves the time as it is.
 /// 3. A stamp further ahead is a claim. Time advances only as far as the claim agrees with another
 ///    one: the previous command's claim, or the time within the message id that the command names
 ///    (the relay's clock). So `new = max(old, min(stamp, max(previous claim, id time)))`.
 ///
-/// No command is held up: until a claim is confirmed commands happen at the old time, and the second
-/// of two claims in a row always moves the time. What ran ahead with a wrong clock holds nobody up either:
-/// a command happens at its stamp where that is behind ([`Step::now`]). Group 0 takes every stamp that is ahead: it is idle
-/// for days, and nothing in it depends on time but the dates of its audit records.
+/// No command is held up: until a claim is confirmed commands happen at the old time, and the
+/// second of two claims in a row always moves the time. What ran ahead with a wrong clock holds
+/// nobody up either: a command happens at its stamp where that is behind ([`Step::now`]). Group 0
+/// takes every stamp that is ahead: it is idle for days, and nothing in it depends on time but the
+/// dates of its audit records.
 fn advance_clock(
     tables: &mut impl WriteTables,
     group: GroupId,

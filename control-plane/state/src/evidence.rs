@@ -1,12 +1,13 @@
-//! Signed traces. Group 0 has the keys and one log, a Merkle tree. Shards gather their records in batches, and the log has a
-//! leaf for each batch. The steps of certified deliveries are leaves of the same log.
+//! Signed traces. Group 0 has the keys and one log, a Merkle tree. Shards gather their records in
+//! batches, and the log has a leaf for each batch. The steps of certified deliveries are leaves of
+//! the same log.
 //!
 //! ```text
 //!  shard: enqueue ─► record ─► batch ──root──► log: group 0
 //! ```
 //!
-//! A replica that applied entries in a version without this lacks rows. It may answer nothing, and never something wrong:
-//! who shows a proof checks it first.
+//! A replica that applied entries in a version without this lacks rows. It may answer nothing, and
+//! never something wrong: who shows a proof checks it first.
 pub(crate) mod batches;
 pub mod certified;
 pub mod checkpoints;

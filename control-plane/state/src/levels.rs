@@ -1,15 +1,16 @@
 //! Levels of the state machine: what the nodes of an older version know of a command.
 //!
-//! During an upgrade nodes of two versions apply the same log. One refuses the commands and leaves out the fields that it does
-//! not know, another carries them out, and their states differ for good. So a leader writes only what all members of
-//! its group know: [`for_level_1`].
+//! During an upgrade nodes of two versions apply the same log. One refuses the commands and leaves
+//! out the fields that it does not know, another carries them out, and their states differ for
+//! good. So a leader writes only what all members of its group know: [`for_level_1`].
 //!
 //! | level | who has it |
 //! |---|---|
 //! | 1 | version 0.1.0 |
 //! | 2 | this version |
 //!
-//! Level 1 is described by the tables below. What they do not name is level 2. A level 3 begins with such tables for level 2.
+//! Level 1 is described by the tables below. What they do not name is level 2. A level 3 begins
+//! with such tables for level 2.
 use crate::{
     records::LEVEL_KEY,
     tables::{ReadTables, Table, TableError, WriteTables},
@@ -33,7 +34,8 @@ struct Known {
 enum Newer {
     /// They are left out, as an older node does it.
     LeftOut,
-    /// So are they, but for these: mail would be treated in a way that its sender forbade, or could not be delivered.
+    /// So are they, but for these: mail would be treated in a way that its sender forbade, or could
+    /// not be delivered.
     Needed(&'static [u32]),
     /// The command is refused: an operator wrote them, and has to know.
     AllNeeded,
@@ -295,7 +297,8 @@ pub fn for_level_1(command: &[u8]) -> Result<Option<Vec<u8>>, NeedsLevel2> {
     Ok(Some(out))
 }
 
-/// The highest level that this group's log is known to hold. It never falls: a member that does not know it has another state.
+/// The highest level that this group's log is known to hold. It never falls: a member that does not
+/// know it has another state.
 pub fn reached(t: &impl ReadTables) -> Result<u32, TableError> {
     let Some(value) = t.get(Table::Clock, LEVEL_KEY)? else {
         return Ok(1);

@@ -42,7 +42,8 @@ pub fn message(t: &impl ReadTables, id: MessageId) -> Result<Option<StoredMessag
     with_recipients(t, id, record)
 }
 
-/// Tables may go on while they are read, and a message goes with its recipients: `None` if it is finished by now.
+/// Tables may go on while they are read, and a message goes with its recipients: `None` if it is
+/// finished by now.
 fn with_recipients(
     t: &impl ReadTables,
     id: MessageId,
@@ -65,7 +66,8 @@ pub fn noticed(t: &impl ReadTables, id: MessageId) -> Result<Vec<u32>, TableErro
     Ok(record.unwrap_or_default().recipients)
 }
 
-/// Messages after `after`, oldest first, at most `limit`; only those with an open recipient in `destination` if given.
+/// Messages after `after`, oldest first, at most `limit`; only those with an open recipient in
+/// `destination` if given.
 pub fn list(
     t: &impl ReadTables,
     after: Option<MessageId>,
@@ -99,7 +101,8 @@ pub struct Page {
     pub next: Option<MessageId>,
 }
 
-/// Of the `many` messages behind `after`, those whose stored record is wanted: most are not worth decoding.
+/// Of the `many` messages behind `after`, those whose stored record is wanted: most are not worth
+/// decoding.
 pub fn page(
     t: &impl ReadTables,
     after: Option<MessageId>,
@@ -164,8 +167,8 @@ pub fn count(t: &impl ReadTables) -> Result<u64, TableError> {
     Ok(clock(t)?.messages)
 }
 
-/// The oldest unfinished message by the time in its id. `floor` is where to begin: who knows that there
-/// is nothing before it does not pass over what was deleted there.
+/// The oldest unfinished message by the time in its id. `floor` is where to begin: who knows that
+/// there is nothing before it does not pass over what was deleted there.
 pub fn oldest(
     t: &impl ReadTables,
     floor: Option<MessageId>,
@@ -177,7 +180,8 @@ pub fn oldest(
         .and_then(|(key, _)| MessageId::from_slice(key).ok()))
 }
 
-/// Audit records behind the log index `after`, oldest first, each with its own; empty: there are no more.
+/// Audit records behind the log index `after`, oldest first, each with its own; empty: there are no
+/// more.
 pub fn audit(t: &impl ReadTables, after: u64) -> Result<Vec<(u64, v1::AuditRecord)>, TableError> {
     let from = after.saturating_add(1).to_be_bytes();
     let (mut out, mut octets) = (Vec::new(), 0);
@@ -214,8 +218,9 @@ pub fn policy_revision(t: &impl ReadTables) -> Result<u64, TableError> {
         .map_or(0, u64::from_be_bytes))
 }
 
-/// The whole policy: its revision, and each document, encoded, with its "Kind/name". Tables may go on while they are read:
-/// documents may be newer than the revision, never older, so who compares revisions reads again.
+/// The whole policy: its revision, and each document, encoded, with its "Kind/name". Tables may go
+/// on while they are read: documents may be newer than the revision, never older, so who compares
+/// revisions reads again.
 pub fn policy(t: &impl ReadTables) -> Result<(u64, Vec<(Bytes, Bytes)>), TableError> {
     let revision = policy_revision(t)?;
     let documents = t.scan(Table::Policy, &[1], b"", usize::MAX)?;
@@ -279,8 +284,8 @@ pub fn sts_policy(
     get(t, Table::StsPolicy, domain.as_bytes())
 }
 
-/// How long a client has to wait, in milliseconds. `None`: only [`Op::Throttle`](v1::command::Op::Throttle) can tell, because
-/// it has to be remembered.
+/// How long a client has to wait, in milliseconds. `None`: only
+/// [`Op::Throttle`](v1::command::Op::Throttle) can tell, because it has to be remembered.
 pub fn throttled(
     t: &impl ReadTables,
     question: &v1::ThrottleQuestion,
@@ -311,12 +316,14 @@ pub fn tls_refusals(t: &impl ReadTables, now_ms: u64) -> Result<Vec<v1::TlsRefus
     tls_refusals::latest(t, now_ms)
 }
 
-/// Whether [`Op::TakeTlsReport`](v1::command::Op::TakeTlsReport) would find one, or something to clean up.
+/// Whether [`Op::TakeTlsReport`](v1::command::Op::TakeTlsReport) would find one, or something to
+/// clean up.
 pub fn tls_report_is_due(t: &impl ReadTables, now_ms: u64) -> Result<bool, TableError> {
     tls_reports::find(t, now_ms).map(|found| found != tls_reports::Found::Nothing)
 }
 
-/// Reports of others about a domain, oldest first; empty: about all domains, in the order of their names.
+/// Reports of others about a domain, oldest first; empty: about all domains, in the order of their
+/// names.
 pub fn received_tls_reports(
     t: &impl ReadTables,
     domain: &str,

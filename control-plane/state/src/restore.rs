@@ -3,8 +3,8 @@
 //! Every message of a shard names the one before it, and the shard remembers the last one. So a
 //! repetition is told from news without a memory of ids: what is not behind the last one is a
 //! repetition, what does not name the last one is refused, because something would be left out. A
-//! restore that was interrupted goes on from there; a message that was restored, and delivered since,
-//! is not restored again.
+//! restore that was interrupted goes on from there; a message that was restored, and delivered
+//! since, is not restored again.
 use crate::{
     cluster::policy,
     queries,

@@ -11,12 +11,12 @@ pub(crate) struct Step<'a, T> {
     pub(crate) tables: &'a mut T,
     pub(crate) group: GroupId,
     pub(crate) index: u64,
-    /// When the entry happens: its leader's stamp, but no claim that nobody confirmed. It may be behind
-    /// that of earlier entries. Whoever waits, waits by it: for a leader whose clock is right again
-    /// nothing is due in the future because another clock was ahead.
+    /// When the entry happens: its leader's stamp, but no claim that nobody confirmed. It may be
+    /// behind that of earlier entries. Whoever waits, waits by it: for a leader whose clock is
+    /// right again nothing is due in the future because another clock was ahead.
     pub(crate) now: u64,
-    /// The group's time, which never runs backwards. What ends a message's life is counted from it: a clock
-    /// that was behind shortens no life.
+    /// The group's time, which never runs backwards. What ends a message's life is counted from it:
+    /// a clock that was behind shortens no life.
     pub(crate) latest: u64,
     /// Octets of the command.
     pub(crate) octets: usize,
@@ -86,7 +86,8 @@ pub(crate) fn parse_id<T>(s: &Step<'_, T>, bytes: &[u8]) -> Result<MessageId, An
     ))
 }
 
-/// Writes down who did what. An entry has one such record: a later one takes the place of the first.
+/// Writes down who did what. An entry has one such record: a later one takes the place of the
+/// first.
 pub(crate) fn audit<T: WriteTables>(s: &mut Step<'_, T>, actor: &str, action: &str, detail: &str) {
     let record = v1::AuditRecord {
         at_ms: s.now,

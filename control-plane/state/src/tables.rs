@@ -28,12 +28,13 @@ pub enum Table {
     Placement = 10,
     /// lower-case domain → `HoldRecord`
     Hold = 11,
-    /// message id → `MessageHistory`; message id, recipient number (u16 BE), octet → `MessageHistoryStep`
+    /// message id → `MessageHistory`; message id, recipient number (u16 BE), octet →
+    /// `MessageHistoryStep`
     History = 12,
     /// by Message-ID, and in the order of their ends; keys are in `queue/history.rs`
     HistoryIndex = 13,
-    /// empty key → `PolicyHistoryRecord`; 0, revision (u64 BE) → `PolicyChange`; 1, revision, "Kind/name" → `Document` that
-    /// this revision replaced, or nothing
+    /// empty key → `PolicyHistoryRecord`; 0, revision (u64 BE) → `PolicyChange`; 1, revision,
+    /// "Kind/name" → `Document` that this revision replaced, or nothing
     PolicyHistory = 14,
     /// domain → `StsPolicyRecord`; empty key → how many there are (u64 BE)
     StsPolicy = 15,
@@ -115,7 +116,8 @@ pub struct TableError {
 pub trait ReadTables {
     /// The value of a key.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, TableError>;
-    /// Rows in ascending key order from `start` (inclusive) to `end` (exclusive; empty: the table's end), at most `limit`.
+    /// Rows in ascending key order from `start` (inclusive) to `end` (exclusive; empty: the table's
+    /// end), at most `limit`.
     fn scan(
         &self,
         table: Table,

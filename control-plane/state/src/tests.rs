@@ -468,7 +468,8 @@ fn step() -> impl Strategy<Value = Do> {
 }
 
 proptest! {
-    /// The real tables and a model of ten lines agree after every step; the same log gives the same tables.
+    /// The real tables and a model of ten lines agree after every step; the same log gives the same
+    /// tables.
     #[test]
     fn random_logs_agree_with_the_model(steps in prop::collection::vec(step(), 0..60)) {
         let (mut log, mut twin) = (Log::default(), Log::default());

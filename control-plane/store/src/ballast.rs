@@ -1,9 +1,9 @@
 //! Space that is kept back for a start on a full volume.
 //!
-//! Opening a database takes space before anything can be deleted: what only the WAL holds is written to tables.
-//! A node that ended because its volume was full could never start again. So a file holds that space, and is
-//! deleted before such a start, or by a process that is about to end for want of it; it comes back when there is room for it
-//! and for the reserve.
+//! Opening a database takes space before anything can be deleted: what only the WAL holds is
+//! written to tables. A node that ended because its volume was full could never start again. So a
+//! file holds that space, and is deleted before such a start, or by a process that is about to end
+//! for want of it; it comes back when there is room for it and for the reserve.
 use crate::{error::StoreError, files::free};
 use std::{
     fs::File,
@@ -46,7 +46,8 @@ impl Fate {
 }
 
 impl Ballast {
-    /// Looks at the volume before anything on it is opened, and gives the space back if a start may need it.
+    /// Looks at the volume before anything on it is opened, and gives the space back if a start may
+    /// need it.
     pub(crate) fn before_start(dir: &Path, size: u64) -> Result<Self, StoreError> {
         let path = dir.join(NAME);
         let found = match std::fs::metadata(&path) {
@@ -101,7 +102,8 @@ impl Ballast {
         }
     }
 
-    /// Deletes the file where hardly anything is `free` beside it: this process needs the space sooner than the next.
+    /// Deletes the file where hardly anything is `free` beside it: this process needs the space
+    /// sooner than the next.
     pub(crate) fn spend(&self, free: u64) -> Result<(), StoreError> {
         if free > self.size / 2 || !self.there.load(Ordering::Relaxed) {
             return Ok(());

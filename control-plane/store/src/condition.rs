@@ -1,4 +1,5 @@
-//! What a volume says of itself before anything on it is opened: its format, and damage that was found earlier.
+//! What a volume says of itself before anything on it is opened: its format, and damage that was
+//! found earlier.
 use crate::{
     error::{OnFatal, StoreError},
     files::{Files, How},
@@ -12,9 +13,9 @@ const FORMAT: &str = "FORMAT";
 /// Its text is the damage that was found.
 const DAMAGED: &str = "DAMAGED";
 
-/// Writes down why this volume must not be used again, then does what was to be done. After a failed
-/// sync the kernel may show what the disk never got (P4): whoever opens it next cannot know. A full
-/// disk is no damage, nor is a read that failed, nor a process that may open no more files.
+/// Writes down why this volume must not be used again, then does what was to be done. After a
+/// failed sync the kernel may show what the disk never got (P4): whoever opens it next cannot know.
+/// A full disk is no damage, nor is a read that failed, nor a process that may open no more files.
 pub(crate) fn marking(dir: &Path, then: OnFatal) -> OnFatal {
     let dir = dir.to_owned();
     Arc::new(move |e| {
@@ -69,8 +70,8 @@ pub(crate) fn check_format(files: &dyn Files) -> Result<(), StoreError> {
             found: 0,
             known: VERSION,
         }),
-        // The first start, or another one after it ended before the octet was on the disk. Durable before
-        // the database exists: a volume without it would be refused.
+        // The first start, or another one after it ended before the octet was on the disk. Durable
+        // before the database exists: a volume without it would be refused.
         _ => {
             let file = files.open(FORMAT, How::Keep)?;
             file.write_at(&[VERSION], 0)?;

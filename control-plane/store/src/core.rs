@@ -93,11 +93,12 @@ impl Core {
         self.noticed(read())
     }
 
-    /// A volume on which a read finds damage takes part in nothing any more, and does not come back: who
-    /// serves the rest of it would answer for what it lost. Others have copies.
+    /// A volume on which a read finds damage takes part in nothing any more, and does not come
+    /// back: who serves the rest of it would answer for what it lost. Others have copies.
     ///
-    /// A read that fails ends the process as well: in one group it would end this replica only, and nobody would
-    /// start it again. But it is no damage: the next process may read what this one could not.
+    /// A read that fails ends the process as well: in one group it would end this replica only, and
+    /// nobody would start it again. But it is no damage: the next process may read what this one
+    /// could not.
     pub(crate) fn noticed<T>(&self, read: Result<T, StoreError>) -> Result<T, StoreError> {
         read.map_err(|e| self.notice(e))
     }
@@ -114,7 +115,8 @@ impl Core {
         e
     }
 
-    /// Writes a batch of about so many octets to WAL buffer and memtable, unsynced. A failure is final.
+    /// Writes a batch of about so many octets to WAL buffer and memtable, unsynced. A failure is
+    /// final.
     ///
     /// Usually this takes microseconds and happens on the caller's thread. While the database is
     /// stalled (flushes do not keep up) nothing was written at first: the batch is made again, and

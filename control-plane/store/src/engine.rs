@@ -1,9 +1,9 @@
 //! What the store needs of a database: ordered families of records behind one write-ahead log.
 //!
-//! RocksDB in the product ([`crate::rocks`]), a simulated disk in `tests/sim`. A batch is atomic, batches
-//! become durable in the order in which they were written, and none of them before [`Engine::flush`]
-//! returned: what a crash leaves is a prefix of the batches. Everything else (framing and checksums,
-//! group commit, the order of callbacks, lifetimes of bodies) is above.
+//! RocksDB in the product ([`crate::rocks`]), a simulated disk in `tests/sim`. A batch is atomic,
+//! batches become durable in the order in which they were written, and none of them before
+//! [`Engine::flush`] returned: what a crash leaves is a prefix of the batches. Everything else
+//! (framing and checksums, group commit, the order of callbacks, lifetimes of bodies) is above.
 use crate::error::StoreError;
 
 /// One of [`crate::layout::FAMILIES`].
@@ -48,17 +48,18 @@ pub trait Engine: Reads + Send + Sync + std::fmt::Debug {
     fn flush(&self) -> Result<(), StoreError>;
     /// Reads as of now, for as long as it is kept.
     fn pin(&self) -> Box<dyn Reads + '_>;
-    /// Lets the database copy what is left of files whose content mostly was deleted, so that they go: at most about so many
-    /// octets at a time.
+    /// Lets the database copy what is left of files whose content mostly was deleted, so that they
+    /// go: at most about so many octets at a time.
     fn allow_copies(&self, _octets: u64) -> Result<(), StoreError> {
         Ok(())
     }
-    /// Octets of what was written and is in no table yet. [`Self::reclaim`] begins by writing one of it.
+    /// Octets of what was written and is in no table yet. [`Self::reclaim`] begins by writing one
+    /// of it.
     fn in_memory(&self) -> Result<u64, StoreError> {
         Ok(0)
     }
-    /// Gives back the space of what was deleted, as far as that takes no more than about so many octets meanwhile. May
-    /// take minutes.
+    /// Gives back the space of what was deleted, as far as that takes no more than about so many
+    /// octets meanwhile. May take minutes.
     fn reclaim(&self, _octets: u64) -> Result<(), StoreError> {
         Ok(())
     }

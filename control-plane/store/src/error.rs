@@ -62,15 +62,16 @@ pub enum StoreError {
 /// Called once when storage has failed; by default the process dies.
 pub(crate) type OnFatal = Arc<dyn Fn(&StoreError) + Send + Sync>;
 
-/// What the system says when the process may have no more of something: space, its share of it, open files.
-/// What is on the disk is as good as before.
+/// What the system says when the process may have no more of something: space, its share of it,
+/// open files. What is on the disk is as good as before.
 const SHORTAGES: [&str; 3] = [
     "No space left on device",
     "quota exceeded",
     "Too many open files",
 ];
 
-/// What RocksDB says to whoever writes after somebody else's write failed. Why it failed only that one hears.
+/// What RocksDB says to whoever writes after somebody else's write failed. Why it failed only that
+/// one hears.
 const ECHOES: [&str; 2] = ["Seen error. Skip writing", "previous error"];
 
 impl StoreError {
@@ -93,7 +94,8 @@ impl StoreError {
         }
     }
 
-    /// Whether a write found this process at its end ([`crate::engine::Engine::rest`]): what it lacks is done at the next start.
+    /// Whether a write found this process at its end ([`crate::engine::Engine::rest`]): what it
+    /// lacks is done at the next start.
     pub(crate) fn is_end(&self) -> bool {
         matches!(self, Self::Io(text) if text.contains("Shutdown in progress"))
     }

@@ -24,7 +24,8 @@ pub enum How {
     New,
 }
 
-/// The files of one volume. Nothing is durable before [`VolumeFile::sync`], no name before [`Files::sync_names`].
+/// The files of one volume. Nothing is durable before [`VolumeFile::sync`], no name before
+/// [`Files::sync_names`].
 pub trait Files: Send + Sync + Debug {
     /// Opens one.
     fn open(&self, name: &str, how: How) -> io::Result<Box<dyn VolumeFile>>;
@@ -117,7 +118,8 @@ impl Files for Folder {
     }
 }
 
-/// Octets free on the volume of a folder; 0 where hardly another file can be made, for a database always makes some.
+/// Octets free on the volume of a folder; 0 where hardly another file can be made, for a database
+/// always makes some.
 pub(crate) fn free(dir: &Path) -> io::Result<u64> {
     let s = nix::sys::statvfs::statvfs(dir)?;
     if few_files(s.files(), s.files_available()) {

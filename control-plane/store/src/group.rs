@@ -133,8 +133,8 @@ impl GroupStore {
             .transpose()
     }
 
-    /// Entries of `start..end` with their bodies; stops before exceeding `max_bytes`, but returns at least one if there is one.
-    /// Nothing if the first was purged.
+    /// Entries of `start..end` with their bodies; stops before exceeding `max_bytes`, but returns
+    /// at least one if there is one. Nothing if the first was purged.
     pub fn read_entries(
         &self,
         start: u64,
@@ -148,16 +148,16 @@ impl GroupStore {
             return Ok(recent);
         }
         let read = self.read_stored(start, end, max_bytes);
-        // An old stream of replication may still read while its entries are purged. What is left of them would
-        // be a log with a hole elsewhere.
+        // An old stream of replication may still read while its entries are purged. What is left of
+        // them would be a log with a hole elsewhere.
         if read.as_ref().is_err_and(StoreError::is_damage) && self.is_over(start)? {
             return Ok(Vec::new());
         }
         self.core.noticed(read)
     }
 
-    /// Whether an entry was applied and purged. Who applies asks for none of these, and must never be told
-    /// that there is nothing where something is missing.
+    /// Whether an entry was applied and purged. Who applies asks for none of these, and must never
+    /// be told that there is nothing where something is missing.
     fn is_over(&self, index: u64) -> Result<bool, StoreError> {
         let over = self.purged()?.min(self.applied()?.last);
         Ok(over.is_some_and(|p| p.index >= index))
@@ -177,7 +177,8 @@ impl GroupStore {
             cache: true,
         };
         let mut size = 0usize;
-        // Entries and bodies as of one moment: a new leader may truncate the log of the old one meanwhile.
+        // Entries and bodies as of one moment: a new leader may truncate the log of the old one
+        // meanwhile.
         let pinned = self.core.engine.pin();
         pinned.scan(range, &mut |key, value| {
             let Some(index) = key_index(self.id(), key) else {
@@ -226,7 +227,8 @@ impl GroupStore {
     }
 
     /// Empties a replica that is no member of the group any more: log, bodies and state go, in one
-    /// batch. The vote stays: what this node promised in a term it has promised. Synced when it returns.
+    /// batch. The vote stays: what this node promised in a term it has promised. Synced when it
+    /// returns.
     pub fn forget(&self) -> Result<(), StoreError> {
         let _guard = self.shared.bodies.lock().expect("no panic while held");
         self.drain()?;
@@ -267,8 +269,8 @@ impl GroupStore {
         self.meta(Meta::Emptied)?.map(decode_position).transpose()
     }
 
-    /// Remembers how far the logs of other nodes are durable and committed: they are told when they start.
-    /// Unsynced; the next sync covers it.
+    /// Remembers how far the logs of other nodes are durable and committed: they are told when they
+    /// start. Unsynced; the next sync covers it.
     pub fn save_witnessed(&self, of: &BTreeMap<u64, LogPosition>) -> Result<(), StoreError> {
         let mut payload = Vec::new();
         for (node, position) in of {
@@ -324,8 +326,8 @@ impl GroupStore {
         })
     }
 
-    /// Drops entries up to `upto`, and those of their bodies that nothing refers to. Point deletes (P12), in batches
-    /// that each leave a consistent log (P10).
+    /// Drops entries up to `upto`, and those of their bodies that nothing refers to. Point deletes
+    /// (P12), in batches that each leave a consistent log (P10).
     pub fn purge(&self, upto: LogPosition) -> Result<(), StoreError> {
         let _guard = self.shared.bodies.lock().expect("no panic while held");
         let purged = self.purged()?;
@@ -339,8 +341,8 @@ impl GroupStore {
         Ok(())
     }
 
-    /// Drops the first entries from `next` on, and says where to go on. Each batch says where the log begins now:
-    /// whoever opens the volume after it must not take what was purged for lost.
+    /// Drops the first entries from `next` on, and says where to go on. Each batch says where the
+    /// log begins now: whoever opens the volume after it must not take what was purged for lost.
     pub(crate) fn purge_batch(&self, next: u64, upto: LogPosition) -> Result<u64, StoreError> {
         // A snapshot takes the place of millions of entries that were never here.
         let first = self.core.noticed(self.first_of(next, upto.index))?;

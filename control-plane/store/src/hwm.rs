@@ -1,9 +1,11 @@
-//! The high-water mark: a small file beside the database that remembers how far votes and logs were synced.
+//! The high-water mark: a small file beside the database that remembers how far votes and logs were
+//! synced.
 //!
 //! If the database is behind it, the volume forgot what this node had promised to others (an old
-//! copy was put back, or synced data was lost): the node must not vote. Three slots, each with sequence number
-//! and CRC: one is known to be on the disk and is not touched, one may just be on its way there, one is
-//! written. However often it is written between two syncs, a loss of power leaves a whole one.
+//! copy was put back, or synced data was lost): the node must not vote. Three slots, each with
+//! sequence number and CRC: one is known to be on the disk and is not touched, one may just be on
+//! its way there, one is written. However often it is written between two syncs, a loss of power
+//! leaves a whole one.
 //!
 //! Beside the marks it has what is known of the database's own list of files ([`Manifest`]).
 use crate::{
@@ -25,7 +27,8 @@ const NAME: &str = "high-water";
 const SLOT: u64 = 32 << 10;
 const SLOTS: u64 = 3;
 const MAGIC: &[u8; 4] = b"SLHW";
-/// Octets of a group's mark. What is known of the list of files comes behind all of them, and is shorter.
+/// Octets of a group's mark. What is known of the list of files comes behind all of them, and is
+/// shorter.
 const ROW: usize = 47;
 /// How often the file is written while there is always something to sync.
 const EVERY: Duration = Duration::from_secs(1);
@@ -130,10 +133,11 @@ impl HighWater {
         Ok(opened)
     }
 
-    /// Syncs the file every [`EVERY`] for as long as it is open, away from the syncer: after a power loss the
-    /// mark is at most so old. A sync that fails is told to `failed`, and not tried again (P4): an older mark
-    /// would let a volume pass that forgot. Nor does a database go on whose files were deleted: they would last
-    /// until it ends. What is left of the volume, the next start judges.
+    /// Syncs the file every [`EVERY`] for as long as it is open, away from the syncer: after a
+    /// power loss the mark is at most so old. A sync that fails is told to `failed`, and not tried
+    /// again (P4): an older mark would let a volume pass that forgot. Nor does a database go on
+    /// whose files were deleted: they would last until it ends. What is left of the volume, the
+    /// next start judges.
     pub(crate) fn sync_regularly(
         hwm: &Arc<Mutex<Self>>,
         files: Arc<dyn Files>,
@@ -168,7 +172,8 @@ impl HighWater {
         Ok(())
     }
 
-    /// Notes what came to the database's list of files. Nobody waits for the mark while that is read and synced.
+    /// Notes what came to the database's list of files. Nobody waits for the mark while that is
+    /// read and synced.
     pub(crate) fn follow(hwm: &Mutex<Self>, files: &dyn Files) -> Result<(), StoreError> {
         let known = hwm.lock().expect("no panic while held").manifest;
         let Some(known) = known else { return Ok(()) };

@@ -1,4 +1,5 @@
-//! Storage of a control-plane node: one RocksDB for the logs, bodies and state machines of all groups.
+//! Storage of a control-plane node: one RocksDB for the logs, bodies and state machines of all
+//! groups.
 //!
 //! ```text
 //!  append, save_vote ─ write batch ─► RocksDB (WAL buffered, memtable)
@@ -6,14 +7,16 @@
 //!  transaction().commit() ─ one unsynced batch per run of applied entries
 //! ```
 //!
-//! - A callback runs only after the sync that covers its write (P1); votes take the same way (P2, P3).
+//! - A callback runs only after the sync that covers its write (P1); votes take the same way (P2,
+//!   P3).
 //! - Any write or sync error is final: every later call fails and the process is told to die (P4).
 //! - The log of a group is earlier in the WAL than the state it produced: after a crash the state
 //!   is never ahead of the log.
 //! - A body is deleted when nothing refers to it **and** its log entry is purged.
-//! - Damage ends the WAL only if everything that was promised is before it: the high-water mark file tells
-//!   a volume that forgot (P14). It is written after each sync and synced every second.
-//! - The database's list of its files must have all that it had: where its end is missing, nothing says so.
+//! - Damage ends the WAL only if everything that was promised is before it: the high-water mark
+//!   file tells a volume that forgot (P14). It is written after each sync and synced every second.
+//! - The database's list of its files must have all that it had: where its end is missing, nothing
+//!   says so.
 //! - Everything is read now and then ([`Scrub`]).
 //! - Damage that a read finds ends the process, and the volume is refused from then on.
 //! - A read that fails ends the process too; the next one may read again.
@@ -35,8 +38,9 @@
 //!  error  descriptors               what can go wrong │ how many files may be open
 //! ```
 //!
-//! It is the only user of RocksDB and knows nothing of Raft's algorithm. What it needs of RocksDB and of
-//! the file system are two small seams ([`engine`], [`files`]), so that a simulation can lose power.
+//! It is the only user of RocksDB and knows nothing of Raft's algorithm. What it needs of RocksDB
+//! and of the file system are two small seams ([`engine`], [`files`]), so that a simulation can
+//! lose power.
 #![forbid(unsafe_code)]
 
 mod ballast;

@@ -1,8 +1,9 @@
 //! The database's own list of its files (its MANIFEST), held against what was on the disk before.
 //!
-//! RocksDB takes a list that ends too early for one whose last write was torn, and opens without a word. The newest
-//! tables would be gone, or a whole family, and the write-ahead log that they came from is deleted already. So the
-//! high-water mark remembers how long the list was on the disk, with its checksum: so much of it must be there.
+//! RocksDB takes a list that ends too early for one whose last write was torn, and opens without a
+//! word. The newest tables would be gone, or a whole family, and the write-ahead log that they came
+//! from is deleted already. So the high-water mark remembers how long the list was on the disk,
+//! with its checksum: so much of it must be there.
 use crate::{
     error::StoreError,
     files::{Files, How, VolumeFile},
@@ -45,7 +46,8 @@ impl Manifest {
 
     /// Refuses a list that lacks something of this, and a database without one.
     ///
-    /// Another list passes: a crash may have come before it was noted, and an old copy of the database is told by its logs.
+    /// Another list passes: a crash may have come before it was noted, and an old copy of the
+    /// database is told by its logs.
     pub(crate) fn check(self, files: &dyn Files) -> Result<(), StoreError> {
         let (number, file) = in_use(files)?;
         let found = Self::begin(number).read_on(file.as_ref(), self.length)?;

@@ -91,7 +91,8 @@ impl Recent {
         }
     }
 
-    /// Entries of `start..end`, at least one, not more than `max_bytes` beyond the first; `None` if the first is not here.
+    /// Entries of `start..end`, at least one, not more than `max_bytes` beyond the first; `None` if
+    /// the first is not here.
     pub(crate) fn read(&self, start: u64, end: u64, max_bytes: usize) -> Option<Vec<StoredEntry>> {
         let first = self.entries.front()?.position.index;
         let skip = usize::try_from(start.checked_sub(first)?).ok()?;

@@ -74,14 +74,16 @@ impl Rocks {
 
     /// Opens the database; says what it found if the WAL had to be cut short.
     ///
-    /// A power loss leaves any part of what was not synced, in any order, so damage at the end of the WAL is
-    /// ordinary: refusing it would keep nodes from starting after every outage. RocksDB cannot tell what was
-    /// synced; the high-water mark can, and without one no database is opened. So damage ends the WAL, and what is
-    /// left is held against the mark: whatever it knows to be promised must be there (P14).
+    /// A power loss leaves any part of what was not synced, in any order, so damage at the end of
+    /// the WAL is ordinary: refusing it would keep nodes from starting after every outage. RocksDB
+    /// cannot tell what was synced; the high-water mark can, and without one no database is opened.
+    /// So damage ends the WAL, and what is left is held against the mark: whatever it knows to be
+    /// promised must be there (P14).
     ///
-    /// What is left is a prefix of all batches, or this is refused too: recovery to a point in time stops at
-    /// the first damage, drops later files, and finds tables that are ahead of where it stopped. Damage is also a file of
-    /// the WAL that is shorter than its successor says (`tracked`).
+    /// What is left is a prefix of all batches, or this is refused too: recovery to a point in time
+    /// stops at the first damage, drops later files, and finds tables that are ahead of where it
+    /// stopped. Damage is also a file of the WAL that is shorter than its successor says
+    /// (`tracked`).
     ///
     /// Only where it is `new` anything is made: a family that is missing later was lost.
     pub(crate) fn open(
@@ -103,8 +105,8 @@ impl Rocks {
             DB::open_cf_descriptors(&all, dir, families.collect::<Result<Vec<_>, _>>()?)
         };
         if dir.join("CURRENT").exists() && wal::newest(dir)?.is_none() {
-            // A first start that ended early, or the names of new files went with the power. That alone is no damage,
-            // but would be refused as such; now there is one.
+            // A first start that ended early, or the names of new files went with the power. That
+            // alone is no damage, but would be refused as such; now there is one.
             drop(open(DBRecoveryMode::TolerateCorruptedTailRecords, false)?);
         }
         match open(DBRecoveryMode::TolerateCorruptedTailRecords, true) {
@@ -220,8 +222,8 @@ impl Engine for Rocks {
             self.db.flush_cf(handle(&self.db, family))?;
         }
         for family in FAMILIES {
-            // In larger ones much is mail itself, not references to blob files: so many deletions make the database compact
-            // them, piece by piece.
+            // In larger ones much is mail itself, not references to blob files: so many deletions
+            // make the database compact them, piece by piece.
             if self.figure(family, "rocksdb.live-sst-files-size")? <= octets {
                 let all = None::<&[u8]>;
                 self.db.compact_range_cf(handle(&self.db, family), all, all);
@@ -234,9 +236,10 @@ impl Engine for Rocks {
     }
 }
 
-/// Of how many ten-thousandths of the blob files, the oldest ones, compactions copy what is left, so that they go. Each compaction
-/// copies all of it, and the old files go only afterwards: so of none while nearly everything in them waits, and of no more
-/// than there is space for. What is left may all be in the oldest.
+/// Of how many ten-thousandths of the blob files, the oldest ones, compactions copy what is left,
+/// so that they go. Each compaction copies all of it, and the old files go only afterwards: so of
+/// none while nearly everything in them waits, and of no more than there is space for. What is left
+/// may all be in the oldest.
 fn share_to_copy(all: u64, deleted: u64, octets: u64) -> u64 {
     if deleted == 0 || deleted < all / 4 {
         return 0;

@@ -10,9 +10,9 @@ use std::sync::Arc;
 /// Octets that are read in one go, about.
 const PIECE: u64 = 1 << 20;
 
-/// One pass over all families, piece by piece: keys, values, bodies in blob files, each with the checksums of
-/// RocksDB and our own. It keeps nothing open between two pieces, since an old look at the database keeps
-/// what was deleted.
+/// One pass over all families, piece by piece: keys, values, bodies in blob files, each with the
+/// checksums of RocksDB and our own. It keeps nothing open between two pieces, since an old look at
+/// the database keeps what was deleted.
 #[derive(Debug)]
 pub struct Scrub {
     core: Arc<Core>,

@@ -31,7 +31,8 @@ const BATCH: usize = 1 << 20;
 /// Number that stands for the body family in a snapshot; tables have their own.
 const BODY_TABLE: u8 = 0;
 const PREFIX: &str = "snapshot-";
-/// Numbers the staged files of this process; those of earlier ones are removed when the store opens.
+/// Numbers the staged files of this process; those of earlier ones are removed when the store
+/// opens.
 static STAGED: AtomicU64 = AtomicU64::new(0);
 
 /// A row of a snapshot.
@@ -170,7 +171,8 @@ impl GroupStore {
 
     /// Begins to receive a snapshot.
     pub fn stage_snapshot(&self) -> Result<SnapshotStage, StoreError> {
-        // Two leaders may send at once, and a leader again before its broken stream is noticed: a file each.
+        // Two leaders may send at once, and a leader again before its broken stream is noticed: a
+        // file each.
         let number = STAGED.fetch_add(1, Ordering::Relaxed);
         let name = format!("{PREFIX}{}-{number}.part", self.id());
         let files = self.core.files.clone();
@@ -230,7 +232,8 @@ impl GroupStore {
             );
             wipe.delete_range(BODY, &start, &end);
             wipe.delete_range(BODY_GC, &start, &end);
-            // Entries go with their bodies: Raft purges them later, and nobody may read them until then.
+            // Entries go with their bodies: Raft purges them later, and nobody may read them until
+            // then.
             if let Some(position) = behind {
                 wipe.delete_range(LOG, &start, &end);
                 self.put_meta(wipe, Meta::Purged, &encode_position(position));
@@ -350,8 +353,8 @@ fn read_batch(file: &mut impl Read) -> Result<Option<Vec<SnapshotRecord>>, Store
     Ok(Some(out))
 }
 
-/// The file of a snapshot that nobody installs yet. It goes when this goes: a stream that breaks, or a snapshot
-/// that is declined, would leave as much as the whole queue.
+/// The file of a snapshot that nobody installs yet. It goes when this goes: a stream that breaks,
+/// or a snapshot that is declined, would leave as much as the whole queue.
 #[derive(Debug)]
 struct Part {
     /// Empty: an install answers for the file.
@@ -460,7 +463,8 @@ pub(crate) fn recover(group: &GroupStore) -> Result<(), StoreError> {
         return Ok(());
     };
     tracing::info!(group = %group.id(), file = %source.name, "finishing an interrupted snapshot install");
-    // Everything was loaded and only the file's removal was lost? Then the marker would be gone: the file must exist.
+    // Everything was loaded and only the file's removal was lost? Then the marker would be gone:
+    // the file must exist.
     group.load(&source, &applied)
 }
 

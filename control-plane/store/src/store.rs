@@ -44,7 +44,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens or creates the volume at `dir`; finishes what a crash interrupted; refuses a volume that forgot.
+    /// Opens or creates the volume at `dir`; finishes what a crash interrupted; refuses a volume
+    /// that forgot.
     pub fn open(dir: &Path, mut options: Options) -> Result<Self, StoreError> {
         std::fs::create_dir_all(dir)?;
         let ballast = Ballast::before_start(dir, options.ballast)?;
@@ -67,8 +68,8 @@ impl Store {
         HighWater::sync_regularly(&hwm, files.clone(), options.on_fatal.clone())?;
         let opened = Self::assemble(Arc::new(engine), files, hwm, Some(ballast), options);
         if let Some(why) = shortened {
-            // Opening it again would find a sound, shorter WAL: what is missing is written down now. What else fails may
-            // pass, and the high-water mark still knows what was promised.
+            // Opening it again would find a sound, shorter WAL: what is missing is written down
+            // now. What else fails may pass, and the high-water mark still knows what was promised.
             if let Err(e) = &opened
                 && (e.is_damage() || matches!(e, StoreError::Lost { .. }))
             {
@@ -157,8 +158,8 @@ impl Store {
         Ok(())
     }
 
-    /// Refuses a volume whose log is behind what a peer got from this node as durable: an old copy of
-    /// the whole volume holds an old high-water mark too.
+    /// Refuses a volume whose log is behind what a peer got from this node as durable: an old copy
+    /// of the whole volume holds an old high-water mark too.
     ///
     /// # Errors
     /// [`StoreError::Lost`].
@@ -176,7 +177,8 @@ impl Store {
         Ok(())
     }
 
-    /// Ends the process as after a failed write: what [`Self::check_against`] found must not vote a moment longer.
+    /// Ends the process as after a failed write: what [`Self::check_against`] found must not vote a
+    /// moment longer.
     pub fn give_up(&self, why: &StoreError) {
         self.core.syncer.poison(why);
     }

@@ -1,8 +1,9 @@
 //! The one that syncs: group commit over all groups of the node.
 //!
-//! What it decides is the same whoever drives it: when to wait for company ([`Pace`]), what a sync covers,
-//! and that callbacks run after it, in order ([`Shared::finish`]). In the product a thread drives it; where
-//! there are no threads ([`Drive::Pump`]: simulation) the owner of the store does, with a [`Pump`].
+//! What it decides is the same whoever drives it: when to wait for company ([`Pace`]), what a sync
+//! covers, and that callbacks run after it, in order ([`Shared::finish`]). In the product a thread
+//! drives it; where there are no threads ([`Drive::Pump`]: simulation) the owner of the store does,
+//! with a [`Pump`].
 use crate::{
     engine::Engine,
     error::{OnFatal, StoreError},
@@ -26,8 +27,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// After a sync that covered a crowd, the next one waits for another crowd this long: on a busy node
-/// most of a sync's cost is that it happens at all. A node with little to do never waits.
+/// After a sync that covered a crowd, the next one waits for another crowd this long: on a busy
+/// node most of a sync's cost is that it happens at all. A node with little to do never waits.
 const LINGER: Duration = Duration::from_micros(3500);
 const CROWD: usize = 2;
 /// Who knows why storage failed says so after this long at most.
@@ -195,8 +196,8 @@ impl Shared {
         }
     }
 
-    /// A full disk must not condemn the volume, and a failed sync must: the cause decides, not who is first to
-    /// hear that there is one. If nobody names it, the checks of the next start decide.
+    /// A full disk must not condemn the volume, and a failed sync must: the cause decides, not who
+    /// is first to hear that there is one. If nobody names it, the checks of the next start decide.
     fn wait_for_the_cause(&self) {
         let until = Instant::now() + CAUSE;
         while self.lock().poisoned.is_none() && Instant::now() < until {

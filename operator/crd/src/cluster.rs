@@ -85,7 +85,8 @@ use serde::{Deserialize, Serialize};
     .message("relay.replicas: 0 switches a HorizontalPodAutoscaler off; remove relay.autoscaling first"))]
 #[serde(rename_all = "camelCase")]
 pub struct RelayClusterSpec {
-    /// Image of relay nodes and of the control plane. A change is rolled out to the control plane first, one node at a time, then to relay nodes, which finish what they began.
+    /// Image of relay nodes and of the control plane. A change is rolled out to the control plane
+    /// first, one node at a time, then to relay nodes, which finish what they began.
     #[schemars(length(min = 1, max = 1024))]
     pub image: String,
     /// When the image is pulled.
@@ -101,7 +102,8 @@ pub struct RelayClusterSpec {
     /// The control plane: it keeps the queue and the policy.
     #[serde(default)]
     pub control_plane: ControlPlane,
-    /// Certificates with which the processes know each other. The one that SMTP clients see is `relay.certificate`.
+    /// Certificates with which the processes know each other. The one that SMTP clients see is
+    /// `relay.certificate`.
     #[serde(default)]
     pub certificates: Certificates,
     /// Who may connect to the pods.
@@ -113,7 +115,8 @@ pub struct RelayClusterSpec {
     /// Logs and traces of the pods.
     #[serde(default)]
     pub telemetry: Telemetry,
-    /// The operator changes nothing while this is true; the cluster runs on. Certificates are not renewed either.
+    /// The operator changes nothing while this is true; the cluster runs on. Certificates are not
+    /// renewed either.
     #[serde(default)]
     pub paused: bool,
 }

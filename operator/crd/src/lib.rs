@@ -1,10 +1,11 @@
 //! The custom resources `RelayCluster` and `RelayPolicy`, API version `sealane.io/v1alpha1`.
 //!
-//! Pure: types, their defaults, and the rules that the API server itself checks (CEL). What cannot be said there is
-//! checked by `sealane-plan`. [`crds`] is what is installed; the schemas are structural, and every default is in them, so
-//! that what is stored says all that it means.
+//! Pure: types, their defaults, and the rules that the API server itself checks (CEL). What cannot
+//! be said there is checked by `sealane-plan`. [`crds`] is what is installed; the schemas are
+//! structural, and every default is in them, so that what is stored says all that it means.
 //!
-//! Names of fields are an interface: `tests/golden.rs` shows what a change of a type changes for users.
+//! Names of fields are an interface: `tests/golden.rs` shows what a change of a type changes for
+//! users.
 #![forbid(unsafe_code)]
 #![expect(
     unreachable_pub,

@@ -11,8 +11,10 @@ pub(crate) fn free_object(_: &mut SchemaGenerator) -> Schema {
 
 /// What the API server understands, and what people read with `kubectl explain`.
 ///
-/// - No `nullable`: null is the same as absent, so a default takes its place and CEL's `has` means what it says.
-/// - No formats that the API server warns about (`uint32` and so on); the limits stand in `minimum` and `maximum`.
+/// - No `nullable`: null is the same as absent, so a default takes its place and CEL's `has` means
+///   what it says.
+/// - No formats that the API server warns about (`uint32` and so on); the limits stand in `minimum`
+///   and `maximum`.
 /// - A line break in a doc comment is none in a description.
 pub(crate) fn tidy(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
     for version in &mut crd.spec.versions {

@@ -1,8 +1,10 @@
-//! All objects of a RelayCluster, as they are to be. Secrets are not among them: their contents are no business of pure code.
+//! All objects of a RelayCluster, as they are to be. Secrets are not among them: their contents are
+//! no business of pure code.
 //!
-//! The same input gives the same objects, to the octet: what is applied twice changes nothing. Nothing in the control plane's
-//! pod template depends on how many nodes there are, on their ordinals, or on whether the cluster is founded: any of that
-//! would restart every node when one is added.
+//! The same input gives the same objects, to the octet: what is applied twice changes nothing.
+//! Nothing in the control plane's pod template depends on how many nodes there are, on their
+//! ordinals, or on whether the cluster is founded: any of that would restart every node when one is
+//! added.
 mod config;
 mod control;
 mod disruption;
@@ -155,8 +157,8 @@ impl Children {
     }
 }
 
-/// Kinds of which there may be children; those that are not in [`Children::objects`] any more are to be deleted. The optional
-/// APIs come last.
+/// Kinds of which there may be children; those that are not in [`Children::objects`] any more are
+/// to be deleted. The optional APIs come last.
 pub fn kinds(apis: Apis) -> Vec<ApiResource> {
     let mut all = vec![
         ApiResource::erase::<ServiceAccount>(&()),
@@ -256,8 +258,8 @@ fn meta(c: &ValidCluster, name: String, part: &str) -> ObjectMeta {
     }
 }
 
-/// Of a Secret with certificates. One that is `kept` has no owner: it stays when the RelayCluster goes, so that one of the
-/// same name finds its volumes with nodes that trust it.
+/// Of a Secret with certificates. One that is `kept` has no owner: it stays when the RelayCluster
+/// goes, so that one of the same name finds its volumes with nodes that trust it.
 pub fn secret_meta(c: &ValidCluster, name: String, kept: bool) -> ObjectMeta {
     let mut m = meta(c, name, names::CERTIFICATES);
     if kept {

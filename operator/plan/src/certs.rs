@@ -10,12 +10,14 @@
 //!              its life         (promote, reissue)    `mount` seconds (drop)
 //! ```
 //!
-//! The rule behind it, which holds for cert-manager's certificates too: a leaf is put to use only when the CA that signed it
-//! has been trusted everywhere for `mount` seconds, unless all leaves that are in use are of that CA. And a CA is trusted
-//! until no leaf of it has been in use for as long.
+//! The rule behind it, which holds for cert-manager's certificates too: a leaf is put to use only
+//! when the CA that signed it has been trusted everywhere for `mount` seconds, unless all leaves
+//! that are in use are of that CA. And a CA is trusted until no leaf of it has been in use for as
+//! long.
 //!
-//! What is remembered between passes is in the Secret NAME-ca: the pair that signs, the one that is next, and the list of
-//! trusted CAs with two times each ([`Trust`], as JSON in the annotation [`TRUST_ANNOTATION`]).
+//! What is remembered between passes is in the Secret NAME-ca: the pair that signs, the one that is
+//! next, and the list of trusted CAs with two times each ([`Trust`], as JSON in the annotation
+//! [`TRUST_ANNOTATION`]).
 mod decide;
 #[cfg(test)]
 mod tests;
@@ -32,8 +34,8 @@ pub const TRUST_ANNOTATION: &str = "sealane.io/trusted";
 pub const NEXT_CERTIFICATE: &str = "next.crt";
 /// The key of it.
 pub const NEXT_KEY: &str = "next.key";
-/// A Secret that changed is in all pods, and was read again, after so many seconds: kubelet looks every minute, and its
-/// cache may be as old.
+/// A Secret that changed is in all pods, and was read again, after so many seconds: kubelet looks
+/// every minute, and its cache may be as old.
 pub const MOUNT: u64 = 600;
 /// The DNS name in every control-plane certificate, which every client of gRPC verifies.
 pub const CONTROL_SERVER_NAME: &str = "control.sealane.internal";
@@ -79,11 +81,13 @@ pub struct Workload {
     pub certificate_key: String,
     /// Key of that Secret with the private key.
     pub key_key: String,
-    /// With cert-manager: its Certificate, and the Secret that it fills with tls.crt, tls.key and ca.crt.
+    /// With cert-manager: its Certificate, and the Secret that it fills with tls.crt, tls.key and
+    /// ca.crt.
     pub issued: String,
 }
 
-/// All that need one: control-plane nodes with an ordinal below `ordinals`, the relay nodes together, the operator.
+/// All that need one: control-plane nodes with an ordinal below `ordinals`, the relay nodes
+/// together, the operator.
 pub fn workloads(names: &Names, ordinals: u32) -> Vec<Workload> {
     let make = |role: WorkloadRole, name: String, secret: String, file: &str| {
         let control = role == WorkloadRole::Control;
@@ -217,10 +221,12 @@ pub struct Facts {
     pub identities: Vec<IdentityFacts>,
 }
 
-/// What to make. In this order; each is complete in itself, and seen in the next pass if the operator dies after it.
+/// What to make. In this order; each is complete in itself, and seen in the next pass if the
+/// operator dies after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CertAction {
-    /// Make a CA and write it as tls.crt and tls.key of NAME-ca, and into ca.crt. `until` is its end.
+    /// Make a CA and write it as tls.crt and tls.key of NAME-ca, and into ca.crt. `until` is its
+    /// end.
     CreateAuthority {
         /// Seconds since 1970.
         until: u64,
@@ -264,8 +270,8 @@ pub enum CertState {
 pub struct CertPlan {
     /// Before bundles are written.
     pub actions: Vec<CertAction>,
-    /// What ca.crt of NAME-ca and of every identity Secret is to hold, in this order, and the annotation. A CA that an
-    /// action of this plan makes is added behind them, without times.
+    /// What ca.crt of NAME-ca and of every identity Secret is to hold, in this order, and the
+    /// annotation. A CA that an action of this plan makes is added behind them, without times.
     pub trusted: Vec<Trust>,
     /// State after the actions.
     pub state: CertState,

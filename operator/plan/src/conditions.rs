@@ -15,8 +15,8 @@ use k8s_openapi::{
 };
 use sealane_crd::{condition, reason};
 
-/// How much of its life a certificate that nobody here renews may have left before it is reported, in seconds: whoever renews one in
-/// time does it long before.
+/// How much of its life a certificate that nobody here renews may have left before it is reported,
+/// in seconds: whoever renews one in time does it long before.
 const PUBLIC_SOON: u64 = 14 * 86_400;
 
 /// The same; of one that lives for days, a quarter.
@@ -393,8 +393,8 @@ pub fn orphaned(cluster: &str) -> Vec<Wanted> {
     )]
 }
 
-/// The conditions to write: those that are there stay unless they are in `new`, in the order of their types; the time of one
-/// changes only with its status.
+/// The conditions to write: those that are there stay unless they are in `new`, in the order of
+/// their types; the time of one changes only with its status.
 pub fn update(
     old: &[Condition],
     new: &[Wanted],

@@ -1,4 +1,5 @@
-//! What the operator decides. Pure: no clock, no randomness, no API server; the same input gives the same output.
+//! What the operator decides. Pure: no clock, no randomness, no API server; the same input gives
+//! the same output.
 //!
 //! ```text
 //!   RelayCluster ──► validate::validate ──► ValidCluster
@@ -13,21 +14,25 @@
 //!
 //! # A pass
 //!
-//! 1. [`validate`](validate::validate); if refused: condition Degraded=True/Invalid and nothing else.
+//! 1. [`validate`](validate::validate); if refused: condition Degraded=True/Invalid and nothing
+//!    else.
 //! 2. Observe; [`plan::plan`].
 //! 3. [`certs::decide`]; carry its actions out in their order.
 //! 4. [`build::build`] with [`Plan::build_input`](plan::Plan::build_input); apply all children.
-//! 5. Act: [`Step`](plan::Step). `CreateControlPlane`, `RaiseReplicas` and `LowerReplicas` are done by applying the
-//!    StatefulSet of step 4 and nothing else.
+//! 5. Act: [`Step`](plan::Step). `CreateControlPlane`, `RaiseReplicas` and `LowerReplicas` are done
+//!    by applying the StatefulSet of step 4 and nothing else.
 //! 6. [`conditions`], status.
 //!
 //! # Invariants
 //!
 //! - At most one step in a pass, and none while the one before it is under way.
-//! - No ready member is taken away when a group would be left without a majority of members that are ready. Groups with a
-//!   single copy are the exception: there the spec says that a restart is a pause.
-//! - The StatefulSet only loses its highest ordinal, and only when the member of that name is `removed` or never joined.
-//! - A volume is deleted only when every member that ever had its name is `removed`, and at least one is.
+//! - No ready member is taken away when a group would be left without a majority of members that
+//!   are ready. Groups with a single copy are the exception: there the spec says that a restart is
+//!   a pause.
+//! - The StatefulSet only loses its highest ordinal, and only when the member of that name is
+//!   `removed` or never joined.
+//! - A volume is deleted only when every member that ever had its name is `removed`, and at least
+//!   one is.
 #![forbid(unsafe_code)]
 
 pub mod build;

@@ -14,7 +14,8 @@ pub const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 pub const PRODUCT: &str = "sealane";
 /// Label of what stays when the RelayCluster goes.
 pub const LABEL_KEEP: &str = "sealane.io/keep";
-/// Annotation of the same: where Argo CD goes by labels, it takes what has no owner for its own, and would remove it.
+/// Annotation of the same: where Argo CD goes by labels, it takes what has no owner for its own,
+/// and would remove it.
 pub const NOT_PRUNED: (&str, &str) = (
     "argocd.argoproj.io/sync-options",
     "Prune=false,Delete=false",
@@ -122,7 +123,8 @@ impl Names {
         )
     }
 
-    /// Deployment, ServiceAccount, PodDisruptionBudget, HorizontalPodAutoscaler of relay nodes; name in their identity.
+    /// Deployment, ServiceAccount, PodDisruptionBudget, HorizontalPodAutoscaler of relay nodes;
+    /// name in their identity.
     pub fn relay(&self) -> String {
         format!("{}-relay", self.cluster)
     }

@@ -1,8 +1,8 @@
 //! What there is, as far as the plan for the control plane needs it.
 //!
-//! Read from the API server itself, not from a cache that may be late, and the control plane's own word in the same pass.
-//! Every list may be in any order. An error while reading ends the pass: nothing here means "could not be read", except
-//! [`Observed::cluster`].
+//! Read from the API server itself, not from a cache that may be late, and the control plane's own
+//! word in the same pass. Every list may be in any order. An error while reading ends the pass:
+//! nothing here means "could not be read", except [`Observed::cluster`].
 use crate::Names;
 use sealane_crd::OnScaleDown;
 
@@ -19,7 +19,8 @@ pub struct Observed {
     pub cluster_id: Option<String>,
     /// The control plane's StatefulSet.
     pub stateful_set: Option<StatefulSetFacts>,
-    /// The control plane's pods, by the StatefulSet's selector; those that are ending are among them.
+    /// The control plane's pods, by the StatefulSet's selector; those that are ending are among
+    /// them.
     pub pods: Vec<PodFacts>,
     /// The control plane's PersistentVolumeClaims, those too that no pod has any more.
     pub volumes: Vec<VolumeFacts>,
@@ -30,7 +31,8 @@ pub struct Observed {
 }
 
 impl Observed {
-    /// The control plane that answers is not the one that this RelayCluster had: nothing of it is touched.
+    /// The control plane that answers is not the one that this RelayCluster had: nothing of it is
+    /// touched.
     pub fn another_answers(&self) -> bool {
         let known = self.cluster_id.as_ref();
         let found = self.cluster.as_ref().map(|c| &c.id);
@@ -64,7 +66,8 @@ pub struct StatefulSetFacts {
     pub replicas: u32,
     /// `metadata.generation`.
     pub generation: i64,
-    /// `status.observedGeneration`, 0 if absent: until it is `generation`, the rest of the status is of an older spec.
+    /// `status.observedGeneration`, 0 if absent: until it is `generation`, the rest of the status
+    /// is of an older spec.
     pub observed_generation: i64,
     /// `status.updateRevision`.
     pub update_revision: Option<String>,
@@ -74,7 +77,8 @@ pub struct StatefulSetFacts {
     pub storage: String,
     /// It has a deletion timestamp.
     pub terminating: bool,
-    /// Why Kubernetes does not make a pod that is missing, for people: what its controller said about it last.
+    /// Why Kubernetes does not make a pod that is missing, for people: what its controller said
+    /// about it last.
     pub trouble: Option<String>,
 }
 
@@ -87,15 +91,18 @@ pub struct PodFacts {
     pub uid: String,
     /// Condition Ready is True.
     pub ready: bool,
-    /// Its container is running, ready or not. False for a pod that waits for a node, an image or after a crash.
+    /// Its container is running, ready or not. False for a pod that waits for a node, an image or
+    /// after a crash.
     pub running: bool,
     /// It has a deletion timestamp.
     pub terminating: bool,
     /// Label `controller-revision-hash`.
     pub revision: Option<String>,
-    /// Why it does not run, for people: reason and message of the container's waiting state or of PodScheduled.
+    /// Why it does not run, for people: reason and message of the container's waiting state or of
+    /// PodScheduled.
     pub trouble: Option<String>,
-    /// That does not pass by itself: no such image, or for ten minutes no machine, no running process, no end.
+    /// That does not pass by itself: no such image, or for ten minutes no machine, no running
+    /// process, no end.
     pub stuck: bool,
 }
 
@@ -114,7 +121,8 @@ pub struct VolumeFacts {
     pub terminating: bool,
 }
 
-/// What the control plane says: `ListNodes` of the newest registry revision, and for each group the word of its leader.
+/// What the control plane says: `ListNodes` of the newest registry revision, and for each group the
+/// word of its leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterFacts {
     /// `ClusterStatusReply.cluster_id`.
@@ -219,7 +227,8 @@ pub struct RelayFacts {
     pub updated: u32,
     /// `status.readyReplicas`.
     pub ready: u32,
-    /// Why Kubernetes makes no pods, or none that become ready, for people: by its conditions ReplicaFailure and Progressing.
+    /// Why Kubernetes makes no pods, or none that become ready, for people: by its conditions
+    /// ReplicaFailure and Progressing.
     pub trouble: Option<String>,
 }
 

@@ -1,7 +1,8 @@
 //! The next step of the control plane, or what is waited for.
 //!
-//! No state is kept between passes: the same observation gives the same plan, so the operator may die between any two
-//! steps, and in the middle of one. A step that was begun is seen as "something is in motion" until it is over.
+//! No state is kept between passes: the same observation gives the same plan, so the operator may
+//! die between any two steps, and in the middle of one. A step that was begun is seen as "something
+//! is in motion" until it is over.
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -15,8 +16,8 @@ use view::View;
 /// One thing to do. Names are of pods and members, which have the same.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Make the StatefulSet, with so many pods: for the first time, again over volumes that were kept, or around pods that
-    /// run. Done by applying it.
+    /// Make the StatefulSet, with so many pods: for the first time, again over volumes that were
+    /// kept, or around pods that run. Done by applying it.
     CreateControlPlane {
         /// `spec.replicas`.
         replicas: u32,
@@ -36,7 +37,8 @@ pub enum Step {
         /// The member.
         name: String,
     },
-    /// The pod with the highest ordinal goes; its member is removed. Done by applying the StatefulSet.
+    /// The pod with the highest ordinal goes; its member is removed. Done by applying the
+    /// StatefulSet.
     LowerReplicas {
         /// `spec.replicas`.
         replicas: u32,
@@ -48,19 +50,20 @@ pub enum Step {
         /// Precondition.
         uid: String,
     },
-    /// Take the pod away, which comes back by the newest template. Kubernetes gives it its grace period, in which it hands its
-    /// leaderships over.
+    /// Take the pod away, which comes back by the newest template. Kubernetes gives it its grace
+    /// period, in which it hands its leaderships over.
     RestartPod {
         /// The pod.
         name: String,
         /// Precondition.
         uid: String,
-        /// It works: it is evicted, so that Kubernetes weighs it against others that go at this moment, when a machine is
-        /// drained say. One that does not work is deleted: no budget would ever let it go.
+        /// It works: it is evicted, so that Kubernetes weighs it against others that go at this
+        /// moment, when a machine is drained say. One that does not work is deleted: no budget
+        /// would ever let it go.
         works: bool,
     },
-    /// Delete the StatefulSet with propagation policy Orphan: it cannot change its volume template, and is made again around
-    /// its pods in the next pass.
+    /// Delete the StatefulSet with propagation policy Orphan: it cannot change its volume template,
+    /// and is made again around its pods in the next pass.
     RecreateStatefulSet,
 }
 
@@ -79,7 +82,8 @@ impl Step {
         }
     }
 
-    /// It is done by applying the StatefulSet that is built from this plan; there is nothing else to do.
+    /// It is done by applying the StatefulSet that is built from this plan; there is nothing else
+    /// to do.
     pub fn is_applied(&self) -> bool {
         matches!(
             self,
@@ -119,8 +123,9 @@ impl fmt::Display for Step {
     }
 }
 
-/// A PersistentVolumeClaim whose request is to be patched. It disturbs nobody and may be refused (the StorageClass must allow
-/// it), so it is no step: do all of them in every pass, say what was [refused](Plan::refused), and go on.
+/// A PersistentVolumeClaim whose request is to be patched. It disturbs nobody and may be refused
+/// (the StorageClass must allow it), so it is no step: do all of them in every pass, say what was
+/// [refused](Plan::refused), and go on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumeGrowth {
     /// The PersistentVolumeClaim.
@@ -152,7 +157,8 @@ pub struct Trouble {
 pub enum Quorum {
     /// Every group has a leader with a quorum, and all its voters are ready.
     Healthy,
-    /// Every group has a quorum, but not all voters are ready: mail flows, and the next failure may stop some of it.
+    /// Every group has a quorum, but not all voters are ready: mail flows, and the next failure may
+    /// stop some of it.
     Reduced(String),
     /// Some group has no leader or no quorum: its mail waits.
     Lost(String),
@@ -202,8 +208,8 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Its objects are applied. If that changed the StatefulSet, the plan is about one that was: nothing is settled before
-    /// the next pass has looked at its pods.
+    /// Its objects are applied. If that changed the StatefulSet, the plan is about one that was:
+    /// nothing is settled before the next pass has looked at its pods.
     pub fn after_applying(
         &mut self,
         before: Option<&StatefulSetFacts>,
@@ -216,8 +222,8 @@ impl Plan {
         }
     }
 
-    /// The API server does not take something, and will not before a person changes something: that is a trouble, and nothing is
-    /// settled.
+    /// The API server does not take something, and will not before a person changes something: that
+    /// is a trouble, and nothing is settled.
     pub fn refused(&mut self, message: String) {
         let next = Next::stuck(reason::INVALID, message);
         self.troubles.extend(next.trouble);
@@ -226,7 +232,8 @@ impl Plan {
         }
     }
 
-    /// Something failed that may pass by itself: no step is taken, and the next pass attempts all of it again.
+    /// Something failed that may pass by itself: no step is taken, and the next pass attempts all
+    /// of it again.
     pub fn failed(&mut self, message: String) {
         self.step = None;
         self.waiting = Next::wait(reason::WAITING, message).waiting;
@@ -284,7 +291,8 @@ pub fn plan(o: &Observed) -> Plan {
     }
 }
 
-/// Relay nodes follow once the whole control plane runs the new image: a newer control plane understands older relay nodes.
+/// Relay nodes follow once the whole control plane runs the new image: a newer control plane
+/// understands older relay nodes.
 fn relay_image(relays: Option<&RelayFacts>, wanted: &str, control_current: bool) -> String {
     match relays {
         Some(r) if !control_current => r.image.clone(),

@@ -1,8 +1,9 @@
 //! Several RelayPolicies become one policy, or are refused together.
 //!
-//! All RelayPolicies of a cluster are read in the order of (order, name) and their documents joined. The same kind and name
-//! in two of them is a conflict. A conflict, or a document that is not valid, refuses all of them: what is live stays, since
-//! a policy with a part missing may send mail where it must not go. The order decides nothing but whom messages name first.
+//! All RelayPolicies of a cluster are read in the order of (order, name) and their documents
+//! joined. The same kind and name in two of them is a conflict. A conflict, or a document that is
+//! not valid, refuses all of them: what is live stays, since a policy with a part missing may send
+//! mail where it must not go. The order decides nothing but whom messages name first.
 mod secrets;
 #[cfg(test)]
 mod tests;
@@ -285,7 +286,8 @@ pub struct PolicyChange {
     pub documents: Vec<v1::Document>,
     /// "Kind/name" of those that are live and not wanted, in order.
     pub remove: Vec<String>,
-    /// Nothing differs but perhaps passwords, which the control plane does not show: it has to compare them.
+    /// Nothing differs but perhaps passwords, which the control plane does not show: it has to
+    /// compare them.
     pub only_passwords: bool,
 }
 

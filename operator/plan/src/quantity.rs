@@ -1,6 +1,7 @@
 //! Amounts as Kubernetes writes them.
 
-/// Octets of an amount such as `10Gi`, `500M`, `1e9` or `1.5Gi`; rounded up. `None`: no amount, negative, or beyond 2^63.
+/// Octets of an amount such as `10Gi`, `500M`, `1e9` or `1.5Gi`; rounded up. `None`: no amount,
+/// negative, or beyond 2^63.
 pub fn octets(s: &str) -> Option<u64> {
     let s = s.trim();
     let split = s

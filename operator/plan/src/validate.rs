@@ -36,7 +36,8 @@ pub const RELAY_OWNED: &[&str] = &[
 ];
 /// Beside the bodies a relay node needs this much, in octets.
 const BESIDES_BODIES: u64 = 256 << 20;
-/// Least memory of a control-plane node, in octets: RocksDB's memtables and blocks, and bodies on their way.
+/// Least memory of a control-plane node, in octets: RocksDB's memtables and blocks, and bodies on
+/// their way.
 const CONTROL_MEMORY: u64 = 512 << 20;
 
 /// A wrong field, and why.
@@ -105,8 +106,9 @@ const VITAL: [&str; 5] = [
     "spec.controlPlane.shards",
 ];
 
-/// A RelayCluster that [`validate`] refused for `errors`, as far as what runs can be looked after all the same: observed, with
-/// certificates that are renewed. `None`: that depends on what is wrong. Nothing may be built from it.
+/// A RelayCluster that [`validate`] refused for `errors`, as far as what runs can be looked after
+/// all the same: observed, with certificates that are renewed. `None`: that depends on what is
+/// wrong. Nothing may be built from it.
 pub fn as_it_runs(c: &RelayCluster, errors: &[SpecError]) -> Option<ValidCluster> {
     let vital = |e: &SpecError| VITAL.iter().any(|field| e.field.starts_with(field));
     (!errors.iter().any(vital)).then(|| described(c, 0))
@@ -124,7 +126,8 @@ fn described(c: &RelayCluster, body_budget: u64) -> ValidCluster {
     }
 }
 
-/// Checks everything, also what the API server checked when the resource was written: the rules may have been others then.
+/// Checks everything, also what the API server checked when the resource was written: the rules may
+/// have been others then.
 pub fn validate(c: &RelayCluster) -> Result<ValidCluster, Vec<SpecError>> {
     let mut e = Errors::default();
     let meta = &c.metadata;
@@ -332,8 +335,8 @@ fn telemetry(e: &mut Errors, c: &RelayCluster) {
     );
 }
 
-/// Checks all amounts: the API server takes any text for one, and then refuses the pods. Answers with `resources.limits.memory`
-/// in octets, if there is one.
+/// Checks all amounts: the API server takes any text for one, and then refuses the pods. Answers
+/// with `resources.limits.memory` in octets, if there is one.
 fn resources(e: &mut Errors, part: &str, r: &ResourceRequirements) -> Option<u64> {
     for (kind, amounts) in [("requests", &r.requests), ("limits", &r.limits)] {
         for (name, amount) in amounts.iter().flatten() {
@@ -370,7 +373,8 @@ fn config(
     }
 }
 
-/// Address and length of a prefix, with nothing but zeros behind it: relay nodes do not start with anything else.
+/// Address and length of a prefix, with nothing but zeros behind it: relay nodes do not start with
+/// anything else.
 fn is_cidr(s: &str) -> bool {
     let Some((address, length)) = s.split_once('/') else {
         return false;

@@ -1,4 +1,5 @@
-//! The Secrets as they are to be: what was read, with the plan's actions carried out. Nothing is written here.
+//! The Secrets as they are to be: what was read, with the plan's actions carried out. Nothing is
+//! written here.
 use super::{
     BUNDLE, CERTIFICATE, KEY,
     issue::{self, IssueError, Pair, Validity},
@@ -226,7 +227,8 @@ fn put(data: &mut Data, certificate: &str, key: &str, pair: Pair) {
     data.insert(key.to_owned(), ByteString(pair.key.into_bytes()));
 }
 
-/// What was read, with our metadata and contents. Its version stays: another write in between is noticed.
+/// What was read, with our metadata and contents. Its version stays: another write in between is
+/// noticed.
 fn over(old: Option<&Secret>, meta: ObjectMeta, data: Data) -> Secret {
     let mut new = old.cloned().unwrap_or_else(|| Secret {
         metadata: ObjectMeta {

@@ -69,7 +69,8 @@ pub(crate) fn authority(certificate: &[u8], key: &[u8]) -> Option<Certificate> {
     certificates(certificate).into_iter().next()
 }
 
-/// What a Secret has for a workload; `None`: nothing that can be read. `cas` are all that are known.
+/// What a Secret has for a workload; `None`: nothing that can be read. `cas` are all that are
+/// known.
 pub(crate) fn leaf(
     workload: &Workload,
     certificate: &[u8],

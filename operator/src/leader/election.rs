@@ -6,9 +6,10 @@
 //!       └──────────────── the process ends: it never goes back ◄── no renewal within `deadline`, or another holder
 //! ```
 //!
-//! No wall clock is compared with another one's: a candidate waits the whole length of the lease from when it saw the Lease
-//! change last, by its own steady clock. A leader counts from before it asked for a renewal, so its deadline is over while
-//! others still wait: `deadline` is shorter than `length`, and what is between them is for requests on their way.
+//! No wall clock is compared with another one's: a candidate waits the whole length of the lease
+//! from when it saw the Lease change last, by its own steady clock. A leader counts from before it
+//! asked for a renewal, so its deadline is over while others still wait: `deadline` is shorter than
+//! `length`, and what is between them is for requests on their way.
 use std::time::Duration;
 
 /// Lengths of time of an election.
@@ -205,7 +206,8 @@ mod tests {
         assert!(!e.leads(s(13)));
     }
 
-    /// Two processes, a register with compare-and-swap, requests that fail at every combination of moments.
+    /// Two processes, a register with compare-and-swap, requests that fail at every combination of
+    /// moments.
     #[test]
     fn two_never_lead_at_once_whatever_fails() {
         for pattern in 0u32..4096 {

@@ -1,4 +1,5 @@
-//! From objects of the API, and answers of the control plane, to the facts that the plan reads. Pure.
+//! From objects of the API, and answers of the control plane, to the facts that the plan reads.
+//! Pure.
 use crate::control_client::Answers;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
@@ -30,7 +31,8 @@ const NEVER_STARTS: [&str; 5] = [
     "ImagePullBackOff",
     "InvalidImageName",
 ];
-/// A pod that does not run, or does not end, for so long needs a person: volumes are made, and autoscalers add machines, in less.
+/// A pod that does not run, or does not end, for so long needs a person: volumes are made, and
+/// autoscalers add machines, in less.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
 
 fn count(n: Option<i32>) -> u32 {
@@ -74,7 +76,8 @@ pub(super) fn stateful_set(s: &StatefulSet) -> StatefulSetFacts {
     }
 }
 
-/// Why this pod or its volume was not made, by what was `said` about the StatefulSet; `None`: it was made, or nothing is known.
+/// Why this pod or its volume was not made, by what was `said` about the StatefulSet; `None`: it
+/// was made, or nothing is known.
 pub(super) fn unmade(pod: &str, said: &[Event]) -> Option<String> {
     const FAILED: &str = "FailedCreate";
     let about = |e: &&Event| {

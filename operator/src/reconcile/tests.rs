@@ -84,7 +84,8 @@ async fn the_first_pass_makes_everything_and_the_next_one_writes_nothing_new() {
     );
     assert_eq!(cluster["status"]["founded"], false);
 
-    // The step is over: what is waited for is said once more, then nothing is written but what is applied anyway.
+    // The step is over: what is waited for is said once more, then nothing is written but what is
+    // applied anyway.
     once(&api, &context).await;
     api.writes();
     once(&api, &context).await;

@@ -1,4 +1,5 @@
-//! The status of a RelayCluster, from what was observed and planned. Pure but for the time of conditions that change.
+//! The status of a RelayCluster, from what was observed and planned. Pure but for the time of
+//! conditions that change.
 use crate::{certificates::Certificates, control_client::Answers};
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::Resource;

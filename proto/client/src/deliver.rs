@@ -38,8 +38,8 @@ pub struct FetchError(pub String);
 pub struct LeasedWork {
     /// As on the wire.
     pub lease: v1::Lease,
-    /// The lease's length counts from here, by this process's monotonic clock: from when its leader proposed it,
-    /// or before.
+    /// The lease's length counts from here, by this process's monotonic clock: from when its leader
+    /// proposed it, or before.
     pub received: Instant,
 }
 
@@ -65,9 +65,9 @@ pub struct DeliverClient {
 
 impl DeliverClient {
     /// Keeps a stream to every member until `stop`, which it outlives by nothing: stop it after the
-    /// last report. `credits` is the number of leases that each node may have given out to us at once; a
-    /// credit goes back when the lease's outcome is acknowledged, given back or out of time, and earlier for
-    /// leases that are renewed: of these there may be four times as many.
+    /// last report. `credits` is the number of leases that each node may have given out to us at
+    /// once; a credit goes back when the lease's outcome is acknowledged, given back or out of
+    /// time, and earlier for leases that are renewed: of these there may be four times as many.
     pub fn start(
         relay: &str,
         members: Members,
@@ -128,8 +128,8 @@ impl DeliverClient {
         }
     }
 
-    /// No new leases from now on: credits are not given back any more, and streams that open later get
-    /// none. Leases on their way may still come out of [`Self::lease`].
+    /// No new leases from now on: credits are not given back any more, and streams that open later
+    /// get none. Leases on their way may still come out of [`Self::lease`].
     pub fn pause(&self) {
         self.desk.pause();
     }
@@ -139,13 +139,15 @@ impl DeliverClient {
         self.desk.is_paused()
     }
 
-    /// Says which addresses of the policy we can send from: mail that has to come from another one is not leased to us.
+    /// Says which addresses of the policy we can send from: mail that has to come from another one
+    /// is not leased to us.
     pub fn have(&self, addresses: Vec<String>) {
         self.desk.have(addresses);
     }
 
-    /// Hands over outcomes. They are sent, and sent again after a lost stream, a change of leader or a
-    /// silence, until acknowledged or the lease is over by an hour. Never waits for the control plane.
+    /// Hands over outcomes. They are sent, and sent again after a lost stream, a change of leader
+    /// or a silence, until acknowledged or the lease is over by an hour. Never waits for the
+    /// control plane.
     pub fn report(&self, report: v1::Report) {
         self.desk.report(report);
     }
@@ -163,8 +165,8 @@ impl DeliverClient {
         self.desk.settled().await;
     }
 
-    /// Waits until fewer than `most` outcomes wait for their acknowledgement, of the leases from the
-    /// node that gave out this one.
+    /// Waits until fewer than `most` outcomes wait for their acknowledgement, of the leases from
+    /// the node that gave out this one.
     ///
     /// # Cancel safety
     /// Cancel safe.
@@ -172,7 +174,8 @@ impl DeliverClient {
         self.desk.until_recorded((id, epoch), most).await;
     }
 
-    /// Leases that will not be worked on: due again at once. Best effort, leases run out by themselves.
+    /// Leases that will not be worked on: due again at once. Best effort, leases run out by
+    /// themselves.
     pub fn give_back(&self, leases: Vec<v1::LeaseRef>) {
         self.desk.give_back(leases, None);
     }

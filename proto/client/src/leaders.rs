@@ -26,7 +26,8 @@ pub(crate) struct View {
     pub(crate) leaders: HashMap<ShardId, Leader>,
     /// Shards with a leader, ascending.
     pub(crate) led: Vec<ShardId>,
-    /// Those for new mail, by the node that leads them: where there is disk space; if there is none anywhere, all.
+    /// Those for new mail, by the node that leads them: where there is disk space; if there is none
+    /// anywhere, all.
     by_node: Vec<Vec<ShardId>>,
     /// There are some, and none has disk space for new mail.
     pub(crate) full: bool,
@@ -34,20 +35,22 @@ pub(crate) struct View {
 
 /// One of so many messages goes to another node than the others.
 const APART: usize = 4;
-/// Of what is on its way, at least one message, and one in so many, is with other nodes than the one that has most.
+/// Of what is on its way, at least one message, and one in so many, is with other nodes than the
+/// one that has most.
 const ELSEWHERE: usize = 8;
-/// A node that leads several shards takes so many messages at a time through its first one before another of
-/// its shards gets any.
+/// A node that leads several shards takes so many messages at a time through its first one before
+/// another of its shards gets any.
 const FULL: usize = 256;
-/// So many rounds of turns a node has the same first shard: in the long run all shards get the same.
+/// So many rounds of turns a node has the same first shard: in the long run all shards get the
+/// same.
 const ROUNDS: usize = 32;
 
 impl View {
-    /// The shard for the next message: on the node whose `turn` it is, but for every fourth message, which
-    /// goes to the next node. When a leader dies, not everybody waits for the same election. And when it only
-    /// falls silent, not everybody may gather there either: a client that is answered by another node comes back
-    /// with its next message, and would soon wait with the rest. So a node that has nearly all that is on its way is
-    /// passed over.
+    /// The shard for the next message: on the node whose `turn` it is, but for every fourth
+    /// message, which goes to the next node. When a leader dies, not everybody waits for the same
+    /// election. And when it only falls silent, not everybody may gather there either: a client
+    /// that is answered by another node comes back with its next message, and would soon wait with
+    /// the rest. So a node that has nearly all that is on its way is passed over.
     ///
     /// While few messages are on their way (`waiting`) they share one shard of the node: what comes
     /// together shares its appends, its replication and its syncs.
@@ -274,7 +277,8 @@ mod tests {
         assert!(!leaders.view().full);
         assert_eq!([0, 1, 2, 3].map(chosen), [ShardId::new(3); 4]);
         assert_eq!(leaders.view().besides(&[NodeId(2)].into(), 0), None);
-        // Without space anywhere a message that was begun is offered all the same: claims may be late.
+        // Without space anywhere a message that was begun is offered all the same: claims may be
+        // late.
         claim(&leaders, &two, &[3], true);
         assert!(leaders.view().full && chosen(0).is_some());
         claim(&leaders, &one, &[1, 2], false);

@@ -6,11 +6,11 @@
 //!   PolicyWatch  ──┘                      └── control-plane-3
 //! ```
 //!
-//! Entry points: [`SubmitClient`] (mail into the queue), [`DeliverClient`] (leases out of it, outcomes
-//! into it), [`PolicyWatch`] (the policy in force), [`ShareClient`] (places at destinations),
-//! [`TransportClient`] (TLS of other domains), [`ThrottleClient`] (how long clients wait). All share
-//! one [`Members`]: the addresses of the control plane, configured at first, then as its nodes report
-//! them.
+//! Entry points: [`SubmitClient`] (mail into the queue), [`DeliverClient`] (leases out of it,
+//! outcomes into it), [`PolicyWatch`] (the policy in force), [`ShareClient`] (places at
+//! destinations), [`TransportClient`] (TLS of other domains), [`ThrottleClient`] (how long clients
+//! wait). All share one [`Members`]: the addresses of the control plane, configured at first, then
+//! as its nodes report them.
 //!
 //! Invariants: a message is only ever called durable on the word of its shard's state machine; a
 //! refusal as transient means that the message never will be delivered; everything else is unknown,

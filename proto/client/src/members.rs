@@ -72,7 +72,8 @@ impl Members {
             caller: Caller::default(),
         }
     }
-    /// From here on every call says this name: several relays may have one certificate, not one name.
+    /// From here on every call says this name: several relays may have one certificate, not one
+    /// name.
     pub fn called(mut self, name: &str) -> anyhow::Result<Self> {
         identity::check_instance(name).map_err(|e| anyhow::anyhow!("{name:?} {e}"))?;
         let value = name
@@ -94,8 +95,8 @@ impl Members {
     pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<[String]>> {
         self.all.subscribe()
     }
-    /// Takes over what a node reports: who joined is reached, who was removed is not tried again (unless
-    /// it is configured). A node that lags behind does not take us back.
+    /// Takes over what a node reports: who joined is reached, who was removed is not tried again
+    /// (unless it is configured). A node that lags behind does not take us back.
     pub(crate) fn learn(&self, hello: &v1::ServerHello) {
         let reported = &hello.control_addresses;
         {

@@ -18,9 +18,9 @@ const FIRST: Duration = Duration::from_secs(5);
 pub struct PolicyWatch;
 
 impl PolicyWatch {
-    /// Follows the policy until `stop`; `None` until a set arrived that somebody applied. What a node says
-    /// before that, revision 0, is no policy: who took it for one would refuse all mail for good (550) while
-    /// the cluster is set up.
+    /// Follows the policy until `stop`; `None` until a set arrived that somebody applied. What a
+    /// node says before that, revision 0, is no policy: who took it for one would refuse all mail
+    /// for good (550) while the cluster is set up.
     pub fn start(
         name: &str,
         members: Members,
@@ -109,7 +109,8 @@ async fn watch_one(
     }
 }
 
-/// Tells the node what is in force here. One that does not want to know, as older versions, misses nothing else.
+/// Tells the node what is in force here. One that does not want to know, as older versions, misses
+/// nothing else.
 async fn confirm(client: &mut PolicyClient<Line>, name: &str, revision: u64) {
     let said = client.confirm(v1::PolicyConfirmation {
         watcher: name.to_owned(),

@@ -84,14 +84,15 @@ impl SubmitClient {
         Self(desk)
     }
 
-    /// A fresh id on `shard`, of this moment. The shard remembers what became of an id for as long as the id is
-    /// young: so it is of the time that the nodes' clocks show, if ours is far from it.
+    /// A fresh id on `shard`, of this moment. The shard remembers what became of an id for as long
+    /// as the id is young: so it is of the time that the nodes' clocks show, if ours is far from
+    /// it.
     pub fn new_id(&self, shard: ShardId) -> MessageId {
         fresh_id(shard, self.0.clock.wall_ms())
     }
 
-    /// A shard that has a leader. The nodes take turns by the clock, so that all relays are at the same one:
-    /// see [`View::choose`].
+    /// A shard that has a leader. The nodes take turns by the clock, so that all relays are at the
+    /// same one: see [`View::choose`].
     pub fn choose_shard(&self) -> Option<ShardId> {
         let turn = usize::try_from(self.0.clock.wall_ms() / TURN_MS).unwrap_or(0);
         let message = self.0.chosen.fetch_add(1, Ordering::Relaxed);
@@ -118,12 +119,14 @@ impl SubmitClient {
         self.0.leaders.view().besides(nodes, message)
     }
 
-    /// Whether there are shards with a leader, and none of them takes new mail for want of disk space.
+    /// Whether there are shards with a leader, and none of them takes new mail for want of disk
+    /// space.
     pub fn is_full(&self) -> bool {
         self.0.leaders.view().full
     }
 
-    /// Why the control plane takes no mail at all, for people; empty: it does, or the reason is another one.
+    /// Why the control plane takes no mail at all, for people; empty: it does, or the reason is
+    /// another one.
     pub fn shortage(&self) -> String {
         let known = self.0.shortage.lock();
         known.unwrap_or_else(PoisonError::into_inner).clone()
@@ -166,8 +169,8 @@ impl SubmitClient {
         settle::submit(&self.0, submission, deadline).await
     }
 
-    /// Goes on withdrawing a message after [`SubmitError::Unknown`], for some minutes, in the background: whoever
-    /// brought it heard nothing and brings it again.
+    /// Goes on withdrawing a message after [`SubmitError::Unknown`], for some minutes, in the
+    /// background: whoever brought it heard nothing and brings it again.
     pub fn withdraw(&self, id: MessageId) {
         let withdrawal = settle::withdraw(self.0.clone(), id);
         self.0.withdrawals.spawn(withdrawal);
@@ -182,8 +185,9 @@ impl SubmitClient {
         self.0.withdrawals.wait().await;
     }
 
-    /// Starts a body that is too long for one entry; once for an `id`. Its pieces become part of a message only by
-    /// [`Self::submit`] with [`Content::Uploaded`], after [`Upload::finish`]; otherwise the control plane forgets them.
+    /// Starts a body that is too long for one entry; once for an `id`. Its pieces become part of a
+    /// message only by [`Self::submit`] with [`Content::Uploaded`], after [`Upload::finish`];
+    /// otherwise the control plane forgets them.
     pub fn begin_upload(&self, id: MessageId, trace: TraceContext) -> Upload {
         Upload::new(self.0.clone(), id, trace)
     }

@@ -18,8 +18,8 @@ const AT_ONCE: usize = 1_000;
 /// After a call that nobody answered.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Asks the cluster. Questions that come while a call is under way go together with the next one, so that a busy relay
-/// writes few entries into the log.
+/// Asks the cluster. Questions that come while a call is under way go together with the next one,
+/// so that a busy relay writes few entries into the log.
 #[derive(Debug, Clone)]
 pub struct ThrottleClient(mpsc::Sender<Asked>);
 

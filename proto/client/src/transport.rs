@@ -1,4 +1,5 @@
-//! What the cluster remembers of others: their TLS or the want of it, and how much they got from new addresses.
+//! What the cluster remembers of others: their TLS or the want of it, and how much they got from
+//! new addresses.
 use crate::{
     any_node::{AnyNode, DECISION},
     members::{Line, Members},

@@ -1,4 +1,5 @@
-//! Certified delivery: a receipt counts only if its signer can read the message (Riordan and Schneier, 1998).
+//! Certified delivery: a receipt counts only if its signer can read the message (Riordan and
+//! Schneier, 1998).
 //!
 //! ```text
 //!  offer     a sealed message, and what it is          signed by the sender's cluster

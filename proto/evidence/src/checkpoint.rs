@@ -1,4 +1,5 @@
-//! Heads of a log (C2SP tlog-checkpoint), and who made sure that it only grew (C2SP tlog-cosignature).
+//! Heads of a log (C2SP tlog-checkpoint), and who made sure that it only grew (C2SP
+//! tlog-cosignature).
 use crate::{
     Hash, Keys, PublicKey, SigningKey, hex,
     merkle::{Tree, is_consistent},
@@ -59,7 +60,8 @@ pub enum Refusal {
     Forked,
 }
 
-/// Makes sure that the tree has this head, and begins with what was seen. `seen`: `None` at the first time.
+/// Makes sure that the tree has this head, and begins with what was seen. `seen`: `None` at the
+/// first time.
 pub fn check<E>(
     head: &Head,
     seen: Option<Seen>,
@@ -122,7 +124,8 @@ pub struct Cosigned {
     pub at: u64,
 }
 
-/// Those of `keys` that cosigned a note, each once. `None`: a signature with one of their names is wrong.
+/// Those of `keys` that cosigned a note, each once. `None`: a signature with one of their names is
+/// wrong.
 pub fn cosigned(signed: &str, keys: &Keys) -> Option<Vec<Cosigned>> {
     let (text, lines) = note::split(signed)?;
     let mut found: Vec<Cosigned> = Vec::new();

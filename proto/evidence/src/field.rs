@@ -152,7 +152,8 @@ pub(crate) struct Field<'a> {
 }
 
 impl Field<'_> {
-    /// Writes words with one space between them: whoever folds a line anew changes nothing (as RFC 6376 section 3.4.2).
+    /// Writes words with one space between them: whoever folds a line anew changes nothing (as RFC
+    /// 6376 section 3.4.2).
     fn canonical(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(self.name.as_bytes());
         let words = self.value.split(|b| b" \t\r\n".contains(b));
@@ -206,7 +207,8 @@ pub(crate) fn fields(header: &[u8]) -> Vec<Field<'_>> {
     fields
 }
 
-/// What is signed of a field's value, which has no white space: all before the signature, with the field's name.
+/// What is signed of a field's value, which has no white space: all before the signature, with the
+/// field's name.
 pub(crate) fn signed(value: &str) -> Option<(Vec<u8>, &str)> {
     let at = value.rfind(";s=")? + 3;
     let (text, signature) = value.split_at_checked(at)?;
@@ -247,7 +249,8 @@ impl Seal {
         self.unsigned(id, &[0; 32], &covered).len() + longest.len() + 2
     }
 
-    /// The field, folded, with its line end, and what is kept of it. Always as long for the same `covered`.
+    /// The field, folded, with its line end, and what is kept of it. Always as long for the same
+    /// `covered`.
     pub fn write(&self, id: &str, covered: &Covered) -> (String, v1::RelayTrace) {
         let record = record::text(&self.key, id, &self.entry, &self.envelope);
         let record = sha256(record.as_bytes());
@@ -332,7 +335,8 @@ fn value(field: &str) -> String {
     squeeze(field.split_once(':').map_or("", |(_, value)| value))
 }
 
-/// The value of the field that a message left with, without white space. `key` is the one that signed it.
+/// The value of the field that a message left with, without white space. `key` is the one that
+/// signed it.
 pub fn again(
     key: Arc<SigningKey>,
     id: &str,

@@ -52,7 +52,8 @@ pub fn hex(octets: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(octets)
 }
 
-/// A value as it may stand on a line of a text or within a field: whatever has a meaning there becomes "?".
+/// A value as it may stand on a line of a text or within a field: whatever has a meaning there
+/// becomes "?".
 fn plain<'a>(text: &'a str, forbidden: &[char]) -> Cow<'a, str> {
     let has_meaning = |c: char| c.is_control() || forbidden.contains(&c);
     if text.contains(has_meaning) {

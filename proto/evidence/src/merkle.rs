@@ -1,7 +1,8 @@
 //! The Merkle tree of RFC 6962 section 2.1: appended to, and never changed.
 //!
-//! Whoever keeps a tree keeps the hashes of its full subtrees, by level and number: level 0 are the leaves, and node `n` of
-//! level `l` stands above the leaves from `n << l`. That is also what tiles are made of (C2SP tlog-tiles).
+//! Whoever keeps a tree keeps the hashes of its full subtrees, by level and number: level 0 are the
+//! leaves, and node `n` of level `l` stands above the leaves from `n << l`. That is also what tiles
+//! are made of (C2SP tlog-tiles).
 use crate::{Hash, sha256};
 
 /// The hash of an entry.
@@ -13,7 +14,8 @@ fn parent(left: &Hash, right: &Hash) -> Hash {
     sha256(&[&[1], &left[..], right].concat())
 }
 
-/// What to keep when a leaf comes to a tree of `size` leaves: level, number and hash of each subtree that is full now.
+/// What to keep when a leaf comes to a tree of `size` leaves: level, number and hash of each
+/// subtree that is full now.
 pub fn append<E>(
     size: u64,
     leaf: Hash,
@@ -115,7 +117,8 @@ pub fn is_included(leaf: Hash, index: u64, size: u64, path: &[Hash], root: &Hash
     climb(leaf, index, size, path).is_some_and(|top| top == *root)
 }
 
-/// The root that a tree of `size` leaves has if `path` is that of leaf `index` (RFC 9162 section 2.1.3.2).
+/// The root that a tree of `size` leaves has if `path` is that of leaf `index` (RFC 9162 section
+/// 2.1.3.2).
 pub fn climb(leaf: Hash, index: u64, size: u64, path: &[Hash]) -> Option<Hash> {
     if index >= size {
         return None;
@@ -138,7 +141,8 @@ pub fn climb(leaf: Hash, index: u64, size: u64, path: &[Hash]) -> Option<Hash> {
     (last == 0).then_some(hash)
 }
 
-/// Whether `path` shows that the tree of `new` leaves begins with that of `old` (RFC 9162 section 2.1.4.2).
+/// Whether `path` shows that the tree of `new` leaves begins with that of `old` (RFC 9162 section
+/// 2.1.4.2).
 pub fn is_consistent(old: (u64, &Hash), new: (u64, &Hash), path: &[Hash]) -> bool {
     let ((old, old_root), (new, new_root)) = (old, new);
     if old == new || old == 0 {
@@ -227,7 +231,8 @@ mod tests {
     use super::*;
     use crate::hex;
 
-    /// The leaves and roots by which implementations of Certificate Transparency compare themselves.
+    /// The leaves and roots by which implementations of Certificate Transparency compare
+    /// themselves.
     const LEAVES: [&[u8]; 8] = [
         b"",
         b"\x00",

@@ -28,7 +28,8 @@ pub(crate) fn split(note: &str) -> Option<(&str, &str)> {
     Some((note.get(..text.len() + 1)?, signatures))
 }
 
-/// The text, and who of `keys` signed it. `None`: nobody did, or a signature of one of them is wrong.
+/// The text, and who of `keys` signed it. `None`: nobody did, or a signature of one of them is
+/// wrong.
 pub fn open<'n, 'k>(note: &'n str, keys: &'k Keys) -> Option<(&'n str, &'k PublicKey)> {
     let (text, signatures) = split(note)?;
     let mut signer = None;

@@ -1,4 +1,5 @@
-//! That a trace field is in the log: from the field to its batch, and from the batch to a signed checkpoint.
+//! That a trace field is in the log: from the field to its batch, and from the batch to a signed
+//! checkpoint.
 use crate::{
     Hash, Hop, Keys,
     checkpoint::{Cosigned, Head, cosigned},

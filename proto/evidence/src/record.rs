@@ -1,9 +1,10 @@
-//! The full record of how a message came in: who, from where, over which TLS, by which rule. A trace field has its hash.
+//! The full record of how a message came in: who, from where, over which TLS, by which rule. A
+//! trace field has its hash.
 use crate::{SigningKey, hex, plain};
 use sealane_records::v1;
 
-/// A text whose SHA-256 is what `rec` of the trace field says. Its second line is a salt: without the record nobody can try
-/// out who the recipients were.
+/// A text whose SHA-256 is what `rec` of the trace field says. Its second line is a salt: without
+/// the record nobody can try out who the recipients were.
 pub fn text(key: &SigningKey, id: &str, e: &v1::EntryRecord, envelope: &v1::Envelope) -> String {
     let mut text = String::with_capacity(1024);
     text += "sealane-record/v1\n";

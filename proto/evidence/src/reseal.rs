@@ -1,4 +1,5 @@
-//! The signed field over content that a relay made of a message: signed or encrypted for its domain, for example.
+//! The signed field over content that a relay made of a message: signed or encrypted for its
+//! domain, for example.
 use crate::{
     SigningKey,
     field::{Covered, NAME, fields, signed, split},
@@ -9,7 +10,8 @@ use data_encoding::BASE64;
 /// What of the field says how the message came in. It stays.
 const KEPT: [&str; 7] = ["t", "id", "in", "tls", "who", "rule", "rec"];
 
-/// The message with its field for `id` signed anew over what is below. `None`: it has no such field at its top.
+/// The message with its field for `id` signed anew over what is below. `None`: it has no such field
+/// at its top.
 pub fn reseal(key: &SigningKey, id: &str, message: &[u8]) -> Option<Vec<u8>> {
     let (header, _) = split(message);
     let all = fields(header);

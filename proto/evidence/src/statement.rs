@@ -3,11 +3,13 @@ use crate::{hex, plain, record};
 use sealane_records::v1::{self, recipient_record::State};
 use std::fmt::Write;
 
-/// Octets that the attempts of all recipients take together, roughly: the text has to fit into one answer.
+/// Octets that the attempts of all recipients take together, roughly: the text has to fit into one
+/// answer.
 const ATTEMPTS: usize = 2 << 20;
 
-/// "name: value" lines; `field` is the value of the message's trace field, or empty. Those from a "to" line on are of that recipient, until the next one.
-/// With `only`, no other recipient is named: who gets the text would learn of blind copies.
+/// "name: value" lines; `field` is the value of the message's trace field, or empty. Those from a
+/// "to" line on are of that recipient, until the next one. With `only`, no other recipient is
+/// named: who gets the text would learn of blind copies.
 pub fn delivery(id: &str, server: &str, field: &str, only: &str, m: &v1::MessageHistory) -> String {
     let entry = m.entry.clone().unwrap_or_default();
     let envelope = m.envelope.clone().unwrap_or_default();
@@ -62,7 +64,8 @@ impl Statement {
 
     /// What was found of the message before it was taken, and which rules let it pass.
     fn checks(&mut self, entry: &v1::EntryRecord) {
-        // The record does not say which recipient a rule was for, and a hook may give any recipient as its reason.
+        // The record does not say which recipient a rule was for, and a hook may give any recipient
+        // as its reason.
         let names_all = self.hidden.is_empty();
         for c in &entry.checks {
             let reason = if names_all { c.reason.as_str() } else { "" };

@@ -14,7 +14,8 @@ pub enum Status {
     Verified,
     /// Somebody wrote it. It may be true.
     Claimed,
-    /// It carries the name of a key that is trusted, and it is not what the relay signed, or not of this message.
+    /// It carries the name of a key that is trusted, and it is not what the relay signed, or not of
+    /// this message.
     Broken,
 }
 
@@ -52,7 +53,8 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Verified: all hops whose keys are trusted are. Broken: one of them is. Claimed: there is none.
+    /// Verified: all hops whose keys are trusted are. Broken: one of them is. Claimed: there is
+    /// none.
     pub fn status(&self) -> Status {
         let some = |status| self.hops.iter().any(|hop| hop.status == status);
         if some(Status::Broken) {

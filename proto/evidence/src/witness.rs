@@ -1,4 +1,5 @@
-//! Witnesses outside the cluster: who they are (C2SP tlog-policy), and what is asked of them (C2SP tlog-witness).
+//! Witnesses outside the cluster: who they are (C2SP tlog-policy), and what is asked of them (C2SP
+//! tlog-witness).
 use crate::{Hash, KeyError, PublicKey, checkpoint};
 use data_encoding::BASE64;
 
@@ -11,7 +12,8 @@ pub struct Witness {
     pub url: String,
 }
 
-/// Those of a policy file that have a URL. What the file says of logs and quorums is for those who check proofs.
+/// Those of a policy file that have a URL. What the file says of logs and quorums is for those who
+/// check proofs.
 pub fn parse(file: &str) -> Result<Vec<Witness>, KeyError> {
     let mut found: Vec<Witness> = Vec::new();
     for (n, line) in file.lines().enumerate() {
@@ -42,7 +44,8 @@ pub fn parse(file: &str) -> Result<Vec<Witness>, KeyError> {
     Ok(found)
 }
 
-/// What is sent to `URL/add-checkpoint`: a signed head, and that it continues the one that the witness knows.
+/// What is sent to `URL/add-checkpoint`: a signed head, and that it continues the one that the
+/// witness knows.
 pub fn request(old: u64, path: &[Hash], signed: &str) -> String {
     let path: String = path.iter().map(|hash| BASE64.encode(hash) + "\n").collect();
     format!("old {old}\n{path}\n{signed}")

@@ -13,8 +13,8 @@ use std::{fs, path::Path, process::Command, sync::Arc};
 const CONTENT: &str = "Received: from a by b; Tue, 14 Nov 2023 22:13:00 +0000\r\nFrom: ann@a.example\r\n\
     Subject: The\r\n contract\r\n\r\nI agree.\r\n\r\n";
 
-/// Each file that differs in the lowest bit of one octet from `files[changed]`, with what the program makes of it: its exit
-/// status, and how many lines it prints.
+/// Each file that differs in the lowest bit of one octet from `files[changed]`, with what the
+/// program makes of it: its exit status, and how many lines it prints.
 fn every_octet(
     folder: &Path,
     program: &str,

@@ -1,14 +1,14 @@
 //! Negative controls: the product with one rule broken, so that it can be seen who notices.
 //!
-//! The place that keeps a rule asks [`mutant`] whether this process is the one that breaks it. Without
-//! the feature `mutants` the answer is the constant `false`: nothing of this crate is in the product.
-//! With it one build holds all mutants, and the environment variable `SEALANE_MUTANT` chooses one (none
-//! if it is not set). The first time that the broken place is reached, the process says so on standard
-//! error and in the file that `SEALANE_MUTANT_REACHED` names: a test that fails without that failed for
-//! another reason.
+//! The place that keeps a rule asks [`mutant`] whether this process is the one that breaks it.
+//! Without the feature `mutants` the answer is the constant `false`: nothing of this crate is in
+//! the product. With it one build holds all mutants, and the environment variable `SEALANE_MUTANT`
+//! chooses one (none if it is not set). The first time that the broken place is reached, the
+//! process says so on standard error and in the file that `SEALANE_MUTANT_REACHED` names: a test
+//! that fails without that failed for another reason.
 //!
-//! `make mutants` runs them all. Who has to notice each is in `tests/src/mutants/table.rs`; CONTRIBUTING.md says how
-//! to add one.
+//! `make mutants` runs them all. Who has to notice each is in `tests/src/mutants/table.rs`;
+//! CONTRIBUTING.md says how to add one.
 #![forbid(unsafe_code)]
 
 #[cfg(all(feature = "mutants", not(debug_assertions)))]

@@ -1,4 +1,5 @@
-//! Who may send what to whom, with the reply that a client hears. Relays decide by it, and `sealane policy explain` asks it.
+//! Who may send what to whom, with the reply that a client hears. Relays decide by it, and
+//! `sealane policy explain` asks it.
 use crate::{PolicySnapshot, Unwanted};
 use sealane_types::{Mailbox, Reply, ReversePath};
 
@@ -21,7 +22,8 @@ pub struct Taken {
 }
 
 impl PolicySnapshot {
-    /// MAIL. On MX, MAIL FROM authorises nothing and refuses nothing (INV-3, RFC 2505 section 2.6.1).
+    /// MAIL. On MX, MAIL FROM authorises nothing and refuses nothing (INV-3, RFC 2505 section
+    /// 2.6.1).
     pub fn admit_sender(
         &self,
         door: Door,

@@ -30,8 +30,8 @@ pub(crate) fn identity(domains: &Domains, mailbox: &Mailbox) -> String {
     }
 }
 
-/// Who gets the mail for `named`, each once: itself if it is no alias. An alias that leads back to itself means the
-/// mailbox itself there, as it was written on the way to it.
+/// Who gets the mail for `named`, each once: itself if it is no alias. An alias that leads back to
+/// itself means the mailbox itself there, as it was written on the way to it.
 pub(crate) fn resolve(
     domains: &Domains,
     named: &Mailbox,

@@ -1,4 +1,5 @@
-//! What is different between two policies, in the words of their YAML. Secrets are never shown, only that they changed.
+//! What is different between two policies, in the words of their YAML. Secrets are never shown,
+//! only that they changed.
 use crate::{document_key, logins, yaml::readable};
 use sealane_records::v1::{self, document::Kind};
 use serde_json::Value;

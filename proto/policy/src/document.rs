@@ -22,9 +22,11 @@ pub struct FieldError {
 const MOST: u32 = 1_000_000;
 /// A message is not late before that, in milliseconds: most are gone by then.
 const SOONEST_NOTICE: u64 = 600_000;
-/// Octets of a user name or password for a next hop. Both fit into one line of AUTH (RFC 4954 section 4).
+/// Octets of a user name or password for a next hop. Both fit into one line of AUTH (RFC 4954
+/// section 4).
 const LONGEST_LOGIN: usize = 1024;
-/// What may part a local part from its extension: characters of an atom (RFC 5322 section 3.2.3) but letters, digits and quotes.
+/// What may part a local part from its extension: characters of an atom (RFC 5322 section 3.2.3)
+/// but letters, digits and quotes.
 const DELIMITERS: &str = "#$&*+-/=?^_`{|}~";
 
 pub(crate) fn err<T>(field: &str, reason: impl ToString) -> Result<T, FieldError> {
@@ -252,7 +254,8 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
         let ok = s == "*"
             || match s.strip_prefix('@') {
                 Some(domain) => DomainName::parse(domain).is_ok(),
-                // Elsewhere a comma may be part of a mailbox: here it is a list in one string, and would allow nobody.
+                // Elsewhere a comma may be part of a mailbox: here it is a list in one string, and
+                // would allow nobody.
                 None => {
                     ReversePath::parse(s).is_ok_and(|p| p.mailbox().is_some_and(Mailbox::is_plain))
                 }

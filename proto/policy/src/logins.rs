@@ -1,5 +1,6 @@
-//! The logins of routes. Their passwords are stored as they are, since relays say them to other hosts; so they are shown to
-//! few, and who changes something else in a document does not have to know them.
+//! The logins of routes. Their passwords are stored as they are, since relays say them to other
+//! hosts; so they are shown to few, and who changes something else in a document does not have to
+//! know them.
 use crate::{
     dkim::hide_dkim_keys,
     document::{FieldError, document_key},
@@ -37,7 +38,8 @@ pub fn hide_private_keys(document: &mut v1::Document) {
     hide_key(document);
 }
 
-/// Leaves the password out of every login, and the verifiers that passwords are guessed with fastest.
+/// Leaves the password out of every login, and the verifiers that passwords are guessed with
+/// fastest.
 pub fn hide_passwords(documents: &mut [v1::Document]) {
     for document in documents.iter_mut() {
         if let Some(Kind::Submitter(submitter)) = &mut document.kind {
@@ -51,8 +53,8 @@ pub fn hide_passwords(documents: &mut [v1::Document]) {
     }
 }
 
-/// Where a login has no password it gets the one that is `stored`, in the same document, for the same username at the same
-/// host. True if there was such a login.
+/// Where a login has no password it gets the one that is `stored`, in the same document, for the
+/// same username at the same host. True if there was such a login.
 pub fn keep_passwords(
     documents: &mut [v1::Document],
     stored: &[v1::Document],

@@ -1,10 +1,11 @@
-//! Names as people write them and as they are stored: domains in any script, mailboxes with characters that need quotes.
+//! Names as people write them and as they are stored: domains in any script, mailboxes with
+//! characters that need quotes.
 use sealane_types::Mailbox;
 use sealane_yaml::{is_odd_space, meant};
 use std::{collections::BTreeSet, fmt::Write};
 
-/// A domain as DNS has it: `zürich.example` is `xn--zrich-kva.example` there (UTS 46, non-transitional). ASCII stays as
-/// it is. A dot in front stays too.
+/// A domain as DNS has it: `zürich.example` is `xn--zrich-kva.example` there (UTS 46,
+/// non-transitional). ASCII stays as it is. A dot in front stays too.
 pub(crate) fn stored_domain(text: &str) -> Result<String, String> {
     if text.is_ascii() {
         return Ok(text.to_owned());
@@ -84,7 +85,8 @@ fn is_plain(local_part: &str) -> bool {
     })
 }
 
-/// A local part without its quotes. Text that needs them and has none is more often several names than one.
+/// A local part without its quotes. Text that needs them and has none is more often several names
+/// than one.
 pub(crate) fn stored_local_part(text: &str) -> Result<String, String> {
     if is_plain(text) {
         return Ok(text.to_owned());

@@ -5,7 +5,8 @@ use std::{
     net::IpAddr,
 };
 
-/// The networks of all submitters. A look-up costs a step for each length of prefix in use, however many networks there are.
+/// The networks of all submitters. A look-up costs a step for each length of prefix in use, however
+/// many networks there are.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Neighbours {
     submitters: HashMap<Network, String>,
@@ -13,7 +14,8 @@ pub(crate) struct Neighbours {
 }
 
 impl Neighbours {
-    /// Takes a network of a checked document, or a single address. A network stays with the first one who has it.
+    /// Takes a network of a checked document, or a single address. A network stays with the first
+    /// one who has it.
     pub(crate) fn add(&mut self, network: &str, submitter: &str) {
         let single = |a: IpAddr| Network::around(a, 128).or_else(|| Network::around(a, 32));
         let parsed = network.parse().ok();

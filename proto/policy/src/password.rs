@@ -17,7 +17,8 @@ pub fn hash_password(password: &str, salt: &[u8; 16]) -> Result<String, String> 
         .map_err(|e| e.to_string())
 }
 
-/// All that is stored of `password`, as people write it: for PLAIN and LOGIN, and after a space for SCRAM-SHA-256.
+/// All that is stored of `password`, as people write it: for PLAIN and LOGIN, and after a space for
+/// SCRAM-SHA-256.
 pub fn verifiers_of(password: &str, salt: &[u8; 16]) -> Result<String, String> {
     let plain = hash_password(password, salt)?;
     // Clients are told theirs, and learn nothing of the other one.
@@ -69,8 +70,8 @@ impl fmt::Debug for Password {
 }
 
 impl Password {
-    /// The stored verifier if the password is right for it: who applies a file again changes nothing. Otherwise a new one,
-    /// also where the stored one lacks the part for SCRAM.
+    /// The stored verifier if the password is right for it: who applies a file again changes
+    /// nothing. Otherwise a new one, also where the stored one lacks the part for SCRAM.
     pub fn verifier(&self, stored: Option<&str>, salt: &[u8; 16]) -> Result<String, String> {
         let is_right = |stored: &&str| {
             let (plain, scram) = parts(stored);
@@ -83,8 +84,8 @@ impl Password {
     }
 }
 
-/// As [`parse_yaml`](crate::parse_yaml), but the verifiers of these passwords are still to be made, which takes long. Then
-/// [`set_verifiers`] completes the documents.
+/// As [`parse_yaml`](crate::parse_yaml), but the verifiers of these passwords are still to be made,
+/// which takes long. Then [`set_verifiers`] completes the documents.
 pub fn parse_with_passwords(
     text: impl AsRef<[u8]>,
     file: &str,

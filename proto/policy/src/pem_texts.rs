@@ -3,7 +3,8 @@ use crate::{document::document_key, yaml::readable};
 use sealane_records::v1::{self, document::Kind};
 use serde_json::Value;
 
-/// The texts with PEM blocks, each with its place: "Content/court: trust.rootsPem". DKIM keys do not end by themselves.
+/// The texts with PEM blocks, each with its place: "Content/court: trust.rootsPem". DKIM keys do
+/// not end by themselves.
 pub fn pem_texts(documents: &[v1::Document]) -> Vec<(String, String)> {
     let mut out = Vec::new();
     let kinds = documents.iter().filter(|d| d.kind.is_some());

@@ -1,4 +1,5 @@
-//! A policy on its way to relays, in pieces: who sends it to many does not need the memory for as many copies.
+//! A policy on its way to relays, in pieces: who sends it to many does not need the memory for as
+//! many copies.
 use crate::size::octets;
 use sealane_records::v1;
 

@@ -1,5 +1,5 @@
-//! What a server keeps of a password for SCRAM-SHA-256 (RFC 5802 section 3, RFC 7677): with it nobody can log in, but
-//! passwords can be guessed, and a server be played.
+//! What a server keeps of a password for SCRAM-SHA-256 (RFC 5802 section 3, RFC 7677): with it
+//! nobody can log in, but passwords can be guessed, and a server be played.
 use aws_lc_rs::{digest, hmac, pbkdf2};
 use data_encoding::BASE64;
 use std::{fmt, num::NonZeroU32, str::FromStr};
@@ -32,7 +32,8 @@ impl fmt::Debug for ScramVerifier {
     }
 }
 
-/// As clients prepare names and passwords (RFC 4013). What that refuses is taken as it is: so do clients.
+/// As clients prepare names and passwords (RFC 4013). What that refuses is taken as it is: so do
+/// clients.
 pub fn prepared(text: &str) -> String {
     match stringprep::saslprep(text) {
         Ok(prepared) => prepared.into_owned(),
@@ -89,8 +90,8 @@ impl ScramVerifier {
         }
     }
 
-    /// Of nobody: no password is right for it. Who asks again for this name gets the same salt, as for a real one, as long as
-    /// `secret` is the same.
+    /// Of nobody: no password is right for it. Who asks again for this name gets the same salt, as
+    /// for a real one, as long as `secret` is the same.
     pub(crate) fn of_nobody(name: &str, secret: &Secret) -> Self {
         let about = |what: &str| keyed(&secret.0, format!("{what}\0{name}").as_bytes());
         Self {

@@ -4,9 +4,11 @@ use sealane_records::v1;
 use sealane_types::Mailbox;
 use std::collections::{HashMap, HashSet};
 
-/// They lead to a further host: `user%host`, `host!user`, `"user@host"`, `"host::user"` (RFC 2505 section 2.1).
+/// They lead to a further host: `user%host`, `host!user`, `"user@host"`, `"host::user"` (RFC 2505
+/// section 2.1).
 const ROUTING: [char; 4] = ['%', '!', '@', ':'];
-/// So does this, in front of an address with `+40` for its `@`: Exchange unpacks it (CVE-1999-0682).
+/// So does this, in front of an address with `+40` for its `@`: Exchange unpacks it
+/// (CVE-1999-0682).
 const PACKED: &str = "imceasmtp-";
 
 /// Why mail for a mailbox is not taken from strangers.

@@ -35,8 +35,9 @@ fn beyond(octets: usize, most: usize) -> (String, String) {
     (mib(tenths), mib(most * 10 / (1 << 20)))
 }
 
-/// Refuses `documents` that are too large, or make a policy too large together with what stays of `live`: the key and the
-/// encoded length of each document there. What only removes is always taken.
+/// Refuses `documents` that are too large, or make a policy too large together with what stays of
+/// `live`: the key and the encoded length of each document there. What only removes is always
+/// taken.
 pub fn check_size<'a>(
     live: impl IntoIterator<Item = (&'a str, usize)>,
     documents: &[v1::Document],
@@ -71,8 +72,8 @@ pub fn check_size<'a>(
     Ok(())
 }
 
-/// How much longer than others a call may take that carries so many octets of a policy: over slow lines, through a
-/// follower and into the disks of a majority.
+/// How much longer than others a call may take that carries so many octets of a policy: over slow
+/// lines, through a follower and into the disks of a majority.
 pub fn allowance(octets: usize) -> Duration {
     Duration::from_secs(2) * u32::try_from(octets >> 20).unwrap_or(u32::MAX)
 }

@@ -95,7 +95,8 @@ impl PolicySnapshot {
                 .map(|rule| access::Rule::new(&document, rule));
             out.access.extend(rules);
         }
-        // In the order of names, so that every relay finds the same one for a network that two have.
+        // In the order of names, so that every relay finds the same one for a network that two
+        // have.
         for submitter in out.submitters.values() {
             out.credentials.add(submitter);
             for network in &submitter.networks {
@@ -106,8 +107,8 @@ impl PolicySnapshot {
         let mut passwords = passwords.filter(|s| !s.password_verifier.is_empty());
         out.scram =
             passwords.clone().next().is_some() && passwords.all(|s| !s.scram_verifier.is_empty());
-        // The least of all hashes: it stays the same until one certain submitter gets another password, or a new one has
-        // a lesser hash.
+        // The least of all hashes: it stays the same until one certain submitter gets another
+        // password, or a new one has a lesser hash.
         let verifiers = out.submitters.values().map(|s| s.scram_verifier.as_str());
         let hashes = verifiers.filter(|v| !v.is_empty()).map(Secret::of);
         out.secret = hashes.min().unwrap_or_default();
@@ -141,7 +142,8 @@ impl PolicySnapshot {
         served.is_some_and(|served| served.asks_next_hop(mailbox))
     }
 
-    /// Who gets the mail for this recipient, each once: itself, or the mailboxes that an alias stands for.
+    /// Who gets the mail for this recipient, each once: itself, or the mailboxes that an alias
+    /// stands for.
     pub fn mailboxes(&self, recipient: &Mailbox) -> Result<Vec<Mailbox>, TooManyMailboxes> {
         aliases::resolve(&self.domains, recipient)
     }
@@ -164,16 +166,17 @@ impl PolicySnapshot {
             .filter(|verifier| !verifier.is_empty())
     }
 
-    /// Of the same password, for SCRAM-SHA-256. Who has none gets one that no password is right for, so that nobody learns which
-    /// names there are: the same one from every relay, and in every revision.
+    /// Of the same password, for SCRAM-SHA-256. Who has none gets one that no password is right
+    /// for, so that nobody learns which names there are: the same one from every relay, and in
+    /// every revision.
     pub fn scram_verifier(&self, name: &str) -> ScramVerifier {
         let submitter = self.submitters.get(name);
         let own = submitter.and_then(|s| s.scram_verifier.parse().ok());
         own.unwrap_or_else(|| ScramVerifier::of_nobody(name, &self.secret))
     }
 
-    /// Whether SCRAM works for everybody who has a password. If not it is better not offered: clients choose it where they can,
-    /// and try nothing else when it fails.
+    /// Whether SCRAM works for everybody who has a password. If not it is better not offered:
+    /// clients choose it where they can, and try nothing else when it fails.
     pub fn offers_scram(&self) -> bool {
         self.scram
     }
@@ -188,8 +191,8 @@ impl PolicySnapshot {
         self.credentials.has_tokens()
     }
 
-    /// Whose certificate it is. `wanted` is whom the client says it is; if that is empty the certificate has to be one
-    /// submitter's only.
+    /// Whose certificate it is. `wanted` is whom the client says it is; if that is empty the
+    /// certificate has to be one submitter's only.
     pub fn submitter_with(&self, shown: &ShownCertificate, wanted: &str) -> Option<&str> {
         self.credentials.shown(shown, wanted)
     }
@@ -221,12 +224,14 @@ impl PolicySnapshot {
         found.map(|(name, _)| name.as_str())
     }
 
-    /// The submitter whose network a client's address is in; of several networks the smallest one counts.
+    /// The submitter whose network a client's address is in; of several networks the smallest one
+    /// counts.
     pub fn submitter_at(&self, address: IpAddr) -> Option<&str> {
         self.neighbours.find(address)
     }
 
-    /// Whether the submitter may use this reverse-path. Everyone may use the null one (RFC 6409 section 3.2).
+    /// Whether the submitter may use this reverse-path. Everyone may use the null one (RFC 6409
+    /// section 3.2).
     pub fn may_send_as(&self, name: &str, path: &ReversePath) -> bool {
         let Some(s) = self.submitters.get(name) else {
             return false;
@@ -250,7 +255,8 @@ impl PolicySnapshot {
         self.protections.get(domain.as_str())
     }
 
-    /// [`Self::protection`] of mail without a sender: that of a domain which the submitter may send from.
+    /// [`Self::protection`] of mail without a sender: that of a domain which the submitter may send
+    /// from.
     pub fn protection_without_sender(&self, submitter: &str) -> Option<&ProtectionRule> {
         let mut all = self.protections.iter();
         let found = all.find(|(domain, _)| self.may_send_from(submitter, domain));
@@ -275,7 +281,8 @@ impl PolicySnapshot {
         served.is_some_and(|s| !s.tls_reports.is_empty() && s.tls_reports == local_part(mailbox))
     }
 
-    /// What becomes of mail for a mailbox if it fails DMARC. Bare `postmaster` lives in the first served domain.
+    /// What becomes of mail for a mailbox if it fails DMARC. Bare `postmaster` lives in the first
+    /// served domain.
     pub fn dmarc(&self, mailbox: &Mailbox) -> DmarcRule {
         let domain = mailbox.domain().map(DomainName::as_str).or(self.home());
         let served = domain.and_then(|domain| self.domains.get(domain));
@@ -293,8 +300,8 @@ impl PolicySnapshot {
         !self.dkim_keys.is_empty()
     }
 
-    /// The document whose keys sign mail from `domain`, in any script: its own, or that of the next domain above it that
-    /// signs for subdomains.
+    /// The document whose keys sign mail from `domain`, in any script: its own, or that of the next
+    /// domain above it that signs for subdomains.
     pub fn dkim_keys(&self, domain: &str) -> Option<&v1::DkimKeyDocument> {
         let domain = stored_domain(domain).ok()?.to_ascii_lowercase();
         let above = domain
@@ -304,7 +311,8 @@ impl PolicySnapshot {
         self.dkim_keys.get(&domain).or(above)
     }
 
-    /// The document that the route of mail for `domain` is in, as "Kind/name"; `None`: it goes by MX records.
+    /// The document that the route of mail for `domain` is in, as "Kind/name"; `None`: it goes by
+    /// MX records.
     pub fn route_document(&self, domain: &str) -> Option<String> {
         let domain = domain.to_ascii_lowercase();
         if self.domains.get(&domain).is_some_and(|d| d.route.is_some()) {
@@ -351,8 +359,8 @@ impl PolicySnapshot {
         &self.egress_addresses
     }
 
-    /// Where a submitter's mail to `domain` comes from: as its own document says, or that of the destination. `None`: from
-    /// anywhere. Mail of other servers has no submitter: "".
+    /// Where a submitter's mail to `domain` comes from: as its own document says, or that of the
+    /// destination. `None`: from anywhere. Mail of other servers has no submitter: "".
     pub fn egress(&self, submitter: &str, domain: &str) -> Option<&v1::Egress> {
         let submitter = self.submitters.get(submitter);
         let own = submitter.and_then(|s| s.egress.as_ref());
@@ -401,20 +409,23 @@ impl PolicySnapshot {
         })
     }
 
-    /// The document that says what hosts for `domain` have to prove, as "Kind/name"; `None`: there is none.
+    /// The document that says what hosts for `domain` have to prove, as "Kind/name"; `None`: there
+    /// is none.
     pub fn tls_document(&self, domain: &str) -> Option<String> {
         let domain = domain.to_ascii_lowercase();
         let found = self.about(&domain).find(|d| d.tls.is_some())?;
         Some(format!("Destination/{}", found.name))
     }
 
-    /// What applies to `domain`: each part from the most specific document that has it; a served domain's route wins.
+    /// What applies to `domain`: each part from the most specific document that has it; a served
+    /// domain's route wins.
     pub fn destination(&self, domain: &str) -> Destination {
         let domain = domain.to_ascii_lowercase();
         let served = self.domains.get(&domain).and_then(|d| d.route.as_ref());
         let route = served.or_else(|| self.about(&domain).find_map(|d| d.route.as_ref()));
         let tls = self.about(&domain).find_map(|d| d.tls.as_ref());
-        // With `encrypt`, the default elsewhere, whoever answers would get the password, or be taken for a partner.
+        // With `encrypt`, the default elsewhere, whoever answers would get the password, or be
+        // taken for a partner.
         let default = || {
             let level = match route.is_some_and(|r| r.login.is_some() || r.smtps_relay) {
                 true => Level::Secure,

@@ -73,8 +73,8 @@ pub fn message_id(field: &'static str, bytes: &[u8]) -> Result<MessageId, FieldE
     MessageId::from_slice(bytes).map_err(|e| FieldError::new(field, e))
 }
 
-/// The domain of an address, lower case, as it is a key everywhere; empty without one. A quoted local part may have an "@"
-/// of its own (RFC 5321 section 4.1.2).
+/// The domain of an address, lower case, as it is a key everywhere; empty without one. A quoted
+/// local part may have an "@" of its own (RFC 5321 section 4.1.2).
 pub fn domain_of(address: &str) -> String {
     let domain = address.rsplit_once('@').map_or("", |(_, domain)| domain);
     domain.to_ascii_lowercase()
@@ -118,8 +118,8 @@ impl v1::Envelope {
 }
 
 impl v1::Reply {
-    /// Whose word it is. Relays of older versions do not say so, but their own words have no code. The status of these
-    /// tells what they are about (RFC 3463 section 3).
+    /// Whose word it is. Relays of older versions do not say so, but their own words have no code.
+    /// The status of these tells what they are about (RFC 3463 section 3).
     pub fn word_of(&self) -> Origin {
         let about = self.enhanced.split_once('.').map_or("", |(_, about)| about);
         match self.origin() {

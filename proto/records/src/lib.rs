@@ -1,5 +1,5 @@
-//! What Sealane says and stores: the messages of `proto/sealane/v1/*.proto`, generated, and their conversions to and from
-//! [`sealane_types`].
+//! What Sealane says and stores: the messages of `proto/sealane/v1/*.proto`, generated, and their
+//! conversions to and from [`sealane_types`].
 //!
 //! Pure: messages, no services. Who speaks gRPC takes them from `sealane-wire`.
 //!

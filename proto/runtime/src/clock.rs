@@ -1,11 +1,12 @@
 //! By which time a process judges.
 //!
-//! How long something took is asked of the *steady* clock, which nobody sets: leases, pauses, retries.
-//! What time of day it is (stamps of entries, ids, the end of a message's life) is asked of the *wall* clock,
-//! and one wall clock that is wrong must not decide alone: control-plane nodes tell each other, and relays, what
-//! theirs show. A process whose clock is further from the median of all that it knows than five seconds goes by
-//! the median. Of an even number the earlier of the two in the middle counts: mail that is returned later
-//! than it could be is better than mail that is returned though its time is not up.
+//! How long something took is asked of the *steady* clock, which nobody sets: leases, pauses,
+//! retries. What time of day it is (stamps of entries, ids, the end of a message's life) is asked
+//! of the *wall* clock, and one wall clock that is wrong must not decide alone: control-plane nodes
+//! tell each other, and relays, what theirs show. A process whose clock is further from the median
+//! of all that it knows than five seconds goes by the median. Of an even number the earlier of the
+//! two in the middle counts: mail that is returned later than it could be is better than mail that
+//! is returned though its time is not up.
 use crate::world;
 use std::{
     collections::BTreeMap,
@@ -77,7 +78,8 @@ impl Clock {
         self.now().wall_ms
     }
 
-    /// How far the operating system's wall clock is from what this process goes by; 0: it goes by it.
+    /// How far the operating system's wall clock is from what this process goes by; 0: it goes by
+    /// it.
     pub fn wrong_by_ms(&self) -> i64 {
         let own = i64::try_from(world::now_ms()).unwrap_or(i64::MAX);
         let off = own.saturating_sub(i64::try_from(self.wall_ms()).unwrap_or(i64::MAX));

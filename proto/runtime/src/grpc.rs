@@ -39,15 +39,17 @@ const CONNECT: Duration = Duration::from_secs(2);
 const KEEPALIVE: Duration = Duration::from_secs(5);
 const STREAM_WINDOW: u32 = 2 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
-/// The most that HTTP/2 has, for answers: what a relay does not read yet of a few bodies must not keep leases and
-/// acknowledgements from it. Memory is bounded by the windows of the streams, and bodies are paid for before they are asked for.
+/// The most that HTTP/2 has, for answers: what a relay does not read yet of a few bodies must not
+/// keep leases and acknowledgements from it. Memory is bounded by the windows of the streams, and
+/// bodies are paid for before they are asked for.
 const ANSWERS_WINDOW: u32 = (1 << 31) - 1;
 /// A body travels in few frames: each is a write of its own.
 const FRAME: u32 = 256 << 10;
 const STREAMS: u32 = 1024;
-/// Calls that a peer gave up before we came to look at them. Where a machine is short of processors, or a cut link
-/// is mended, many come at once; at h2's usual limit of 20, made against strangers, the connection would end with
-/// all that is on it: heartbeats of all groups, and so the leaderships. Peers here have certificates.
+/// Calls that a peer gave up before we came to look at them. Where a machine is short of
+/// processors, or a cut link is mended, many come at once; at h2's usual limit of 20, made against
+/// strangers, the connection would end with all that is on it: heartbeats of all groups, and so the
+/// leaderships. Peers here have certificates.
 const GIVEN_UP: usize = STREAMS as usize;
 
 /// A connection whose peer is known.
@@ -99,7 +101,8 @@ impl AsyncWrite for Peer {
     }
 }
 
-/// Serves `routes` until `stop`; callers without a certificate of this cluster or without a rule are refused.
+/// Serves `routes` until `stop`; callers without a certificate of this cluster or without a rule
+/// are refused.
 pub async fn serve(
     listener: Listener,
     routes: Routes,
@@ -215,7 +218,8 @@ fn permitted(table: AccessTable, path: &str, role: Role) -> bool {
             .any(|(p, roles)| *p == path && roles.contains(&role))
 }
 
-/// Whether the peer may make this call; and who calls, where that is one of several with the peer's certificate.
+/// Whether the peer may make this call; and who calls, where that is one of several with the peer's
+/// certificate.
 fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<Option<WorkloadId>, Status> {
     let path = request.uri().path();
     let Some(peer) = request.extensions().get::<WorkloadId>() else {
@@ -279,9 +283,10 @@ where
 
 /// A lazily connecting channel to a control-plane node at `address` (host:port).
 ///
-/// An answer may come after its call was given up and forgotten: a heartbeat's, say, from a busy machine. h2 counts each of
-/// its frames as an error of the peer, for the life of the connection, and usually ends that at the 1024th
-/// (`recv_headers`, `recv_data` and `send_reset` in its `proto/streams/streams.rs`). Peers here have certificates.
+/// An answer may come after its call was given up and forgotten: a heartbeat's, say, from a busy
+/// machine. h2 counts each of its frames as an error of the peer, for the life of the connection,
+/// and usually ends that at the 1024th (`recv_headers`, `recv_data` and `send_reset` in its
+/// `proto/streams/streams.rs`). Peers here have certificates.
 pub fn channel(address: &str, identity: &Identity) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .with_context(|| format!("address {address:?}"))?

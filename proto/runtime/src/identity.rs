@@ -128,7 +128,8 @@ impl FromStr for WorkloadId {
     }
 }
 
-/// The form of an instance's name: letters, digits, ".", "_" and "-", the first one a letter or a digit.
+/// The form of an instance's name: letters, digits, ".", "_" and "-", the first one a letter or a
+/// digit.
 pub fn check_instance(name: &str) -> Result<(), String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if name.is_empty() {
@@ -146,8 +147,8 @@ pub fn check_instance(name: &str) -> Result<(), String> {
 }
 
 impl WorkloadId {
-    /// One of several with the same certificate: `<name>/<instance>`, which no certificate can name. The one that
-    /// is called like the certificate is the workload itself.
+    /// One of several with the same certificate: `<name>/<instance>`, which no certificate can
+    /// name. The one that is called like the certificate is the workload itself.
     pub fn of_instance(&self, instance: &str) -> Result<Self, String> {
         check_instance(instance)?;
         let mut known = self.clone();
@@ -218,8 +219,9 @@ impl Certified for Material {
 }
 
 impl Material {
-    /// Certificate, key and CA bundle, in this order. What replaces `old` has to be of the same workload, and to be
-    /// valid by its own bundle: a node that nobody would speak to stays with what it has.
+    /// Certificate, key and CA bundle, in this order. What replaces `old` has to be of the same
+    /// workload, and to be valid by its own bundle: a node that nobody would speak to stays with
+    /// what it has.
     fn judge(files: &[PemFile], old: Option<&Material>) -> anyhow::Result<Self> {
         let [certificate, key, ca] = files else {
             anyhow::bail!("an identity is of three files");
@@ -262,7 +264,8 @@ impl Material {
             .with_root_certificates(roots)
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
         client.alpn_protocols = vec![b"h2".to_vec()];
-        // A resumed session proves nothing anew: every connection is with certificates that are valid now.
+        // A resumed session proves nothing anew: every connection is with certificates that are
+        // valid now.
         server.send_tls13_tickets = 0;
         client.resumption = Resumption::disabled();
         Ok(Self {
@@ -274,7 +277,8 @@ impl Material {
     }
 }
 
-/// A loaded identity. All clones change together when its files do, if somebody [keeps](Self::keep) it.
+/// A loaded identity. All clones change together when its files do, if somebody [keeps](Self::keep)
+/// it.
 #[derive(Clone)]
 pub struct Identity {
     workload: WorkloadId,

@@ -1,4 +1,5 @@
-//! Start-up shared by Sealane's processes: configuration, identity, gRPC, telemetry, probes, shutdown.
+//! Start-up shared by Sealane's processes: configuration, identity, gRPC, telemetry, probes,
+//! shutdown.
 //!
 //! Not a framework: each module is one thing that every binary needs to do in the same way.
 #![forbid(unsafe_code)]

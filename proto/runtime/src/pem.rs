@@ -53,7 +53,8 @@ impl PemFile {
         })
     }
 
-    /// The same. Why it cannot be read is said when something is wanted of it, so that other files can be used.
+    /// The same. Why it cannot be read is said when something is wanted of it, so that other files
+    /// can be used.
     pub(crate) fn read_or_fault(path: &Path) -> Self {
         Self::read(path).unwrap_or_else(|e| Self {
             path: path.to_owned(),

@@ -11,15 +11,15 @@ use std::{io, path::Path, process::ExitCode};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Half of the cores: the others are for what blocks (sync, flush, compaction, passwords) and for the
-/// kernel's network, and waking another worker costs more than most of what it would take over.
+/// Half of the cores: the others are for what blocks (sync, flush, compaction, passwords) and for
+/// the kernel's network, and waking another worker costs more than most of what it would take over.
 /// `TOKIO_WORKER_THREADS` says otherwise.
 fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |n| n.get().div_ceil(2))
 }
 
-/// Raises the soft limit on open files to the hard one: the usual 1024 are fewer than a relay has connections, or a queue
-/// files. A store that is opened later makes use of it.
+/// Raises the soft limit on open files to the hard one: the usual 1024 are fewer than a relay has
+/// connections, or a queue files. A store that is opened later makes use of it.
 fn raise_file_limit() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     if soft < hard {
@@ -28,8 +28,9 @@ fn raise_file_limit() -> io::Result<()> {
     Ok(())
 }
 
-/// Loads the configuration, with what the command line says otherwise, and runs `node` with it to its end. What
-/// fails is said on standard error; a wrong configuration ends with [`exit_code::CONFIG`] before anything else happens.
+/// Loads the configuration, with what the command line says otherwise, and runs `node` with it to
+/// its end. What fails is said on standard error; a wrong configuration ends with
+/// [`exit_code::CONFIG`] before anything else happens.
 pub fn run<C, F>(
     name: &'static str,
     file: &Path,

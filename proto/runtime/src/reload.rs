@@ -5,8 +5,9 @@
 //!                                          └ refused ──► the old ones stay; said once, counted
 //! ```
 //!
-//! What was read is compared by its contents: Kubernetes swaps a symbolic link on the way to the files, so paths are
-//! followed anew and no time of a file tells anything. Connections that are open go on with what they began with.
+//! What was read is compared by its contents: Kubernetes swaps a symbolic link on the way to the
+//! files, so paths are followed anew and no time of a file tells anything. Connections that are
+//! open go on with what they began with.
 use crate::{blocking, pem::PemFile};
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -85,10 +86,12 @@ impl CertificateFigures {
 
 /// What is made of certificate files.
 pub trait Certified: Send + Sync + 'static {
-    /// The certificates in it, by names of a closed set, and when each ends, seconds since the epoch.
+    /// The certificates in it, by names of a closed set, and when each ends, seconds since the
+    /// epoch.
     fn ends(&self) -> Vec<(&'static str, i64)>;
 
-    /// Whether everything that the files hold now is in it. If not, they are judged again at every look.
+    /// Whether everything that the files hold now is in it. If not, they are judged again at every
+    /// look.
     fn is_whole(&self) -> bool {
         true
     }
@@ -133,7 +136,8 @@ impl<T> fmt::Debug for Live<T> {
 }
 
 impl<T: Certified> Live<T> {
-    /// Reads the files; `judge` gets them in their order, and what is in use if that is to be replaced.
+    /// Reads the files; `judge` gets them in their order, and what is in use if that is to be
+    /// replaced.
     pub fn load(
         name: &'static str,
         files: Vec<PathBuf>,

@@ -124,9 +124,9 @@ impl Dealer {
         }
     }
 
-    /// Answers a holder, one grant per question in their order. `None`: a question with this number or
-    /// a later one was answered before, so this one says nothing any more. `holder` is one run of one
-    /// process; `sequence` grows with every question of it.
+    /// Answers a holder, one grant per question in their order. `None`: a question with this number
+    /// or a later one was answered before, so this one says nothing any more. `holder` is one run
+    /// of one process; `sequence` grows with every question of it.
     pub fn answer<'a>(
         &mut self,
         holder: &str,

@@ -6,22 +6,23 @@
 //!   places, tokens ◀── Grant: places, tokens ─────   one table per destination
 //! ```
 //!
-//! Pure: time is an argument, in milliseconds of any monotonic clock; the two ends never compare clocks.
+//! Pure: time is an argument, in milliseconds of any monotonic clock; the two ends never compare
+//! clocks.
 //!
 //! **Places** (connections) are held. A holder has what its last answer said, for [`VALID_MS`] from
-//! before it asked. The dealer counts for it the larger of what the holder said it holds and what it
-//! was answered, until the holder says less or was silent for the dealer's `hold_ms`, which is longer.
-//! A place goes to another holder only after it was counted out for the first one.
+//! before it asked. The dealer counts for it the larger of what the holder said it holds and what
+//! it was answered, until the holder says less or was silent for the dealer's `hold_ms`, which is
+//! longer. A place goes to another holder only after it was counted out for the first one.
 //!
-//! **Tokens** (messages and connections per minute) are spent: a [`Bucket`] at the dealer makes them,
-//! a holder has [`TOKENS_VALID_MS`] to use one.
+//! **Tokens** (messages and connections per minute) are spent: a [`Bucket`] at the dealer makes
+//! them, a holder has [`TOKENS_VALID_MS`] to use one.
 //!
 //! A new dealer knows nothing of its predecessor's answers. For `hold_ms` it confirms what holders
 //! say they have and gives nothing; its buckets begin empty.
 //!
-//! Invariants, at every moment and whatever is lost, late or dead: the places that holders have do not
-//! exceed the limit in sum; the tokens used within a time do not exceed rate × (time + 3 s) + 1 in sum.
-//! And whoever has need gets its turn, though there be fewer places than holders.
+//! Invariants, at every moment and whatever is lost, late or dead: the places that holders have do
+//! not exceed the limit in sum; the tokens used within a time do not exceed rate × (time + 3 s) + 1
+//! in sum. And whoever has need gets its turn, though there be fewer places than holders.
 #![forbid(unsafe_code)]
 
 mod bucket;
@@ -74,8 +75,8 @@ pub struct PerKind {
     pub connections: u32,
     /// Messages that begin at the destination.
     pub messages: u32,
-    /// Messages that are handed to relays: at the rate of those that begin, so that what cannot begin
-    /// yet waits in the queue and not in a relay.
+    /// Messages that are handed to relays: at the rate of those that begin, so that what cannot
+    /// begin yet waits in the queue and not in a relay.
     pub leases: u32,
 }
 

@@ -10,9 +10,9 @@ pub(crate) struct Part {
 /// Divides `limit` by need. The sum is at most the limit, and nobody with need is left out if there
 /// are enough places for all of them.
 ///
-/// If all needs fit, each is met, open connections are kept as far as there is room, and half of what
-/// is left is handed out, so that a growing need is met without a question; the other half is for
-/// holders to come. If they do not fit, one each, the rest in proportion to the needs.
+/// If all needs fit, each is met, open connections are kept as far as there is room, and half of
+/// what is left is handed out, so that a growing need is met without a question; the other half is
+/// for holders to come. If they do not fit, one each, the rest in proportion to the needs.
 pub(crate) fn split(limit: u32, parts: &[Part]) -> Vec<u32> {
     let needs: u64 = parts.iter().map(|p| u64::from(p.needs)).sum();
     if needs <= u64::from(limit) {

@@ -1,4 +1,5 @@
-//! Both ends and a bad network: whatever happens, the limits hold in sum; when it stops, everybody is served.
+//! Both ends and a bad network: whatever happens, the limits hold in sum; when it stops, everybody
+//! is served.
 use crate::{Ask, Dealer, Grant, Kind, Limit, Need, PerKind, RENEW_MS, Share, Timing, VALID_MS};
 use proptest::prelude::*;
 
@@ -328,8 +329,9 @@ fn places(connections: u32) -> Limit {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
-    /// Lost, late and repeated answers, dead holders, two dealers at a time: the sum holds at every step.
-    /// When the network is well again, every holder with need gets its turn, and the places all come back.
+    /// Lost, late and repeated answers, dead holders, two dealers at a time: the sum holds at every
+    /// step. When the network is well again, every holder with need gets its turn, and the places
+    /// all come back.
     #[test]
     fn places_never_exceed_the_limit_and_everybody_gets_a_turn(seed in any::<u64>(), limit in 1u32..8, holders in 1u64..7) {
         let mut w = World::new(seed, places(limit), holders);

@@ -14,8 +14,8 @@ pub struct AddressError(pub &'static str);
 pub struct DomainName(String);
 
 impl DomainName {
-    /// At most 255 octets, labels of 1..=63 letters, digits, hyphens (not at the ends) and, as seen in the wild,
-    /// underscores; or `[...]` with an IPv4 address or `IPv6:` and an address.
+    /// At most 255 octets, labels of 1..=63 letters, digits, hyphens (not at the ends) and, as seen
+    /// in the wild, underscores; or `[...]` with an IPv4 address or `IPv6:` and an address.
     pub fn parse(s: &str) -> Result<Self, AddressError> {
         if let Some(inner) = s.strip_prefix('[').and_then(|s| s.strip_suffix(']')) {
             let ok = match inner.get(..5) {
@@ -74,8 +74,8 @@ impl fmt::Display for DomainName {
     }
 }
 
-/// `local-part@domain`, or bare `postmaster`. The local part is kept exactly as given, quotes included.
-/// Addresses are equal if they differ in the letter case of the domain only.
+/// `local-part@domain`, or bare `postmaster`. The local part is kept exactly as given, quotes
+/// included. Addresses are equal if they differ in the letter case of the domain only.
 #[derive(Debug, Clone)]
 pub struct Mailbox {
     local: String,
@@ -98,14 +98,17 @@ impl Hash for Mailbox {
 }
 
 impl Mailbox {
-    /// Octets of the longest address that is taken. Its local part may be as long as fits: the 64 octets of RFC 5321 section
-    /// 4.5.3.1.1 are the least that everybody takes, and forwarders and mailing lists write whole addresses into theirs.
+    /// Octets of the longest address that is taken. Its local part may be as long as fits: the 64
+    /// octets of RFC 5321 section 4.5.3.1.1 are the least that everybody takes, and forwarders and
+    /// mailing lists write whole addresses into theirs.
     pub const LONGEST: usize = 320;
 
-    /// Parses the inside of `<...>`. Source routes (`@a:b@c`) are refused; `%` and `!` are ordinary characters.
+    /// Parses the inside of `<...>`. Source routes (`@a:b@c`) are refused; `%` and `!` are ordinary
+    /// characters.
     ///
-    /// Characters that are not ASCII are taken (RFC 6531 section 3.3); whether a session may use them is not decided here.
-    /// A domain in another script gets the form that DNS has, in which every host takes it.
+    /// Characters that are not ASCII are taken (RFC 6531 section 3.3); whether a session may use
+    /// them is not decided here. A domain in another script gets the form that DNS has, in which
+    /// every host takes it.
     pub fn parse(s: &str) -> Result<Self, AddressError> {
         if s.len() > Self::LONGEST {
             return Err(AddressError("address too long"));
@@ -183,8 +186,9 @@ impl Mailbox {
             }
         }
     }
-    /// Whether the local part is quoted or has only characters of atoms, and dots anywhere. Others may mean something
-    /// where an address stands among other text: a comma in a list, a parenthesis in a header field.
+    /// Whether the local part is quoted or has only characters of atoms, and dots anywhere. Others
+    /// may mean something where an address stands among other text: a comma in a list, a
+    /// parenthesis in a header field.
     pub fn is_plain(&self) -> bool {
         let is_plain = |b: u8| !b.is_ascii() || is_atext(b) || b == b'.';
         self.local.starts_with('"') || self.local.bytes().all(is_plain)
@@ -195,14 +199,16 @@ impl Mailbox {
     }
 }
 
-/// What a local part may have without quotes. Only its own host knows what it means (RFC 5321 section 2.3.11), and real ones
-/// do not keep to the grammar. What could end the path, or quote its end, is not taken.
+/// What a local part may have without quotes. Only its own host knows what it means (RFC 5321
+/// section 2.3.11), and real ones do not keep to the grammar. What could end the path, or quote its
+/// end, is not taken.
 fn is_unquoted(b: u8) -> bool {
     !b.is_ascii() || b.is_ascii_graphic() && !br#"<>@"\"#.contains(&b)
 }
 
-/// Characters beyond ASCII that nobody sees, or that change what others see: in a log or a report an address would look like
-/// another one. The joiners U+200C and U+200D belong to words of some languages.
+/// Characters beyond ASCII that nobody sees, or that change what others see: in a log or a report
+/// an address would look like another one. The joiners U+200C and U+200D belong to words of some
+/// languages.
 fn is_hidden(c: char) -> bool {
     let odd = matches!(
         c,

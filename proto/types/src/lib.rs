@@ -1,7 +1,7 @@
 //! The domain vocabulary of Sealane: ids, addresses, replies, TLS facts.
 //!
-//! Pure: no tokio, no socket, no clock, no randomness, no protobuf. A value of these types is valid;
-//! text from outside is parsed once, here.
+//! Pure: no tokio, no socket, no clock, no randomness, no protobuf. A value of these types is
+//! valid; text from outside is parsed once, here.
 #![forbid(unsafe_code)]
 
 mod address;
@@ -24,6 +24,6 @@ pub use tls::{TlsFacts, TraceContext};
 pub const MAX_RECIPIENTS: usize = 10_000;
 /// A login that would wait longer until it is checked is turned away for now, in milliseconds.
 pub const LONGEST_LOGIN_WAIT_MS: u64 = 30_000;
-/// Bodies above this travel and replicate in chunks of at most this many octets. The same in every version: whoever
-/// applies a log entry refuses longer ones.
+/// Bodies above this travel and replicate in chunks of at most this many octets. The same in every
+/// version: whoever applies a log entry refuses longer ones.
 pub const CHUNK_SIZE: usize = 1 << 20;

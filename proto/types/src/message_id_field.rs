@@ -4,8 +4,8 @@ use crate::sanitize;
 /// Octets that are kept of it.
 const MAX: usize = 255;
 
-/// What a Message-ID field names, as relays record it and administrators ask for it: without white space, comments and angle
-/// brackets, printable ASCII, at most 255 octets.
+/// What a Message-ID field names, as relays record it and administrators ask for it: without white
+/// space, comments and angle brackets, printable ASCII, at most 255 octets.
 pub fn message_id_field(value: &[u8]) -> String {
     let open = value.iter().position(|b| *b == b'<').map(|n| n + 1);
     let inner = &value[open.unwrap_or(0)..];

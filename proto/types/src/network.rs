@@ -6,7 +6,8 @@ use std::{
     str::FromStr,
 };
 
-/// Addresses that share a prefix: `192.0.2.0/24`, `2001:db8::/32`. IPv4 addresses inside of IPv6 ones are IPv4.
+/// Addresses that share a prefix: `192.0.2.0/24`, `2001:db8::/32`. IPv4 addresses inside of IPv6
+/// ones are IPv4.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Network {
     base: IpAddr,

@@ -9,7 +9,8 @@ const NEVER: u32 = 1;
 const SUCCESS: u32 = 2;
 const FAILURE: u32 = 4;
 const DELAY: u32 = 8;
-/// Nothing was given, to a relay that knows notices of delay. Mail that older ones accepted has no bit at all.
+/// Nothing was given, to a relay that knows notices of delay. Mail that older ones accepted has no
+/// bit at all.
 const UNSAID: u32 = 16;
 
 /// As they are spelt, in the order in which they are written.

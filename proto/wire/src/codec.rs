@@ -1,4 +1,5 @@
-//! How messages become octets: as tonic does it, but into a buffer that is long enough from the start.
+//! How messages become octets: as tonic does it, but into a buffer that is long enough from the
+//! start.
 //!
 //! A buffer that grows copies what it has each time, and entries of the log with mail are long.
 use prost::Message;

@@ -27,7 +27,8 @@ impl Document<'_> {
         self.line
     }
 
-    /// What stands behind a key of its own on one line. For messages about a document that cannot be read.
+    /// What stands behind a key of its own on one line. For messages about a document that cannot
+    /// be read.
     pub fn glimpse(&self, key: &str) -> Option<&str> {
         let values = self.text.lines().filter_map(|line| {
             let value = line.strip_prefix(key)?.strip_prefix(": ")?;

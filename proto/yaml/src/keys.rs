@@ -27,7 +27,8 @@ fn indent(line: &str) -> usize {
     line.len() - line.trim_start().len()
 }
 
-/// The line, from 1, of a dotted `field`: that of its first key, then from there on that of the next one, as far as they stand.
+/// The line, from 1, of a dotted `field`: that of its first key, then from there on that of the
+/// next one, as far as they stand.
 pub fn line_of(text: &str, field: &str) -> Option<u64> {
     let mut found = None;
     for name in field.split('.') {
@@ -45,7 +46,8 @@ pub fn line_of(text: &str, field: &str) -> Option<u64> {
     found.map(|n| n as u64 + 1)
 }
 
-/// The key whose value stands at a position, both from 1: on that line, or above it where the line begins further in.
+/// The key whose value stands at a position, both from 1: on that line, or above it where the line
+/// begins further in.
 pub(crate) fn field_at(text: &str, line: u64, column: u64) -> Option<String> {
     let (line, column) = (usize::try_from(line).ok()?, usize::try_from(column).ok()?);
     let mut above: Vec<&str> = text.lines().take(line).collect();

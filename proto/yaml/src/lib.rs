@@ -1,4 +1,5 @@
-//! YAML that people write: files as editors save them, errors with line, field and way out, sizes and lengths of time with units.
+//! YAML that people write: files as editors save them, errors with line, field and way out, sizes
+//! and lengths of time with units.
 #![forbid(unsafe_code)]
 
 mod documents;

@@ -35,7 +35,8 @@ pub(crate) fn begins(line: &[u8]) -> Option<&'static str> {
         .find(|label| is_mark(line, "BEGIN", label))
 }
 
-/// The octets of all blocks with this label (RFC 9580 section 6.2). The checksum says nothing that matters here.
+/// The octets of all blocks with this label (RFC 9580 section 6.2). The checksum says nothing that
+/// matters here.
 pub(crate) fn decode(text: &[u8], label: &str) -> Option<Vec<Vec<u8>>> {
     let mut blocks = Vec::new();
     let mut lines = lines(text);

@@ -1,5 +1,5 @@
-//! Reads BER (X.690). Mail programs write CMS objects in one pass, with lengths that are not known in advance, so DER alone
-//! is not enough (RFC 5652 section 2).
+//! Reads BER (X.690). Mail programs write CMS objects in one pass, with lengths that are not known
+//! in advance, so DER alone is not enough (RFC 5652 section 2).
 use std::borrow::Cow;
 
 /// Levels of one object. Those of certificates and signatures are below 20.
@@ -190,8 +190,8 @@ fn head(tag: u8, length: usize) -> Vec<u8> {
     out
 }
 
-/// The beginning of a value that has `front` in it, and `more` octets behind that. Long contents are not copied for each value
-/// around them.
+/// The beginning of a value that has `front` in it, and `more` octets behind that. Long contents
+/// are not copied for each value around them.
 pub(crate) fn begin(tag: u8, front: &[u8], more: usize) -> Vec<u8> {
     let mut out = head(tag, front.len() + more);
     out.extend_from_slice(front);
@@ -210,7 +210,8 @@ pub(crate) fn encode_number(octets: &[u8]) -> Vec<u8> {
     encode(INTEGER, &content)
 }
 
-/// A time in DER, from seconds since 1970 (RFC 5652 section 11.3): with two digits for years before 2050.
+/// A time in DER, from seconds since 1970 (RFC 5652 section 11.3): with two digits for years
+/// before 2050.
 pub(crate) fn encode_time(seconds: u64) -> Vec<u8> {
     const UTC_TIME: u8 = 0x17;
     const GENERALIZED_TIME: u8 = 0x18;

@@ -11,7 +11,8 @@ use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude
 /// Certificates that a message may bring; chains have about five.
 const MOST: usize = 50;
 
-/// For mail, or for everything (RFC 8550 section 4.4.4). Without the extension a certificate is for everything, too.
+/// For mail, or for everything (RFC 8550 section 4.4.4). Without the extension a certificate is for
+/// everything, too.
 struct ForMail;
 
 const FOR_MAIL: [&[usize]; 2] = [&[1, 3, 6, 1, 5, 5, 7, 3, 4], &[2, 5, 29, 37, 0]];
@@ -33,7 +34,8 @@ impl ExtendedKeyUsageValidator for ForMail {
     }
 }
 
-/// Judges the owner of a certificate whose signature holds. `others` came with it; `sender` is the address in From.
+/// Judges the owner of a certificate whose signature holds. `others` came with it; `sender` is the
+/// address in From.
 pub(crate) fn judge(
     certificate: &[u8],
     others: &[&[u8]],
@@ -93,7 +95,8 @@ pub(crate) fn judge(
     }
 }
 
-/// Whether a trusted issuer vouches for the certificate now; with the list of revoked ones that was looked into.
+/// Whether a trusted issuer vouches for the certificate now; with the list of revoked ones that was
+/// looked into.
 fn path<'a>(
     certificate: &[u8],
     parsed: &X509Certificate<'_>,
@@ -204,7 +207,8 @@ pub(crate) fn names(certificate: &X509Certificate<'_>) -> Vec<String> {
     out
 }
 
-/// Whether keys may be agreed on with its owner, to encrypt for him. Without the extension they may.
+/// Whether keys may be agreed on with its owner, to encrypt for him. Without the extension they
+/// may.
 pub(crate) fn may_agree(certificate: &[u8]) -> bool {
     X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| {
         let usage = parsed.key_usage();

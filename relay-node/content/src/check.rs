@@ -9,13 +9,15 @@ use crate::{
 };
 use std::borrow::Cow;
 
-/// Layers around each other that are looked into: a signature around encryption around a signature has three.
+/// Layers around each other that are looked into: a signature around encryption around a signature
+/// has three.
 const LAYERS: usize = 4;
 /// Parts that are searched for one that is protected, and how deep they may lie.
 const PARTS: usize = 10_000;
 const DEPTH: usize = 50;
 
-/// What protects `message`, whose lines end in CRLF, at `now` (seconds since 1970). Empty: nothing that is known.
+/// What protects `message`, whose lines end in CRLF, at `now` (seconds since 1970). Empty: nothing
+/// that is known.
 ///
 /// Only the outermost signature counts. Encryption inside of it counts, too.
 pub fn check(message: &[u8], trust: &Trust, now: u64) -> Vec<Finding> {
@@ -56,7 +58,8 @@ pub fn check(message: &[u8], trust: &Trust, now: u64) -> Vec<Finding> {
     vec![first]
 }
 
-/// What a person reads first: the plain text of the content, and only what is signed where a signature is around it.
+/// What a person reads first: the plain text of the content, and only what is signed where a
+/// signature is around it.
 pub fn readable_text(message: &[u8]) -> Option<String> {
     match outermost(message) {
         Layer::Open(_, content) => plain(&Entity::parse(&content), 0),
@@ -180,8 +183,9 @@ fn ends(text: &[u8], label: &str) -> bool {
             .is_some_and(|line| armor::is_mark(line, "END", label))
 }
 
-/// The two parts of a `multipart/signed` or `multipart/encrypted` (RFC 1847). Neither may be encoded as a whole (RFC 2045
-/// section 6.4): some programs would decode it, and show something else.
+/// The two parts of a `multipart/signed` or `multipart/encrypted` (RFC 1847). Neither may be
+/// encoded as a whole (RFC 2045 section 6.4): some programs would decode it, and show something
+/// else.
 pub(crate) fn two_parts<'a>(
     entity: &Entity<'a>,
     content_type: &ContentType,

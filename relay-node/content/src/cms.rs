@@ -172,7 +172,8 @@ impl Signer<'_> {
             let same_issuer = id.expect(ber::SEQUENCE)?.whole == issuer.whole;
             return Ok(same_issuer && id.expect(ber::INTEGER)?.content == serial.content);
         }
-        // Validity, subject and key; then the extensions, where subjectKeyIdentifier (2.5.29.14) is.
+        // Validity, subject and key; then the extensions, where subjectKeyIdentifier (2.5.29.14)
+        // is.
         for _ in 0..3 {
             body.expect(ber::SEQUENCE)?;
         }
@@ -195,8 +196,8 @@ impl Signer<'_> {
         Ok(false)
     }
 
-    /// How its key was used; RSA without a padding in its name has that of PKCS #1. `None`: PSS with a salt that is not as
-    /// long as the digest, which RFC 4056 section 3 asks for.
+    /// How its key was used; RSA without a padding in its name has that of PKCS #1. `None`: PSS
+    /// with a salt that is not as long as the digest, which RFC 4056 section 3 asks for.
     pub(crate) fn padding(&self, hash: Hash) -> Result<Option<Padding>, Malformed> {
         let mut algorithm = self.algorithm.inside();
         if algorithm.expect(ber::OBJECT_ID)?.content != oid::RSA_PSS {
@@ -223,7 +224,8 @@ pub(crate) enum Covered<'a> {
     Changed,
 }
 
-/// The signed attributes, if they belong to `content`; without them the content itself (RFC 5652 section 5.4).
+/// The signed attributes, if they belong to `content`; without them the content itself (RFC 5652
+/// section 5.4).
 pub(crate) fn covered<'c>(
     data: &SignedData<'_>,
     signer: &Signer<'_>,

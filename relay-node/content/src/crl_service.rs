@@ -1,4 +1,5 @@
-//! Requests for lists of revoked certificates by mail, and the answer (RFC 1424 sections 3.5 and 3.6, RFC 1421 section 4.6).
+//! Requests for lists of revoked certificates by mail, and the answer (RFC 1424 sections 3.5 and
+//! 3.6, RFC 1421 section 4.6).
 use crate::{
     Trust,
     armor::{self, PRIVACY_ENHANCED},
@@ -14,8 +15,8 @@ const MOST_ISSUERS: usize = 20;
 /// Certificates that lead from an issuer to a root.
 const LONGEST_PATH: usize = 10;
 
-/// The text that answers `message`; `None` if it is no such request, or no person wrote it (RFC 3834 section 2). Issuers
-/// without a list are left out.
+/// The text that answers `message`; `None` if it is no such request, or no person wrote it (RFC
+/// 3834 section 2). Issuers without a list are left out.
 pub fn answer_revocation_request(message: &[u8], trust: &Trust) -> Option<String> {
     let message = Entity::parse(message);
     let by_program = |value: &String| !value.eq_ignore_ascii_case("no");
@@ -95,7 +96,8 @@ fn path<'a>(issuer: &[u8], trust: &'a Trust) -> Vec<&'a [u8]> {
     path
 }
 
-/// RFC 1421 section 4.3.2.4: lines of 64 characters; those that continue a field begin with a blank.
+/// RFC 1421 section 4.3.2.4: lines of 64 characters; those that continue a field begin with a
+/// blank.
 fn push_field(out: &mut String, name: &str, octets: &[u8]) {
     out.push_str(name);
     out.push_str(":\r\n");

@@ -21,8 +21,9 @@ pub(crate) fn day(at: i64) -> String {
     )
 }
 
-/// What in a text with PEM blocks or OpenPGP keys is expired at `now` (seconds since 1970), or will be within 30 days. Lists
-/// of revoked certificates live for days, so only those that are expired. What cannot be read is left out.
+/// What in a text with PEM blocks or OpenPGP keys is expired at `now` (seconds since 1970), or will
+/// be within 30 days. Lists of revoked certificates live for days, so only those that are expired.
+/// What cannot be read is left out.
 pub fn expiring(pem: &[u8], now: u64) -> Vec<String> {
     let now = i64::try_from(now).unwrap_or(i64::MAX);
     let pem = &*text(pem);

@@ -8,7 +8,8 @@ pub(crate) enum Hash {
     Sha256,
     Sha384,
     Sha512,
-    /// Others can make another content with the same digest, or nobody uses it: it proves nothing here.
+    /// Others can make another content with the same digest, or nobody uses it: it proves nothing
+    /// here.
     Refused(&'static str),
 }
 

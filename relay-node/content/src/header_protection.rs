@@ -1,12 +1,14 @@
 //! Header fields inside of the signed content (RFC 9788): then a signature covers them, too.
 use crate::mime::Entity;
 
-/// Fields that tell readers whom and what a message is about. Others are changed on the way for good reasons.
+/// Fields that tell readers whom and what a message is about. Others are changed on the way for
+/// good reasons.
 const COMPARED: [&str; 4] = ["From", "To", "Cc", "Subject"];
 /// Hosts on the way add these where they are missing (RFC 6409 section 8).
 const ADDED: [&str; 2] = ["Date", "Message-ID"];
 
-/// `None` if the content brings no header fields; else the first one that differs from what the message shows.
+/// `None` if the content brings no header fields; else the first one that differs from what the
+/// message shows.
 pub(crate) fn compare(
     message: &Entity<'_>,
     content: &Entity<'_>,

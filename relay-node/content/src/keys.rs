@@ -113,7 +113,8 @@ impl PublicKey {
         }
     }
 
-    /// The same over a content that was digested in pieces. With Ed25519 the digest is what is signed.
+    /// The same over a content that was digested in pieces. With Ed25519 the digest is what is
+    /// signed.
     pub(crate) fn verify_digest(&self, hash: Hash, digest: &Digest, signature: &[u8]) -> Checked {
         match self.algorithm(hash, Padding::Pkcs1) {
             Err(why) => Checked::Refused(why),

@@ -1,5 +1,5 @@
-//! Signatures of 1993: RSA of any length over MD2 or MD5 (RFC 1423 section 4.1.1). They can be checked, and prove nothing
-//! any more.
+//! Signatures of 1993: RSA of any length over MD2 or MD5 (RFC 1423 section 4.1.1). They can be
+//! checked, and prove nothing any more.
 use crate::{ber, keys::PublicKey, oid};
 use md5::{Digest, Md5};
 use num_bigint::BigUint;

@@ -1,10 +1,12 @@
-//! What protects the content of a message: S/MIME (RFC 8551), OpenPGP (RFC 9580, RFC 3156) and PEM (RFC 1421).
+//! What protects the content of a message: S/MIME (RFC 8551), OpenPGP (RFC 9580, RFC 3156) and PEM
+//! (RFC 1421).
 //!
-//! Pure: the octets of the message, what is trusted and the time are arguments. Everything is read in place and nothing
-//! is encoded again, because a signature covers octets. Only a layer around the whole body counts: text beside a signed
-//! part would look signed, too.
+//! Pure: the octets of the message, what is trusted and the time are arguments. Everything is read
+//! in place and nothing is encoded again, because a signature covers octets. Only a layer around
+//! the whole body counts: text beside a signed part would look signed, too.
 //!
-//! Entry points: [`check`] with [`Trust`]; [`sign`], [`encrypt`] and [`decrypt`] for a domain that wants it.
+//! Entry points: [`check`] with [`Trust`]; [`sign`], [`encrypt`] and [`decrypt`] for a domain that
+//! wants it.
 #![forbid(unsafe_code)]
 
 mod address;
@@ -201,8 +203,9 @@ impl Signature {
         }
     }
 
-    /// Of several over the same content: one that is broken spoils all, because programs differ in which one they show.
-    /// Otherwise the best one counts: signers add a second one with a newer algorithm.
+    /// Of several over the same content: one that is broken spoils all, because programs differ in
+    /// which one they show. Otherwise the best one counts: signers add a second one with a newer
+    /// algorithm.
     fn all(signatures: Vec<Signature>) -> Option<Signature> {
         let worth = |s: &Signature| match s.result {
             Signed::Fail => 5,

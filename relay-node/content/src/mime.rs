@@ -1,4 +1,5 @@
-//! A view of a message as it stands there: header fields, content type, parts (RFC 5322, RFC 2045, RFC 2046).
+//! A view of a message as it stands there: header fields, content type, parts (RFC 5322, RFC 2045,
+//! RFC 2046).
 use crate::base64;
 use memchr::memmem;
 use std::borrow::Cow;
@@ -95,8 +96,8 @@ impl<'a> Entity<'a> {
         }
     }
 
-    /// The parts between lines with `boundary` (RFC 2046 section 5.1.1). `None`: there is no last line of them, or too
-    /// many parts.
+    /// The parts between lines with `boundary` (RFC 2046 section 5.1.1). `None`: there is no last
+    /// line of them, or too many parts.
     pub(crate) fn parts(&self, boundary: &str) -> Option<Vec<&'a [u8]>> {
         let delimiter = format!("--{boundary}");
         let delimiter = delimiter.as_bytes();
@@ -209,7 +210,8 @@ impl ContentType {
 struct Tokens<'a>(&'a str);
 
 impl Tokens<'_> {
-    /// The text up to one of `ends`, which goes: without comments, blanks outside of quotes, and the quotes.
+    /// The text up to one of `ends`, which goes: without comments, blanks outside of quotes, and
+    /// the quotes.
     fn until(&mut self, ends: &str) -> (String, Option<char>) {
         let mut out = String::new();
         let (mut quoted, mut comments, mut escaped) = (false, 0u32, false);

@@ -1,6 +1,7 @@
 //! Object identifiers, as they stand in DER.
 
-// 1.2.840.113549.1.7 and 1.2.840.113549.1.9.16.1: what a CMS object is (RFC 5652, RFC 5083, RFC 3274).
+// 1.2.840.113549.1.7 and 1.2.840.113549.1.9.16.1: what a CMS object is (RFC 5652, RFC 5083, RFC
+// 3274).
 pub(crate) const DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
 pub(crate) const SIGNED_DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x02";
 pub(crate) const ENVELOPED_DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x03";
@@ -35,7 +36,8 @@ pub(crate) const P256: &[u8] = b"\x2a\x86\x48\xce\x3d\x03\x01\x07";
 pub(crate) const P384: &[u8] = b"\x2b\x81\x04\x00\x22";
 pub(crate) const P521: &[u8] = b"\x2b\x81\x04\x00\x23";
 
-/// 1.3.132.1.11: key agreement with SHA-2, of which the next octet says the length (RFC 5753 section 7.1.4).
+/// 1.3.132.1.11: key agreement with SHA-2, of which the next octet says the length (RFC 5753
+/// section 7.1.4).
 pub(crate) const ECDH: &[u8] = b"\x2b\x81\x04\x01\x0b";
 /// 1.3.133.16.840.63.0.2: the same with SHA-1, the default of many programs.
 pub(crate) const ECDH_SHA1: &[u8] = b"\x2b\x81\x05\x10\x86\x48\x3f\x00\x02";

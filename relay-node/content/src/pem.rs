@@ -1,8 +1,8 @@
 //! Privacy-Enhanced Mail (RFC 1421), with the algorithms of today beside those of 1993.
 //!
-//! RFC 1423 leaves room for other algorithms. These are understood: `SHA256`, `SHA384` and `SHA512` with `RSA`,
-//! `ECDSA-P256` or `ED25519`, and `AES-256-GCM`. Certificates lead to the roots that are trusted, and not to the one root
-//! of RFC 1422, which never came to be.
+//! RFC 1423 leaves room for other algorithms. These are understood: `SHA256`, `SHA384` and `SHA512`
+//! with `RSA`, `ECDSA-P256` or `ED25519`, and `AES-256-GCM`. Certificates lead to the roots that
+//! are trusted, and not to the one root of RFC 1422, which never came to be.
 use crate::{
     Encrypted, Finding, Kind, Signature, Signed,
     armor::{self, PRIVACY_ENHANCED},
@@ -13,7 +13,8 @@ use crate::{
     smime::{self, Context},
 };
 
-/// Field names and values without white space, in their order: a field belongs to the originator or recipient before it.
+/// Field names and values without white space, in their order: a field belongs to the originator or
+/// recipient before it.
 pub(crate) struct Message {
     fields: Vec<(String, String)>,
     text: Vec<u8>,

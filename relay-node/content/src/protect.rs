@@ -72,7 +72,8 @@ fn body(certificate: &[u8]) -> Result<Reader<'_>, Malformed> {
     Ok(whole.inside().expect(ber::SEQUENCE)?.inside())
 }
 
-/// Fields about the message, and the part that is protected: fields about the content, and the body.
+/// Fields about the message, and the part that is protected: fields about the content, and the
+/// body.
 struct Split {
     message: Vec<u8>,
     content: Vec<u8>,
@@ -111,7 +112,8 @@ fn split(message: &[u8]) -> Split {
     out
 }
 
-/// The field that comes anew, those that hosts on the way write, and those that others must not see.
+/// The field that comes anew, those that hosts on the way write, and those that others must not
+/// see.
 const NOT_REPEATED: [&str; 8] = [
     "MIME-Version",
     "Received",
@@ -124,8 +126,9 @@ const NOT_REPEATED: [&str; 8] = [
 ];
 
 impl Split {
-    /// Repeats the fields about the message inside, so that a signature covers them, too (RFC 9788 section 2). Not where
-    /// the type of the content can be read in several ways: the mark would have no place.
+    /// Repeats the fields about the message inside, so that a signature covers them, too (RFC 9788
+    /// section 2). Not where the type of the content can be read in several ways: the mark would
+    /// have no place.
     fn protect_header(&mut self) {
         if Entity::parse(&self.content).all("content-type").len() != 1 {
             return;
@@ -204,8 +207,9 @@ pub(crate) fn push_base64(out: &mut Vec<u8>, octets: &[u8]) {
     }
 }
 
-/// The message with a signature beside its content (RFC 8551 section 3.5.3), which stays readable for everybody. Its header
-/// is signed, too. The message should have lines of 7 bits, or a host on the way may break the signature. `now` is in seconds since 1970.
+/// The message with a signature beside its content (RFC 8551 section 3.5.3), which stays readable
+/// for everybody. Its header is signed, too. The message should have lines of 7 bits, or a host on
+/// the way may break the signature. `now` is in seconds since 1970.
 pub fn sign(message: &[u8], key: &SigningKey, now: u64) -> Result<Vec<u8>, ProtectError> {
     let mut split = split(message);
     split.protect_header();
@@ -217,8 +221,8 @@ pub fn sign(message: &[u8], key: &SigningKey, now: u64) -> Result<Vec<u8>, Prote
     Ok(split.beside(kind, key.digest_name(), &signature))
 }
 
-/// The message with content that only the owners of these certificates can read (RFC 8551 section 3.3). Fields about the
-/// message, such as its subject, stay readable.
+/// The message with content that only the owners of these certificates can read (RFC 8551 section
+/// 3.3). Fields about the message, such as its subject, stay readable.
 pub fn encrypt(message: &[u8], certificates: &[&[u8]]) -> Result<Vec<u8>, ProtectError> {
     let Split {
         mut message,

@@ -2,8 +2,9 @@
 use memchr::memchr_iter;
 use std::borrow::Cow;
 
-/// The octets that were sent, from a file: CRLF where the file has LF, without a byte order mark and without the line
-/// that separates messages in a mailbox file. Signatures are made over CRLF (RFC 8551 section 3.1.1).
+/// The octets that were sent, from a file: CRLF where the file has LF, without a byte order mark
+/// and without the line that separates messages in a mailbox file. Signatures are made over CRLF
+/// (RFC 8551 section 3.1.1).
 pub fn as_sent(file: &[u8]) -> Cow<'_, [u8]> {
     match text(file) {
         Cow::Borrowed(file) => with_crlf(file),
@@ -11,7 +12,8 @@ pub fn as_sent(file: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// A text without a byte order mark, and in UTF-8: PowerShell writes the output of programs as UTF-16.
+/// A text without a byte order mark, and in UTF-8: PowerShell writes the output of programs as
+/// UTF-16.
 pub(crate) fn text(file: &[u8]) -> Cow<'_, [u8]> {
     let units = |octets: &[u8], read: fn([u8; 2]) -> u16| {
         let units = octets.chunks_exact(2).map(|two| read([two[0], two[1]]));

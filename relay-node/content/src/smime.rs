@@ -28,7 +28,8 @@ pub(crate) fn detached(content: &[u8], object: Option<&[u8]>, context: Context<'
     }
 }
 
-/// `application/pkcs7-mime`: the content is in the object. Gives it, too, if it can be read by everybody.
+/// `application/pkcs7-mime`: the content is in the object. Gives it, too, if it can be read by
+/// everybody.
 pub(crate) fn opaque(object: Option<&[u8]>, context: Context<'_>) -> (Finding, Option<Vec<u8>>) {
     let broken = |why: &str| Finding::signed(Kind::Smime, Signature::new(Signed::Permerror, why));
     let Some(Ok(object)) = object.map(cms::parse) else {

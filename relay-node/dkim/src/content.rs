@@ -55,8 +55,8 @@ impl Reader {
         }
     }
 
-    /// The addresses of the From field, as soon as the header is over. None if there is no such field, or several:
-    /// then nobody knows which one readers will see.
+    /// The addresses of the From field, as soon as the header is over. None if there is no such
+    /// field, or several: then nobody knows which one readers will see.
     pub fn authors(&self) -> Option<Vec<String>> {
         if self.too_long {
             return Some(Vec::new());

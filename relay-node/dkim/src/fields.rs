@@ -1,8 +1,10 @@
 //! The fields of a header, which of them are signed, and their relaxed form.
 
-/// Signed even where they are absent, so that nobody can add one that readers would see (RFC 6376 section 8.15).
+/// Signed even where they are absent, so that nobody can add one that readers would see (RFC 6376
+/// section 8.15).
 const ALWAYS: [&str; 6] = ["from", "to", "cc", "subject", "date", "reply-to"];
-/// Signed where they are, and no second one can be added. Servers on the way add the first one where it is missing.
+/// Signed where they are, and no second one can be added. Servers on the way add the first one
+/// where it is missing.
 const ONCE: [&str; 6] = [
     "message-id",
     "mime-version",
@@ -88,8 +90,8 @@ pub(crate) fn relaxed(name: &[u8], value: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// The names for `h=`, and what is signed for them. Of several fields with a name the last one comes first
-/// (RFC 6376 section 5.4.2).
+/// The names for `h=`, and what is signed for them. Of several fields with a name the last one
+/// comes first (RFC 6376 section 5.4.2).
 pub(crate) fn signed(header: &[u8]) -> (Vec<&'static str>, Vec<u8>) {
     let all = fields(header);
     let (mut names, mut text) = (Vec::new(), Vec::new());

@@ -1,6 +1,7 @@
 //! The mailboxes of a From field (RFC 5322 section 3.6.2): whose domain signs.
 
-/// The addresses of a list, without names, comments and white space. What is no address comes out as it is.
+/// The addresses of a list, without names, comments and white space. What is no address comes out
+/// as it is.
 pub(crate) fn addresses(value: &str) -> Vec<String> {
     let mut out = Vec::new();
     let mut reader = Reader::default();

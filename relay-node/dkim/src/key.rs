@@ -110,8 +110,8 @@ impl Key {
         }
     }
 
-    /// `p=` of a key record before base64: SubjectPublicKeyInfo for RSA (erratum 3017 of RFC 6376), the bare 32 octets
-    /// for Ed25519 (RFC 8463 section 4.2).
+    /// `p=` of a key record before base64: SubjectPublicKeyInfo for RSA (erratum 3017 of RFC 6376),
+    /// the bare 32 octets for Ed25519 (RFC 8463 section 4.2).
     pub fn public(&self) -> Result<Vec<u8>, KeyError> {
         match self {
             Self::Rsa(key) => {

@@ -4,8 +4,8 @@
 //!  content, as it will be sent ──▶ Reader ──▶ Content ──sign──▶ DKIM-Signature fields, to be put in front
 //! ```
 //!
-//! The reader takes pieces of any size. It keeps the header, up to a limit, and never the body. Lines of the content end
-//! in CRLF; the caller refuses other content.
+//! The reader takes pieces of any size. It keeps the header, up to a limit, and never the body.
+//! Lines of the content end in CRLF; the caller refuses other content.
 #![forbid(unsafe_code)]
 
 mod body;

@@ -3,8 +3,8 @@ use crate::{Algorithm, Content, Key, fields::relaxed};
 use data_encoding::BASE64;
 use std::fmt::Write;
 
-/// A signature says that it counts no longer than this, in seconds: who keeps a message cannot send it again for ever.
-/// Servers keep mail for five days.
+/// A signature says that it counts no longer than this, in seconds: who keeps a message cannot send
+/// it again for ever. Servers keep mail for five days.
 const LIFETIME: u64 = 7 * 86_400;
 /// Octets of a line (RFC 5322 section 2.1.1).
 const LINE: usize = 76;
@@ -21,8 +21,8 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// The field, with its line end, to be put in front of the message. `now`: seconds since the epoch. `None`: the key
-    /// failed.
+    /// The field, with its line end, to be put in front of the message. `now`: seconds since the
+    /// epoch. `None`: the key failed.
     pub fn sign(&self, content: &Content, now: u64) -> Option<String> {
         let algorithm = match self.key.algorithm() {
             Algorithm::Rsa => "rsa-sha256",

@@ -10,7 +10,8 @@ use std::{
 
 const DOMAIN: &str = "news.example";
 
-/// Verifies each signature of the message on standard input. Arguments: selector and record, again and again.
+/// Verifies each signature of the message on standard input. Arguments: selector and record, again
+/// and again.
 const DKIMPY: &str = r"
 import sys, dkim
 records = dict(zip(sys.argv[1::2], sys.argv[2::2]))

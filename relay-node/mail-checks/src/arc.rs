@@ -23,8 +23,8 @@ pub(crate) fn finding(arc: &ArcOutput<'_>) -> Option<Finding> {
     Some(Finding::new("arc", result, reason).with("header.d", sealer))
 }
 
-/// The sealer that saw mail from `author` pass DMARC, if it and everybody behind it are among `sealers`. Others could have
-/// written anything.
+/// The sealer that saw mail from `author` pass DMARC, if it and everybody behind it are among
+/// `sealers`. Others could have written anything.
 pub(crate) fn witness(arc: &ArcOutput<'_>, sealers: &[String], author: &str) -> Option<String> {
     if *arc.result() != DkimResult::Pass {
         return None;

@@ -16,7 +16,8 @@ use mail_auth::{
 use std::{net::IpAddr, time::Duration};
 use tokio::time::timeout;
 
-/// Where a message has several From fields, so many domains are looked at from the first one on, and as many from the last.
+/// Where a message has several From fields, so many domains are looked at from the first one on,
+/// and as many from the last.
 const AUTHORS: usize = 2;
 
 /// How the message came.

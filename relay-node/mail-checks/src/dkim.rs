@@ -17,7 +17,8 @@ const MOST_NAMES: usize = 256;
 /// Octets of a signature by an RSA key of 1024 bits.
 const SHORTEST_RSA: usize = 128;
 
-/// RFC 8301 section 3: SHA-1 and keys below 1024 bits prove nothing. An RSA signature is as long as its key.
+/// RFC 8301 section 3: SHA-1 and keys below 1024 bits prove nothing. An RSA signature is as long as
+/// its key.
 pub(crate) fn is_weak(signature: &impl VerifySignature) -> bool {
     match signature.algorithm() {
         Algorithm::RsaSha1 => true,
@@ -26,7 +27,8 @@ pub(crate) fn is_weak(signature: &impl VerifySignature) -> bool {
     }
 }
 
-/// The signatures of a message, in messages that have one each: so that one slow domain holds up no other.
+/// The signatures of a message, in messages that have one each: so that one slow domain holds up no
+/// other.
 pub(crate) fn apart<'x>(
     message: &AuthenticatedMessage<'x>,
     ignored: &mut Vec<Finding>,

@@ -7,8 +7,8 @@
 //!  message, facts ──▶ Hook: rspamd, or any program that speaks JSON ──▶ Verdict
 //! ```
 //!
-//! RFC 7208 (SPF), 6376, 8301 and 8463 (DKIM), 9989 (DMARC), 8617 (ARC), 8601 (how results are written). A look-up that
-//! fails never refuses mail. The body is not kept.
+//! RFC 7208 (SPF), 6376, 8301 and 8463 (DKIM), 9989 (DMARC), 8617 (ARC), 8601 (how results are
+//! written). A look-up that fails never refuses mail. The body is not kept.
 #![forbid(unsafe_code)]
 
 mod arc;

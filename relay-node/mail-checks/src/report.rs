@@ -14,7 +14,8 @@ pub struct Report {
 }
 
 impl Report {
-    /// The reply if the author's domain wants the message refused: RFC 7372 section 3.3, for neither SPF nor DKIM is enough.
+    /// The reply if the author's domain wants the message refused: RFC 7372 section 3.3, for
+    /// neither SPF nor DKIM is enough.
     pub fn refusal(&self) -> Option<Reply> {
         let domain = self.refused_for.as_ref()?;
         let Facts { spf, dkim, .. } = self.facts;

@@ -9,7 +9,8 @@ use tokio::{
     sync::mpsc,
 };
 
-/// Answers each request with this status and body, and tells what it was asked. Without a body it says nothing.
+/// Answers each request with this status and body, and tells what it was asked. Without a body it
+/// says nothing.
 async fn program(status: u16, body: Option<&'static str>) -> (String, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

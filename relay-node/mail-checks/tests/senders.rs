@@ -1,4 +1,5 @@
-//! Messages against a DNS server of the test. Signatures are made by our own code, seals by the library.
+//! Messages against a DNS server of the test. Signatures are made by our own code, seals by the
+//! library.
 #![allow(clippy::unwrap_used, reason = "tests")]
 use hickory_resolver::{
     TokioResolver,

@@ -14,8 +14,8 @@ pub(crate) struct Announced {
     pub(crate) host: String,
 }
 
-/// The lowest priority first; among equals by chance, the heavier the sooner. Nothing if one of them is us: the mail would
-/// go round.
+/// The lowest priority first; among equals by chance, the heavier the sooner. Nothing if one of
+/// them is us: the mail would go round.
 pub(crate) fn order(
     mut records: Vec<Announced>,
     own_names: &[impl AsRef<str>],
@@ -27,7 +27,8 @@ pub(crate) fn order(
     if records.iter().any(is_own) {
         return Vec::new();
     }
-    // The largest of n numbers, each to the power of 1/weight, is that of a record with the chance that its weight has.
+    // The largest of n numbers, each to the power of 1/weight, is that of a record with the chance
+    // that its weight has.
     let mut drawn: Vec<(u16, f64, Announced)> = records
         .into_iter()
         .map(|r| {

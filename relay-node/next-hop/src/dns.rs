@@ -49,7 +49,8 @@ pub(crate) struct Addresses {
 fn classify(error: &NetError) -> Missing {
     match error {
         NetError::Dns(DnsError::DnssecBogus) => Missing::Bogus,
-        // Proof that nobody checks, such as NSEC3 with too many iterations (RFC 9276 section 3.2), proves nothing.
+        // Proof that nobody checks, such as NSEC3 with too many iterations (RFC 9276 section 3.2),
+        // proves nothing.
         NetError::Dns(DnsError::Nsec {
             response,
             proof: Proof::Insecure,
@@ -112,8 +113,9 @@ pub(crate) fn plain(name: &Name) -> String {
 
 /// What `pick` makes of the records of a kind, and the names that led to them; never empty.
 ///
-/// Only records of the name itself count, or of what it is an alias of: an answer may have others, which are signed as well,
-/// by whomever. Names are taken as they are: what IDNA says of host names forbids underscores, and mail servers have them.
+/// Only records of the name itself count, or of what it is an alias of: an answer may have others,
+/// which are signed as well, by whomever. Names are taken as they are: what IDNA says of host names
+/// forbids underscores, and mail servers have them.
 pub(crate) async fn lookup<T>(
     dns: &Dns,
     name: &str,

@@ -22,7 +22,8 @@ use tokio::{sync::Mutex, time::Instant};
 /// Who checks the signatures of DNSSEC.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Dnssec {
-    /// We do, once the name servers have shown that they pass signatures on. Until then nothing is secure.
+    /// We do, once the name servers have shown that they pass signatures on. Until then nothing is
+    /// secure.
     #[default]
     Auto,
     /// We do. Where the name servers pass no signatures on, no name is found.
@@ -59,8 +60,8 @@ const AGAIN: Duration = Duration::from_secs(300);
 /// The same of those that did not answer.
 const SOON: Duration = Duration::from_secs(10);
 
-/// Keys from a file of DNSKEY records, as `dig` prints them, or the root's own ones. A file without a key of the root adds to
-/// the root's.
+/// Keys from a file of DNSKEY records, as `dig` prints them, or the root's own ones. A file without
+/// a key of the root adds to the root's.
 pub fn anchors(file: Option<&str>) -> Result<TrustAnchors, String> {
     let Some(text) = file else {
         return Ok(TrustAnchors::default());
@@ -90,7 +91,8 @@ pub(crate) struct Dns {
     plain: NameServers,
     /// Checks them.
     validating: Option<NameServers>,
-    /// They pass signatures on. That is never unlearnt: who could take it back would take the proof of every name.
+    /// They pass signatures on. That is never unlearnt: who could take it back would take the proof
+    /// of every name.
     signed: AtomicBool,
     /// When to ask again whether they do.
     again: Mutex<Option<Instant>>,

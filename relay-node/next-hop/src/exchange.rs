@@ -20,8 +20,9 @@ pub(super) enum Exchanges {
     Hosts(Vec<String>),
 }
 
-/// Best preference first, random among equals; from the first of our own names on everything is dropped,
-/// because those exchanges would hand the mail to us (RFC 5321 section 5.1); then at most `max`.
+/// Best preference first, random among equals; from the first of our own names on everything is
+/// dropped, because those exchanges would hand the mail to us (RFC 5321 section 5.1); then at most
+/// `max`.
 pub(super) fn order(
     mut records: Vec<Exchange>,
     own_names: &[impl AsRef<str>],

@@ -3,7 +3,8 @@ use crate::{Hop, Resolved};
 use sealane_records::v1::{TlsRequirement, tls_requirement::Level};
 use sealane_tls_policy::{HopFacts, PinnedRoute, PolicyLevel, StsPolicy};
 
-/// What is known of one host of a destination. `require_tls` and `tls_optional` are what the sender asks for (RFC 8689).
+/// What is known of one host of a destination. `require_tls` and `tls_optional` are what the sender
+/// asks for (RFC 8689).
 pub fn hop_facts(
     tls: &TlsRequirement,
     resolved: &Resolved,

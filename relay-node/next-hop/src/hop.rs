@@ -19,13 +19,15 @@ pub struct Hop {
     pub smtps_relay: bool,
     /// Who named it.
     pub source: HopSource,
-    /// Who we are there. What one login opened carries no mail of another: this is part of a connection's key.
+    /// Who we are there. What one login opened carries no mail of another: this is part of a
+    /// connection's key.
     pub login: Option<Arc<Login>>,
     /// How it is reached; `None`: as all others. The resolver leaves it to its caller.
     pub egress: Option<Arc<Egress>>,
 }
 
-/// Where connections come from, as the policy says. What one opened carries no mail of another: hosts know us by it.
+/// Where connections come from, as the policy says. What one opened carries no mail of another:
+/// hosts know us by it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Egress {
     /// Our address.
@@ -96,7 +98,8 @@ impl StaticRoute {
             (port, _) => port,
         }
     }
-    /// The address, if the host is one: `192.0.2.1`, `[192.0.2.1]`, `[IPv6:2001:db8::1]`, `2001:db8::1`.
+    /// The address, if the host is one: `192.0.2.1`, `[192.0.2.1]`, `[IPv6:2001:db8::1]`,
+    /// `2001:db8::1`.
     pub fn address(&self) -> Option<IpAddr> {
         let host = self
             .host

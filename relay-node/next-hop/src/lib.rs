@@ -1,4 +1,5 @@
-//! From a destination to the addresses to dial, in order, and what their domain publishes of their TLS.
+//! From a destination to the addresses to dial, in order, and what their domain publishes of their
+//! TLS.
 //!
 //! ```text
 //!  destination ─► route, literal or MX ─► hosts ─► addresses ─► TLSA records     (DNSSEC: secure, insecure or bogus)
@@ -6,10 +7,10 @@
 //! ```
 //!
 //! A static route of the policy, an address literal, or the MX records of the domain (RFC 5321
-//! section 5.1) with the implicit MX and the null MX (RFC 7505). Before the exchanges come ports for
-//! relays that signed SRV records announce. Bounded: at most
-//! [`MAX_EXCHANGES`] exchanges and [`MAX_ADDRESSES`] addresses, one deadline over everything.
-//! Resolved once per attempt: what was checked is what is dialled.
+//! section 5.1) with the implicit MX and the null MX (RFC 7505). Before the exchanges come ports
+//! for relays that signed SRV records announce. Bounded: at most [`MAX_EXCHANGES`] exchanges and
+//! [`MAX_ADDRESSES`] addresses, one deadline over everything. Resolved once per attempt: what was
+//! checked is what is dialled.
 #![forbid(unsafe_code)]
 
 mod address_guard;

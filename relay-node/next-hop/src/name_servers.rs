@@ -1,8 +1,10 @@
-//! Name servers are asked one after the other, as `resolv.conf` has it, and the first one that knows is believed.
+//! Name servers are asked one after the other, as `resolv.conf` has it, and the first one that
+//! knows is believed.
 //!
-//! Left alone, hickory's pool asks two at once and takes the first answer, be it of a server that does not know our own
-//! names. With one at a time it goes on to the next only after a failure of the connection, not after SERVFAIL or REFUSED
-//! (`NameServerPool::try_send`): [`Asked`] makes failures of these.
+//! Left alone, hickory's pool asks two at once and takes the first answer, be it of a server that
+//! does not know our own names. With one at a time it goes on to the next only after a failure of
+//! the connection, not after SERVFAIL or REFUSED (`NameServerPool::try_send`): [`Asked`] makes
+//! failures of these.
 use futures_util::{StreamExt, TryFutureExt, future::BoxFuture, stream, stream::BoxStream};
 use hickory_resolver::{
     ConnectionProvider, PoolContext, Resolver,
@@ -32,8 +34,8 @@ use tokio::time::timeout;
 /// A datagram without an answer is sent again after this.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// That there is no such record is believed for at least this time, also where the answer does not say how long: hickory
-/// drops that of validated answers.
+/// That there is no such record is believed for at least this time, also where the answer does not
+/// say how long: hickory drops that of validated answers.
 const ABSENT: Duration = Duration::from_secs(30);
 /// And for no longer than this.
 const ABSENT_MOST: Duration = Duration::from_secs(3600);
@@ -48,8 +50,8 @@ pub(super) enum Trust {
     Nobody,
     /// Signatures that lead to these keys.
     Signatures(Arc<TrustAnchors>),
-    /// The servers', all of which have to be on this machine: anybody on the way could set the AD bit (RFC 4035
-    /// section 4.9.3).
+    /// The servers', all of which have to be on this machine: anybody on the way could set the AD
+    /// bit (RFC 4035 section 4.9.3).
     Server,
 }
 
@@ -162,7 +164,8 @@ impl DnsHandle for Asked {
     type Runtime = TokioRuntimeProvider;
 
     fn send(&self, mut request: DnsRequest) -> Self::Response {
-        // The pool's own interval grows with every failure of the server, until one lost datagram is the next one.
+        // The pool's own interval grows with every failure of the server, until one lost datagram
+        // is the next one.
         request.options_mut().retry_interval = AGAIN;
         let by_server = self.by_server;
         // Asks for the bit in the answer (RFC 6840 section 5.7).
@@ -212,8 +215,9 @@ async fn helpful(
     Err(io::Error::other(format!("the name server does not help: {code}")).into())
 }
 
-/// Whether a response says something of the name, if only that it does not exist. Others say something of the server; so
-/// does a referral to other servers (RFC 2308 section 2.2), which we do not ask.
+/// Whether a response says something of the name, if only that it does not exist. Others say
+/// something of the server; so does a referral to other servers (RFC 2308 section 2.2), which we do
+/// not ask.
 fn knows(response: &DnsResponse) -> bool {
     let has = |kind| response.authorities.iter().any(|r| r.record_type() == kind);
     match response.response_code {

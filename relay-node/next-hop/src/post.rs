@@ -1,4 +1,5 @@
-//! A document that is handed to a web server: a certificate for exactly its name, no redirects, an answer soon.
+//! A document that is handed to a web server: a certificate for exactly its name, no redirects, an
+//! answer soon.
 use crate::sts::{FetchError, HTTPS, WebClient};
 use http_body_util::Full;
 use hyper::{

@@ -82,7 +82,8 @@ impl std::fmt::Debug for ResolverOptions {
 pub struct Resolved {
     /// In the order to try them; never empty.
     pub hops: Vec<Hop>,
-    /// Why there is no address of an exchange that the domain likes better than all of these, if that may pass.
+    /// Why there is no address of an exchange that the domain likes better than all of these, if
+    /// that may pass.
     pub unknown: Option<ResolveError>,
     /// The same of one that it likes less than one of these.
     pub hidden: Option<ResolveError>,
@@ -384,8 +385,8 @@ impl Resolver {
         Ok((found.value.all, evidence))
     }
 
-    /// The TLSA records of a host. They are asked for only where its addresses are proven, because broken name servers
-    /// of unsigned zones fail such questions (RFC 7672 section 2.2.2).
+    /// The TLSA records of a host. They are asked for only where its addresses are proven, because
+    /// broken name servers of unsigned zones fail such questions (RFC 7672 section 2.2.2).
     async fn evidence(&self, host: &Found<Addresses>, port: u16, until: Instant) -> HostEvidence {
         if !host.secure {
             return HostEvidence::INSECURE;
@@ -395,7 +396,8 @@ impl Resolver {
             base: base.to_owned(),
             records: Vec::new(),
         };
-        // The name that an alias leads to comes first, the alias itself if that has no records (RFC 7672 section 2.2.3).
+        // The name that an alias leads to comes first, the alias itself if that has no records (RFC
+        // 7672 section 2.2.3).
         let mut last = proven(Tlsa::NoData, "");
         for base in &host.value.names {
             match in_time(until, dns::tlsa(&self.dns, base, port)).await {

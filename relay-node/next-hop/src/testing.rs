@@ -14,7 +14,8 @@ mod web;
 pub(crate) use web::tls;
 pub use web::{WebServer, web_server};
 
-/// Names below this one are answered with the AD bit, as a server does that checked their signatures.
+/// Names below this one are answered with the AD bit, as a server does that checked their
+/// signatures.
 const CHECKED: &str = ".checked.example";
 
 /// Instead of an answer: none at all.

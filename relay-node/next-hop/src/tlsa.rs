@@ -20,8 +20,8 @@ pub struct TlsaRecord {
 }
 
 impl TlsaRecord {
-    /// Whether a certificate can be compared with it. The usages that ask for WebPKI as well are unusable, because servers
-    /// and clients of mail agree on no CAs (RFC 7672 section 3.1.3).
+    /// Whether a certificate can be compared with it. The usages that ask for WebPKI as well are
+    /// unusable, because servers and clients of mail agree on no CAs (RFC 7672 section 3.1.3).
     fn is_usable(&self) -> bool {
         let length = match self.matching {
             0 => !self.data.is_empty(),
@@ -41,8 +41,9 @@ impl std::fmt::Display for TlsaRecord {
     }
 }
 
-/// The records to compare a certificate with. Where there are digests of two kinds for the same purpose, the weaker one
-/// does not count (RFC 7671 section 9): otherwise who breaks it needs nothing else.
+/// The records to compare a certificate with. Where there are digests of two kinds for the same
+/// purpose, the weaker one does not count (RFC 7671 section 9): otherwise who breaks it needs
+/// nothing else.
 pub(crate) fn usable(mut records: Vec<TlsaRecord>) -> Vec<TlsaRecord> {
     records.retain(TlsaRecord::is_usable);
     let strong: Vec<(u8, u8)> = records
@@ -61,7 +62,8 @@ pub(crate) fn usable(mut records: Vec<TlsaRecord>) -> Vec<TlsaRecord> {
 pub struct HostEvidence {
     /// Of its addresses and of its TLSA records.
     pub security: HostSecurity,
-    /// The TLSA base domain (RFC 7672 section 2.2.3): the host is to show the certificate of this name.
+    /// The TLSA base domain (RFC 7672 section 2.2.3): the host is to show the certificate of this
+    /// name.
     pub base: String,
     /// The records that count; empty unless they are usable.
     pub records: Vec<TlsaRecord>,

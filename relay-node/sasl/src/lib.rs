@@ -1,5 +1,5 @@
-//! What clients prove who they are with, beside a password in the open: SCRAM-SHA-256 (RFC 5802, RFC 7677) and tokens (RFC 7628,
-//! RFC 7519).
+//! What clients prove who they are with, beside a password in the open: SCRAM-SHA-256 (RFC 5802,
+//! RFC 7677) and tokens (RFC 7628, RFC 7519).
 //!
 //! Pure. Who the user is, nonces and the time are arguments.
 #![forbid(unsafe_code)]

@@ -68,7 +68,8 @@ impl ClientFirst {
         let mut bound = text.as_bytes()[..text.len() - bare.len()].to_vec();
         match (flag, binding) {
             ("n", Binding::Absent(_)) | ("y", Binding::Absent(false)) => {}
-            // The client could, and did not hear that we can: somebody between us took it out (section 6).
+            // The client could, and did not hear that we can: somebody between us took it out
+            // (section 6).
             ("y", Binding::Absent(true)) => return Err(Rejected),
             ("p=tls-exporter", Binding::Exporter(exported)) => bound.extend_from_slice(exported),
             (other, Binding::Exporter(_)) if other.starts_with("p=") => {

@@ -12,7 +12,8 @@ use serde_json::{Map, Value};
 /// Seconds that clocks may differ.
 const LEEWAY: u64 = 60;
 
-/// Signatures that an issuer may use (RFC 7518 section 3.1, RFC 8037). None is made with a shared secret.
+/// Signatures that an issuer may use (RFC 7518 section 3.1, RFC 8037). None is made with a shared
+/// secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Algorithm {
@@ -99,7 +100,8 @@ fn key(of: &Map<String, Value>) -> Option<Key> {
 }
 
 impl KeySet {
-    /// Reads what issuers publish at their `jwks_uri`. Keys that are for something else are left out.
+    /// Reads what issuers publish at their `jwks_uri`. Keys that are for something else are left
+    /// out.
     pub fn parse(json: &[u8]) -> Result<Self, String> {
         let json = json.strip_prefix(b"\xef\xbb\xbf").unwrap_or(json);
         let read: Value = serde_json::from_slice(json).map_err(|e| format!("is no JSON: {e}"))?;
@@ -171,7 +173,8 @@ fn object(part: &str) -> Option<Map<String, Value>> {
     }
 }
 
-/// Whom a token names, if it is good at this time, in seconds since the epoch; or what is wrong, for the log.
+/// Whom a token names, if it is good at this time, in seconds since the epoch; or what is wrong,
+/// for the log.
 pub fn subject<'a>(
     token: &str,
     issuers: impl IntoIterator<Item = (&'a Issuer, &'a KeySet)>,

@@ -1,4 +1,5 @@
-//! The messages of OAUTHBEARER (RFC 7628) and of XOAUTH2, which Google defined before it and mail programs still use.
+//! The messages of OAUTHBEARER (RFC 7628) and of XOAUTH2, which Google defined before it and mail
+//! programs still use.
 use crate::Fault::{self, Malformed};
 use std::fmt;
 
@@ -62,7 +63,8 @@ pub fn xoauth2(message: &[u8]) -> Result<Bearer, Fault> {
     })
 }
 
-/// What a client hears of a token that is not taken, before the exchange fails (RFC 7628 section 3.2.2).
+/// What a client hears of a token that is not taken, before the exchange fails (RFC 7628 section
+/// 3.2.2).
 pub fn challenge() -> Vec<u8> {
     br#"{"status":"invalid_token","schemes":"bearer"}"#.to_vec()
 }

@@ -1,4 +1,5 @@
-//! Base64 (RFC 2045 section 6.8): for octets as they are, and for a text that claims to be it already.
+//! Base64 (RFC 2045 section 6.8): for octets as they are, and for a text that claims to be it
+//! already.
 use data_encoding::BASE64;
 
 /// Octets of a line of 76.
@@ -46,7 +47,8 @@ impl Base64 {
     }
 }
 
-/// Writes a text that claims to be base64 anew: in lines of the right length, with what was put behind it.
+/// Writes a text that claims to be base64 anew: in lines of the right length, with what was put
+/// behind it.
 #[derive(Debug)]
 pub(crate) struct Mender {
     /// Octets of the text that are base64.
@@ -123,8 +125,8 @@ impl Mender {
     }
 }
 
-/// Finds out how much of a text that claims to be base64 is. A mailing list may have put lines behind it, or the claim
-/// is wrong.
+/// Finds out how much of a text that claims to be base64 is. A mailing list may have put lines
+/// behind it, or the claim is wrong.
 #[derive(Debug, Default)]
 pub(crate) struct Judge {
     /// Digits and padding of the lines before this one, and of this one.

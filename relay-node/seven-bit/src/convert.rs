@@ -7,7 +7,8 @@ use crate::{
 };
 use std::mem;
 
-/// Writes content in lines of 7 bits, as its [`crate::Survey`] found it possible. The last line may lack its end.
+/// Writes content in lines of 7 bits, as its [`crate::Survey`] found it possible. The last line may
+/// lack its end.
 #[derive(Debug)]
 pub struct Converter {
     /// `None`: the content fits as it is.

@@ -108,7 +108,8 @@ impl Head {
 /// Octets of a field's name.
 pub(crate) const LONGEST_NAME: usize = 256;
 
-/// Whether this line begins a field. Old mailboxes leave their separator in the header: it does not end it.
+/// Whether this line begins a field. Old mailboxes leave their separator in the header: it does not
+/// end it.
 pub(crate) fn begins_field(line: &[u8]) -> bool {
     if line.starts_with(b"From ") || line.starts_with(b">From ") {
         return true;

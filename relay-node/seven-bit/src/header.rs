@@ -1,7 +1,8 @@
 //! Header fields in 7 bits, in lines that every host takes.
 //!
-//! Text, comments and names of people become encoded-words (RFC 2047 section 5), parameters become what RFC 2231 has for
-//! them. What may not be encoded, as an address, gets `_` for each octet above 127. Long lines are folded at white space.
+//! Text, comments and names of people become encoded-words (RFC 2047 section 5), parameters become
+//! what RFC 2231 has for them. What may not be encoded, as an address, gets `_` for each octet
+//! above 127. Long lines are folded at white space.
 use crate::{
     LONGEST_LINE,
     head::{self, name_and_value, unfolded},
@@ -224,7 +225,8 @@ fn tokens(value: &[u8]) -> Vec<(&[u8], &[u8], Token)> {
     tokens
 }
 
-/// Octets up to the one that closes what the first octet opened. `closes` is asked with the depth of comments.
+/// Octets up to the one that closes what the first octet opened. `closes` is asked with the depth
+/// of comments.
 fn closed(text: &[u8], closes: impl Fn(u8, u32) -> bool) -> usize {
     let (mut escaped, mut depth) = (false, 0u32);
     for (n, octet) in text.iter().enumerate() {
@@ -292,7 +294,8 @@ fn pieces(octets: &[u8]) -> (&'static str, Vec<&[u8]>) {
     ("utf-8", pieces)
 }
 
-/// Parameters that say what this one does. Those that are too long for one are numbered (RFC 2231 section 3).
+/// Parameters that say what this one does. Those that are too long for one are numbered (RFC 2231
+/// section 3).
 fn parameter(part: &[u8]) -> Vec<Vec<u8>> {
     if !needs_change(part) {
         return vec![part.to_vec()];
@@ -348,7 +351,8 @@ struct Row<'a> {
 impl Row<'_> {
     fn words(&mut self, words: Vec<Word<'_>>) {
         let mut words = words.into_iter().peekable();
-        // Readers show no white space between encoded-words (RFC 2047 section 6.2). So it is encoded, too.
+        // Readers show no white space between encoded-words (RFC 2047 section 6.2). So it is
+        // encoded, too.
         let mut after_encoded = false;
         while let Some(word) = words.next() {
             let Some(said) = &word.said else {
@@ -410,8 +414,8 @@ impl Row<'_> {
         }
     }
 
-    /// In this line if there is room, else in the next one. One that is too long for a line is cut, behind a comma if
-    /// there is one.
+    /// In this line if there is room, else in the next one. One that is too long for a line is cut,
+    /// behind a comma if there is one.
     fn word(&mut self, space: &[u8], word: &[u8]) {
         let mut space: &[u8] = if space.len() > SPACE { b" " } else { space };
         if space.is_empty() && (self.encoded || self.column == 0) {

@@ -6,13 +6,13 @@
 //!                                          content, again ────┘
 //! ```
 //!
-//! A header comes before its body, and says how the body is encoded. So the content is read twice: the survey finds
-//! what each part needs, the converter writes it. Only what does not fit is changed: a part of 7 bits and short lines
-//! stays octet for octet.
+//! A header comes before its body, and says how the body is encoded. So the content is read twice:
+//! the survey finds what each part needs, the converter writes it. Only what does not fit is
+//! changed: a part of 7 bits and short lines stays octet for octet.
 //!
-//! Both take pieces of any size. They keep one header field, one line that may be a delimiter and a few octets for
-//! each part, never a body. Lines of the content end in CRLF. Binary content (RFC 3030) is taken
-//! too: a CR or LF alone is an octet like any other.
+//! Both take pieces of any size. They keep one header field, one line that may be a delimiter and a
+//! few octets for each part, never a body. Lines of the content end in CRLF. Binary content
+//! (RFC 3030) is taken too: a CR or LF alone is an octet like any other.
 #![forbid(unsafe_code)]
 
 mod base64;

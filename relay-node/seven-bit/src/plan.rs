@@ -33,7 +33,8 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Octets that the converter will write, or a little more: the SIZE to declare (RFC 1870 section 6).
+    /// Octets that the converter will write, or a little more: the SIZE to declare (RFC 1870
+    /// section 6).
     pub fn size(&self) -> u64 {
         self.size
     }

@@ -1,4 +1,5 @@
-//! Quoted-printable (RFC 2045 section 6.7): for octets as they are, and for a text that claims to be it already.
+//! Quoted-printable (RFC 2045 section 6.7): for octets as they are, and for a text that claims to
+//! be it already.
 use std::mem;
 
 /// Octets of an encoded line, the `=` of a soft line break included.
@@ -92,7 +93,8 @@ fn is_text(octet: u8) -> bool {
     octet.is_ascii() && !matches!(octet, b'\r' | b'\n' | 0)
 }
 
-/// Makes a text that claims to be quoted-printable fit: its 8-bit octets are escaped, its long lines get soft line breaks.
+/// Makes a text that claims to be quoted-printable fit: its 8-bit octets are escaped, its long
+/// lines get soft line breaks.
 #[derive(Debug)]
 pub(crate) struct Mender {
     row: Row,

@@ -164,7 +164,8 @@ impl Text {
             {
                 Body::Quoted
             }
-            // So are texts that consist of octets above 127: quoted-printable would be twice as long.
+            // So are texts that consist of octets above 127: quoted-printable would be twice as
+            // long.
             Transfer::Identity | Transfer::Base64 => Body::Base64,
         };
         let kind = if about.multipart {

@@ -13,7 +13,8 @@ const FIELDS: u64 = 128;
 /// Octets that are looked at together: what they become is written to see how long it is.
 const PIECE: usize = 64 << 10;
 
-/// Reads content to find out whether and how a [`crate::Converter`] can write it in lines of 7 bits.
+/// Reads content to find out whether and how a [`crate::Converter`] can write it in lines of 7
+/// bits.
 #[derive(Debug)]
 pub struct Survey {
     walker: Walker,

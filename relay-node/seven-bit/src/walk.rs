@@ -1,4 +1,5 @@
-//! Finds fields, texts and delimiters in content that comes in pieces (RFC 5322 section 2.2, RFC 2046 section 5.1).
+//! Finds fields, texts and delimiters in content that comes in pieces (RFC 5322 section 2.2, RFC
+//! 2046 section 5.1).
 use crate::{
     LONGEST_LINE, Obstacle,
     head::{self, Head, Kind, LONGEST_NAME, Transfer},
@@ -104,7 +105,8 @@ pub(crate) struct Walker {
     at: At,
     /// A CR was the last octet.
     after_cr: bool,
-    /// In a header: the field that is being read. In a text: the beginning of a line that may be a delimiter.
+    /// In a header: the field that is being read. In a text: the beginning of a line that may be a
+    /// delimiter.
     buffer: Vec<u8>,
     /// In a header: where its last line begins.
     line: usize,
@@ -270,7 +272,8 @@ impl Walker {
         });
     }
 
-    /// The buffer is full: what is whole leaves it, or the beginning of a line that is too long for any header.
+    /// The buffer is full: what is whole leaves it, or the beginning of a line that is too long for
+    /// any header.
     fn make_room(&mut self, to: &mut impl Visitor) {
         if self.line > 0 {
             self.give_field(to);
@@ -385,8 +388,8 @@ impl Walker {
         self.candidate = !self.frames.is_empty();
     }
 
-    /// Whose delimiter this is, the innermost multipart first, and whether it is the last one. White space may follow
-    /// it. A line that only begins like one is none, as in most readers.
+    /// Whose delimiter this is, the innermost multipart first, and whether it is the last one.
+    /// White space may follow it. A line that only begins like one is none, as in most readers.
     fn find(&self, line: &[u8]) -> Option<(usize, bool)> {
         let line = line.strip_prefix(b"--")?.trim_ascii_end();
         let mut frames = self.frames.iter().enumerate().rev();

@@ -26,8 +26,8 @@ impl Writer {
         }
     }
 
-    /// For what stands before the first part and behind the last one. Readers do not show it, and there is no place to
-    /// say how it is encoded; who looks at the source can still read it.
+    /// For what stands before the first part and behind the last one. Readers do not show it, and
+    /// there is no place to say how it is encoded; who looks at the source can still read it.
     pub(crate) fn between_parts() -> Self {
         Self::MendQuoted(quoted::Mender::with_width(LONGEST_LINE))
     }

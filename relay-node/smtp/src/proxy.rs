@@ -1,13 +1,15 @@
 //! The PROXY protocol, versions 1 and 2: what a load balancer says in front of a connection, pure.
 //!
-//! After HAProxy's specification. The header is in front of TLS and of SMTP, so not one octet behind it may be
-//! read: [`step`] names how many octets are of the header for certain, and no more are asked for. Ours, because it is
-//! this that matters; what is beside the addresses (destination, TLVs) is checked for its form, and left.
+//! After HAProxy's specification. The header is in front of TLS and of SMTP, so not one octet
+//! behind it may be read: [`step`] names how many octets are of the header for certain, and no more
+//! are asked for. Ours, because it is this that matters; what is beside the addresses (destination,
+//! TLVs) is checked for its form, and left.
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// Octets of a header of version 1, its line end counted.
 pub const MOST_V1: usize = 107;
-/// Octets of a header of version 2 that we read, out of 65551: addresses and a few TLVs are below 300.
+/// Octets of a header of version 2 that we read, out of 65551: addresses and a few TLVs are
+/// below 300.
 pub const MOST_V2: usize = 4096;
 
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";

@@ -85,8 +85,9 @@ fn find_unquoted(text: &str, wanted: char) -> Option<usize> {
     None
 }
 
-/// Without a source route, `@a,@b:`, which is recognised and ignored (RFC 5321 section 4.1.1.3 and appendix C). One that
-/// leads to no mailbox stays, and is refused with the path: what is left would be the null reverse-path.
+/// Without a source route, `@a,@b:`, which is recognised and ignored (RFC 5321 section 4.1.1.3 and
+/// appendix C). One that leads to no mailbox stays, and is refused with the path: what is left
+/// would be the null reverse-path.
 fn without_route(path: &str) -> &str {
     let Some((route, rest)) = path.split_once(':').filter(|_| path.starts_with('@')) else {
         return path;
@@ -117,7 +118,8 @@ pub(crate) fn mail(
     Ok((path, mail_parameters(parameters)?))
 }
 
-/// Calls `take` for every parameter; it says whether it knows the key, and the value is good. `command` is whose they are.
+/// Calls `take` for every parameter; it says whether it knows the key, and the value is good.
+/// `command` is whose they are.
 fn parameters(
     text: &str,
     command: &str,
@@ -208,7 +210,8 @@ fn size(v: &str) -> Option<u64> {
     good.then(|| v.parse().unwrap_or(u64::MAX))
 }
 
-/// Everybody takes one of 100 characters (RFC 3461 section 5.4). A report has it in a line of its own.
+/// Everybody takes one of 100 characters (RFC 3461 section 5.4). A report has it in a line of its
+/// own.
 fn envid(v: &str) -> Option<String> {
     (!v.is_empty() && v.len() <= 100)
         .then(|| xtext::decode(v))
@@ -225,8 +228,9 @@ fn rcpt_parameters(text: &str) -> Result<RcptParameters, Reply> {
     Ok(out)
 }
 
-/// A type of addresses and an address: `rfc822;ann@example.org`. It stays as it was given (RFC 3461 section 5.2.1). Only
-/// characters of other scripts get a form that every host takes (RFC 6533 section 3).
+/// A type of addresses and an address: `rfc822;ann@example.org`. It stays as it was given (RFC 3461
+/// section 5.2.1). Only characters of other scripts get a form that every host takes (RFC 6533
+/// section 3).
 fn orcpt(v: &str) -> Option<String> {
     let (kind, address) = v.split_once(';')?;
     let is_kind = |b: u8| b.is_ascii_alphanumeric() || b"-_./".contains(&b);

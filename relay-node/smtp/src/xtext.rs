@@ -1,4 +1,5 @@
-//! Text in parameters of MAIL and RCPT: xtext of RFC 3461 section 4, and its neighbour for other scripts in RFC 6533.
+//! Text in parameters of MAIL and RCPT: xtext of RFC 3461 section 4, and its neighbour for other
+//! scripts in RFC 6533.
 use std::fmt::Write;
 
 /// Whether this is printable but `+` and `=`, or `+` and two upper-case hexadecimal digits.
@@ -6,7 +7,8 @@ pub(crate) fn is_encoded(text: &str) -> bool {
     octets(text).is_some()
 }
 
-/// The text that was encoded. `None`: it is not encoded, or has an octet that no field of a report can have.
+/// The text that was encoded. `None`: it is not encoded, or has an octet that no field of a report
+/// can have.
 pub fn decode(text: &str) -> Option<String> {
     let octets = octets(text)?;
     let printable = octets.iter().all(|b| matches!(b, b' '..=b'~'));

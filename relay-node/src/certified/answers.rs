@@ -14,7 +14,8 @@ use sealane_wire::v1::{self, CertifiedMail, certified_record::State};
 
 /// The file that a domain's answer comes in.
 pub(super) const DOMAIN: &str = "answer.txt";
-/// Octets of the longest mail that is looked at: an answer is a word with a signature and a quotation.
+/// Octets of the longest mail that is looked at: an answer is a word with a signature and a
+/// quotation.
 const LONGEST: u64 = 256 << 10;
 
 /// What a mail says about an offer.
@@ -29,7 +30,8 @@ pub(super) enum Said {
 }
 
 impl Desk {
-    /// Whether a mail is an answer that nobody has to read. Everything else goes on, recorded or not.
+    /// Whether a mail is an answer that nobody has to read. Everything else goes on, recorded or
+    /// not.
     pub(super) async fn answered<C: ControlPlane>(
         &self,
         control: &C,

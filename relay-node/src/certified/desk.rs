@@ -26,7 +26,8 @@ use tokio::sync::{Semaphore, watch};
 const ANSWER: u64 = 72 * 3600;
 /// Seconds after that until which the key has to be in the log: witnesses of the log need some.
 const RELEASE: u64 = 24 * 3600;
-/// A domain that accepts for its users does so within these pauses. Then the message need not wait for its next attempt.
+/// A domain that accepts for its users does so within these pauses. Then the message need not wait
+/// for its next attempt.
 const AT_ONCE: [Duration; 4] = [
     Duration::from_millis(300),
     Duration::from_millis(700),
@@ -61,7 +62,8 @@ impl std::fmt::Debug for Desk {
     }
 }
 
-/// The recipients of a lease: those whose matter is settled for now, and those that get the message.
+/// The recipients of a lease: those whose matter is settled for now, and those that get the
+/// message.
 #[derive(Debug, Default)]
 pub(crate) struct Sorted {
     pub(crate) settled: Vec<RecipientOutcome>,
@@ -275,7 +277,8 @@ impl Desk {
         Box::pin(letters::send(submit, (name, hostname), cover, letter)).await
     }
 
-    /// A next hop took an offer: its recipient has it. If the domain accepts for its users, it does so now.
+    /// A next hop took an offer: its recipient has it. If the domain accepts for its users, it does
+    /// so now.
     pub(crate) async fn after<C: ControlPlane>(
         &self,
         control: &C,

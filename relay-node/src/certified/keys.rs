@@ -28,7 +28,8 @@ pub(super) fn accept(policy: &PolicySnapshot, domain: &str, offer: [u8; 32]) -> 
     })
 }
 
-/// Whether a key is the domain's: by the policy where this cluster has it, else by DNS. `Err`: nobody can say now.
+/// Whether a key is the domain's: by the policy where this cluster has it, else by DNS. `Err`:
+/// nobody can say now.
 pub(super) async fn is_of_domain(
     answer: &DomainAnswer,
     policy: &PolicySnapshot,
@@ -59,8 +60,9 @@ pub(super) async fn is_of_domain(
     Ok(found.answers().iter().any(|record| has_key(&record.data)))
 }
 
-/// Whether the recipient of an offer signed this mail. Those are trusted whom a Content document for mail from there to the
-/// sender trusts, and who is revoked by one of these documents signs nothing.
+/// Whether the recipient of an offer signed this mail. Those are trusted whom a Content document
+/// for mail from there to the sender trusts, and who is revoked by one of these documents signs
+/// nothing.
 pub(super) fn is_signed_by(
     mail: &[u8],
     (recipient, sender): (&str, &str),

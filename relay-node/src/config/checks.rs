@@ -113,7 +113,8 @@ impl HookConfig {
 }
 
 impl ChecksConfig {
-    /// The programs, and whether they judge submissions. `roots` vouch for those that are elsewhere.
+    /// The programs, and whether they judge submissions. `roots` vouch for those that are
+    /// elsewhere.
     pub(crate) fn hooks(&self, roots: RootCertStore) -> Result<Vec<(Hook, bool)>, ConfigError> {
         let wrong = |e: String| ConfigError::field("checks.hooks.url", e);
         let tls = ClientConfig::builder_with_provider(identity::provider())

@@ -8,8 +8,8 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct LoginConfig {
-    /// PEM file: issuers whose word for the names in client certificates is taken. With it, clients of both submission
-    /// listeners are asked for a certificate. Default: nobody is asked.
+    /// PEM file: issuers whose word for the names in client certificates is taken. With it, clients
+    /// of both submission listeners are asked for a certificate. Default: nobody is asked.
     pub client_ca: Option<PathBuf>,
     /// Whose tokens are taken. Default: nobody's.
     pub issuers: Vec<TokenIssuer>,

@@ -1,5 +1,5 @@
-//! Tells the control plane which addresses of the policy this machine has: mail that has to come from another one is
-//! leased to other relays.
+//! Tells the control plane which addresses of the policy this machine has: mail that has to come
+//! from another one is leased to other relays.
 use super::egress::socket;
 use sealane_client::DeliverClient;
 use sealane_policy::PolicySnapshot;

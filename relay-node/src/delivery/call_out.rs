@@ -1,5 +1,6 @@
-//! Asks the next hop of a domain whether it would take mail for a mailbox. That is an attempt like any other, with the same
-//! route, TLS, login and limits, which ends before the content: MAIL, RCPT, RSET.
+//! Asks the next hop of a domain whether it would take mail for a mailbox. That is an attempt like
+//! any other, with the same route, TLS, login and limits, which ends before the content: MAIL,
+//! RCPT, RSET.
 use super::{ControlPlane, Courier, Lease, LeaseClock, metrics::OutcomeKind};
 use sealane_types::{Mailbox, Reply};
 use std::{sync::Arc, time::Duration};
@@ -9,11 +10,13 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// For an answer. The client that waits for it gives up after five minutes (RFC 5321 section 4.5.3.2.3), and some sooner.
+/// For an answer. The client that waits for it gives up after five minutes (RFC 5321 section
+/// 4.5.3.2.3), and some sooner.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Of the lease that each question pretends to have.
 const LEASE: Duration = Duration::from_secs(120);
-/// Questions that are being asked, and as many that wait for it. Where there are more, nobody can tell.
+/// Questions that are being asked, and as many that wait for it. Where there are more, nobody can
+/// tell.
 const WAITING: usize = 256;
 
 /// What the next hop says of a mailbox.
@@ -105,7 +108,8 @@ impl<C: ControlPlane> Courier<C> {
         };
         match said.kind {
             OutcomeKind::Delivered => Answer::Takes,
-            // A policy, often one against mail without a sender (RFC 3463 section 3.8): real mail may pass.
+            // A policy, often one against mail without a sender (RFC 3463 section 3.8): real mail
+            // may pass.
             OutcomeKind::Failed if said.reply.enhanced.is_some_and(|e| e.1 == 7) => Answer::Takes,
             // What we found ourselves, such as a wrong route, is not about the mailbox.
             OutcomeKind::Failed if said.reply.code != 0 => Answer::Refuses(said.reply),

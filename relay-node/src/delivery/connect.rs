@@ -36,8 +36,8 @@ pub(crate) struct Requirement {
 pub(crate) struct Requirements(BTreeMap<String, Requirement>);
 
 impl Requirements {
-    /// What policy, DNS and MTA-STS ask of the hosts, where the policy knows them as `name`. A failure holds for all of
-    /// them: none is connected to.
+    /// What policy, DNS and MTA-STS ask of the hosts, where the policy knows them as `name`. A
+    /// failure holds for all of them: none is connected to.
     pub(crate) fn new(
         tls: &TlsRequirement,
         lease: &Lease,
@@ -120,7 +120,8 @@ impl Connector {
         }
     }
 
-    /// Connects, speaks to STARTTLS, shakes hands, judges, says EHLO inside TLS, and who we are if the hop has a login.
+    /// Connects, speaks to STARTTLS, shakes hands, judges, says EHLO inside TLS, and who we are if
+    /// the hop has a login.
     ///
     /// # Cancel safety
     /// The connection is dropped, and its place with it.

@@ -9,7 +9,8 @@ use std::{future::Future, time::Duration};
 /// What an attempt asks of the control plane. The queue's client implements it, and so does the
 /// bench of the tests, which has no control plane at all.
 pub trait ControlPlane: Send + Sync + 'static {
-    /// The content of a leased message in order, in pieces of at most 1 MiB; the next piece is read when it is asked for.
+    /// The content of a leased message in order, in pieces of at most 1 MiB; the next piece is read
+    /// when it is asked for.
     fn fetch_body(
         &self,
         lease: &Lease,
@@ -19,9 +20,11 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn renew(&self, key: LeaseKey) -> impl Future<Output = Renewal> + Send;
     /// Hands over outcomes.
     fn report(&self, report: Report) -> impl Future<Output = ()> + Send;
-    /// Waits until fewer than `most` outcomes wait to be recorded by the node that gave out this lease.
+    /// Waits until fewer than `most` outcomes wait to be recorded by the node that gave out this
+    /// lease.
     fn until_recorded(&self, key: LeaseKey, most: usize) -> impl Future<Output = ()> + Send;
-    /// Returns a lease that nothing was done with; others can deliver it if an address of ours is `spent`.
+    /// Returns a lease that nothing was done with; others can deliver it if an address of ours is
+    /// `spent`.
     fn give_back(
         &self,
         key: LeaseKey,

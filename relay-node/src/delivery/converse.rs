@@ -338,8 +338,8 @@ fn refused_for_good(said: &Said) -> bool {
     matches!(said, Said::Failed(f) if f.permanent)
 }
 
-/// The temporary failure that a broken connection left for the open recipients. What the peer refused before is
-/// none, though the connection broke later.
+/// The temporary failure that a broken connection left for the open recipients. What the peer
+/// refused before is none, though the connection broke later.
 fn lost_before_content(said: &[Said]) -> Option<HopFailure> {
     let lost = |code: u16| code < 400 || code == 421;
     said.iter().find_map(|s| match s {

@@ -1,4 +1,5 @@
-//! One attempt from lease to report: its turn → resolve → decide → place → connect → converse → report.
+//! One attempt from lease to report: its turn → resolve → decide → place → connect → converse →
+//! report.
 mod counts;
 mod form;
 mod progress;
@@ -51,7 +52,8 @@ use waits::{At, patience};
 const SLOW: Duration = Duration::from_secs(10);
 /// Connections that may be on their way at once, for each message that may be.
 const OPENING: usize = 4;
-/// Hops and transactions of one attempt: a host that takes one recipient at a time gets no thousand copies at once.
+/// Hops and transactions of one attempt: a host that takes one recipient at a time gets no thousand
+/// copies at once.
 const STEPS: usize = 100;
 /// Octets of the reason why a look-up failed.
 const DNS_REASON: usize = 200;
@@ -67,14 +69,15 @@ pub struct Courier<C> {
     pub(crate) metrics: DeliveryMetrics,
     pub(crate) pool: Arc<Pool>,
     pub(crate) places: Places,
-    /// Messages on their way at once, over all destinations: what is sent again if this relay dies. Slow ones are
-    /// not counted: peers that stall keep no message from others.
+    /// Messages on their way at once, over all destinations: what is sent again if this relay dies.
+    /// Slow ones are not counted: peers that stall keep no message from others.
     pub(crate) running: Semaphore,
     /// The same for new connections: hosts that do not answer keep no message from those that do.
     pub(crate) opening: Semaphore,
     /// What takes longer is slow.
     pub(crate) slow: Duration,
-    /// From the dial until it may carry mail a new connection has this time, while another host may do better.
+    /// From the dial until it may carry mail a new connection has this time, while another host may
+    /// do better.
     pub(crate) hurry: Duration,
     pub(crate) logins: RefusedLogins,
     pub(crate) warm_ups: WarmUps,
@@ -193,8 +196,9 @@ impl<C: ControlPlane> Courier<C> {
                     self.metrics.lease_lost();
                     Span::current().record("outcome", "lease lost");
                     tracing::warn!(message_id = %lease.key.id, epoch = lease.key.epoch, "lease lost, attempt ends before the content was sent");
-                    // What expired meanwhile is not renewed, but still counts as ours: its sender is not to
-                    // wait for the lease's end. Where it is another's by now, this epoch is refused.
+                    // What expired meanwhile is not renewed, but still counts as ours: its sender
+                    // is not to wait for the lease's end. Where it is another's by now, this epoch
+                    // is refused.
                     self.control.give_back(lease.key, None).await;
                 }
             }
@@ -317,8 +321,8 @@ impl<C: ControlPlane> Courier<C> {
         Ok(outcomes)
     }
 
-    /// From host to host, until every recipient has its outcome. Hosts with an idle connection come first: one that
-    /// does not answer costs its time only where a new connection is needed.
+    /// From host to host, until every recipient has its outcome. Hosts with an idle connection come
+    /// first: one that does not answer costs its time only where a new connection is needed.
     async fn carry(
         &self,
         lease: &Lease,
@@ -484,7 +488,8 @@ impl<C: ControlPlane> Courier<C> {
                 self.logins.taken(hop);
                 self.metrics.connection(ConnectionKind::Opened);
                 self.metrics.tls_session(&connection.tls().version);
-                // A route may lead to another cluster of our name; what DNS names leads back to this one.
+                // A route may lead to another cluster of our name; what DNS names leads back to
+                // this one.
                 if hop.source == HopSource::Exchange && self.resolver.is_own(connection.peer()) {
                     let failure = resolve_failure(&ResolveError::Loop).at(connection.remote());
                     return Err(HopEnd::Own(failure.within(connection.tls())));
@@ -502,7 +507,8 @@ impl<C: ControlPlane> Courier<C> {
         }
     }
 
-    /// What runs under a permit, to its end. Once it turns out to be slow, something else may run beside it.
+    /// What runs under a permit, to its end. Once it turns out to be slow, something else may run
+    /// beside it.
     async fn beside<T>(
         &self,
         permit: SemaphorePermit<'_>,
@@ -619,7 +625,8 @@ enum HopEnd {
     NoPlace,
 }
 
-/// Why this host cannot have the message as it is; another one may. A host is not asked for what it does not offer.
+/// Why this host cannot have the message as it is; another one may. A host is not asked for what it
+/// does not offer.
 fn obstacle<C>(lease: &Lease, content: &Content<'_, C>, connection: &Connection) -> Option<HopEnd> {
     let why = needs(lease, content).obstacle(connection.capabilities())?;
     let status = why.reply.enhanced.map(|e| (e.0, e.1, e.2))?;

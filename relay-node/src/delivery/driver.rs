@@ -42,9 +42,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         }
     }
 
-    /// Runs the session until it wants something. `deadline` gives the time for the next reply, the whole of it,
-    /// by what the session waits for: a peer that says one octet a minute holds this connection no longer than a
-    /// silent one.
+    /// Runs the session until it wants something. `deadline` gives the time for the next reply, the
+    /// whole of it, by what the session waits for: a peer that says one octet a minute holds this
+    /// connection no longer than a silent one.
     ///
     /// # Cancel safety
     /// The session may have been told of octets whose answer is not written: drop the connection.
@@ -106,7 +106,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         written
     }
 
-    /// After a write that failed for this reason: the peer may have said a better one, and that counts.
+    /// After a write that failed for this reason: the peer may have said a better one, and that
+    /// counts.
     pub(super) async fn last_word(&mut self, why: &str) {
         let mut buffer = BytesMut::with_capacity(READ);
         if let Ok(Ok(n)) = timeout(LAST_WORD, self.stream.read_buf(&mut buffer)).await {

@@ -1,4 +1,5 @@
-//! Where connections come from: the address and the name that other hosts know us by, and a proxy that has them.
+//! Where connections come from: the address and the name that other hosts know us by, and a proxy
+//! that has them.
 use super::{connect::connect_word, report::HopFailure};
 use crate::resolve::{Egress, Hop};
 use sealane_wire::v1;

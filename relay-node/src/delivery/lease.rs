@@ -88,8 +88,8 @@ pub struct LeasedRecipient {
 }
 
 impl Lease {
-    /// Of no message: asks whether mail for this mailbox would be taken. The sender is that of reports, which no host may
-    /// refuse (RFC 5321 section 6.1). `None`: the mailbox has no domain.
+    /// Of no message: asks whether mail for this mailbox would be taken. The sender is that of
+    /// reports, which no host may refuse (RFC 5321 section 6.1). `None`: the mailbox has no domain.
     pub(crate) fn question(mailbox: Mailbox, length: Duration) -> Option<Self> {
         Some(Self {
             key: LeaseKey {

@@ -42,8 +42,8 @@ impl LeaseClock {
         }
     }
 
-    /// Someone else may have it now. `true`: nothing was done yet that cannot be taken back, the attempt
-    /// is to end; `false`: its outcome counts all the same.
+    /// Someone else may have it now. `true`: nothing was done yet that cannot be taken back, the
+    /// attempt is to end; `false`: its outcome counts all the same.
     pub fn lost(&self) -> bool {
         let mut state = self.lock();
         state.end = None;
@@ -60,8 +60,8 @@ impl LeaseClock {
         self.remaining() > margin
     }
 
-    /// [`Self::holds`], for the last time: what follows, the final dot, cannot be taken back. Nor can that of an
-    /// earlier transaction of the same lease, if this one finds it over.
+    /// [`Self::holds`], for the last time: what follows, the final dot, cannot be taken back. Nor
+    /// can that of an earlier transaction of the same lease, if this one finds it over.
     pub fn commit(&self, margin: Duration) -> bool {
         let mut state = self.lock();
         let holds = state.remaining() > margin;

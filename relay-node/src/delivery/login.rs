@@ -12,8 +12,8 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// A login that a host refused is tried again after this. All mail of a route would try it, and many hosts lock an account
-/// after a few wrong passwords.
+/// A login that a host refused is tried again after this. All mail of a route would try it, and
+/// many hosts lock an account after a few wrong passwords.
 const PAUSE: Duration = Duration::from_secs(60);
 
 /// The login of a route, for its connections.

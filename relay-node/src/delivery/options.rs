@@ -6,8 +6,8 @@ use std::time::Duration;
 /// See [`DeliveryOptions::leases`].
 const LEASES_PER_CREDIT: u32 = 4;
 
-/// `delivery:` of the configuration. Deadlines of RFC 5321 section 4.5.3.2: a peer that is slow to begin is busy, or wants
-/// to know who is patient.
+/// `delivery:` of the configuration. Deadlines of RFC 5321 section 4.5.3.2: a peer that is slow to
+/// begin is busy, or wants to know who is patient.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct DeliveryOptions {
@@ -57,9 +57,9 @@ impl Default for DeliveryOptions {
 impl DeliveryOptions {
     /// Leases that each control-plane node may give this relay, without slow ones.
     ///
-    /// A lease counts from before its commit until after the commit of its outcome, which is far longer
-    /// than its delivery. New mail that finds no credit needs a second log entry for its lease. That
-    /// makes a busy cluster a quarter slower.
+    /// A lease counts from before its commit until after the commit of its outcome, which is far
+    /// longer than its delivery. New mail that finds no credit needs a second log entry for its
+    /// lease. That makes a busy cluster a quarter slower.
     pub fn leases(&self) -> u32 {
         self.credits.saturating_mul(LEASES_PER_CREDIT)
     }

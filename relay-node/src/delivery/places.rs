@@ -1,8 +1,8 @@
 //! Places at destinations: this relay's part of what the cluster may have open.
 //!
 //! An attempt first takes its [`Turn`], then a connection: one that waits idle, or a new one, for
-//! which it takes a [`Place`]. A place belongs to its connection, idle or not, and comes back when the
-//! connection is closed. Where a rate is limited, a new connection or a message spends a token.
+//! which it takes a [`Place`]. A place belongs to its connection, idle or not, and comes back when
+//! the connection is closed. Where a rate is limited, a new connection or a message spends a token.
 //!
 //! A warm connection takes its next message without a question to anybody: shares are renewed by a
 //! task of their own (`shares.rs`).
@@ -204,7 +204,8 @@ impl Inner {
         millis(self.zero.elapsed())
     }
 
-    /// Gives turns to those who wait. A turn whose attempt is gone is undone by the caller, outside the lock.
+    /// Gives turns to those who wait. A turn whose attempt is gone is undone by the caller, outside
+    /// the lock.
     fn serve(
         self: &Arc<Self>,
         name: &Arc<str>,

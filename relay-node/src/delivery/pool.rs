@@ -68,7 +68,8 @@ impl Pool {
         None
     }
 
-    /// One that has a place at this destination: one that is done with, or the one that waits longest.
+    /// One that has a place at this destination: one that is done with, or the one that waits
+    /// longest.
     pub(crate) fn evict(&self, destination: &str) -> Option<Connection> {
         {
             let mut retired = self.retired.lock().expect("no panic while held");
@@ -117,8 +118,8 @@ impl Pool {
         self.wake();
     }
 
-    /// Removes those that are done with, whose time is over, or for which there is no place any more;
-    /// the caller says QUIT on them.
+    /// Removes those that are done with, whose time is over, or for which there is no place any
+    /// more; the caller says QUIT on them.
     pub(crate) fn over(&self, places: &Places) -> Vec<Connection> {
         let now = Instant::now();
         let mut out = std::mem::take(&mut *self.retired.lock().expect("no panic while held"));

@@ -22,7 +22,8 @@ const IN_FLIGHT: u64 = 4 << 20;
 /// Waiting for memory; the peer has said 354 and waits too.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What one destination may hold of the memory: slow receivers of large messages leave the rest to others.
+/// What one destination may hold of the memory: slow receivers of large messages leave the rest to
+/// others.
 const PART: u64 = 4;
 
 /// Memory for bodies on their way out.

@@ -20,7 +20,8 @@ const LINE: usize = 998;
 type New = (Vec<u8>, Vec<(u32, String)>);
 
 impl<C: ControlPlane> Courier<C> {
-    /// The lease with the content that leaves; `None`: it is the one that the queue has. No connection waits meanwhile.
+    /// The lease with the content that leaves; `None`: it is the one that the queue has. No
+    /// connection waits meanwhile.
     pub(super) async fn remade(
         &self,
         lease: &Lease,
@@ -40,7 +41,8 @@ impl<C: ControlPlane> Courier<C> {
         }
         let size = usize::try_from(lease.size).unwrap_or(usize::MAX);
         if size > MOST_OCTETS {
-            // Only the domain's own users hear it: others do not know what their recipient's relays do.
+            // Only the domain's own users hear it: others do not know what their recipient's relays
+            // do.
             if letter.is_none() {
                 return Ok(None);
             }

@@ -33,7 +33,8 @@ pub struct RecipientOutcome {
     pub login_caused: bool,
     /// Nobody else has to tell the sender of a success: the host does, or it is not wanted.
     pub dsn_passed_on: bool,
-    /// Which row of the table in `sealane_tls_policy` decided what TLS had to prove; `None`: none was reached.
+    /// Which row of the table in `sealane_tls_policy` decided what TLS had to prove; `None`: none
+    /// was reached.
     pub tls_row: Option<DecidedBy>,
     /// What was done to the content for a domain, in words; empty: nothing.
     pub protection: String,
@@ -154,7 +155,8 @@ impl From<Report> for v1::Report {
 /// Octets of a reply that are kept, once per recipient: peers choose them.
 const REPLY_TEXT: usize = 512;
 
-/// Whose word the reply is. Code 0 is ours, and the status that we gave it says what it is about (RFC 3463 section 3.5).
+/// Whose word the reply is. Code 0 is ours, and the status that we gave it says what it is about
+/// (RFC 3463 section 3.5).
 fn origin(r: &RecipientOutcome) -> Origin {
     match r.reply.enhanced {
         _ if r.reply.code != 0 => Origin::Host,

@@ -63,8 +63,8 @@ pub struct DeliveryContext {
     pub drain_timeout: Duration,
 }
 
-/// Delivers until `shutdown`; then takes no more leases, gives back those not begun, lets the others
-/// finish within the drain timeout and waits for their outcomes to be recorded.
+/// Delivers until `shutdown`; then takes no more leases, gives back those not begun, lets the
+/// others finish within the drain timeout and waits for their outcomes to be recorded.
 ///
 /// # Cancel safety
 /// All attempts end at once, as if the process died.

@@ -45,7 +45,8 @@ impl Signing {
         signers.clone()
     }
 
-    /// DKIM-Signature fields for the message of this lease as `content` says that it is sent; empty: it is not signed.
+    /// DKIM-Signature fields for the message of this lease as `content` says that it is sent;
+    /// empty: it is not signed.
     pub(super) async fn sign<C: ControlPlane>(
         &self,
         lease: &Lease,
@@ -103,7 +104,8 @@ impl Signing {
         Ok(fields.into())
     }
 
-    /// The keys of the first author's domain, if who brought the message may send from the domains of all authors.
+    /// The keys of the first author's domain, if who brought the message may send from the domains
+    /// of all authors.
     fn whose(
         &self,
         lease: &Lease,

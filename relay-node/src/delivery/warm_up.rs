@@ -1,5 +1,6 @@
-//! Where a message comes from. An address that is new takes a few a day for each domain, so that receivers get to know it;
-//! the rest comes from another one. The control plane counts, for all relays.
+//! Where a message comes from. An address that is new takes a few a day for each domain, so that
+//! receivers get to know it; the rest comes from another one. The control plane counts, for all
+//! relays.
 use super::{
     ControlPlane, Courier, Lease,
     egress::{of_policy, socket},

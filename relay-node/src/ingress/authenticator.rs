@@ -1,4 +1,5 @@
-//! What all logins of this relay share. Password verification is dear by design, so bounded, and remembered for a while.
+//! What all logins of this relay share. Password verification is dear by design, so bounded, and
+//! remembered for a while.
 use super::{client_certificates::Vouchers, throttle::Throttle, tokens::Tokens};
 use crate::config::LoginConfig;
 use rand::Rng;
@@ -26,8 +27,8 @@ pub(super) struct Authenticator {
     places: Arc<Semaphore>,
     /// Verified against when the name is unknown, so that time does not tell.
     dummy: Arc<str>,
-    /// Fingerprints of credentials that were right. The verifier is in them, and is always that of the policy in force: so
-    /// nothing has to be forgotten when the policy changes.
+    /// Fingerprints of credentials that were right. The verifier is in them, and is always that of
+    /// the policy in force: so nothing has to be forgotten when the policy changes.
     verified: Mutex<HashSet<[u8; 32]>>,
     key: [u8; 32],
     /// Who guesses waits longer and longer.
@@ -140,7 +141,8 @@ impl Authenticator {
         }
     }
 
-    /// Keyed with a secret of this process; the verifier is in it, so that a changed password never matches.
+    /// Keyed with a secret of this process; the verifier is in it, so that a changed password never
+    /// matches.
     fn fingerprint(&self, verifier: &str, name: &str, password: &Secret) -> [u8; 32] {
         let mut h = Sha256::new();
         h.update(self.key);

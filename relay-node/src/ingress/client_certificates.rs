@@ -1,5 +1,6 @@
-//! Certificates that clients show. The handshake proves that they have the key; what the certificate is worth is looked at only
-//! when somebody logs in with it, so a client with any other one can still use a password.
+//! Certificates that clients show. The handshake proves that they have the key; what the
+//! certificate is worth is looked at only when somebody logs in with it, so a client with any other
+//! one can still use a password.
 use rustls::{
     DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
     client::danger::HandshakeSignatureValid,

@@ -49,7 +49,8 @@ use tracing::Instrument;
 const COMMANDS: usize = 16 << 10;
 /// For the TLS close, and for the peer to close too.
 const FAREWELL: Duration = Duration::from_secs(1);
-/// Replies are written once this many octets wait: the peer must take them before it is heard again.
+/// Replies are written once this many octets wait: the peer must take them before it is heard
+/// again.
 const REPLIES: usize = 64 << 10;
 /// Recipients that the log names.
 const NAMED: usize = 20;
@@ -262,8 +263,8 @@ impl Connection {
 
     async fn farewell(&mut self, stream: &mut Stream) -> Result<(), Over> {
         self.flush(stream).await?;
-        // What the peer sent meanwhile is read: unread octets would turn the close into a reset, and
-        // the last reply could be lost.
+        // What the peer sent meanwhile is read: unread octets would turn the close into a reset,
+        // and the last reply could be lost.
         let _ = timeout(FAREWELL, async {
             stream.shutdown().await?;
             while stream.read(&mut self.input).await? > 0 {}
@@ -310,7 +311,8 @@ impl Connection {
         policy.submitter_at(address)
     }
 
-    /// Who submits, by this policy: a network may have been taken from its submitter since the connection began.
+    /// Who submits, by this policy: a network may have been taken from its submitter since the
+    /// connection began.
     fn submitter(&self, policy: &PolicySnapshot) -> Option<&str> {
         let still =
             |name: &&str| !self.session.is_by_network() || self.neighbour(policy) == Some(*name);

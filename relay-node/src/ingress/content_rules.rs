@@ -1,8 +1,9 @@
 //! What the content of a message has to carry, by the policy (documents of the kind Content).
 //!
-//! A message to which a rule applies is kept in memory until it came as a whole, and is judged before the client hears 250.
-//! A policy without rules costs nothing. With rules, fields of other messages that claim to be our findings are removed
-//! (RFC 8601 section 5), for which their header is kept back.
+//! A message to which a rule applies is kept in memory until it came as a whole, and is judged
+//! before the client hears 250. A policy without rules costs nothing. With rules, fields of other
+//! messages that claim to be our findings are removed (RFC 8601 section 5), for which their header
+//! is kept back.
 mod own_results;
 mod verdict;
 
@@ -71,7 +72,8 @@ pub(super) struct TrustBook {
     trusts: Mutex<(u64, BTreeMap<String, Arc<Trust>>)>,
     /// For long messages the work takes a second, and several times their memory.
     turns: Semaphore,
-    /// What messages may have together until they are judged: slow clients must not stop all other mail.
+    /// What messages may have together until they are judged: slow clients must not stop all other
+    /// mail.
     share: BodyBudget,
 }
 
@@ -202,7 +204,8 @@ impl Gate {
         })
     }
 
-    /// The next octets of the message; what may go on at once. `header_is_over`: the empty line was among them, or before.
+    /// The next octets of the message; what may go on at once. `header_is_over`: the empty line was
+    /// among them, or before.
     pub(super) async fn pass(
         &mut self,
         octets: Bytes,

@@ -1,4 +1,5 @@
-//! From acceptance to delivery on the same node: the lease that came with the enqueue, and the body.
+//! From acceptance to delivery on the same node: the lease that came with the enqueue, and the
+//! body.
 use crate::{
     crl_answers::RequestInbox,
     kept::{Collected, KeptBodies},
@@ -7,7 +8,8 @@ use crate::{
 use sealane_client::{Content, DeliverClient, Durable, Submission};
 use sealane_wire::v1;
 
-/// The way from ingress to delivery. Nothing is lost when it fails: the lease runs out, the queue has the body.
+/// The way from ingress to delivery. Nothing is lost when it fails: the lease runs out, the queue
+/// has the body.
 #[derive(Debug, Clone)]
 pub struct Handover {
     pub(crate) deliver: DeliverClient,
@@ -24,7 +26,8 @@ impl Handover {
             && submission.envelope.destination().is_some()
     }
 
-    /// The message is durable: its body stays here for a while, and if it is leased to us, delivery begins.
+    /// The message is durable: its body stays here for a while, and if it is leased to us, delivery
+    /// begins.
     pub(crate) fn accepted(
         &self,
         submission: &Submission,

@@ -1,10 +1,12 @@
 //! Takes out of a message's header, as it streams by, what must not be passed on.
 //!
-//! - Lines that separate messages in a mailbox file (`From root Mon Nov 23 …`, `>From …`), at the beginning of a message.
-//!   Behind our own fields they would end the header for the next reader.
-//! - The fields `Bcc` and `Resent-Bcc` of submissions: recipients must not read of each other (RFC 5322 section 3.6.3).
-//!   A DKIM signature over them breaks. Postfix removes them from signed mail too (`message_drop_headers`).
-//! - The field `Certified-Delivery`: it is a word to this relay. Strangers cannot ask for anything with it.
+//! - Lines that separate messages in a mailbox file (`From root Mon Nov 23 …`, `>From …`), at the
+//!   beginning of a message. Behind our own fields they would end the header for the next reader.
+//! - The fields `Bcc` and `Resent-Bcc` of submissions: recipients must not read of each other (RFC
+//!   5322 section 3.6.3). A DKIM signature over them breaks. Postfix removes them from signed mail
+//!   too (`message_drop_headers`).
+//! - The field `Certified-Delivery`: it is a word to this relay. Strangers cannot ask for anything
+//!   with it.
 use bytes::{Bytes, BytesMut};
 use memchr::memchr;
 use std::mem;
@@ -73,8 +75,8 @@ impl HeaderFilter {
         }
     }
 
-    /// What is left of the next octets: they themselves, uncopied, where nothing goes. Nothing is kept back behind a line
-    /// end, and so nothing at the end of a message.
+    /// What is left of the next octets: they themselves, uncopied, where nothing goes. Nothing is
+    /// kept back behind a line end, and so nothing at the end of a message.
     pub(super) fn pass(&mut self, octets: Bytes) -> Bytes {
         if self.at == At::Over {
             return octets;
@@ -130,7 +132,8 @@ impl HeaderFilter {
         left.freeze()
     }
 
-    /// What a line is that begins like this, behind one with the fate `before`. `None` if more of it is needed.
+    /// What a line is that begins like this, behind one with the fate `before`. `None` if more of
+    /// it is needed.
     fn judge(&self, before: Fate, start: &[u8]) -> Option<At> {
         let may_wait = start.len() < UNCLEAR;
         if before == Fate::Separates {
@@ -176,7 +179,8 @@ const BLIND: [&[u8]; 2] = [b"bcc", b"resent-bcc"];
 /// The field with which a submission asks for certified delivery.
 const REQUEST: &[u8] = b"certified-delivery";
 
-/// Whether a line begins a field with one of these names, in lower case. `None` if that is not clear yet.
+/// Whether a line begins a field with one of these names, in lower case. `None` if that is not
+/// clear yet.
 fn begins_field(start: &[u8], names: &[&[u8]]) -> Option<bool> {
     for name in names {
         let known = start.len().min(name.len());

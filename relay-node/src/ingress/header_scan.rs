@@ -1,5 +1,5 @@
-//! Counts fields in a message's header as it streams by: hops (RFC 5321 section 6.3), and what a submission may lack. Keeps the
-//! Message-ID, by which people ask for a message.
+//! Counts fields in a message's header as it streams by: hops (RFC 5321 section 6.3), and what a
+//! submission may lack. Keeps the Message-ID, by which people ask for a message.
 use memchr::memchr;
 use sealane_types::message_id_field;
 

@@ -1,4 +1,5 @@
-//! What is asked about a message before it is accepted: where it is from, and what other programs say of it.
+//! What is asked about a message before it is accepted: where it is from, and what other programs
+//! say of it.
 use super::{
     gatekeeper,
     intake::Failed,
@@ -143,8 +144,8 @@ impl Inspection {
         Ok(())
     }
 
-    /// The message came whole: what Authentication-Results says of it, or why it is refused. `content`: all of it, if it was
-    /// kept.
+    /// The message came whole: what Authentication-Results says of it, or why it is refused.
+    /// `content`: all of it, if it was kept.
     pub(super) async fn conclude(mut self, content: Option<Bytes>) -> Result<Vec<Finding>, Failed> {
         let (checker, metrics) = (&self.inspector.checker, &self.inspector.metrics);
         let mut findings = Vec::new();

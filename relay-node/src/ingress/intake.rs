@@ -3,8 +3,9 @@
 //! Up to 1 MiB it is kept whole and travels with the envelope. Longer ones leave piece by piece as
 //! they fill, and their memory is free when the queue acknowledged them: a connection holds about
 //! 3 MiB at most. Memory is paid for from the budget before the peer is read. Who cannot get more
-//! within a moment sends off what it has as a shorter piece, so that connections which all hold half
-//! a piece never wait for each other. So does who is slow: 16 KiB is all that a connection can keep for long.
+//! within a moment sends off what it has as a shorter piece, so that connections which all hold
+//! half a piece never wait for each other. So does who is slow: 16 KiB is all that a connection can
+//! keep for long.
 use super::{
     content_rules::Gate,
     gatekeeper,
@@ -152,7 +153,8 @@ fn no_queue_for(shortage: &str) -> Failed {
 }
 
 impl Intake {
-    /// `header` is our trace header for `id`; `filter` sees what follows it. Waits for the first piece of memory.
+    /// `header` is our trace header for `id`; `filter` sees what follows it. Waits for the first
+    /// piece of memory.
     pub(super) async fn begin(
         (submit, handover): (SubmitClient, Handover),
         budget: BodyBudget,
@@ -250,8 +252,8 @@ impl Intake {
         }
     }
 
-    /// How long the peer may take for its next octets before [`Self::release`] is due. `None` if there is little to
-    /// release: so a piece has 12 KiB at least, whatever the peer does.
+    /// How long the peer may take for its next octets before [`Self::release`] is due. `None` if
+    /// there is little to release: so a piece has 12 KiB at least, whatever the peer does.
     pub(super) fn patience(&self) -> Option<Duration> {
         let much = self.failed.is_none() && self.capacity > FIRST;
         much.then(|| SLOW.saturating_sub(self.since.elapsed()))
@@ -368,8 +370,9 @@ impl Intake {
         Ok(())
     }
 
-    /// Before the first octets leave: takes out the fields of ours that the message has itself. All of them if it is
-    /// not `known` what it has, or if it is signed: a signature may say that there is no such field.
+    /// Before the first octets leave: takes out the fields of ours that the message has itself. All
+    /// of them if it is not `known` what it has, or if it is signed: a signature may say that there
+    /// is no such field.
     fn settle_header(&mut self, known: bool) {
         let keep = known && self.scan.count(Field::DkimSignature) == 0;
         // From behind, so that the other place stays right.
@@ -474,8 +477,8 @@ impl Intake {
         true
     }
 
-    /// Takes a shard of another leader and another id after `node` had no space, which is certain: nothing was
-    /// proposed. False if every leader said so, or there is no time left.
+    /// Takes a shard of another leader and another id after `node` had no space, which is certain:
+    /// nothing was proposed. False if every leader said so, or there is no time left.
     fn step_aside(&mut self, node: NodeId, deadline: Instant) -> bool {
         self.full.insert(node);
         let until = deadline.checked_sub(SETTLE).unwrap_or(deadline);
@@ -642,7 +645,8 @@ pub(super) fn cut(buffer: &mut BytesMut, place: Range<usize>) {
     buffer.advance(place.len());
 }
 
-/// Without the room that a small message left: it would be kept with it, and only its octets are paid for there.
+/// Without the room that a small message left: it would be kept with it, and only its octets are
+/// paid for there.
 fn tight(buffer: BytesMut) -> Bytes {
     if buffer.capacity() / 2 > buffer.len() {
         Bytes::copy_from_slice(&buffer)

@@ -174,7 +174,8 @@ impl Login {
     ) -> Result<AuthOutcome, Fault> {
         let Bearer { name, token } = message?;
         let named = authenticator.tokens.subject(&token).and_then(|subject| {
-            // Mail programs say the address that the token names too, whatever the submitter is called.
+            // Mail programs say the address that the token names too, whatever the submitter is
+            // called.
             let wanted = if name == subject { "" } else { name.as_str() };
             let found = policy.submitter_of_token(&subject, wanted);
             found.ok_or("it names nobody whom the policy knows by this name")

@@ -20,7 +20,8 @@ impl LongLines {
 
     pub(super) fn feed(&mut self, mut octets: &[u8]) {
         while !self.found && !octets.is_empty() {
-            // From the end of what may be one line: lines that are over before are short, and not looked at.
+            // From the end of what may be one line: lines that are over before are short, and not
+            // looked at.
             let reach = octets.len().min(EVERYWHERE - self.line);
             let (near, rest) = octets.split_at(reach);
             if let Some(end) = memrchr(b'\n', near) {

@@ -4,9 +4,9 @@ use tokio::time::Instant;
 
 /// The minimum data rate is asked for after this much waiting.
 const GRACE: Duration = Duration::from_secs(30);
-/// From DATA to the final dot. The queue forgets pieces without a message, and what became of an id, after an hour. This is
-/// less by the longest `sessions.enqueueTimeout`, and by five minutes for clocks that differ: who sent everything must not
-/// hear then that it is gone.
+/// From DATA to the final dot. The queue forgets pieces without a message, and what became of an
+/// id, after an hour. This is less by the longest `sessions.enqueueTimeout`, and by five minutes
+/// for clocks that differ: who sent everything must not hear then that it is gone.
 const LONGEST: Duration = Duration::from_secs(50 * 60);
 
 /// Of the body that comes.
@@ -41,8 +41,8 @@ impl Pace {
         self.silent += waited;
     }
 
-    /// Octets came after so much more waiting. False: the peer is too slow, fewer than `minimum_rate` a second or for too
-    /// long.
+    /// Octets came after so much more waiting. False: the peer is too slow, fewer than
+    /// `minimum_rate` a second or for too long.
     pub(super) fn came(&mut self, octets: usize, waited: Duration, minimum_rate: u64) -> bool {
         self.waited += mem::take(&mut self.silent) + waited;
         self.arrived = self.arrived.saturating_add(octets as u64);

@@ -1,4 +1,5 @@
-//! Before the 250: whether a message will leave as the domain of its sender wants it (documents of the kind Protection).
+//! Before the 250: whether a message will leave as the domain of its sender wants it (documents of
+//! the kind Protection).
 use super::{intake::Failed, transaction::Peer};
 use crate::{
     metrics::Refusal,

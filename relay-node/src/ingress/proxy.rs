@@ -1,4 +1,5 @@
-//! The PROXY header of a load balancer that we trust: read before anything else, and nothing behind it.
+//! The PROXY header of a load balancer that we trust: read before anything else, and nothing behind
+//! it.
 use sealane_smtp::proxy::{Announced, Malformed, Step, step};
 use std::{io, net::SocketAddr, time::Duration};
 use tokio::{

@@ -1,5 +1,5 @@
-//! What stands in front of a message: the trace header (RFC 5321 section 4.4, RFC 3848, RFC 8314 section 4.3), and what
-//! a submission lacks (RFC 6409 section 8).
+//! What stands in front of a message: the trace header (RFC 5321 section 4.4, RFC 3848, RFC 8314
+//! section 4.3), and what a submission lacks (RFC 6409 section 8).
 use jiff::{Timestamp, fmt::rfc2822, tz::TimeZone};
 use sealane_types::{DomainName, MessageId, TlsFacts};
 use std::{borrow::Cow, fmt::Write, net::SocketAddr, ops::Range};
@@ -14,7 +14,8 @@ pub(super) struct Received<'a> {
     pub(super) protocol: &'a str,
     pub(super) tls: &'a TlsFacts,
     pub(super) id: MessageId,
-    /// If there is exactly one, and it is plain: a header must not tell recipients of each other, nor be confused by one.
+    /// If there is exactly one, and it is plain: a header must not tell recipients of each other,
+    /// nor be confused by one.
     pub(super) recipient: Option<&'a str>,
     /// MT-PRIORITY of the MAIL command (RFC 6710).
     pub(super) priority: Option<i8>,
@@ -26,8 +27,8 @@ pub(super) struct Received<'a> {
 pub(super) struct Header {
     pub(super) text: String,
     pub(super) id_at: usize,
-    /// Behind it, until it is known whether the message brings its own: where a Date stands, and then a Message-ID.
-    /// Empty if none is to be added.
+    /// Behind it, until it is known whether the message brings its own: where a Date stands, and
+    /// then a Message-ID. Empty if none is to be added.
     pub(super) date: Range<usize>,
     pub(super) message_id: Range<usize>,
 }

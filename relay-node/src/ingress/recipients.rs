@@ -1,4 +1,5 @@
-//! Whether a mailbox exists behind the next hop, for domains that want it asked before mail is taken.
+//! Whether a mailbox exists behind the next hop, for domains that want it asked before mail is
+//! taken.
 use super::gatekeeper::Refused;
 use crate::{
     delivery::{Answer, CallOuts},
@@ -18,7 +19,8 @@ const AGAIN: Duration = Duration::from_secs(3600);
 const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// One that does not exist may be made soon.
 const REFUSED: Duration = Duration::from_secs(300);
-/// A next hop that did not answer is not asked again for so long: whoever waits for it holds a connection.
+/// A next hop that did not answer is not asked again for so long: whoever waits for it holds a
+/// connection.
 const SILENT: Duration = Duration::from_secs(60);
 /// Mailboxes that are remembered.
 const MOST: usize = 50_000;

@@ -1,4 +1,5 @@
-//! Our signed trace field: it stands under our Received field, and is written when what it covers is known.
+//! Our signed trace field: it stands under our Received field, and is written when what it covers
+//! is known.
 use super::{
     intake::cut,
     received::Header,
@@ -63,8 +64,8 @@ impl TraceField {
         }
     }
 
-    /// Before the first octets leave: writes the field, and answers how many octets of its room were not needed. `whole`:
-    /// nothing comes behind the buffer.
+    /// Before the first octets leave: writes the field, and answers how many octets of its room
+    /// were not needed. `whole`: nothing comes behind the buffer.
     pub(super) fn settle(&mut self, buffer: &mut BytesMut, id: MessageId, whole: bool) -> usize {
         if self.covered.is_some() {
             return 0;

@@ -1,4 +1,5 @@
-//! Clients that were refused for want of TLS. The cluster keeps them, so that an operator learns whom to call.
+//! Clients that were refused for want of TLS. The cluster keeps them, so that an operator learns
+//! whom to call.
 use super::{listener::host, refusals::path};
 use sealane_client::TransportClient;
 use sealane_smtp::server::Listener;
@@ -47,7 +48,8 @@ impl Attempt {
         self.failed = Some(why);
     }
 
-    /// To be asked at the end of a connection on which TLS never stood. `None`: nothing was refused.
+    /// To be asked at the end of a connection on which TLS never stood. `None`: nothing was
+    /// refused.
     pub(super) fn refusal(self, listener: Listener, helo: &str) -> Option<v1::TlsRefusal> {
         let reason = match self.failed {
             Some(why) => format!("handshake failed: {why}"),

@@ -109,8 +109,8 @@ impl Transaction {
         Self { timing, ..self }
     }
 
-    /// The same mailbox twice is delivered to once. How many a client may name is the session's matter; all that stand
-    /// behind these are bounded here.
+    /// The same mailbox twice is delivered to once. How many a client may name is the session's
+    /// matter; all that stand behind these are bounded here.
     pub(super) fn add(&mut self, taken: Taken, asked: &RcptParameters) -> Result<(), Refused> {
         let Taken { named, mailboxes } = taken;
         if !self.submission {
@@ -131,7 +131,8 @@ impl Transaction {
         if !self.submission && self.dmarc.is_none() {
             self.dmarc = Some(self.policy.dmarc(&named));
         }
-        // One success is reported, however many mailboxes stand behind an alias (RFC 3461 section 5.2.7.3).
+        // One success is reported, however many mailboxes stand behind an alias (RFC 3461 section
+        // 5.2.7.3).
         let mut notify = asked.notify;
         for (identity, mailbox) in new {
             self.known.insert(identity);

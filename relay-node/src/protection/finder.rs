@@ -1,4 +1,5 @@
-//! Finds keys of recipients that the policy does not have: in signed DNS first, then in the web key directory of their domain.
+//! Finds keys of recipients that the policy does not have: in signed DNS first, then in the web key
+//! directory of their domain.
 use crate::resolve::{PublishedKeys, Resolver, sts::WebClient};
 use futures_util::{StreamExt, stream};
 use sealane_content::{Keyring, RecipientKey, Recipients};
@@ -20,7 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(25);
 const AT_ONCE: usize = 16;
 /// Mailboxes that are remembered.
 const MOST: usize = 10_000;
-/// A key is used so long without asking again, and so are the others: who asks tells whom mail goes to.
+/// A key is used so long without asking again, and so are the others: who asks tells whom mail goes
+/// to.
 const KEY: Duration = Duration::from_secs(3600);
 const NO_KEY: Duration = Duration::from_secs(600);
 const UNKNOWN: Duration = Duration::from_secs(60);

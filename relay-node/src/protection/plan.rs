@@ -199,7 +199,8 @@ impl Letter {
         parts.into_values().map(letter).collect()
     }
 
-    /// Whose keys the policy does not have, though they are wanted; `all`: not only where they are required.
+    /// Whose keys the policy does not have, though they are wanted; `all`: not only where they are
+    /// required.
     pub(super) fn unknown(&self, rule: &ProtectionRule, keys: &Keys, all: bool) -> Vec<Mailbox> {
         if rule.document().only_given {
             return Vec::new();
@@ -254,7 +255,8 @@ impl Letter {
         Ok(plan)
     }
 
-    /// The domain answers for the address that readers see: it has to be one of the domain, and the submitter's.
+    /// The domain answers for the address that readers see: it has to be one of the domain, and the
+    /// submitter's.
     fn may_sign(&self, policy: &PolicySnapshot, facts: &Facts) -> bool {
         let may = facts.from.as_ref().is_some_and(|from| {
             let own = from.mailbox().and_then(Mailbox::domain) == Some(&self.domain);
@@ -266,7 +268,8 @@ impl Letter {
         may
     }
 
-    /// Nothing if the message goes out as it is. For all of these recipients or none: there is one content.
+    /// Nothing if the message goes out as it is. For all of these recipients or none: there is one
+    /// content.
     fn encryption(
         &self,
         (rule, demands): (&ProtectionRule, &[Demand<'_>]),

@@ -28,8 +28,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::client::TlsStream;
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate, X509Version};
 
-/// What both sides name in the handshake (ALPN, RFC 7301) on ports for relays: SMTP behind TLS 1.3, with certificates on
-/// both sides. Names that begin with "x-" are registered nowhere.
+/// What both sides name in the handshake (ALPN, RFC 7301) on ports for relays: SMTP behind TLS 1.3,
+/// with certificates on both sides. Names that begin with "x-" are registered nowhere.
 pub(crate) const SMTPS_RELAY: &[u8] = b"x-smtps-relay/1";
 
 /// Makes TLS connections to mail servers; sessions are resumed where the peer allows it.
@@ -86,8 +86,8 @@ impl TlsConnector {
         self.config.crypto_provider()
     }
 
-    /// Handshake with `host` (SNI unless it is an address or has another name in DNS), then the examination of its certificate.
-    /// The caller sets the deadline and judges the evidence.
+    /// Handshake with `host` (SNI unless it is an address or has another name in DNS), then the
+    /// examination of its certificate. The caller sets the deadline and judges the evidence.
     ///
     /// # Cancel safety
     /// The connection is lost.
@@ -102,7 +102,8 @@ impl TlsConnector {
     {
         let name = server_name(host)
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "not a host name"))?;
-        // A host with TLSA records is to show the certificate that these are about (RFC 7672 section 8.1).
+        // A host with TLSA records is to show the certificate that these are about (RFC 7672
+        // section 8.1).
         let sni = match requirement {
             CertificateRequirement::Dane { published, .. } => published.base.as_str(),
             _ => host,
@@ -261,8 +262,8 @@ impl ServerCertVerifier for SignatureOnly {
     }
 }
 
-/// The key of a certificate of version 1 or 2. rustls reads version 3 only; mail servers show what they have, and
-/// where that matters the examination refuses it.
+/// The key of a certificate of version 1 or 2. rustls reads version 3 only; mail servers show what
+/// they have, and where that matters the examination refuses it.
 fn old_key<'a>(certificate: &'a CertificateDer<'_>) -> Option<SubjectPublicKeyInfo<'a>> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     (parsed.version() != X509Version::V3).then_some(parsed.tbs_certificate.subject_pki)

@@ -18,12 +18,14 @@ pub struct Published {
     pub records: Vec<TlsaRecord>,
     /// The TLSA base domain: what the host hears as SNI.
     pub base: String,
-    /// Names of which the certificate has to have one, where a record is about its CA: the base domain first.
+    /// Names of which the certificate has to have one, where a record is about its CA: the base
+    /// domain first.
     pub names: Vec<ServerName<'static>>,
 }
 
 impl Published {
-    /// `others`: the host's name and the destination, which are as good as the base domain (RFC 7672 section 3.2.2).
+    /// `others`: the host's name and the destination, which are as good as the base domain (RFC
+    /// 7672 section 3.2.2).
     pub fn new(records: Vec<TlsaRecord>, base: &str, others: &[&str]) -> Self {
         let all = std::iter::once(base).chain(others.iter().copied());
         let mut names: Vec<_> = all.filter_map(server_name).collect();
@@ -47,7 +49,8 @@ pub(super) fn check(
         return Err("no certificate".to_owned());
     };
     let of = |usage| published.records.iter().filter(move |r| r.usage == usage);
-    // Names and dates of the certificate do not count: the record stands for both (RFC 7672 section 3.1.1).
+    // Names and dates of the certificate do not count: the record stands for both (RFC 7672 section
+    // 3.1.1).
     if of(DANE_EE).any(|r| matches(r, own)) {
         return Ok(());
     }

@@ -24,7 +24,8 @@ pub struct CertificateVerifiers {
 pub struct CertificateEvidence {
     /// The checks that pass.
     pub passed: Checks,
-    /// For `TlsFacts.verification`: "webpki", "secure:<name>", "pinned", "dane", "dane+webpki", "failed:<why>".
+    /// For `TlsFacts.verification`: "webpki", "secure:<name>", "pinned", "dane", "dane+webpki",
+    /// "failed:<why>".
     pub verification: String,
 }
 
@@ -141,8 +142,9 @@ impl CertificateVerifiers {
     }
 }
 
-/// The policy names this very certificate, so it is pinned to the names there, whatever names it has itself (RFC 6125
-/// sections 1.8 and 6.6.2). Nobody gains by it: who has its key could sign others for any name, as all roots can.
+/// The policy names this very certificate, so it is pinned to the names there, whatever names it
+/// has itself (RFC 6125 sections 1.8 and 6.6.2). Nobody gains by it: who has its key could sign
+/// others for any name, as all roots can.
 fn pinned(
     own: &CertificateDer<'_>,
     names: &[ServerName<'_>],

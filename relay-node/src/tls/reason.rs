@@ -10,7 +10,8 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 /// Octets of a list of names: certificates have hundreds, and replies hold 512 octets.
 const NAMES: usize = 150;
 
-/// Printable ASCII of bounded length, whatever the certificate says. `wanted` are the names that were tried.
+/// Printable ASCII of bounded length, whatever the certificate says. `wanted` are the names that
+/// were tried.
 pub(super) fn reason(
     error: &Error,
     certificate: &CertificateDer<'_>,
@@ -36,7 +37,8 @@ pub(super) fn reason(
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "wrong purpose"
         }
-        // Whatever else is said of it comes from that: it is its own issuer, which is unknown, or a CA.
+        // Whatever else is said of it comes from that: it is its own issuer, which is unknown, or a
+        // CA.
         _ if is_self_signed => "self-signed certificate",
         CertificateError::UnknownIssuer => "unknown issuer",
         CertificateError::BadSignature => "bad signature",

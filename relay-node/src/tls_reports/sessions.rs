@@ -25,7 +25,8 @@ type Counted = BTreeMap<(u32, String), v1::TlsSessions>;
 pub(crate) struct Sessions(Arc<Mutex<Counted>>);
 
 impl Sessions {
-    /// A new connection to a host that DNS names for `domain`: it met the requirement, or failed for its TLS.
+    /// A new connection to a host that DNS names for `domain`: it met the requirement, or failed
+    /// for its TLS.
     pub(crate) fn note(
         &self,
         domain: &str,
@@ -36,8 +37,8 @@ impl Sessions {
         self.add(domain, Some(hop), applied, failure.map(result));
     }
 
-    /// A success, or a failure with this result type. Without a hop it is about the domain as a whole. What the policy
-    /// routes elsewhere says nothing about the domain.
+    /// A success, or a failure with this result type. Without a hop it is about the domain as a
+    /// whole. What the policy routes elsewhere says nothing about the domain.
     pub(crate) fn add(
         &self,
         domain: &str,

@@ -1,4 +1,5 @@
-//! The task that hands counts to the control plane, sends reports that are due, and reads those that came.
+//! The task that hands counts to the control plane, sends reports that are due, and reads those
+//! that came.
 use super::{
     Sessions, dns,
     inbox::Arrived,
@@ -35,8 +36,8 @@ const ASK: u32 = 5;
 const LOOKUPS: usize = 16;
 const DOMAINS: usize = 500;
 const SUBMISSION: Duration = Duration::from_secs(30);
-/// A web server that does not take a report is asked again, ten minutes later. After so many attempts the mailbox of the
-/// domain gets it, if there is one.
+/// A web server that does not take a report is asked again, ten minutes later. After so many
+/// attempts the mailbox of the domain gets it, if there is one.
 const POSTS: u32 = 3;
 
 /// What it needs.
@@ -205,7 +206,8 @@ impl<S: Store> Task<S> {
         Ok(())
     }
 
-    /// Hands a report to the first web server of the domain that takes it (RFC 8460 section 3). False: none does.
+    /// Hands a report to the first web server of the domain that takes it (RFC 8460 section 3).
+    /// False: none does.
     async fn post(
         &self,
         id: MessageId,
@@ -272,7 +274,8 @@ impl<S: Store> Task<S> {
     }
 }
 
-/// A report as it is put into the queue; `None`: the domain takes none by mail. Nobody hears of its failure.
+/// A report as it is put into the queue; `None`: the domain takes none by mail. Nobody hears of its
+/// failure.
 fn submission(
     id: MessageId,
     day: u32,

@@ -17,7 +17,8 @@ pub enum TlsSession {
     NotTried,
     /// STARTTLS is not offered, or is refused.
     NotOffered,
-    /// The handshake failed, or the protocol around it was violated (D21: never retried without TLS).
+    /// The handshake failed, or the protocol around it was violated (D21: never retried without
+    /// TLS).
     HandshakeFailed,
     /// TLS 1.2 or better stands; these checks pass.
     Established(Checks),

@@ -6,8 +6,8 @@
 //!   route, tags)        codes on failure                                                or codes of failure
 //! ```
 //!
-//! Pure: no socket, no DNS, no clock. The relay gathers the facts and acts on the answer; this crate
-//! says which row of the table applies and why. There is no level below "encrypted": no input
+//! Pure: no socket, no DNS, no clock. The relay gathers the facts and acts on the answer; this
+//! crate says which row of the table applies and why. There is no level below "encrypted": no input
 //! leads to a delivery without TLS.
 //!
 //! Entry points: [`decide`] and [`judge`].

@@ -6,7 +6,8 @@ use std::fmt;
 pub struct HopRequirement {
     /// The row of the table that decided.
     pub row: Row,
-    /// REQUIRETLS rides on that row (shown as `D16:<row>`): after TLS the peer must offer REQUIRETLS.
+    /// REQUIRETLS rides on that row (shown as `D16:<row>`): after TLS the peer must offer
+    /// REQUIRETLS.
     pub require_tls: bool,
     /// Certificate checks, all of which must pass.
     pub checks: Checks,

@@ -1,4 +1,5 @@
-//! Reports that others send about our domains. They come from anybody: all is bounded, and text is made printable.
+//! Reports that others send about our domains. They come from anybody: all is bounded, and text is
+//! made printable.
 use flate2::read::GzDecoder;
 use jiff::Timestamp;
 use mail_parser::{MessageParser, MimeHeaders};

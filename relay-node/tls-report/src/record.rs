@@ -6,8 +6,8 @@ use sealane_types::Mailbox;
 const MOST: usize = 5;
 const LONGEST: usize = 1024;
 
-/// Where reports are to go, by the TXT records at `_smtp._tls.DOMAIN`, each with its strings joined. None if there is not
-/// exactly one record of the right version.
+/// Where reports are to go, by the TXT records at `_smtp._tls.DOMAIN`, each with its strings
+/// joined. None if there is not exactly one record of the right version.
 pub fn destinations(records: &[String]) -> Vec<String> {
     let of_version = |r: &&String| {
         let rest = r.strip_prefix("v=TLSRPTv1");

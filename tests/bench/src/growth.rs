@@ -1,4 +1,5 @@
-//! Nodes added and removed while mail flows: whether it stays 500 messages a second, and nothing is lost or doubled.
+//! Nodes added and removed while mail flows: whether it stays 500 messages a second, and nothing is
+//! lost or doubled.
 
 use std::time::Duration;
 

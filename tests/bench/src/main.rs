@@ -1,5 +1,6 @@
 #![forbid(unsafe_code)]
-//! `make bench`: how much mail the whole system takes and delivers, at what latency, and what it costs.
+//! `make bench`: how much mail the whole system takes and delivers, at what latency, and what it
+//! costs.
 //!
 //! ```text
 //!  load ── SMTP+TLS ──▶ the system under test (Sealane or Postfix) ── SMTP+TLS ──▶ sink

@@ -1,4 +1,5 @@
-//! Costs, as the kernel counts them: CPU, bytes written, memory; and the product's own sync counters.
+//! Costs, as the kernel counts them: CPU, bytes written, memory; and the product's own sync
+//! counters.
 
 use std::collections::BTreeMap;
 use std::fs;

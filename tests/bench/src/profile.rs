@@ -1,4 +1,5 @@
-//! Where the time goes: `perf` beside a run, a flame graph of each process in the folder of the report.
+//! Where the time goes: `perf` beside a run, a flame graph of each process in the folder of the
+//! report.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,7 +16,8 @@ use nix::unistd::Pid;
 
 /// Samples a second and thread: not a divisor of anybody's timer.
 const FREQUENCY: &str = "199";
-/// Octets of stack kept per sample. The binaries have no frame pointers: perf unwinds them afterwards.
+/// Octets of stack kept per sample. The binaries have no frame pointers: perf unwinds them
+/// afterwards.
 const STACK: &str = "dwarf,16384";
 
 /// One `perf record` per process.

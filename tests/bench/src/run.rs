@@ -287,7 +287,8 @@ pub(crate) fn profiled(case: &Case, folder: &Path) -> Result<Vec<PathBuf>> {
     profile.finish()
 }
 
-/// Postfix, alone on the machine: TLS required both ways, its own durable queue, connections reused.
+/// Postfix, alone on the machine: TLS required both ways, its own durable queue, connections
+/// reused.
 ///
 /// # Errors
 /// When it does not start, or mail is lost.

@@ -2,10 +2,11 @@
 //!
 //! 1. The crowd: to 1,000 destinations that defer everything, one of them a black hole; nine of ten
 //!    messages from one sender.
-//! 2. Once the compactions that this left behind are done, a second, empty cluster beside it, and the base load
-//!    on each of them in turn, from another sender to another destination: measured is that the crowd is there,
-//!    not that it came. In turn, since the machine's speed changes within minutes; what the crowd's cluster
-//!    takes of the processors while it has nothing to do is measured by itself.
+//! 2. Once the compactions that this left behind are done, a second, empty cluster beside it, and
+//!    the base load on each of them in turn, from another sender to another destination: measured
+//!    is that the crowd is there, not that it came. In turn, since the machine's speed changes
+//!    within minutes; what the crowd's cluster takes of the processors while it has nothing to do
+//!    is measured by itself.
 //! 3. What an operator asks about the crowd: `crate::answers`.
 //! 4. All control-plane nodes killed with -9 and started: how long until the first 250.
 
@@ -39,7 +40,8 @@ const SIZE: usize = 1024;
 const SENDERS: [&str; 2] = ["small", "bulk"];
 /// Without progress for this long the run has failed.
 const STUCK: Duration = Duration::from_secs(120);
-/// How often it is looked whether the nodes are at rest, and octets that all of them together write meanwhile then.
+/// How often it is looked whether the nodes are at rest, and octets that all of them together write
+/// meanwhile then.
 const LOOK: Duration = Duration::from_secs(5);
 const IDLE: u64 = 2 << 20;
 const RESTART: Duration = Duration::from_secs(300);

@@ -1,4 +1,5 @@
-//! A bench that does not run measures nothing: every kind of case with hardly any mail, and the peer.
+//! A bench that does not run measures nothing: every kind of case with hardly any mail, and the
+//! peer.
 #![forbid(unsafe_code)]
 
 use std::process::Command;

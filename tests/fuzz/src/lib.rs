@@ -1,8 +1,9 @@
 //! Fuzz targets: functions that take any octets, and panic only where a rule is broken.
 //!
-//! `make test` calls each of them some thousand times, with samples that a seeded generator spoils. `ROUNDS=100000 make test
-//! TESTS="--test seeded"` looks longer. For a fuzzer that watches coverage, make a folder with `cargo fuzz init`, name this
-//! crate in its Cargo.toml, and write `fuzz_target!(|octets: &[u8]| sealane_fuzz::run("SMTP server", octets));`.
+//! `make test` calls each of them some thousand times, with samples that a seeded generator spoils.
+//! `ROUNDS=100000 make test TESTS="--test seeded"` looks longer. For a fuzzer that watches
+//! coverage, make a folder with `cargo fuzz init`, name this crate in its Cargo.toml, and write
+//! `fuzz_target!(|octets: &[u8]| sealane_fuzz::run("SMTP server", octets));`.
 //!
 //! Octets from outside without a target of their own:
 //!

@@ -1,4 +1,5 @@
-//! Parsers. Most only have to return; where a value can be written again, it has to be the same one.
+//! Parsers. Most only have to return; where a value can be written again, it has to be the same
+//! one.
 use prost::Message;
 use sealane_content::{SignerRule, Trust};
 use sealane_evidence::{Keys, SigningKey};

@@ -1,4 +1,5 @@
-//! Octets that get far. The first two octets for an SMTP session are choices of the target: see `sessions.rs`.
+//! Octets that get far. The first two octets for an SMTP session are choices of the target: see
+//! `sessions.rs`.
 
 pub(crate) const CLIENTS: &[&[u8]] = &[
     b"\x00\x00EHLO a.example\r\nSTARTTLS\r\n",

@@ -1,4 +1,5 @@
-//! Whole SMTP sessions. What the session asks for is answered, now and then with no; the rules of each side are asserted.
+//! Whole SMTP sessions. What the session asks for is answered, now and then with no; the rules of
+//! each side are asserted.
 use crate::parsers::clean;
 use bytes::BytesMut;
 use sealane_smtp::{
@@ -106,7 +107,8 @@ impl Server {
                 Action::BodyEnd => {
                     self.assert_admitted();
                     let body = std::mem::take(&mut self.body);
-                    // Clean lines, all of them with their ends: nobody behind us sees an end where there is none.
+                    // Clean lines, all of them with their ends: nobody behind us sees an end where
+                    // there is none.
                     assert!(body == clean(&body) && (body.is_empty() || body.ends_with(b"\n")));
                     self.stored.push(body);
                     let id = MessageId::new(ShardId::new(1).unwrap(), 0, [0; 9]);
@@ -132,7 +134,8 @@ impl Server {
     }
 }
 
-/// The first octet: 0 to 2 are the listeners, 3 to 5 the same inside of TLS. The second one: how long the pieces are.
+/// The first octet: 0 to 2 are the listeners, 3 to 5 the same inside of TLS. The second one: how
+/// long the pieces are.
 pub(crate) fn server(octets: &[u8]) {
     let [how, cut, said @ ..] = octets else {
         return;

@@ -1,7 +1,8 @@
 //! Names of pods and Services, as ports of the loopback.
 //!
-//! A pod's port N is some port of 127.0.0.1 that stays the same as long as the pod's name. A Service is a listener that
-//! passes connections on to pods that are ready, as kube-proxy would: who is connected stays connected.
+//! A pod's port N is some port of 127.0.0.1 that stays the same as long as the pod's name. A
+//! Service is a listener that passes connections on to pods that are ready, as kube-proxy would:
+//! who is connected stays connected.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;

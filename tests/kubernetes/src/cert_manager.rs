@@ -1,6 +1,8 @@
-//! What cert-manager does, as far as the operator sees it: a Secret for each Certificate, by an issuer of type CA.
+//! What cert-manager does, as far as the operator sees it: a Secret for each Certificate, by an
+//! issuer of type CA.
 //!
-//! It is not cert-manager: its own checks of a Certificate, its approvals and its renewals are not here.
+//! It is not cert-manager: its own checks of a Certificate, its approvals and its renewals are not
+//! here.
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -39,8 +39,8 @@ const CONTROLLERS: [&str; 10] = [
 /// The machine that every pod is bound to.
 pub(super) const MACHINE: &str = "machine-1";
 
-/// A running Kubernetes. Dropping it kills its processes. Unless the test ends with [`Cluster::pass`], its
-/// folder stays and is printed.
+/// A running Kubernetes. Dropping it kills its processes. Unless the test ends with
+/// [`Cluster::pass`], its folder stays and is printed.
 #[derive(Debug)]
 pub struct Cluster {
     /// Everything of this cluster.

@@ -18,7 +18,8 @@ pub fn updating() -> bool {
     std::env::var_os(UPDATE).is_some()
 }
 
-/// Takes out what the API server or chance makes: ids, times, addresses, who wrote which field, keys and certificates.
+/// Takes out what the API server or chance makes: ids, times, addresses, who wrote which field,
+/// keys and certificates.
 #[must_use]
 pub fn lasting(object: &Value) -> Value {
     let mut object = object.clone();

@@ -1,8 +1,10 @@
-//! A kubelet, scheduler and provisioner of volumes in one, for pods whose containers are our own binaries.
+//! A kubelet, scheduler and provisioner of volumes in one, for pods whose containers are our own
+//! binaries.
 //!
-//! Every pass reads all pods, claims and Services, compares with what runs here, and acts: nothing is kept that the API
-//! server does not know, but for the processes themselves. As a kubelet does, it sends SIGTERM when a pod is deleted
-//! (after its `preStop` sleep), SIGKILL when the grace period is over, and only then lets the pod go.
+//! Every pass reads all pods, claims and Services, compares with what runs here, and acts: nothing
+//! is kept that the API server does not know, but for the processes themselves. As a kubelet does,
+//! it sends SIGTERM when a pod is deleted (after its `preStop` sleep), SIGKILL when the grace
+//! period is over, and only then lets the pod go.
 
 mod claims;
 mod container;
@@ -103,7 +105,8 @@ impl Kubelet {
         &self.setting.directory
     }
 
-    /// SIGKILL to the processes of a pod; they are started again, as after any crash. False: none runs.
+    /// SIGKILL to the processes of a pod; they are started again, as after any crash. False: none
+    /// runs.
     pub async fn kill(&self, namespace: &str, pod: &str) -> bool {
         let mut state = self.state.lock().await;
         let named = |p: &&mut LocalPod| p.name.0 == namespace && p.name.1 == pod;
@@ -145,7 +148,8 @@ impl Kubelet {
 
 impl Drop for Kubelet {
     fn drop(&mut self) {
-        // With the task go the last owners of the processes, which are killed when they are dropped.
+        // With the task go the last owners of the processes, which are killed when they are
+        // dropped.
         self.task.abort();
     }
 }

@@ -1,5 +1,6 @@
 #![forbid(unsafe_code)]
-//! A Kubernetes for one test: a real API server and real controllers, and a kubelet that starts processes.
+//! A Kubernetes for one test: a real API server and real controllers, and a kubelet that starts
+//! processes.
 //!
 //! ```text
 //!   helm, kubectl, operator ──▶ kube-apiserver ──▶ etcd
@@ -8,11 +9,13 @@
 //!   (StatefulSets, Deployments, garbage)       probes them, stops them, says so in the pods' status
 //! ```
 //!
-//! [`Cluster::start`] starts the servers on free ports. [`Kubelet::start`] makes pods run: a container is a process of
-//! `target/`, a volume is a folder, a Secret is files that follow it as they would in a pod, a name that ends in `.svc` is
-//! a port of the loopback. What a pod may not do is not enforced; what the API server checks is checked.
+//! [`Cluster::start`] starts the servers on free ports. [`Kubelet::start`] makes pods run: a
+//! container is a process of `target/`, a volume is a folder, a Secret is files that follow it as
+//! they would in a pod, a name that ends in `.svc` is a port of the loopback. What a pod may not do
+//! is not enforced; what the API server checks is checked.
 //!
-//! The programs come from `make test-k8s` ([`assets`]). No crate of the product is used here either.
+//! The programs come from `make test-k8s` ([`assets`]). No crate of the product is used here
+//! either.
 
 mod addresses;
 mod api;

@@ -1,5 +1,5 @@
-//! What must hold for every object that we ask Kubernetes to run: restricted pods, permissions that are named one by one,
-//! resources, probes.
+//! What must hold for every object that we ask Kubernetes to run: restricted pods, permissions that
+//! are named one by one, resources, probes.
 
 use serde_json::Value;
 

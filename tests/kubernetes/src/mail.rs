@@ -114,8 +114,9 @@ pub(super) fn live(params: &mut CertificateParams, since: Duration, life: Durati
 /// Life of a CA that [`age_authority`] made old.
 const LIFE: Duration = Duration::from_secs(90 * 3600);
 
-/// Gives the key of the operator's CA another certificate, by which two thirds of its life are over: it is to be replaced at once.
-/// Whoever trusts the old one trusts this one. Answers with it, in PEM.
+/// Gives the key of the operator's CA another certificate, by which two thirds of its life are
+/// over: it is to be replaced at once. Whoever trusts the old one trusts this one. Answers with it,
+/// in PEM.
 ///
 /// # Errors
 /// When there is no CA yet.
@@ -232,7 +233,8 @@ pub fn values(kubelet: &Kubelet, next_hop: Option<SocketAddr>) -> Result<Value> 
     }))
 }
 
-/// `spec` of the RelayCluster: small, and quick to notice things. How many relay nodes is left to `kubectl scale`.
+/// `spec` of the RelayCluster: small, and quick to notice things. How many relay nodes is left to
+/// `kubectl scale`.
 #[must_use]
 pub fn spec() -> Value {
     json!({
@@ -444,7 +446,8 @@ pub fn targets(kubelet: &Kubelet) -> Result<Vec<Target>> {
         .collect()
 }
 
-/// The admin CLI, with an identity of the cluster's CA, as docs/kubernetes.md tells an administrator to make one.
+/// The admin CLI, with an identity of the cluster's CA, as docs/kubernetes.md tells an
+/// administrator to make one.
 #[derive(Debug, Clone)]
 pub struct Admin {
     binary: PathBuf,
@@ -509,7 +512,8 @@ impl Admin {
     }
 }
 
-/// Objects of a list of kinds that carry the RelayCluster's label, without pods and what makes them.
+/// Objects of a list of kinds that carry the RelayCluster's label, without pods and what makes
+/// them.
 ///
 /// # Errors
 /// When one cannot be read.

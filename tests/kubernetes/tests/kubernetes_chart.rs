@@ -1,4 +1,5 @@
-//! The chart without a running cluster behind it: its CRDs, what it renders, and what a real API server says to that.
+//! The chart without a running cluster behind it: its CRDs, what it renders, and what a real API
+//! server says to that.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -108,7 +109,8 @@ fn the_dashboard_is_json_whose_panels_have_ids_and_places_of_their_own() {
     assert!(ids.len() > 20);
 }
 
-/// The CRDs are generated. `SEALANE_UPDATE=1 cargo test -p sealane-kubernetes-tests --test kubernetes_chart` writes them anew.
+/// The CRDs are generated. `SEALANE_UPDATE=1 cargo test -p sealane-kubernetes-tests --test
+/// kubernetes_chart` writes them anew.
 #[test]
 fn the_crds_of_the_chart_are_those_of_the_operator() {
     let binary = tools::folder().unwrap().join("operator");
@@ -165,8 +167,8 @@ fn without_certificates(program: &str) -> Value {
     })
 }
 
-/// What the operator lets through and a program refuses would stop every pod. The operator is asked about the same ones in
-/// `operator/plan/src/validate/tests.rs`.
+/// What the operator lets through and a program refuses would stop every pod. The operator is asked
+/// about the same ones in `operator/plan/src/validate/tests.rs`.
 #[test]
 fn programs_judge_configurations_as_the_operator_does() {
     let cases = assets::clone()
@@ -216,7 +218,8 @@ fn values() -> Result<Vec<(String, PathBuf)>> {
     Ok(all)
 }
 
-/// The Prometheus operator's CRDs, with the fields that we use as it defines them. What is not here is refused.
+/// The Prometheus operator's CRDs, with the fields that we use as it defines them. What is not here
+/// is refused.
 fn monitoring() -> [Value; 2] {
     let text = json!({ "type": "string" });
     let texts = json!({ "type": "object", "additionalProperties": text });
@@ -446,7 +449,8 @@ async fn refusals(cluster: &Cluster, chart: &str) -> Result<()> {
     Ok(())
 }
 
-/// A RelayCluster is where the operator looks, and names that look like numbers or truth values stay names.
+/// A RelayCluster is where the operator looks, and names that look like numbers or truth values
+/// stay names.
 async fn places_and_names(cluster: &Cluster, chart: &str) -> Result<()> {
     let relay = "cluster.enabled=true,cluster.spec.relay.hostname=mx.example.org,cluster.spec.relay.certificate.secretName=mx-tls";
     let template = |name: &'static str, namespace: &'static str, set: &'static str| {

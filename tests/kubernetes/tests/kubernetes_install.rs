@@ -1,7 +1,8 @@
-//! `helm install` on a real API server: every object that comes of it, whole; scaling; what an upgrade refuses.
+//! `helm install` on a real API server: every object that comes of it, whole; scaling; what an
+//! upgrade refuses.
 //!
-//! The operator runs, as a process with the token of its ServiceAccount, so with no more than what the chart's RBAC says. Pods of
-//! the relay stay pending.
+//! The operator runs, as a process with the token of its ServiceAccount, so with no more than what
+//! the chart's RBAC says. Pods of the relay stay pending.
 #![forbid(unsafe_code)]
 
 use std::time::Duration;
@@ -155,8 +156,8 @@ async fn scales(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// A RelayCluster of the same name in another namespace is another one, and goes without the first. It has what the first one
-/// does without, and a rule that lets none of its pods in.
+/// A RelayCluster of the same name in another namespace is another one, and goes without the first.
+/// It has what the first one does without, and a rule that lets none of its pods in.
 async fn another_namespace(cluster: &Cluster) -> Result<()> {
     const OTHER: &str = "other";
     const SCALER: &str = "/apis/autoscaling/v2/namespaces/mail/horizontalpodautoscalers/mail-relay";
@@ -253,7 +254,8 @@ async fn another_namespace(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Two operators would act on the same RelayClusters: a second release is refused, unless it has none.
+/// Two operators would act on the same RelayClusters: a second release is refused, unless it has
+/// none.
 async fn another_release(cluster: &Cluster) -> Result<()> {
     let chart = assets::chart()?.display().to_string();
     let second = ["install", "second", &chart, "--namespace", "other"];
@@ -279,7 +281,8 @@ async fn another_release(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Resources that other definitions let in are left alone, and said; a new operator works on all others.
+/// Resources that other definitions let in are left alone, and said; a new operator works on all
+/// others.
 async fn unreadable(cluster: &Cluster) -> Result<()> {
     const SPEC: &str = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties";
     let mut cluster_spec = mail::spec();

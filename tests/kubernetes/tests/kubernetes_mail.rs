@@ -1,4 +1,5 @@
-//! A relay that helm installed, with real processes for its pods: mail, policy, conflicts, certificates, `helm test`.
+//! A relay that helm installed, with real processes for its pods: mail, policy, conflicts,
+//! certificates, `helm test`.
 #![forbid(unsafe_code)]
 
 use std::sync::Arc;
@@ -181,7 +182,8 @@ async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
     .await
 }
 
-/// While mail flows, the CA is replaced, and with it all identities; and a user renews the public certificate.
+/// While mail flows, the CA is replaced, and with it all identities; and a user renews the public
+/// certificate.
 async fn certificates(cluster: &Cluster, kubelet: &Kubelet, sink: &Sink) -> Result<()> {
     let exchange = Exchange::begin(kubelet).await?;
     let old = mail::age_authority(cluster).await?;

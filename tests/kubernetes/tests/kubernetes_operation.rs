@@ -1,5 +1,6 @@
-//! Years of a relay in minutes, under mail load, while the operator is killed again and again: scale 3 → 5 → 3, an upgrade, and at
-//! last everything is uninstalled and installed again over the volumes that stayed.
+//! Years of a relay in minutes, under mail load, while the operator is killed again and again:
+//! scale 3 → 5 → 3, an upgrade, and at last everything is uninstalled and installed again over the
+//! volumes that stayed.
 #![forbid(unsafe_code)]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,8 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 const START: Duration = Duration::from_secs(240);
-/// A change of the control plane by two members, or a restart of all pods, with an operator that is killed meanwhile.
+/// A change of the control plane by two members, or a restart of all pods, with an operator that is
+/// killed meanwhile.
 const CHANGE: Duration = Duration::from_secs(600);
 
 /// All steps that the operator takes, by the reasons of their Events.
@@ -40,7 +42,8 @@ const FIRST: Duration = Duration::from_secs(30);
 /// Between looks at its Events.
 const LOOK: Duration = Duration::from_millis(150);
 
-/// Kills the operator at random moments, and as soon as it took a step of a kind that it was not killed at yet, until it is dropped.
+/// Kills the operator at random moments, and as soon as it took a step of a kind that it was not
+/// killed at yet, until it is dropped.
 struct Killer {
     task: JoinHandle<()>,
     killed: Arc<Mutex<Killed>>,
@@ -74,7 +77,8 @@ impl Killer {
                 }
                 let running = kubelet.running(NAMESPACE).await;
                 if !running.iter().any(|name| name.contains("operator")) {
-                    // Counted from its next start: killed as it begins, again and again, it would never get anywhere.
+                    // Counted from its next start: killed as it begins, again and again, it would
+                    // never get anywhere.
                     due = None;
                     continue;
                 }
@@ -251,7 +255,8 @@ async fn three_five_three_and_an_upgrade_under_load_with_a_dying_operator() -> R
     let sink = mail::next_hop(&cluster).await?;
     mail::prepare(&cluster).await?;
     let mut values = mail::values(&kubelet, Some(sink.address()))?;
-    // One that starts again does not wait for the Lease of the one that was killed: it is to be killed at work.
+    // One that starts again does not wait for the Lease of the one that was killed: it is to be
+    // killed at work.
     values["operator"]["leaderElection"] = json!(false);
     mail::install(&cluster, &values).await?;
     // The cluster is founded once, whatever happens to the operator meanwhile.

@@ -297,7 +297,8 @@ fn blocks(offset: u64, length: usize) -> Range<u64> {
     offset / BLOCK as u64..(offset + length as u64).div_ceil(BLOCK as u64)
 }
 
-/// The part of a block that is in a range of octets, and the part of the range that is in the block.
+/// The part of a block that is in a range of octets, and the part of the range that is in the
+/// block.
 fn overlap(number: u64, offset: u64, length: usize) -> (Range<usize>, Range<usize>) {
     let start = number * BLOCK as u64;
     let from = offset.max(start);

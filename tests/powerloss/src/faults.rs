@@ -9,10 +9,11 @@ use serde::Serialize;
 pub enum Cut {
     /// Nothing.
     Lose,
-    /// Of each file the sectors up to a random one, and of the names those changed up to a random moment.
-    /// The number is the seed.
+    /// Of each file the sectors up to a random one, and of the names those changed up to a random
+    /// moment. The number is the seed.
     Torn(u64),
-    /// Of each file every sector with probability one half: the disk had its own order. Names as above.
+    /// Of each file every sector with probability one half: the disk had its own order. Names as
+    /// above.
     Reordered(u64),
 }
 
@@ -24,7 +25,8 @@ pub struct Statistics {
     /// Changes of names that a cut now would take.
     pub unsynced_names: u64,
     pub power_losses: u64,
-    /// Octets taken by power losses, in whole sectors; without RocksDB's journal (`LOG`), which nobody syncs.
+    /// Octets taken by power losses, in whole sectors; without RocksDB's journal (`LOG`), which
+    /// nobody syncs.
     pub discarded: u64,
     /// Those of them that were of a write-ahead log (`*.log`).
     pub discarded_wal: u64,

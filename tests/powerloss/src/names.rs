@@ -73,7 +73,8 @@ impl Names {
         self.pending.len()
     }
 
-    /// Makes the names of a file, or the names in a folder, durable. Gives the files whose names became so.
+    /// Makes the names of a file, or the names in a folder, durable. Gives the files whose names
+    /// became so.
     pub(crate) fn sync(&mut self, ino: Ino) -> Vec<Ino> {
         let mut chosen: HashSet<usize> = HashSet::new();
         let mut keys: HashSet<(Ino, OsString)> = HashSet::new();

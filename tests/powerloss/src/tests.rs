@@ -287,7 +287,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Whatever happens, a file is what a plain array would be, and after a cut what it was at the last sync.
+    /// Whatever happens, a file is what a plain array would be, and after a cut what it was at the
+    /// last sync.
     #[test]
     fn content_is_an_array_that_falls_back_to_its_last_sync(steps in prop::collection::vec(step(), 1..40)) {
         let folder = tempfile::tempdir().unwrap();

@@ -460,7 +460,8 @@ impl Volume {
 
     // ---- faults
 
-    /// The power goes: what is not durable is gone, handles are dead, and nothing works until [`Self::power_on`].
+    /// The power goes: what is not durable is gone, handles are dead, and nothing works until
+    /// [`Self::power_on`].
     pub fn cut(&mut self, cut: Cut) {
         let (Cut::Torn(seed) | Cut::Reordered(seed)) = cut else {
             return self.cut_with(cut, 0, &mut StdRng::seed_from_u64(0));

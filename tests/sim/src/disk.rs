@@ -1,7 +1,9 @@
-//! A disk that does what disks may do: keeps a prefix of what was not synced, tears, fails once, fills up, is slow.
+//! A disk that does what disks may do: keeps a prefix of what was not synced, tears, fails once,
+//! fills up, is slow.
 //!
-//! One [`Disk`] is the volume of one node and outlives its processes. [`engine`] and [`crate::files`] are handles
-//! of one process: after its death they are dead, whoever still holds them.
+//! One [`Disk`] is the volume of one node and outlives its processes. [`engine`] and
+//! [`crate::files`] are handles of one process: after its death they are dead, whoever still holds
+//! them.
 mod engine;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
@@ -227,8 +229,8 @@ impl Disk {
         (engine, files)
     }
 
-    /// The process dies. What it had not synced is gone, but for a beginning that got through: the log ends
-    /// anywhere, also within a batch.
+    /// The process dies. What it had not synced is gone, but for a beginning that got through: the
+    /// log ends anywhere, also within a batch.
     pub(crate) fn crash(&self, how: Death) {
         let mut v = self.lock();
         let v = &mut *v;
@@ -277,8 +279,8 @@ impl Disk {
         );
     }
 
-    /// The power fails while a snapshot is installed; now and then once more while the next process finishes that,
-    /// or begins anew.
+    /// The power fails while a snapshot is installed; now and then once more while the next process
+    /// finishes that, or begins anew.
     fn cut_install(&self) {
         self.crash(Death::Power);
         let mut v = self.lock();
@@ -339,7 +341,8 @@ impl Disk {
         self.flip_record(family, &key).then_some(key)
     }
 
-    /// Flips a bit of what a node voted in a group, if it did. Whoever opens this volume now must notice.
+    /// Flips a bit of what a node voted in a group, if it did. Whoever opens this volume now must
+    /// notice.
     pub(crate) fn flip_vote(&self, group: GroupId) -> bool {
         let (family, key) = inspect::vote_key(group);
         let flipped = self.flip_record(family, &key);

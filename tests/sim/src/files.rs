@@ -31,7 +31,8 @@ fn put(content: &mut Vec<u8>, at: u64, data: &[u8]) {
 }
 
 impl FileTable {
-    /// Of what was not synced any part may be there: any of the writes, in part or whole, and names.
+    /// Of what was not synced any part may be there: any of the writes, in part or whole, and
+    /// names.
     pub(crate) fn lose_power(&mut self, chance: &mut StdRng) {
         for file in self.0.values_mut() {
             let exists = if file.live.is_some() == file.named {

@@ -55,8 +55,8 @@ fn digest(key: &[u8], value: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// Of each group the digests of all rows of its state machine, one over another: in which order they came does
-/// not matter, and a row goes as it came.
+/// Of each group the digests of all rows of its state machine, one over another: in which order
+/// they came does not matter, and a row goes as it came.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct States(BTreeMap<GroupId, u64>);
 

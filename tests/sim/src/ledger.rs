@@ -3,7 +3,8 @@ use crate::note;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Deliveries that may be repeated in one run, and one in so many more. Over many runs it is far less: see `many`.
+/// Deliveries that may be repeated in one run, and one in so many more. Over many runs it is far
+/// less: see `many`.
 pub(crate) const FEW: u64 = 20;
 const ONE_IN: u64 = 10;
 

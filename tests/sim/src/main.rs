@@ -7,12 +7,13 @@
 //!                    over turmoil's network, a simulated disk, simulated clocks
 //! ```
 //!
-//! What is simulated: the network below TCP ([`world`]), the database below its write-ahead log and the
-//! small files ([`disk`], [`files`]), wall clocks ([`clocks`]), the machine's randomness (`c/chance.c`).
-//! Everything above is the product. Who judges knows nothing of it: [`ledger`] sees mail from outside,
-//! [`witness`] and [`audit`] see the disks from below.
+//! What is simulated: the network below TCP ([`world`]), the database below its write-ahead log and
+//! the small files ([`disk`], [`files`]), wall clocks ([`clocks`]), the machine's randomness
+//! (`c/chance.c`). Everything above is the product. Who judges knows nothing of it: [`ledger`] sees
+//! mail from outside, [`witness`] and [`audit`] see the disks from below.
 //!
-//! Every run is a process of its own, and every seed is run twice: the hash over all events must agree.
+//! Every run is a process of its own, and every seed is run twice: the hash over all events must
+//! agree.
 #![forbid(unsafe_code)]
 
 mod admin;
@@ -96,7 +97,8 @@ const STUCK: u32 = 400;
 
 /// On a thread of its own: what it asks of chance is counted by thread.
 fn one(arguments: &Arguments, seed: u64) -> anyhow::Result<bool> {
-    // Names of temporary files repeat from run to run, so the folder must be this run's own (`many`).
+    // Names of temporary files repeat from run to run, so the folder must be this run's own
+    // (`many`).
     let temporary = std::env::temp_dir();
     anyhow::ensure!(
         std::fs::read_dir(&temporary)?.next().is_none(),

@@ -141,7 +141,8 @@ impl Host {
     }
 }
 
-/// The syncer's driver: a task where the product has a thread, with the disk's time instead of a disk.
+/// The syncer's driver: a task where the product has a thread, with the disk's time instead of a
+/// disk.
 async fn sync(mut pump: Pump, disk: Disk, woken: Arc<Notify>) {
     loop {
         match pump.turn() {

@@ -27,8 +27,8 @@ pub(crate) enum Kind {
     Stall,
     /// A host's wall clock jumps.
     Clock,
-    /// A bit of a record flips, or of a snapshot that a new volume gets; later the operator gives the node an empty
-    /// volume.
+    /// A bit of a record flips, or of a snapshot that a new volume gets; later the operator gives
+    /// the node an empty volume.
     Flip,
     /// No node hears another for longer than a proposal is waited for. See [`Plan::split`].
     Split,
@@ -110,7 +110,8 @@ pub(crate) struct Plan {
     pub(crate) lies: bool,
     /// Clocks are wrong by up to so many milliseconds.
     pub(crate) skew_ms: i64,
-    /// One of so many clients has so little patience that its relay withdraws what is on its way; 0: none.
+    /// One of so many clients has so little patience that its relay withdraws what is on its way;
+    /// 0: none.
     pub(crate) hasty_every: u32,
     /// Of the other clients.
     pub(crate) patience: Duration,
@@ -122,7 +123,8 @@ pub(crate) struct Plan {
 const SKEW_MS: i64 = 900;
 /// Longer than the control plane waits for a commit (25 s).
 const SPLIT: Duration = Duration::from_secs(27);
-/// In two of five seeds, and with `--wild-clocks`: by an hour, and now and then one of them by years.
+/// In two of five seeds, and with `--wild-clocks`: by an hour, and now and then one of them by
+/// years.
 pub(crate) const WILD_MS: i64 = 3_600_000;
 /// So wrong is one clock at a time at most: with two of three nobody could say what time it is.
 pub(crate) const YEARS_MS: i64 = 10 * 365 * 24 * WILD_MS;
@@ -201,8 +203,8 @@ impl Plan {
         plan
     }
 
-    /// Ends the storm with a split, and lets clients wait for what comes of it: leaders tell them that
-    /// they do not know, and afterwards commit what they had.
+    /// Ends the storm with a split, and lets clients wait for what comes of it: leaders tell them
+    /// that they do not know, and afterwards commit what they had.
     fn split(&mut self) {
         let longest = Duration::from_secs(8);
         let at = self.storm + longest;

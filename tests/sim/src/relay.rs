@@ -1,4 +1,5 @@
-//! A relay node in the simulation: the product's clients of the control plane, with simulated SMTP on both sides.
+//! A relay node in the simulation: the product's clients of the control plane, with simulated SMTP
+//! on both sides.
 use crate::{
     ledger::{Answer, Holding, Ledger},
     node, note,
@@ -345,7 +346,8 @@ impl Process {
         }
     }
 
-    /// A relay that slept says of a lease that is someone else's by now that it delivered: it must not be believed.
+    /// A relay that slept says of a lease that is someone else's by now that it delivered: it must
+    /// not be believed.
     async fn lie(self: Rc<Self>, id: MessageId, recipient: u32, epoch: u64) {
         let node = usize::try_from(self.pick(0, 1000)).unwrap_or(0) % self.relay.plan.nodes;
         let report = v1::Report {

@@ -1,4 +1,5 @@
-//! One simulation: found the cluster, storm, heal, wait until nothing is open, look at what the disks hold.
+//! One simulation: found the cluster, storm, heal, wait until nothing is open, look at what the
+//! disks hold.
 use crate::{
     audit::Audit,
     disk::{Death, Disk},
@@ -335,7 +336,8 @@ impl Simulation<'_> {
         Ok(())
     }
 
-    /// Every group is whole again, on all nodes: a copy that never comes is one that the next loss needs.
+    /// Every group is whole again, on all nodes: a copy that never comes is one that the next loss
+    /// needs.
     fn converge(&mut self) -> anyhow::Result<()> {
         if self.hosts.len() as u64 != u64::from(self.plan.replicas) {
             return Ok(());
@@ -348,7 +350,8 @@ impl Simulation<'_> {
         Ok(())
     }
 
-    /// The lights go out once more: what waits for the black hole is still there, and then goes too.
+    /// The lights go out once more: what waits for the black hole is still there, and then goes
+    /// too.
     fn scan(&mut self) -> anyhow::Result<()> {
         note!("durability scan");
         self.discarded = Some(self.lost_octets());

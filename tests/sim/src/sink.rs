@@ -1,5 +1,5 @@
-//! The other mail servers. What a recipient's server says in the end depends on the recipient only, so
-//! that nobody can be both delivered and refused.
+//! The other mail servers. What a recipient's server says in the end depends on the recipient only,
+//! so that nobody can be both delivered and refused.
 use sealane_wire::v1;
 use std::collections::BTreeMap;
 

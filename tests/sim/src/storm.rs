@@ -11,7 +11,8 @@ use sealane_store::inspect;
 use sealane_types::GroupId;
 use std::{collections::BTreeSet, rc::Rc, time::Duration};
 
-/// So long a new volume takes at most until it gets its first snapshot, where nothing else is wrong.
+/// So long a new volume takes at most until it gets its first snapshot, where nothing else is
+/// wrong.
 const JOINS: Duration = Duration::from_secs(5);
 
 /// A node that starts has looked at its volume by then.
@@ -184,8 +185,8 @@ impl Storm {
                 self.wound(fault, Wound::Disk(n));
             }
             Kind::Flip => {
-                // Once, and only while the others are well: a minority may be damaged, and it takes a while
-                // until the node that comes in its place has everything.
+                // Once, and only while the others are well: a minority may be damaged, and it takes
+                // a while until the node that comes in its place has everything.
                 if self.flipped || !self.down.is_empty() {
                     return;
                 }
@@ -193,7 +194,8 @@ impl Storm {
                     return;
                 };
                 if fault.other.is_multiple_of(3) {
-                    // What a new volume gets is damaged before it is installed: it has to be replaced too.
+                    // What a new volume gets is damaged before it is installed: it has to be
+                    // replaced too.
                     self.damaged(s, fault, n, JOINS);
                     self.mend(s, Wound::Damaged(n));
                     host.disk.lock().spoils_snapshot = true;

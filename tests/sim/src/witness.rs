@@ -27,7 +27,8 @@ pub(crate) struct Witness(Arc<Mutex<Inner>>);
 #[derive(Debug, Default)]
 struct Inner {
     disks: Vec<Disk>,
-    /// The memberships are what they will be: until then a majority is not easy to tell from outside.
+    /// The memberships are what they will be: until then a majority is not easy to tell from
+    /// outside.
     steady: bool,
     violations: Vec<String>,
     /// Of each group, which entry is at an index once some node applied it.
@@ -144,8 +145,9 @@ impl Witness {
         self.lock().compared
     }
 
-    /// Every node knows all nodes as the only voters of every group, and will not forget it: what was lost with a
-    /// volume counts nowhere any more. Never true where groups are not on all nodes.
+    /// Every node knows all nodes as the only voters of every group, and will not forget it: what
+    /// was lost with a volume counts nowhere any more. Never true where groups are not on all
+    /// nodes.
     pub(crate) fn settled(&self, groups: u32) -> bool {
         let disks = self.lock().disks.clone();
         let nodes: BTreeSet<u64> = disks.iter().filter_map(node).collect();
@@ -222,8 +224,8 @@ impl Witness {
         }
     }
 
-    /// A client was told 250: that something applied it is known at once. Whether that was durable, see
-    /// [`Self::applied`].
+    /// A client was told 250: that something applied it is known at once. Whether that was durable,
+    /// see [`Self::applied`].
     pub(crate) fn acknowledged(&self, id: Id) -> Result<(), String> {
         let w = self.lock();
         if w.void.contains(&id) {

@@ -1,5 +1,5 @@
-//! A relay's process that slept through the end of its lease, speaking past the product's client, which
-//! would not say such things.
+//! A relay's process that slept through the end of its lease, speaking past the product's client,
+//! which would not say such things.
 use sealane_runtime::{grpc, identity::Identity};
 use sealane_wire::v1::{self, deliver_event, deliver_request::Frame, queue_client::QueueClient};
 use tokio::sync::mpsc;

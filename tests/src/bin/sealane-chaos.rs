@@ -40,7 +40,8 @@ struct Args {
     /// Messages that wait in the queue all the time of the mixed plan.
     #[arg(long, default_value_t = 20_000)]
     backlog: usize,
-    /// Copies of everything in the mixed plan, 3 or 5. Of five nodes two at once are killed, cut off or replaced.
+    /// Copies of everything in the mixed plan, 3 or 5. Of five nodes two at once are killed, cut
+    /// off or replaced.
     #[arg(long, default_value_t = 3)]
     replicas: usize,
     /// Power losses of each number of nodes.
@@ -49,8 +50,9 @@ struct Args {
     /// Only these faults, numbers of nodes, damages, or cases.
     #[arg(long)]
     only: Vec<String>,
-    /// With the plan powerloss: all disks lie about their syncs and all nodes lose power. Mail is lost, and the run fails as any
-    /// other that loses mail, with 1; with 2 if the judge saw no loss.
+    /// With the plan powerloss: all disks lie about their syncs and all nodes lose power. Mail is
+    /// lost, and the run fails as any other that loses mail, with 1; with 2 if the judge saw no
+    /// loss.
     #[arg(long)]
     lie: bool,
 }

@@ -41,7 +41,8 @@ pub enum Damage {
     /// All blob files are deleted.
     BlobGone,
     Manifest,
-    /// Its last octet is cut off: the database takes its last record for one that was never written whole.
+    /// Its last octet is cut off: the database takes its last record for one that was never written
+    /// whole.
     ManifestShort,
     /// The same by a wrong length in that record.
     ManifestLength,
@@ -107,7 +108,8 @@ impl Damage {
     }
 }
 
-/// Four nodes, one of them a spare: whoever is damaged is replaced by the spare, and is the spare after that.
+/// Four nodes, one of them a spare: whoever is damaged is replaced by the spare, and is the spare
+/// after that.
 ///
 /// # Errors
 /// When a damaged node votes, does not say what to do, or cannot be replaced.
@@ -303,7 +305,8 @@ async fn one(
     Ok(format!("{what}; it said: {line}"))
 }
 
-/// Kills a node when leaders have written down what it has, restarts all others, and lets leaders write down what they know then.
+/// Kills a node when leaders have written down what it has, restarts all others, and lets leaders
+/// write down what they know then.
 async fn restart_others(cluster: &mut Cluster, victim: &str) -> Result<()> {
     let written_down = Duration::from_secs(6);
     tokio::time::sleep(written_down).await;

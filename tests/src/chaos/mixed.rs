@@ -1,5 +1,5 @@
-//! Everything at random, by seed: kills, pauses, power losses, ill disks, damaged volumes, cut networks, rude and silent
-//! peers, changes of membership.
+//! Everything at random, by seed: kills, pauses, power losses, ill disks, damaged volumes, cut
+//! networks, rude and silent peers, changes of membership.
 
 mod claims;
 mod members;
@@ -30,11 +30,11 @@ use crate::sink::Hole;
 use crate::{awake, policy, process, wait};
 
 const RECOVERY: Duration = Duration::from_secs(120);
-/// Something that waits is delivered at least once in this time at the end: pauses of a destination that never answered
-/// are up to six minutes long.
+/// Something that waits is delivered at least once in this time at the end: pauses of a destination
+/// that never answered are up to six minutes long.
 const DRAIN: Duration = Duration::from_secs(900);
-/// Whoever is left takes mail again before this: some elections on a machine that has other work, and less than most
-/// faults take.
+/// Whoever is left takes mail again before this: some elections on a machine that has other work,
+/// and less than most faults take.
 const STANDSTILL: Duration = Duration::from_secs(12);
 /// Every fault had its turn in this time.
 const WHOLE: Duration = Duration::from_secs(600);
@@ -62,7 +62,8 @@ pub struct Plan {
 /// One fault. In brackets its number in the fault matrix of the design.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
-    /// [F1, F2] SIGKILL of a minority of control-plane nodes, the leader of a shard among them in half of the cases.
+    /// [F1, F2] SIGKILL of a minority of control-plane nodes, the leader of a shard among them in
+    /// half of the cases.
     KillNode,
     /// [F3] SIGKILL of all of them.
     KillAll,
@@ -82,7 +83,8 @@ enum Fault {
     DiskExhausted,
     /// [F14] of one or of all.
     DiskSlow,
-    /// [F15, F20, F22] A sync or a write fails once. The node ends, its volume is emptied, it joins as a new one.
+    /// [F15, F20, F22] A sync or a write fails once. The node ends, its volume is emptied, it joins
+    /// as a new one.
     SyncFails,
     /// [F16] in the WAL of a stopped node.
     BitFlip,
@@ -90,7 +92,8 @@ enum Fault {
     OldImage,
     /// [F17, P6, F20, F22]
     Wiped,
-    /// [F20, F21] While a snapshot comes to an emptied node its sender ends, and the node loses power, again and again.
+    /// [F20, F21] While a snapshot comes to an emptied node its sender ends, and the node loses
+    /// power, again and again.
     JoinInterrupted,
     /// [F8] A minority of nodes is cut off from the others.
     CutOff,
@@ -106,14 +109,16 @@ enum Fault {
     Late,
     /// [F10] Little of it passes at a time.
     Narrow,
-    /// [F8, F9, F32] The kernel drops all packets of a process, one way or both: no reset, no end of stream.
+    /// [F8, F9, F32] The kernel drops all packets of a process, one way or both: no reset, no end
+    /// of stream.
     PacketsDropped,
     /// [F10] The kernel drops some.
     PacketsLost,
     /// [F10] Every packet to a process is answered with a reset.
     ConnectionsReset,
-    /// [F22] A spare takes the places of a node, dead or alive, and another node ends meanwhile. Where a minority is more than
-    /// one, so many are dead together, and who was replaced takes the places of the next.
+    /// [F22] A spare takes the places of a node, dead or alive, and another node ends meanwhile.
+    /// Where a minority is more than one, so many are dead together, and who was replaced takes the
+    /// places of the next.
     Replace,
     /// [F22] The spare gets replicas, then another node is removed; nodes end meanwhile.
     GrowAndShrink,
@@ -159,13 +164,15 @@ impl Fault {
         Self::ClockJump,
     ];
 
-    /// Whether what is in the air may be given out again: results may be lost on their way, or come too late. The
-    /// peer's own part (mail that it kept and did not answer for) is counted by itself.
+    /// Whether what is in the air may be given out again: results may be lost on their way, or come
+    /// too late. The peer's own part (mail that it kept and did not answer for) is counted by
+    /// itself.
     fn may_repeat(self) -> bool {
         !matches!(self, Self::RudePeer | Self::BlackHole | Self::DiskFull)
     }
 
-    /// A quorum hears each other and somebody can be asked all the time: mail is accepted meanwhile.
+    /// A quorum hears each other and somebody can be asked all the time: mail is accepted
+    /// meanwhile.
     fn leaves_a_quorum(self) -> bool {
         matches!(
             self,
@@ -224,8 +231,8 @@ struct Run {
 /// Runs faults for the time of the plan, then heals, drains and counts.
 ///
 /// # Errors
-/// When a fault takes no effect, a process does not come back, or something is claimed that is not true. Lost
-/// mail is in the verdict.
+/// When a fault takes no effect, a process does not come back, or something is claimed that is not
+/// true. Lost mail is in the verdict.
 pub async fn run(plan: &Plan) -> Result<Quantities> {
     println!("SEED={} {plan:?}", plan.seed);
     let faults = super::chosen(Fault::ALL, |fault| format!("{fault:?}"), &plan.only)?;
@@ -377,8 +384,8 @@ impl Run {
         Ok(())
     }
 
-    /// After a fault that did not end as it should: what can be made well, so that mail that is missing is
-    /// lost and not only late.
+    /// After a fault that did not end as it should: what can be made well, so that mail that is
+    /// missing is lost and not only late.
     fn heal(&mut self) {
         if let Some(links) = &self.cluster.links {
             links.heal();
@@ -536,8 +543,8 @@ impl Run {
         tokio::time::sleep(Duration::from_millis(time)).await;
     }
 
-    /// Every process is ready, every group has all its copies again, and mail is accepted. A second volume
-    /// that goes before the first is replaced everywhere would be the loss of a majority.
+    /// Every process is ready, every group has all its copies again, and mail is accepted. A second
+    /// volume that goes before the first is replaced everywhere would be the loss of a majority.
     async fn recovered(&mut self) -> Result<()> {
         for name in self.cluster.layout.names() {
             self.cluster.ready(&name, RECOVERY).await?;

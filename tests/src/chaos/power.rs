@@ -52,8 +52,8 @@ pub async fn run(plan: &Plan) -> Result<Quantities> {
             quantities.at_stake,
         );
         for round in 0..plan.rounds {
-            // What a lying disk leaves by chance may hold the high-water mark and not the log that it speaks of:
-            // the node refuses such a volume. Here the judge has to see the loss.
+            // What a lying disk leaves by chance may hold the high-water mark and not the log that
+            // it speaks of: the node refuses such a volume. Here the judge has to see the loss.
             let how = match round % 3 {
                 _ if plan.lie => PowerLoss::Clean,
                 0 => PowerLoss::Clean,
@@ -99,7 +99,8 @@ async fn one(
     (together, how, lie): (usize, PowerLoss, bool),
     quantities: &mut Quantities,
 ) -> Result<()> {
-    // In two of three rounds nothing is delivered before the power goes: what got 250 is in the queue only.
+    // In two of three rounds nothing is delivered before the power goes: what got 250 is in the
+    // queue only.
     let hold = lie || rng.random_range(0..3) < 2;
     if lie {
         for name in cluster.disk_names() {

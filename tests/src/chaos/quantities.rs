@@ -65,7 +65,8 @@ pub struct Quantities {
     duplicates_before: usize,
     /// Most duplicates that the faults explain.
     pub explained: usize,
-    /// 250s for messages that were in the queue only when power was lost, added up over all power losses.
+    /// 250s for messages that were in the queue only when power was lost, added up over all power
+    /// losses.
     pub at_stake: usize,
     pub seconds: f32,
 }
@@ -152,7 +153,8 @@ impl Quantities {
         Ok(())
     }
 
-    /// Counts an effect of a fault, and what came of it; gives the deliveries that were repeated since the last.
+    /// Counts an effect of a fault, and what came of it; gives the deliveries that were repeated
+    /// since the last.
     pub fn note(&mut self, fault: &str, verdict: &Verdict, gap: Duration) -> usize {
         self.took_effect(fault);
         let duplicates = verdict.duplicates.saturating_sub(self.duplicates_before);
@@ -168,7 +170,8 @@ impl Quantities {
         *self.faults.entry(fault.to_owned()).or_default() += 1;
     }
 
-    /// Nothing lost, nothing invented, no more duplicates than explained, and not a run in which nothing happened.
+    /// Nothing lost, nothing invented, no more duplicates than explained, and not a run in which
+    /// nothing happened.
     ///
     /// # Errors
     /// Says which of these does not hold.
@@ -227,7 +230,8 @@ pub(super) async fn waiting(cluster: &Cluster) -> Result<u64> {
     Ok(number(&list, "totalWaiting"))
 }
 
-/// Messages that wait in the queue when nothing of the ledger is missing any more: none, at last (I8).
+/// Messages that wait in the queue when nothing of the ledger is missing any more: none, at last
+/// (I8).
 async fn drained(cluster: &Cluster, limit: Duration) -> Result<u64> {
     let began = Instant::now();
     loop {

@@ -1,6 +1,7 @@
 //! Whether replicas at one position hold the same (I7), read from their databases.
 //!
-//! Families and keys are those of `control-plane/store/src/layout.rs`: the number of a group comes first, in four octets.
+//! Families and keys are those of `control-plane/store/src/layout.rs`: the number of a group comes
+//! first, in four octets.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -26,14 +27,15 @@ const ROWS: &str = "sm";
 /// In which every node has synced what a majority has.
 const EVERYBODY: Duration = Duration::from_secs(1);
 
-/// Kills all control-plane nodes, which should have nothing to do, and compares what they hold. Gives how often two
-/// replicas of a group were at one position.
+/// Kills all control-plane nodes, which should have nothing to do, and compares what they hold.
+/// Gives how often two replicas of a group were at one position.
 ///
 /// # Errors
 /// When two of them differ, or most groups had none.
 pub(super) async fn compare(cluster: &mut Cluster) -> Result<usize> {
-    // What a node applied last reaches its volume with its next sync: a policy is appended, and synced, by every node.
-    // Killed, for nodes that are told to end hand leadership to each other until the last, and each stops at another entry.
+    // What a node applied last reaches its volume with its next sync: a policy is appended, and
+    // synced, by every node. Killed, for nodes that are told to end hand leadership to each other
+    // until the last, and each stops at another entry.
     let policy = fs::read_to_string(cluster.layout.config("policy"))?;
     cluster.apply_policy(&policy).await?;
     tokio::time::sleep(EVERYBODY).await;
@@ -92,10 +94,12 @@ struct Replica {
     rows: Sha256,
 }
 
-/// The groups in a database that nobody has open. In memory is only what its write-ahead log has of them.
+/// The groups in a database that nobody has open. In memory is only what its write-ahead log has of
+/// them.
 fn replicas(database: &Path) -> Result<BTreeMap<u32, Replica>> {
     let mut options = Options::default();
-    // As the product has it: RocksDB would write down that it is not so any more, and a reader has nowhere to.
+    // As the product has it: RocksDB would write down that it is not so any more, and a reader has
+    // nowhere to.
     options.set_track_and_verify_wals_in_manifest(true);
     let db = DB::open_cf_for_read_only(&options, database, [METAS, ROWS], false)?;
     let (metas, rows) = (

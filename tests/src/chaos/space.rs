@@ -18,7 +18,8 @@ const LONG: Duration = Duration::from_secs(60);
 const FULL: u64 = 256 << 20;
 /// Less than half of the default ballast.
 const SQUEEZED: u64 = 48 << 20;
-/// Of a disk that mail is to fill: a little more than what a node that was full takes mail with again.
+/// Of a disk that mail is to fill: a little more than what a node that was full takes mail with
+/// again.
 const ROOMY: u64 = 704 << 20;
 /// How long a slow disk is watched.
 const SLOW: Duration = Duration::from_secs(12);
@@ -39,21 +40,24 @@ pub enum Place {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ill {
     Full,
-    /// Hardly anything is left from one moment to the next: the node goes on with the space of its ballast.
+    /// Hardly anything is left from one moment to the next: the node goes on with the space of its
+    /// ballast.
     Squeezed,
     /// By mail, which is delivered then: nobody gives it space.
     Filled,
-    /// Not one octet is left: below the reserve, by somebody else's fault. A node that writes before it notices ends; started
-    /// again it has its ballast to go on with.
+    /// Not one octet is left: below the reserve, by somebody else's fault. A node that writes
+    /// before it notices ends; started again it has its ballast to go on with.
     Exhausted,
     /// A sync takes so many milliseconds.
     Slow(u64),
 }
 
-/// Runs the cases one after another on a cluster of three nodes; only without an octet a process may end.
+/// Runs the cases one after another on a cluster of three nodes; only without an octet a process
+/// may end.
 ///
 /// # Errors
-/// When mail is accepted to a full disk, deliveries stop, elections storm, or a node needs a restart.
+/// When mail is accepted to a full disk, deliveries stop, elections storm, or a node needs a
+/// restart.
 pub async fn run(cases: &[(Ill, Place)]) -> Result<Quantities> {
     let mut cluster = Cluster::builder().alone().disks().start().await?;
     let began = Instant::now();
@@ -357,7 +361,8 @@ async fn exhausted(
     ))
 }
 
-/// Waits until no group changes its leader: nodes that start take turns to lead, and that is no storm.
+/// Waits until no group changes its leader: nodes that start take turns to lead, and that is no
+/// storm.
 async fn calm(cluster: &Cluster) -> Result<()> {
     wait::until("no more changes of leaders", LONG, || async {
         let before = terms(cluster).await?;

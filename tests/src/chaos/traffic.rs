@@ -31,7 +31,8 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    /// Mail of all kinds, and no more than a disk has room for in hours: what arrived right is deleted.
+    /// Mail of all kinds, and no more than a disk has room for in hours: what arrived right is
+    /// deleted.
     pub(super) async fn for_long(cluster: &Cluster) -> Result<Self> {
         let ledger = Arc::new(Ledger::thrifty());
         let small = Load::new(cluster.all_targets(), 8)
@@ -63,8 +64,9 @@ impl Traffic {
         })
     }
 
-    /// Stops it, waits until the queue is empty, or nothing came out of it for `limit`, judges, and prints. The folder of a run
-    /// that did not hold, or that is to be looked at, stays; of any other one the replicas are compared.
+    /// Stops it, waits until the queue is empty, or nothing came out of it for `limit`, judges, and
+    /// prints. The folder of a run that did not hold, or that is to be looked at, stays; of any
+    /// other one the replicas are compared.
     pub(super) async fn end(
         self,
         mut cluster: Cluster,
@@ -82,7 +84,8 @@ impl Traffic {
         quantities.close(&cluster, self.terms, limit).await?;
         quantities.seconds = self.began.elapsed().as_secs_f32();
         quantities.stops = awake::stops(self.began);
-        // What was in the air on both relay nodes when a fault struck may be given out again, and hardly ever is.
+        // What was in the air on both relay nodes when a fault struck may be given out again, and
+        // hardly ever is.
         let strikes = quantities.may_repeat + quantities.stops;
         let seldom = 2 * IN_FLIGHT + quantities.verdict.delivered / ONE_IN;
         quantities.explained = quantities.verdict.unknown

@@ -40,8 +40,8 @@ impl Builder {
         self
     }
 
-    /// Only so many control-plane nodes are started, and known to the relay nodes; [`Cluster::start`] starts
-    /// the others later.
+    /// Only so many control-plane nodes are started, and known to the relay nodes;
+    /// [`Cluster::start`] starts the others later.
     #[must_use]
     pub fn founders(mut self, count: usize) -> Self {
         self.founders = Some(count);

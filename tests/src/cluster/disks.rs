@@ -46,7 +46,8 @@ impl Cluster {
                 self.tail(name)
             );
         }
-        // First the disks: who is killed ends only when its sync has, so no power loss would ever meet one.
+        // First the disks: who is killed ends only when its sync has, so no power loss would ever
+        // meet one.
         for name in names {
             self.disk(name)?.cut(how)?;
         }
@@ -102,7 +103,8 @@ impl Cluster {
         counts.sum()
     }
 
-    /// Waits until a process has ended by itself; gives what it logged from octet `from` of its log on.
+    /// Waits until a process has ended by itself; gives what it logged from octet `from` of its log
+    /// on.
     ///
     /// # Errors
     /// When it still runs after `limit`, or ended with success.
@@ -120,8 +122,9 @@ impl Cluster {
         Ok(said)
     }
 
-    /// Waits until these have ended because their disks have no octet left. Who is left of them without a quorum has nothing to
-    /// write, and is killed; so is who noticed it in time, and would go on with the space of its ballast: says how many.
+    /// Waits until these have ended because their disks have no octet left. Who is left of them
+    /// without a quorum has nothing to write, and is killed; so is who noticed it in time, and
+    /// would go on with the space of its ballast: says how many.
     ///
     /// # Errors
     /// When others still run after `limit`.

@@ -1,7 +1,8 @@
 //! A network namespace for each process of the product, and packets that the kernel drops.
 //!
-//! All of them hang on one bridge in this namespace, where the harness, the sink and [`crate::links`] are. What is
-//! dropped here is dropped: no reset, no end of stream, and TCP sends it again.
+//! All of them hang on one bridge in this namespace, where the harness, the sink and
+//! [`crate::links`] are. What is dropped here is dropped: no reset, no end of stream, and TCP sends
+//! it again.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -60,7 +60,8 @@ pub(super) fn stop(dir: &Path) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Relay nodes first (they still need the control plane to give back what they hold), the sink last.
+/// Relay nodes first (they still need the control plane to give back what they hold), the sink
+/// last.
 pub(super) fn all(
     folder: &RunFolder,
     state: &mut State,

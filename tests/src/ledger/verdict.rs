@@ -29,8 +29,8 @@ pub struct Verdict {
     pub false_reports: Vec<String>,
     /// Arrived without any 250: the outcome was unknown to the client.
     pub unanswered_arrivals: usize,
-    /// Arrived, though every attempt was refused or broke before the final dot, or arrived as more messages than
-    /// were accepted or not answered: a 4xx that was not true.
+    /// Arrived, though every attempt was refused or broke before the final dot, or arrived as more
+    /// messages than were accepted or not answered: a 4xx that was not true.
     pub refused_arrivals: Vec<String>,
     /// Accepted, and not arrived or not reported.
     pub lost: Vec<String>,

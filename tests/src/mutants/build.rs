@@ -1,8 +1,8 @@
 //! One build that holds all mutants, beside the one that holds none.
 //!
-//! Cargo's intermediate files are shared (`build-dir`): only the crates that can be broken are compiled
-//! again, RocksDB is not. The binaries go to a folder of their own, so that what `make run` and `make test`
-//! start never is a mutant.
+//! Cargo's intermediate files are shared (`build-dir`): only the crates that can be broken are
+//! compiled again, RocksDB is not. The binaries go to a folder of their own, so that what
+//! `make run` and `make test` start never is a mutant.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -76,7 +76,8 @@ fn is_marked(file: &Path) -> Result<bool> {
 }
 
 impl Built {
-    /// Builds; unless it is quick, which has tests of libraries only, looks for the marker on both sides.
+    /// Builds; unless it is quick, which has tests of libraries only, looks for the marker on both
+    /// sides.
     pub(super) async fn make(quick: bool) -> Result<Self> {
         ensure!(
             Path::new("Cargo.lock").is_file(),

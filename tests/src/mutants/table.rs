@@ -80,8 +80,9 @@ const fn simulation(says: &'static str) -> Catcher {
 /// What the simulation says of a loop that no simulated time ends.
 const ROUND: &str = "a task goes round without time passing";
 
-/// The first fifteen are those that a durable relay is usually asked about; the next five are what the simulation
-/// did not see at first; from M21 on they are bugs that it found: `tests/sim/regressions.seeds`.
+/// The first fifteen are those that a durable relay is usually asked about; the next five are what
+/// the simulation did not see at first; from M21 on they are bugs that it found:
+/// `tests/sim/regressions.seeds`.
 pub(super) const MUTANTS: [Mutant; 26] = [
     Mutant {
         name: "M1",

@@ -26,7 +26,8 @@ pub enum Act {
     Drop,
     /// [`Stage::Dot`] only: keep the message, then close without a reply.
     KeepAndDrop,
-    /// Standing rules only: say this to a line (or to recipients) the first time, and go on as usual from then on.
+    /// Standing rules only: say this to a line (or to recipients) the first time, and go on as
+    /// usual from then on.
     Greylist(String),
     /// Wait, then go on as usual: as the standing rules want it.
     Delay(Duration),
@@ -40,7 +41,8 @@ pub enum Act {
 #[derive(Debug, Clone)]
 pub struct Rule {
     pub stage: Stage,
-    /// Part of the command line, or of the recipients at [`Stage::Data`] and [`Stage::Dot`]; empty: any.
+    /// Part of the command line, or of the recipients at [`Stage::Data`] and [`Stage::Dot`]; empty:
+    /// any.
     pub containing: String,
     pub act: Act,
     /// How often; `None`: always.
@@ -95,8 +97,8 @@ impl Script {
         self.lock().standing.push(rule);
     }
 
-    /// Forgets all rules but the standing ones: the sink accepts everything else again. Gives how often they were
-    /// taken.
+    /// Forgets all rules but the standing ones: the sink accepts everything else again. Gives how
+    /// often they were taken.
     pub fn clear(&self) -> u64 {
         let mut state = self.lock();
         state.rules.clear();

@@ -1,5 +1,5 @@
-//! A backup under load, restored into a fresh cluster: every waiting message is there with its attempts,
-//! next retry and expiry. A damaged backup is refused before anything is written.
+//! A backup under load, restored into a fresh cluster: every waiting message is there with its
+//! attempts, next retry and expiry. A damaged backup is refused before anything is written.
 
 mod format_1;
 
@@ -90,7 +90,8 @@ async fn listing(cluster: &Cluster) -> Result<BTreeMap<String, Value>> {
     Ok(out)
 }
 
-/// What a backup keeps of a message: all but where its body is and who holds its lease under which epoch.
+/// What a backup keeps of a message: all but where its body is and who holds its lease under which
+/// epoch.
 fn kept(shown: &Value) -> Value {
     let mut shown = shown.clone();
     let recipients = shown
@@ -439,7 +440,8 @@ async fn refused_to_viewers(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Kills the restore later and later until it comes to its end; gives how often it was killed half-way.
+/// Kills the restore later and later until it comes to its end; gives how often it was killed
+/// half-way.
 async fn restore_interrupted(target: &Cluster, backup: &Path) -> Result<usize> {
     let mut half_way = 0;
     for round in 0..60 {

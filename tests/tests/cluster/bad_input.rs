@@ -100,7 +100,8 @@ async fn octets_behind_starttls_end_the_connection(cluster: &Cluster) -> Result<
                 .await?;
             let said = client.read_to_close(Duration::from_secs(10)).await?;
             let said = String::from_utf8_lossy(&said).into_owned();
-            // Either nothing, a refusal, or the 220 that was already on its way: never an answer to `behind`.
+            // Either nothing, a refusal, or the 220 that was already on its way: never an answer to
+            // `behind`.
             ensure!(
                 said.matches("\r\n").count() <= 1 && !said.contains("250"),
                 "{behind:?} was answered: {said:?}"
@@ -141,7 +142,8 @@ async fn bare_line_ends_are_refused(cluster: &Cluster) -> Result<()> {
                 client.command_expecting("DATA", 354).await?;
                 let octets = format!("Subject: outer\r\n\r\nbody{end}{smuggled}");
                 let outcome = send_in_pieces(&mut client, octets.as_bytes(), pieces).await;
-                // The whole is one message; the smuggled dot is its end. It is refused, or the connection ends.
+                // The whole is one message; the smuggled dot is its end. It is refused, or the
+                // connection ends.
                 let reply = match outcome {
                     Ok(()) => client.reply().await,
                     Err(error) => Err(error),

@@ -275,7 +275,8 @@ async fn a_node_takes_no_volume_of_another_and_runs_only_once() -> Result<()> {
     ];
     ensure!(reasons.iter().any(|why| said.contains(why)), "{said}");
 
-    // With an empty volume it is a new node, and would take the places of the one that runs under its name.
+    // With an empty volume it is a new node, and would take the places of the one that runs under
+    // its name.
     std::fs::remove_dir_all(copy.data(&twin.name))?;
     let mut child = copy.spec(&twin.name)?.spawn(Lifetime::WithParent)?;
     let refused = wait::until(

@@ -1,5 +1,6 @@
-//! While mail flows every certificate of a cluster is replaced, its authority too, as Kubernetes does it: the
-//! files are links into a folder that is swapped as a whole. Nobody is restarted, no session and no call fails.
+//! While mail flows every certificate of a cluster is replaced, its authority too, as Kubernetes
+//! does it: the files are links into a folder that is swapped as a whole. Nobody is restarted, no
+//! session and no call fails.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! Random faults under load, large and small mail mixed: whatever got 250 arrives, whatever happens.
-//! `SEED=n` repeats a run's choice of faults.
+//! Random faults under load, large and small mail mixed: whatever got 250 arrives, whatever
+//! happens. `SEED=n` repeats a run's choice of faults.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -47,7 +47,8 @@ async fn certified_mail_loses_no_evidence_and_none_contradicts_another() -> Resu
     Box::pin(certified::run(&plan)).await
 }
 
-/// With pre-votes a follower knows its last leader for ever, and raises no terms while it hears nobody.
+/// With pre-votes a follower knows its last leader for ever, and raises no terms while it hears
+/// nobody.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_hears_nobody_is_not_ready_and_deposes_nobody() -> Result<()> {
     const LONG: Duration = Duration::from_secs(60);
@@ -92,7 +93,8 @@ async fn a_follower_that_hears_nobody_is_not_ready_and_deposes_nobody() -> Resul
     cluster.links.as_ref().context("links")?.heal();
     cluster.ready(&follower, LONG).await?;
     let passed = chaos::terms(&cluster).await? - terms;
-    // Without pre-votes it would be one a second and group; others may elect for reasons of their own.
+    // Without pre-votes it would be one a second and group; others may elect for reasons of their
+    // own.
     ensure!(
         passed <= 5,
         "{passed} terms passed: whoever comes back disturbs those who are there"

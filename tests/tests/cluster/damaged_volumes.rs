@@ -1,5 +1,5 @@
-//! Show 3, a slice of it: a damaged volume is refused with what to do, and replacing the node heals it.
-//! All of it: `make chaos PLAN=damage`.
+//! Show 3, a slice of it: a damaged volume is refused with what to do, and replacing the node heals
+//! it. All of it: `make chaos PLAN=damage`.
 
 use anyhow::Result;
 use sealane_tests::chaos::damage::{self, Damage};

@@ -1,5 +1,5 @@
-//! Show 4, a slice of it: full disks refuse mail for the time being and deliver on; slow disks are slow.
-//! All of it: `make chaos PLAN=space`.
+//! Show 4, a slice of it: full disks refuse mail for the time being and deliver on; slow disks are
+//! slow. All of it: `make chaos PLAN=space`.
 
 use anyhow::Result;
 use sealane_tests::chaos::space::{self, Ill, Place};

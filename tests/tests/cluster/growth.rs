@@ -1,4 +1,5 @@
-//! 3 → 5 → 3 control-plane nodes while mail flows, and a wiped node that cannot come back under its old id.
+//! 3 → 5 → 3 control-plane nodes while mail flows, and a wiped node that cannot come back under its
+//! old id.
 
 use std::sync::Arc;
 use std::time::Duration;

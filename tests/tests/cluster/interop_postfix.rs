@@ -1,4 +1,5 @@
-//! Show 2: Debian's Postfix relays into the MX listener, logs in, and receives from the cluster, over TLS.
+//! Show 2: Debian's Postfix relays into the MX listener, logs in, and receives from the cluster,
+//! over TLS.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use sealane_tests::{ledger, wait};
 /// What Debian's SASL modules and a relay both know, and Postfix can use.
 const MECHANISMS: [&str; 3] = ["plain", "login", "scram-sha-256"];
 
-/// Sends mail for `MECHANISM@remote.example` to port 587 with that mechanism, and other mail to the MX.
+/// Sends mail for `MECHANISM@remote.example` to port 587 with that mechanism, and other mail to the
+/// MX.
 fn postfix_before(cluster: &Cluster) -> Result<Postfix> {
     let relay = &cluster.layout.relays[0];
     let (host, port) = (relay.submission.ip(), relay.submission.port());

@@ -24,7 +24,8 @@ const MESSAGES_PER_MINUTE: u64 = 120;
 /// To [`DIALED`].
 const CONNECTIONS_PER_MINUTE: u64 = 40;
 
-/// docs/policy.md, Limits: in any time, what the rate gives for it and for so many seconds more, and one.
+/// docs/policy.md, Limits: in any time, what the rate gives for it and for so many seconds more,
+/// and one.
 const BURST: u64 = 3;
 /// From a decision of ours to the sink's note of it, on a machine that has much to do.
 const NOTED: u64 = 1;

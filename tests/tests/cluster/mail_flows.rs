@@ -402,8 +402,8 @@ async fn capabilities_are_those_of_the_listener() -> Result<()> {
     cluster.pass()
 }
 
-/// What expires while its next hop keeps a relay waiting is reported when the relay hears that its lease
-/// is not renewed, a third of the lease later at most, and not when the lease ends.
+/// What expires while its next hop keeps a relay waiting is reported when the relay hears that its
+/// lease is not renewed, a third of the lease later at most, and not when the lease ends.
 #[tokio::test(flavor = "multi_thread")]
 async fn mail_that_expires_under_an_attempt_is_reported_before_its_lease_ends() -> Result<()> {
     let cluster = Cluster::builder()
@@ -507,7 +507,8 @@ async fn expired_mail_is_reported() -> Result<()> {
     cluster.pass()
 }
 
-/// What an operator does when a partner's server is mended: look, hold, release, try now; and who did it stays known.
+/// What an operator does when a partner's server is mended: look, hold, release, try now; and who
+/// did it stays known.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_holds_releases_and_retries() -> Result<()> {
     let cluster = Cluster::builder().delays("[1h]").relays(1).start().await?;

@@ -1,4 +1,5 @@
-//! What whole clusters of real processes do. One program, so that it is linked once; two clusters run at a time.
+//! What whole clusters of real processes do. One program, so that it is linked once; two clusters
+//! run at a time.
 #![forbid(unsafe_code)]
 
 mod backup;

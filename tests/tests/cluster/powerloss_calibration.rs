@@ -1,5 +1,5 @@
-//! The file system that loses power is judged before it judges: what is known to be wrong loses there,
-//! what is known to be right does not.
+//! The file system that loses power is judged before it judges: what is known to be wrong loses
+//! there, what is known to be right does not.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;

@@ -1,4 +1,5 @@
-//! The judge of power losses is judged: it has to see what disks that lie lose. `make chaos LIE=1` runs the same.
+//! The judge of power losses is judged: it has to see what disks that lie lose. `make chaos LIE=1`
+//! runs the same.
 
 use std::process::Command;
 

@@ -1,6 +1,7 @@
-//! An enqueue whose outcome is unknown: leaders die between commit and reply, many times. 451 is never
-//! said for a message that is delivered later, 250 never for one that is not. Nobody offers a message
-//! twice here, so that every arrival has one answer. `SEED=n` repeats a run's choice of faults.
+//! An enqueue whose outcome is unknown: leaders die between commit and reply, many times. 451 is
+//! never said for a message that is delivered later, 250 never for one that is not. Nobody offers a
+//! message twice here, so that every arrival has one answer. `SEED=n` repeats a run's choice of
+//! faults.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +37,8 @@ enum Fault {
     KillTwo,
     /// Two of three stand still beyond every deadline: nobody can say what became of the message.
     PauseTwo,
-    /// The leader stands still, so that answers pile up behind commits, and dies before it can send them.
+    /// The leader stands still, so that answers pile up behind commits, and dies before it can send
+    /// them.
     PauseAndKill,
 }
 
@@ -216,7 +218,8 @@ async fn no_answer_is_a_lie_when_leaders_die_between_commit_and_reply() -> Resul
         verdict.duplicates <= bound,
         "more than {bound} duplicates: {verdict}"
     );
-    // The window was hit: committed, but the answer did not come; and both ends of not knowing were reached.
+    // The window was hit: committed, but the answer did not come; and both ends of not knowing were
+    // reached.
     ensure!(
         faults.repeated() > 0,
         "no kill fell between commit and reply"

@@ -106,11 +106,11 @@ fn who_names(library: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// How `crates` reach what no pure crate links, such as "sealane-wire > tonic". What several of them reach in the same way
-/// is told of the first one.
+/// How `crates` reach what no pure crate links, such as "sealane-wire > tonic". What several of
+/// them reach in the same way is told of the first one.
 ///
-/// Not from `cargo metadata`: that has the features that anybody in the workspace asks for, so kube would always have its
-/// client.
+/// Not from `cargo metadata`: that has the features that anybody in the workspace asks for, so kube
+/// would always have its client.
 fn ways_out(crates: &[&str]) -> Vec<String> {
     let mut arguments = vec!["tree", "--edges", "normal,no-proc-macro"];
     arguments.extend(["--prefix", "depth", "--format", " {p}"]);

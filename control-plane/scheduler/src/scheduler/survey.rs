@@ -103,7 +103,8 @@ impl Scheduler {
         }
     }
 
-    /// Why a destination that mail waits for did not take some at `at_ms`, by any clock. The latest word counts.
+    /// Why a destination that mail waits for did not take some at `at_ms`, by any clock. The latest
+    /// word counts.
     pub fn heard(&mut self, destination: &str, at_ms: u64, word: impl FnOnce() -> String) {
         let Some(name) = self.names.find(destination) else {
             return;
@@ -121,8 +122,8 @@ impl Scheduler {
         self.words.get(&name).map(|(_, word)| word.as_ref())
     }
 
-    /// Counts a part of what waits, so that nobody has to wait for all of it. `from` is 0, or what the part before
-    /// answered; `None`: it was the last one.
+    /// Counts a part of what waits, so that nobody has to wait for all of it. `from` is 0, or what
+    /// the part before answered; `None`: it was the last one.
     pub fn tally(
         &self,
         from: usize,

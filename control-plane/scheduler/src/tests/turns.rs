@@ -31,8 +31,9 @@ fn a_bulk_sender_delays_nobody_else() {
     assert!(taken(s.next(0, 3, &places(1000))).contains(&900));
 }
 
-/// Fifty destinations that take nothing and a sender with nine tenths of the mail: everybody else's mail
-/// is assigned in the same call, whatever the number of relays' credits that the others would use up.
+/// Fifty destinations that take nothing and a sender with nine tenths of the mail: everybody else's
+/// mail is assigned in the same call, whatever the number of relays' credits that the others would
+/// use up.
 #[test]
 fn black_holes_and_bulk_delay_nobody() {
     let mut s = with_relay(500);
@@ -53,7 +54,8 @@ fn black_holes_and_bulk_delay_nobody() {
     add(&mut s, "good", "bulk", 900);
     let last = add(&mut s, "good", "one", 100);
     let got = taken(s.next(0, 500, &places(4)));
-    // In the first round every hole has four places, and "good" as many: two of them of the small sender.
+    // In the first round every hole has four places, and "good" as many: two of them of the small
+    // sender.
     assert_eq!(got.len(), 51 * 4);
     let small = |got: &[u64]| got.iter().filter(|n| **n > last - 100).count();
     assert_eq!(small(&got), 2);

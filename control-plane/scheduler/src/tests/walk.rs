@@ -50,8 +50,9 @@ fn step() -> impl Strategy<Value = Do> {
 }
 
 proptest! {
-    /// At every step: places hold, every message where there is a rate has its token, nothing is assigned early, twice, or in a pause. And in the end
-    /// everything was assigned and nothing is remembered.
+    /// At every step: places hold, every message where there is a rate has its token, nothing is
+    /// assigned early, twice, or in a pause. And in the end everything was assigned and nothing is
+    /// remembered.
     #[test]
     fn random_work_keeps_every_rule(steps in prop::collection::vec(step(), 1..120), limit in 1u32..4, credits in 1u32..6) {
         let limits = |d: &str| Limit { leases: limit, first: limit, rated: d == "d0" };

@@ -11,8 +11,8 @@ use std::{io::Write, path::PathBuf};
 
 #[derive(Args, Debug)]
 pub(crate) struct AnswerArgs {
-    /// The mail that brought the offer, as a mail program saves it. --key is the PEM file with your S/MIME key, and --cert
-    /// that with your certificate, if it is another file.
+    /// The mail that brought the offer, as a mail program saves it. --key is the PEM file with your
+    /// S/MIME key, and --cert that with your certificate, if it is another file.
     offer: PathBuf,
 }
 

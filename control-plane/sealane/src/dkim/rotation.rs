@@ -5,7 +5,8 @@ use sealane_wire::v1::{
     dkim_key::{Algorithm, State},
 };
 
-/// New keys, unless some wait for their records already. Forgets retired ones whose records may be gone.
+/// New keys, unless some wait for their records already. Forgets retired ones whose records may be
+/// gone.
 pub(super) fn begin(
     mut document: v1::DkimKeyDocument,
     kinds: impl Iterator<Item = Algorithm>,

@@ -22,7 +22,8 @@ pub(crate) struct ApplyArgs {
     /// Remove a document, as Kind/name.
     #[arg(long, value_parser = sealane_policy::parse_key)]
     remove: Vec<String>,
-    /// Return when all connected relays have the policy in force, or name those that do not have it after a minute.
+    /// Return when all connected relays have the policy in force, or name those that do not have it
+    /// after a minute.
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
 }

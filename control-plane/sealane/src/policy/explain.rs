@@ -34,7 +34,8 @@ pub(crate) struct ExplainArgs {
     /// Explain the policy of this revision.
     #[arg(long, conflicts_with = "file")]
     revision: Option<u64>,
-    /// Explain the policy as it would be after `apply -f` of this file; without --control, the file alone.
+    /// Explain the policy as it would be after `apply -f` of this file; without --control, the file
+    /// alone.
     #[arg(short, long)]
     file: Option<String>,
 }

@@ -58,8 +58,8 @@ fn checked(password: String) -> anyhow::Result<String> {
     Ok(password)
 }
 
-/// The verifiers of passwords by submitter: the `stored` one where the password is the same. Each takes some 50 ms and
-/// 19 MiB, so there are as many at once as processors.
+/// The verifiers of passwords by submitter: the `stored` one where the password is the same. Each
+/// takes some 50 ms and 19 MiB, so there are as many at once as processors.
 pub(super) fn verifiers(
     passwords: &[Password],
     stored: &[v1::Document],

@@ -109,8 +109,8 @@ impl Change {
         let mut done = v1::ChangeMessagesReply::default();
         let nodes = connection.all_nodes().await?;
         let number = ids.len();
-        // Of a message that goes elsewhere too a part is changed. If that causes a report, the leader of its shard writes
-        // it, so no request has parts of two shards.
+        // Of a message that goes elsewhere too a part is changed. If that causes a report, the
+        // leader of its shard writes it, so no request has parts of two shards.
         let mut requests: BTreeMap<Option<u32>, Vec<String>> = BTreeMap::new();
         for (id, in_part) in ids {
             let shard = id.parse::<MessageId>().ok().map(|id| id.shard().get());

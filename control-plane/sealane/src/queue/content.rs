@@ -12,7 +12,8 @@ use std::{
 pub(crate) struct ContentArgs {
     /// As in `queue list`.
     id: String,
-    /// Every octet as it is. Without it a terminal gets control characters as visible text; files and pipes never do.
+    /// Every octet as it is. Without it a terminal gets control characters as visible text; files
+    /// and pipes never do.
     #[arg(long)]
     raw: bool,
 }

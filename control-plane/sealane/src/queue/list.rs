@@ -26,7 +26,8 @@ pub(crate) struct ListArgs {
     /// Only those with a recipient in this domain.
     #[arg(long, default_value = "")]
     destination: String,
-    /// Only mail from this sender; a part of the address is enough. "<>": mail without a sender, such as reports.
+    /// Only mail from this sender; a part of the address is enough. "<>": mail without a sender,
+    /// such as reports.
     #[arg(long, default_value = "")]
     from: String,
     /// Only mail to this recipient; a part of the address is enough.
@@ -85,8 +86,8 @@ impl From<Wait> for Reason {
     }
 }
 
-/// The oldest messages of the whole queue that `wanted` takes, and how many wait in all. Every shard is asked for as many:
-/// which of them has the oldest is known afterwards.
+/// The oldest messages of the whole queue that `wanted` takes, and how many wait in all. Every
+/// shard is asked for as many: which of them has the oldest is known afterwards.
 pub(super) async fn find(
     connection: &Connection,
     filter: v1::ListQueueRequest,

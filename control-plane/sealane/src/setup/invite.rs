@@ -33,8 +33,8 @@ pub(crate) struct InviteArgs {
     /// The file to write; - is standard output. Default: NAME.invitation.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Copies of everything that the cluster is to have once so many machines are there: 1, 3, 5 or 7. Default: 3, or as many as
-    /// it has or waits for.
+    /// Copies of everything that the cluster is to have once so many machines are there: 1, 3, 5
+    /// or 7. Default: 3, or as many as it has or waits for.
     #[arg(long, value_name = "N")]
     copies: Option<u32>,
     /// Folder of the CA.

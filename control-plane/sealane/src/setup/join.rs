@@ -29,7 +29,8 @@ pub(crate) struct JoinArgs {
     /// As `sealane node invite` wrote it; - is standard input.
     #[arg(value_name = "INVITATION")]
     file: PathBuf,
-    /// Where the other machines reach this one. Default: as the invitation says, else its address in the network that leads out.
+    /// Where the other machines reach this one. Default: as the invitation says, else its address
+    /// in the network that leads out.
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
     /// Folder with control-plane and relay-node. Default: that of this program.

@@ -83,8 +83,8 @@ fn global_v6(table: &str) -> Vec<Ipv6Addr> {
     table.lines().filter_map(address).collect()
 }
 
-/// First the addresses in the network that leads to all others, last those in networks behind other interfaces, such as
-/// bridges of containers.
+/// First the addresses in the network that leads to all others, last those in networks behind other
+/// interfaces, such as bridges of containers.
 fn order(v4: &[Ipv4Addr], routes: &[Route], v6: &[Ipv6Addr]) -> Vec<IpAddr> {
     let way_out = routes.iter().find(|r| r.mask == 0);
     let rank = |address: &Ipv4Addr| {

@@ -30,7 +30,8 @@ pub(crate) struct VerifyArgs {
     /// That the message is in the cluster's log: what `sealane trace show ID -o json` prints.
     #[arg(long)]
     proof: Option<PathBuf>,
-    /// How many nodes and witnesses whose keys are in KEYS must have checked that the log only grew.
+    /// How many nodes and witnesses whose keys are in KEYS must have checked that the log only
+    /// grew.
     #[arg(long, value_name = "N", requires = "proof", default_value_t = 0)]
     cosigned: usize,
 }

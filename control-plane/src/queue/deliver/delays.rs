@@ -1,8 +1,9 @@
 //! Notices of delay: a sender hears once for each recipient that its message still waits.
 //!
-//! They are found by a walk through the stored queue, so they do not depend on attempts: mail for a destination that is paused, or
-//! that waits for its turn, has none. The entry that brings a notice also writes down whom it was about. Whoever leads next reads
-//! that, and an entry of two leaders at once takes effect once.
+//! They are found by a walk through the stored queue, so they do not depend on attempts: mail for a
+//! destination that is paused, or that waits for its turn, has none. The entry that brings a notice
+//! also writes down whom it was about. Whoever leads next reads that, and an entry of two leaders
+//! at once takes effect once.
 use super::Outcomes;
 use crate::raft::{Committed, Group};
 use sealane_dsn::End;
@@ -132,7 +133,8 @@ impl Outcomes {
         }
     }
 
-    /// What is delayed among the next messages, and where to go on; `None`: at the oldest message again.
+    /// What is delayed among the next messages, and where to go on; `None`: at the oldest message
+    /// again.
     #[allow(
         clippy::type_complexity,
         reason = "each part has a name at its only caller"

@@ -20,7 +20,8 @@ const HEADER_LIMIT: usize = 64 << 10;
 const WHOLE_LIMIT: u64 = 512 << 10;
 
 impl Outcomes {
-    /// The report of those `results` that the sender is to hear of; none for the null reverse-path. Epoch 0 is no attempt's.
+    /// The report of those `results` that the sender is to hear of; none for the null reverse-path.
+    /// Epoch 0 is no attempt's.
     pub(super) fn dsn(
         &self,
         group: &Group,
@@ -132,8 +133,9 @@ impl Outcomes {
     }
 }
 
-/// Whether the report has all of the message: the sender said so, a failure is reported (RFC 3461 section 6.2), and a report can
-/// have it. Mail with REQUIRETLS is never returned whole (RFC 8689 section 5).
+/// Whether the report has all of the message: the sender said so, a failure is reported (RFC 3461
+/// section 6.2), and a report can have it. Mail with REQUIRETLS is never returned whole (RFC 8689
+/// section 5).
 fn is_returned_whole(m: &v1::MessageRecord, outcomes: &[sealane_dsn::Outcome<'_>]) -> bool {
     let failed =
         |o: &sealane_dsn::Outcome<'_>| matches!(o.end, End::Refused | End::Expired | End::Returned);
@@ -184,7 +186,8 @@ fn end(
     }
 }
 
-/// The null reverse-path never does: a report about a report would have no end (RFC 5321 section 4.5.5).
+/// The null reverse-path never does: a report about a report would have no end (RFC 5321 section
+/// 4.5.5).
 fn hears_of_failures(envelope: &v1::Envelope) -> bool {
     !envelope.reverse_path.is_empty() || mutant(M14)
 }

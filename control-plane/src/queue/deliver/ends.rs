@@ -1,4 +1,5 @@
-//! A line of the log for each recipient that fails for good: relays know of attempts only, not of the time that is up.
+//! A line of the log for each recipient that fails for good: relays know of attempts only, not of
+//! the time that is up.
 use sealane_state::queries::StoredMessage;
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, Outcome};

@@ -1,5 +1,5 @@
-//! Outcomes become log entries here: the retry time, the end of a message's life and its non-delivery report are
-//! decided by the leader.
+//! Outcomes become log entries here: the retry time, the end of a message's life and its
+//! non-delivery report are decided by the leader.
 use crate::{
     config::ControlPlaneConfig,
     metrics::Metrics,
@@ -297,7 +297,8 @@ impl Expire for Outcomes {
                 return false;
             }
         };
-        // The index counts by the steady clock from when it read the message: what time it is is asked here.
+        // The index counts by the steady clock from when it read the message: what time it is is
+        // asked here.
         let over = message.record.expires_at_ms <= self.groups.clock().wall_ms();
         if !self.groups.may_expire() {
             return false;
@@ -333,7 +334,8 @@ impl Expire for Outcomes {
     }
 }
 
-/// Words by which hosts say that they get too much from us, in refusals of 4yz with a status of X.7.z. They are in the manual.
+/// Words by which hosts say that they get too much from us, in refusals of 4yz with a status of
+/// X.7.z. They are in the manual.
 const TOO_MUCH: [&str; 8] = [
     "rate",
     "ratelimited",
@@ -365,8 +367,8 @@ fn of_destination(report: &v1::Report) -> Option<sealane_scheduler::Outcome> {
     if all.iter().any(|r| r.outcome() == Outcome::Delivered) {
         return Some(Of::Delivered);
     }
-    // 421, or any refusal outside TLS, where no message was named yet, or no host that we could or may speak to; and hosts
-    // that get too much.
+    // 421, or any refusal outside TLS, where no message was named yet, or no host that we could or
+    // may speak to; and hosts that get too much.
     let refused = |r: &v1::RecipientReport| {
         let outside_tls = r.tls.is_none();
         r.outcome() == Outcome::Deferred

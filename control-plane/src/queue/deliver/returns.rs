@@ -1,4 +1,5 @@
-//! Recipients that end before their message does: an operator returns them, or their TLS fails for too long.
+//! Recipients that end before their message does: an operator returns them, or their TLS fails for
+//! too long.
 use super::Outcomes;
 use crate::{
     queue::{dispatch::expires_at, results::parts},
@@ -34,8 +35,8 @@ fn results(
 }
 
 impl Outcomes {
-    /// Ends what waits of a message for `destination`, with a report; false if nobody there waits. This node leads its
-    /// shard.
+    /// Ends what waits of a message for `destination`, with a report; false if nobody there waits.
+    /// This node leads its shard.
     pub(crate) async fn return_recipients(
         &self,
         group: &Group,
@@ -57,8 +58,9 @@ impl Outcomes {
         self.end(group, &message, 0, all, entry).await
     }
 
-    /// Ends recipients whose TLS failed last, and whose time for that is up; false if there are none, or if it was not
-    /// recorded. The node leases them first: so no relay works on them, and state machines of all versions agree.
+    /// Ends recipients whose TLS failed last, and whose time for that is up; false if there are
+    /// none, or if it was not recorded. The node leases them first: so no relay works on them, and
+    /// state machines of all versions agree.
     pub(super) async fn expire_insecure(&self, group: &Group, message: &StoredMessage) -> bool {
         let policy = self.policy.current().parsed;
         let now = self.groups.clock().wall_ms();

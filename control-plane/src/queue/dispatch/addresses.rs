@@ -1,4 +1,5 @@
-//! The addresses of the policy that each relay can send from, and those that warm up and had their messages of the day.
+//! The addresses of the policy that each relay can send from, and those that warm up and had their
+//! messages of the day.
 use super::Dispatch;
 use sealane_wire::v1;
 use std::{
@@ -23,13 +24,14 @@ impl Addresses {
         known.is_none_or(|(_, addresses)| addresses.contains(address))
     }
 
-    /// Whether the relay protects content, and keeps certified mail back until it is accepted. Older ones say nothing of
-    /// addresses, and do neither.
+    /// Whether the relay protects content, and keeps certified mail back until it is accepted.
+    /// Older ones say nothing of addresses, and do neither.
     pub(super) fn is_current(&self, relay: &str) -> bool {
         self.had.contains_key(relay)
     }
 
-    /// Whether there was such a relay since this node started. It may have taken mail that older ones must not send.
+    /// Whether there was such a relay since this node started. It may have taken mail that older
+    /// ones must not send.
     pub(super) fn was_any_current(&self) -> bool {
         self.was_any
     }

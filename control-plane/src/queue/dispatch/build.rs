@@ -1,4 +1,5 @@
-//! The index of a shard that this node begins to lead: its messages, page by page, while mail flows.
+//! The index of a shard that this node begins to lead: its messages, page by page, while mail
+//! flows.
 use super::{Dispatch, index::Build};
 use crate::raft::Group;
 use sealane_runtime::blocking;

@@ -156,16 +156,17 @@ impl Grant {
             },
             Err(e) => {
                 tracing::debug!(shard = %self.group.id(), error = %e, "leases not granted");
-                // A refusal comes at once: without a pause this would go round as fast as it can until the loss of
-                // leadership is noticed.
+                // A refusal comes at once: without a pause this would go round as fast as it can
+                // until the loss of leadership is noticed.
                 pause(AGAIN).await;
                 None
             }
         }
     }
 
-    /// From when the relay counts, and how long. It counts from when the lease was proposed, or before, by its own
-    /// clock. One that does not say what its clock shows counts from receipt, as if the way had taken no time.
+    /// From when the relay counts, and how long. It counts from when the lease was proposed, or
+    /// before, by its own clock. One that does not say what its clock shows counts from receipt, as
+    /// if the way had taken no time.
     fn lasts(&self, started: u64, lease_ms: u64) -> (u64, u64) {
         match self.batch.shows {
             Some((sent, received)) => {

@@ -1,8 +1,8 @@
 //! What the dispatcher knows: the scheduler, the shards that are in it, the relays.
 //!
-//! All its times are those of the steady clock. What is stored is of the wall clocks of leaders, and is
-//! turned into them where a message is read ([`Moment`]): how long it still has to wait, how long its lease
-//! may still be held. A wall clock that is set afterwards moves nothing.
+//! All its times are those of the steady clock. What is stored is of the wall clocks of leaders,
+//! and is turned into them where a message is read ([`Moment`]): how long it still has to wait, how
+//! long its lease may still be held. A wall clock that is set afterwards moves nothing.
 use super::{Events, expires_at, words::said};
 use crate::raft::EffectBatch;
 use bytes::Bytes;
@@ -67,8 +67,8 @@ impl Moment<'_> {
         left.min(self.longest(destination, r, release_at_ms))
     }
 
-    /// Whether it may be attempted with one of its destination that is due: it is due too, or its time
-    /// cannot be.
+    /// Whether it may be attempted with one of its destination that is due: it is due too, or its
+    /// time cannot be.
     pub(super) fn may_go(
         &self,
         destination: &str,
@@ -80,7 +80,8 @@ impl Moment<'_> {
     }
 }
 
-/// A lease, and when it is over. What is stored of it (`until_ms`) only tells whether it was prolonged.
+/// A lease, and when it is over. What is stored of it (`until_ms`) only tells whether it was
+/// prolonged.
 #[derive(Debug, Clone, Copy)]
 struct Known {
     epoch: u64,
@@ -117,13 +118,15 @@ struct Shard {
     pending: HashSet<MessageId>,
     /// An enqueue with its lease is proposed, and where it goes.
     reserved: HashMap<MessageId, String>,
-    /// An operator wants these tried now: their destinations are not left alone when they were read again.
+    /// An operator wants these tried now: their destinations are not left alone when they were read
+    /// again.
     retried: HashSet<MessageId>,
     /// Leases that are held, as far as this node knows.
     leases: HashMap<MessageId, Vec<Known>>,
     /// No message before this one; ids of slow clocks lower it.
     floor: Option<MessageId>,
-    /// The lowest id of all that changed since a search for the oldest message began: it may not have seen them.
+    /// The lowest id of all that changed since a search for the oldest message began: it may not
+    /// have seen them.
     since: Option<MessageId>,
 }
 
@@ -157,7 +160,8 @@ pub(super) struct Index {
 /// In front of a sender that is a domain: no submitter's name has it.
 const DOMAIN: char = '\0';
 
-/// Who is to be treated fairly: the submitter; without one the domain that the mail says it is from.
+/// Who is to be treated fairly: the submitter; without one the domain that the mail says it is
+/// from.
 fn sender(m: &StoredMessage) -> String {
     let submitter = m.record.entry.as_ref().map_or("", |e| e.submitter.as_str());
     if !submitter.is_empty() {
@@ -335,14 +339,16 @@ impl Index {
         self.shards.get(&group).and_then(|s| s.floor)
     }
 
-    /// A search for the oldest message begins at the floor, in what is read from now on. One at a time.
+    /// A search for the oldest message begins at the floor, in what is read from now on. One at a
+    /// time.
     pub(super) fn search(&mut self, group: GroupId) -> Option<MessageId> {
         let s = self.shards.get_mut(&group)?;
         s.since = None;
         s.floor
     }
 
-    /// It ended; `None`: there is no message. What was passed over, deleted rows above all, is not looked through again.
+    /// It ended; `None`: there is no message. What was passed over, deleted rows above all, is not
+    /// looked through again.
     pub(super) fn searched(&mut self, group: GroupId, oldest: Option<MessageId>) {
         if let Some(s) = self.shards.get_mut(&group) {
             let found = oldest.or(MessageId::from_slice(&NOWHERE).ok());
@@ -352,8 +358,8 @@ impl Index {
 
     // ---- messages
 
-    /// Applies what the effects say by themselves; the answer is to be read again. Leases that begin with them
-    /// are over at `lease_end`.
+    /// Applies what the effects say by themselves; the answer is to be read again. Leases that
+    /// begin with them are over at `lease_end`.
     pub(super) fn effects(&mut self, batch: &EffectBatch, lease_end: u64) -> Vec<MessageId> {
         let Some(shard) = self.shards.get_mut(&batch.group) else {
             return Vec::new();
@@ -549,8 +555,8 @@ impl Index {
         let Some(shard) = self.shards.get_mut(&group) else {
             return false;
         };
-        // Asked again about a message that is known: its first answer stands, and no effect would end
-        // another reservation.
+        // Asked again about a message that is known: its first answer stands, and no effect would
+        // end another reservation.
         let known = !mutant(M24) && (shard.pending.contains(&id) || self.scheduler.knows(id));
         if shard.building.is_some() || shard.reserved.contains_key(&id) || known {
             return false;
@@ -564,8 +570,9 @@ impl Index {
         taken
     }
 
-    /// The relay was told of no lease, so it will not give the credit back that was spent on one. Whether there
-    /// is a lease does not matter: only another enqueue, which spends another credit, would tell it.
+    /// The relay was told of no lease, so it will not give the credit back that was spent on one.
+    /// Whether there is a lease does not matter: only another enqueue, which spends another credit,
+    /// would tell it.
     pub(super) fn unreserve(&mut self, id: MessageId, relay: &str) {
         let group = id.shard().group();
         let shard = self.shards.get_mut(&group);

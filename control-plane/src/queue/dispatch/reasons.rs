@@ -143,7 +143,8 @@ impl Explainer<'_> {
         why
     }
 
-    /// No relay that is connected can send this mail: from where it has to come, or protected as it has to be.
+    /// No relay that is connected can send this mail: from where it has to come, or protected as it
+    /// has to be.
     fn stranded(&self, domain: &str, submitter: &str) -> Option<Why> {
         let relays = self.dispatch.relays();
         let suits = |relay: &RelayInfo| self.rules.suits(&relay.name, domain, submitter);
@@ -210,8 +211,8 @@ impl Dispatch {
         kept(block, word, rules.policy.limits(domain), now)
     }
 
-    /// What waits in the shards that this node leads: at the `limit` destinations with most mail, and at all that are
-    /// held.
+    /// What waits in the shards that this node leads: at the `limit` destinations with most mail,
+    /// and at all that are held.
     pub(crate) fn summary(&self, limit: usize) -> v1::SummarizeQueueReply {
         let (mut all, mut from) = (HashMap::new(), Some(0));
         while let Some(at) = from {

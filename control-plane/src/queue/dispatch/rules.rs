@@ -1,4 +1,5 @@
-//! What may be attempted, and by whom: the policy's limits, what operators hold, and the addresses that relays have.
+//! What may be attempted, and by whom: the policy's limits, what operators hold, and the addresses
+//! that relays have.
 use super::{Dispatch, LEASES_PER_CONNECTION, addresses::Addresses, index::submitter};
 use sealane_policy::{PolicySnapshot, source_of};
 use sealane_scheduler::{Limit, Limits};
@@ -50,13 +51,15 @@ impl Limits for Rules {
         if (self.addresses).is_spent(relay, source_of(egress), destination, self.now_ms) {
             return false;
         }
-        // What is too much for an address that warms up leaves from another one, on any relay that has one.
+        // What is too much for an address that warms up leaves from another one, on any relay that
+        // has one.
         egress.warm_up.is_some() || self.addresses.has(relay, &egress.address)
     }
 }
 
 impl Rules {
-    /// What users submit may have to be protected, or kept back until it is accepted: older relays would send it as it is.
+    /// What users submit may have to be protected, or kept back until it is accepted: older relays
+    /// would send it as it is.
     pub(super) fn may_have(&self, relay: &str, submitter: &str) -> bool {
         submitter.is_empty()
             || self.addresses.is_current(relay)

@@ -1,5 +1,6 @@
-//! Keeps destinations supplied with messages per minute to hand to relays, where mail waits for them. Relays ask again when a
-//! message begins: their tokens are the limit, these keep what cannot begin yet out of the relays.
+//! Keeps destinations supplied with messages per minute to hand to relays, where mail waits for
+//! them. Relays ask again when a message begins: their tokens are the limit, these keep what cannot
+//! begin yet out of the relays.
 use super::Dispatch;
 use crate::destinations::tokens::{TokenClient, Tokens};
 use sealane_scheduler::Short;

@@ -1,8 +1,9 @@
 //! Looks after what the index should have done long ago.
 //!
-//! It walks the stored messages of the shards that this node leads, slowly and for ever, and believes
-//! nothing but what is stored. What it finds is a fault of ours or a clock that jumped; it is counted,
-//! logged and mended, so that no message outlives its time and none stands still unnoticed.
+//! It walks the stored messages of the shards that this node leads, slowly and for ever, and
+//! believes nothing but what is stored. What it finds is a fault of ours or a clock that jumped; it
+//! is counted, logged and mended, so that no message outlives its time and none stands still
+//! unnoticed.
 use super::{Dispatch, Expire};
 use crate::metrics::WATCHDOG_KINDS;
 use bytes::Bytes;
@@ -21,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 const STEP: Duration = Duration::from_secs(1);
 /// Messages looked at per step and shard: 100,000 waiting ones take a quarter of an hour.
 const PAGE: usize = 100;
-/// For what was found on a page. A group that just lost its quorum answers when it has one again, and other shards
-/// wait for their turn; what was not mended is found again in the next round.
+/// For what was found on a page. A group that just lost its quorum answers when it has one again,
+/// and other shards wait for their turn; what was not mended is found again in the next round.
 const MEND: Duration = Duration::from_secs(10);
 /// The index may be late by this much, milliseconds, before somebody looks for the reason.
 const LATE_MS: u64 = 60_000;
@@ -56,8 +57,8 @@ struct Seen {
     until_ms: u64,
 }
 
-/// What leases there were, and since when each is as it is, by the steady clock: it says how long a lease is
-/// held, and a wall clock may not. Who is not seen for a whole round is forgotten.
+/// What leases there were, and since when each is as it is, by the steady clock: it says how long a
+/// lease is held, and a wall clock may not. Who is not seen for a whole round is forgotten.
 #[derive(Debug, Default)]
 struct Leases {
     this_round: BTreeMap<MessageId, Vec<(Seen, u64)>>,

@@ -18,7 +18,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Between two counts.
 const EVERY: Duration = Duration::from_secs(15);
-/// Messages read at once, and the pause behind them: a million takes two minutes, and a few percent of a processor.
+/// Messages read at once, and the pause behind them: a million takes two minutes, and a few percent
+/// of a processor.
 const PAGE: usize = 500;
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -111,7 +112,8 @@ impl Dispatch {
         Ok(count)
     }
 
-    /// The first page begins where the oldest message may be: what was deleted before it is not passed over again.
+    /// The first page begins where the oldest message may be: what was deleted before it is not
+    /// passed over again.
     fn part(
         &self,
         group: GroupId,

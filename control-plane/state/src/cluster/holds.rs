@@ -1,4 +1,5 @@
-//! Destinations whose mail is held: what waits for them, and what comes. Leaders of shards do not attempt it.
+//! Destinations whose mail is held: what waits for them, and what comes. Leaders of shards do not
+//! attempt it.
 use crate::{
     queries,
     records::put,

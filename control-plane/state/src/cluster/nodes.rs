@@ -10,8 +10,8 @@
 //!                            └──replace, none there──► LOST ──the next joins─────┘
 //! ```
 //!
-//! REMOVED is a tombstone: an id is never valid again. Every change writes the placement in the same
-//! entry, so that no node sees a registry without it.
+//! REMOVED is a tombstone: an id is never valid again. Every change writes the placement in the
+//! same entry, so that no node sees a registry without it.
 mod change;
 mod copies;
 mod found;

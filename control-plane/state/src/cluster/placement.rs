@@ -3,7 +3,8 @@
 //! What holds for every result ([`place`]):
 //!
 //! 1. No shard has two replicas on one node; each has as many as asked for, or one per node.
-//! 2. Numbers of replicas differ by at most one between nodes, and so do numbers of preferred leaders.
+//! 2. Numbers of replicas differ by at most one between nodes, and so do numbers of preferred
+//!    leaders.
 //! 3. As few replicas as possible move, and then as few preferred leaders as possible.
 //! 4. The same input gives the same result on every node.
 //!
@@ -20,7 +21,8 @@ pub type Placement = BTreeMap<u32, Vec<u64>>;
 /// Group 0, whose learners are all nodes that do not vote in it.
 const META: u32 = 0;
 
-/// Places group 0 and the shards `1..=shards` on `nodes` (in the order they joined), keeping what it can of `previous`.
+/// Places group 0 and the shards `1..=shards` on `nodes` (in the order they joined), keeping what
+/// it can of `previous`.
 pub fn place(nodes: &[u64], shards: u32, replicas: u32, previous: &Placement) -> Placement {
     let replicas = usize::try_from(replicas)
         .unwrap_or(usize::MAX)

@@ -10,8 +10,9 @@ use prost::Message;
 use sealane_records::v1::{self, command_reply::Result as Answer, document::Kind};
 use std::collections::BTreeSet;
 
-/// Octets. No version writes down all names of a command that is longer: a record would not fit what carries it. (Shorter
-/// ones must be written down as they always were: nodes of two versions apply the same log.)
+/// Octets. No version writes down all names of a command that is longer: a record would not fit
+/// what carries it. (Shorter ones must be written down as they always were: nodes of two versions
+/// apply the same log.)
 const LONG: usize = 8 << 20;
 
 /// What an audit record says of documents.

@@ -1,4 +1,5 @@
-//! Keeps what each revision of the policy replaced, so that earlier ones can be made again. The oldest go first.
+//! Keeps what each revision of the policy replaced, so that earlier ones can be made again. The
+//! oldest go first.
 use crate::{
     queries::{self, change_key, replaced_key},
     records::{get, put},
@@ -48,7 +49,8 @@ pub(crate) fn keep<T: WriteTables>(
     let (old, new) = (reply.revision.saturating_sub(1), reply.revision);
     let mut history = queries::policy_history(s.tables)?.unwrap_or_default();
     if history.latest != old {
-        // The revision before came from a version that keeps nothing: there is no way to what is older.
+        // The revision before came from a version that keeps nothing: there is no way to what is
+        // older.
         delete(s, 0, old)?;
         history = v1::PolicyHistoryRecord {
             oldest: old,

@@ -1,4 +1,5 @@
-//! MTA-STS policies of other domains (RFC 8461): a relay that starts again must not forget one that is enforced.
+//! MTA-STS policies of other domains (RFC 8461): a relay that starts again must not forget one that
+//! is enforced.
 use crate::{
     queries,
     records::{decode, put},

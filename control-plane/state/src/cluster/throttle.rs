@@ -1,4 +1,5 @@
-//! How long clients have to wait, counted over all relays: rates of mail, greylisting and failed logins.
+//! How long clients have to wait, counted over all relays: rates of mail, greylisting and failed
+//! logins.
 //!
 //! ```text
 //!  question ─► rates / greylist / logins: pure, says the wait and what to remember ─► memory: bounded
@@ -49,7 +50,8 @@ pub(crate) fn throttle<T: WriteTables>(
     }
     let mut wait_ms = Vec::with_capacity(o.questions.len());
     for about in o.questions.iter().filter_map(|q| q.about.as_ref()) {
-        // By the entry's own time: after a clock that was ahead, nobody waits for that time to come.
+        // By the entry's own time: after a clock that was ahead, nobody waits for that time to
+        // come.
         let (wait, changes) = judge(&Memory::new(s.tables, s.now), about)?;
         for (kind, key, record) in changes {
             memory::keep(s.tables, s.now, (kind, &key), record)?;

@@ -1,5 +1,6 @@
-//! Clients that brought no mail because they have no TLS, or none that we can use: somebody may want to call them.
-//! Anybody can become one, so they are few, and who never named a sender goes first.
+//! Clients that brought no mail because they have no TLS, or none that we can use: somebody may
+//! want to call them. Anybody can become one, so they are few, and who never named a sender goes
+//! first.
 use crate::{
     records::{decode, get, put},
     step::Step,

@@ -168,7 +168,8 @@ fn add_failures(to: &mut Vec<v1::TlsFailures>, more: v1::TlsFailures) {
 const KEPT: u64 = 30;
 const RECEIVED: usize = 1_000;
 
-/// Keeps a report about one of our domains. A second one of the same day and organisation replaces the first.
+/// Keeps a report about one of our domains. A second one of the same day and organisation replaces
+/// the first.
 fn keep<T: WriteTables>(
     s: &mut Step<'_, T>,
     report: v1::ReceivedTlsReport,

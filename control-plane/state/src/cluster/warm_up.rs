@@ -1,5 +1,5 @@
-//! Messages that left from addresses that warm up, by day and domain. Counted before they leave: whatever fails, a receiver
-//! never gets more of them than the policy says.
+//! Messages that left from addresses that warm up, by day and domain. Counted before they leave:
+//! whatever fails, a receiver never gets more of them than the policy says.
 use crate::{
     records::{decode, get, prefix_end, put},
     step::{Step, refused},

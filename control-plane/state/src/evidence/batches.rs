@@ -85,7 +85,8 @@ pub(crate) fn close<T: WriteTables>(s: &mut Step<'_, T>) -> Result<Answer, Table
     Ok(counted(records))
 }
 
-/// Log index, hash and message id of the records from `first` to `last`, at most as many as a batch has.
+/// Log index, hash and message id of the records from `first` to `last`, at most as many as a batch
+/// has.
 fn rows(
     t: &impl ReadTables,
     first: u64,
@@ -155,8 +156,8 @@ pub(crate) fn has(t: &impl ReadTables, id: MessageId) -> Result<bool, TableError
     Ok(t.get(TABLE, &key(BY_ID, &[id.as_bytes()]))?.is_some())
 }
 
-/// Forgets the oldest batch if it was closed before then, with what the history left of its messages. Answers how many
-/// records it had. 0 stands for never.
+/// Forgets the oldest batch if it was closed before then, with what the history left of its
+/// messages. Answers how many records it had. 0 stands for never.
 pub(crate) fn sweep<T: WriteTables>(
     s: &mut Step<'_, T>,
     before_ms: u64,

@@ -6,10 +6,12 @@
 //!                        └─► EXPIRED    nobody answered in time
 //! ```
 //!
-//! So there is no receipt without the key in the log, and no key before the receipt. A step that is asked for again gives
-//! the first answer. Keys of the table are message ids with the number of the recipient (u16 BE).
+//! So there is no receipt without the key in the log, and no key before the receipt. A step that is
+//! asked for again gives the first answer. Keys of the table are message ids with the number of the
+//! recipient (u16 BE).
 //!
-//! What is old is forgotten but for its state, which stays for good: a message that an administrator held may still ask.
+//! What is old is forgotten but for its state, which stays for good: a message that an
+//! administrator held may still ask.
 use super::log;
 use crate::{
     records::{get, prefix_end, put, recipient_key},
@@ -126,8 +128,8 @@ pub(crate) fn offer<T: WriteTables>(
     Ok(save(s, record))
 }
 
-/// Says how far a delivery is. Its time may be over by now, or its offer is on its way. One that is withdrawn before there is
-/// an offer never gets one.
+/// Says how far a delivery is. Its time may be over by now, or its offer is on its way. One that is
+/// withdrawn before there is an offer never gets one.
 pub(crate) fn follow<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: &v1::FollowOfferOp,
@@ -261,8 +263,8 @@ pub fn is_any_old(t: &impl ReadTables, before_ms: u64) -> Result<bool, TableErro
     Ok(!old(t, before_ms)?.is_empty())
 }
 
-/// Forgets some of the old deliveries. One that nobody followed to its end comes to it now, and is forgotten when that is
-/// old. Answers how many there were.
+/// Forgets some of the old deliveries. One that nobody followed to its end comes to it now, and is
+/// forgotten when that is old. Answers how many there were.
 pub(crate) fn forget<T: WriteTables>(
     s: &mut Step<'_, T>,
     before_ms: u64,

@@ -22,8 +22,8 @@ use sealane_records::v1::{self, command_reply::Result as Answer};
 const TABLE: Table = Table::Checkpoint;
 const HEAD: u8 = 0;
 const NODE_KEY: u8 = 1;
-/// Signatures of one head. Readers of signed notes need not take more than 16 (C2SP signed-note, section "Format"), and two
-/// are the log's own.
+/// Signatures of one head. Readers of signed notes need not take more than 16 (C2SP signed-note,
+/// section "Format"), and two are the log's own.
 pub const SIGNATURES: usize = 14;
 /// Most keys that are read.
 const ALL: usize = 10_000;
@@ -53,7 +53,8 @@ pub fn newest(t: &impl ReadTables) -> Result<Option<v1::CheckpointRecord>, Table
     checkpoint(t, last_two(t)?.0)
 }
 
-/// Of two heads that follow each other the one that more have signed: signatures of the later one may be on their way.
+/// Of two heads that follow each other the one that more have signed: signatures of the later one
+/// may be on their way.
 fn better(earlier: v1::CheckpointRecord, later: v1::CheckpointRecord) -> v1::CheckpointRecord {
     if earlier.signatures.len() > later.signatures.len() {
         earlier
@@ -125,7 +126,8 @@ fn counted(is_new: bool) -> Answer {
     })
 }
 
-/// Adds a signature to a head, the first of each key. Whoever proposes it has checked it, and so does whoever reads it.
+/// Adds a signature to a head, the first of each key. Whoever proposes it has checked it, and so
+/// does whoever reads it.
 pub(crate) fn cosign<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: v1::CosignOp,

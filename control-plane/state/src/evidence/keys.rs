@@ -20,8 +20,8 @@ fn id(name: &str, seed: &[u8]) -> Result<String, KeyError> {
     SigningKey::new(name, seed).map(|key| key.public().id())
 }
 
-/// Takes every key that is one, unless it is to replace another one than that in force: whether there is one already is for
-/// the leader to say, which knows its own state.
+/// Takes every key that is one, unless it is to replace another one than that in force: whether
+/// there is one already is for the leader to say, which knows its own state.
 pub(crate) fn make<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: v1::MakeTraceKeyOp,

@@ -40,10 +40,11 @@ pub fn policy_changes(
         .collect()
 }
 
-/// Each document that changed after the revision `old`, up to the revision `new`, encoded as it was in `old`; empty: there
-/// was none. `None`: what `old` had is not known any more.
+/// Each document that changed after the revision `old`, up to the revision `new`, encoded as it was
+/// in `old`; empty: there was none. `None`: what `old` had is not known any more.
 ///
-/// Tables may go on while they are read: later changes are in `new` or behind it, and what was forgotten meanwhile is seen.
+/// Tables may go on while they are read: later changes are in `new` or behind it, and what was
+/// forgotten meanwhile is seen.
 pub fn policy_before(
     t: &impl ReadTables,
     old: u64,

@@ -47,8 +47,8 @@ pub(crate) fn chunk<T: WriteTables>(s: &mut Step<'_, T>, o: v1::BodyChunkOp) -> 
     Ok((Answer::Chunk(v1::ChunkStored {}), true))
 }
 
-/// The body of a message of `size` octets: the entry's own, or `chunks` pieces that came before. And
-/// whether the entry's body is it.
+/// The body of a message of `size` octets: the entry's own, or `chunks` pieces that came before.
+/// And whether the entry's body is it.
 pub(crate) fn take_body<T: WriteTables>(
     s: &mut Step<'_, T>,
     id: MessageId,
@@ -62,8 +62,8 @@ pub(crate) fn take_body<T: WriteTables>(
         Ok(length) => length,
         Err(a) => return Ok(Err(a)),
     };
-    // Pieces of this id, if a relay changed its mind, are swept like those of any given up upload: looking
-    // for them here would cost every message a scan.
+    // Pieces of this id, if a relay changed its mind, are swept like those of any given up upload:
+    // looking for them here would cost every message a scan.
     let part = v1::BodyPart {
         log_index: s.index,
         length,

@@ -7,8 +7,8 @@ use crate::{
 use sealane_records::v1::{self, dedupe_record::Fate};
 use sealane_types::MessageId;
 
-/// A finished or withdrawn id is remembered for this long after its message was made, milliseconds: a
-/// repetition of its enqueue gets the first answer. Relays settle within a minute.
+/// A finished or withdrawn id is remembered for this long after its message was made, milliseconds:
+/// a repetition of its enqueue gets the first answer. Relays settle within a minute.
 pub const REMEMBER_MS: u64 = 3_600_000;
 
 /// What became of an id that is not (or no longer) a message.
@@ -23,8 +23,9 @@ pub(crate) fn exists<T: WriteTables>(s: &Step<'_, T>, id: MessageId) -> Result<b
     Ok(s.tables.get(Table::Message, id.as_bytes())?.is_some())
 }
 
-/// An id that nobody asks for any more is not remembered. So the records are those of young ids, and
-/// the sweep, which goes through them from old to young, turns back only for a clock that was ahead.
+/// An id that nobody asks for any more is not remembered. So the records are those of young ids,
+/// and the sweep, which goes through them from old to young, turns back only for a clock that was
+/// ahead.
 pub(crate) fn set_fate<T: WriteTables>(
     s: &mut Step<'_, T>,
     id: MessageId,

@@ -8,8 +8,9 @@
 //! | HistoryIndex | 1, hash of the Message-ID (u64 BE), message id | empty                |
 //! | HistoryIndex | 2, log index (u64 BE), message id            | `MessageHistoryEnd`    |
 //!
-//! A message that is delivered at the first attempt costs its `MessageHistory` and two rows of some ten octets. Nothing else
-//! of the state machine depends on these tables: a replica that has less of them makes the same decisions.
+//! A message that is delivered at the first attempt costs its `MessageHistory` and two rows of some
+//! ten octets. Nothing else of the state machine depends on these tables: a replica that has less
+//! of them makes the same decisions.
 pub mod look_up;
 pub(crate) mod tls;
 
@@ -35,7 +36,8 @@ const CURSOR: &[u8] = b"";
 const BY_MESSAGE_ID: u8 = 1;
 const BY_END: u8 = 2;
 
-/// FNV-1a; 0 stands for no Message-ID. Who wants others to look at many messages may as well give them all the same one.
+/// FNV-1a; 0 stands for no Message-ID. Who wants others to look at many messages may as well give
+/// them all the same one.
 fn hash(message_id: &str) -> u64 {
     if message_id.is_empty() {
         return 0;
@@ -133,7 +135,8 @@ pub(crate) fn unlist<T: WriteTables>(s: &mut Step<'_, T>, id: MessageId, m: &v1:
     }
 }
 
-/// Results of one entry, as far as they are no deliveries: these are told by the end of the message.
+/// Results of one entry, as far as they are no deliveries: these are told by the end of the
+/// message.
 #[derive(Debug, Default)]
 pub(crate) struct Results {
     step: v1::MessageHistoryStep,
@@ -209,8 +212,9 @@ pub(crate) fn end<T: WriteTables>(
     Ok(())
 }
 
-/// Forgets those that ended before `before_ms`, and those since whose end `messages` others ended. Deletes about `limit`
-/// records; says how many. `stays` says whose `MessageHistory` is for [`let_go`] to forget.
+/// Forgets those that ended before `before_ms`, and those since whose end `messages` others ended.
+/// Deletes about `limit` records; says how many. `stays` says whose `MessageHistory` is for
+/// [`let_go`] to forget.
 pub(crate) fn sweep<T: WriteTables>(
     s: &mut Step<'_, T>,
     before_ms: u64,

@@ -62,8 +62,8 @@ fn recipients_of<T: WriteTables>(
     Ok(())
 }
 
-/// Holds messages with a reason, or lets them go on: at once, with the patience of a fresh message for
-/// silent relays. Attempts under way end as they end.
+/// Holds messages with a reason, or lets them go on: at once, with the patience of a fresh message
+/// for silent relays. Attempts under way end as they end.
 pub(crate) fn hold<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: v1::HoldOp,
@@ -97,8 +97,8 @@ pub(crate) fn hold<T: WriteTables>(
     Ok(counted(done))
 }
 
-/// What waits for its next attempt is due now, with the patience of a fresh message for silent relays. Pauses of its
-/// destinations are over.
+/// What waits for its next attempt is due now, with the patience of a fresh message for silent
+/// relays. Pauses of its destinations are over.
 pub(crate) fn retry<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: v1::RetryOp,
@@ -117,7 +117,8 @@ pub(crate) fn retry<T: WriteTables>(
     Ok(counted(done))
 }
 
-/// Their time is up now. The leader then returns what waits, with its report, in an entry of its own.
+/// Their time is up now. The leader then returns what waits, with its report, in an entry of its
+/// own.
 pub(crate) fn expire<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: v1::ExpireOp,

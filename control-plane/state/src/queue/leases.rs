@@ -1,4 +1,5 @@
-//! Leases: who works on which recipients, until when, and what becomes of those whose holder gave them back or went silent.
+//! Leases: who works on which recipients, until when, and what becomes of those whose holder gave
+//! them back or went silent.
 use crate::{
     records::{get, put, recipient_count, recipient_key, recipients},
     step::{Effect, Step, parse_id},
@@ -10,11 +11,12 @@ use sealane_mutants::{
 };
 use sealane_records::v1::{self, command_reply::Result as Answer, recipient_record::State};
 
-/// When so many relays in a row went silent while they worked on a recipient, it may be the cause: from then on it waits before
-/// the next one gets it.
+/// When so many relays in a row went silent while they worked on a recipient, it may be the cause:
+/// from then on it waits before the next one gets it.
 const LOST_HOLDERS: u32 = 5;
-/// How long, in milliseconds; at most the pause that its destination has after so many attempts. It is not held: relays also go
-/// silent because of their machines, and nobody may be there who would let it go.
+/// How long, in milliseconds; at most the pause that its destination has after so many attempts. It
+/// is not held: relays also go silent because of their machines, and nobody may be there who would
+/// let it go.
 const SUSPECT_MS: u64 = 3_600_000;
 
 /// Nobody else is at it.
@@ -26,8 +28,8 @@ fn is_free(r: &v1::RecipientRecord) -> bool {
     }
 }
 
-/// Grants what is waiting. The attempt is counted before it happens. Whether it is due the leader decides: what
-/// a wrong clock stored as due in ten years must not wait for them.
+/// Grants what is waiting. The attempt is counted before it happens. Whether it is due the leader
+/// decides: what a wrong clock stored as due in ten years must not wait for them.
 pub(crate) fn lease<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: v1::LeaseOp,
@@ -68,7 +70,8 @@ pub(crate) fn lease<T: WriteTables>(
     }))
 }
 
-/// Calls `change` on every recipient that is leased under the named epoch; counts leases with at least one.
+/// Calls `change` on every recipient that is leased under the named epoch; counts leases with at
+/// least one.
 fn each_leased<T: WriteTables>(
     s: &mut Step<'_, T>,
     leases: Vec<v1::LeaseRef>,
@@ -126,7 +129,8 @@ pub(crate) fn wait(m: &v1::MessageRecord, r: &mut v1::RecipientRecord, due_ms: u
     r.lease_until_ms = 0;
 }
 
-/// Prolongs leases of their holder, but not beyond the time of their message: nothing is worked on for ever.
+/// Prolongs leases of their holder, but not beyond the time of their message: nothing is worked on
+/// for ever.
 pub(crate) fn renew<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: v1::RenewOp,
@@ -135,15 +139,16 @@ pub(crate) fn renew<T: WriteTables>(
     each_leased(s, o.leases, |m, r, now| {
         let held = r.holder == holder && m.expires_at_ms > now;
         if held {
-            // Always another one: by this the leader sees that it was prolonged, and a take-back that was
-            // decided before does not fit any more.
+            // Always another one: by this the leader sees that it was prolonged, and a take-back
+            // that was decided before does not fit any more.
             r.lease_until_ms = r.lease_until_ms.saturating_add(1).max(until);
         }
         held
     })
 }
 
-/// Leases given or taken back: due again at once, unless it may be the message that silences relays.
+/// Leases given or taken back: due again at once, unless it may be the message that silences
+/// relays.
 pub(crate) fn release<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: v1::ReleaseOp,

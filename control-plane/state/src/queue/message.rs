@@ -89,8 +89,8 @@ fn first_lease<T: WriteTables>(
     })
 }
 
-/// Only what is so in every version: two of them apply the same log, and mail that one refused would be missing when it
-/// leads. Addresses are judged before they are proposed.
+/// Only what is so in every version: two of them apply the same log, and mail that one refused
+/// would be missing when it leads. Addresses are judged before they are proposed.
 pub(crate) fn check_envelope(envelope: Option<&v1::Envelope>) -> Result<(), Answer> {
     let envelope = envelope.ok_or_else(|| refused("envelope", "missing"))?;
     match envelope.recipients.len() {
@@ -193,7 +193,8 @@ pub(crate) fn abort<T: WriteTables>(
     };
     match get::<v1::MessageRecord>(s.tables, Table::Message, id.as_bytes())? {
         Some(mut m) => {
-            // Nobody began: not leased, or leased with an answer that the asker did not get. Or it was held from the start.
+            // Nobody began: not leased, or leased with an answer that the asker did not get. Or it
+            // was held from the start.
             let from_start = m.entry.as_ref().is_some_and(|e| !e.hold.is_empty());
             let waits = |r: &v1::RecipientRecord| {
                 r.state() == State::Waiting || (from_start && r.state() == State::Held)
@@ -203,7 +204,8 @@ pub(crate) fn abort<T: WriteTables>(
                     .iter()
                     .all(|r| waits(r) && r.attempts == 0);
             if m.kept || !untouched {
-                // This may become a 250: no other copy of the request, however late, withdraws the message any more.
+                // This may become a 250: no other copy of the request, however late, withdraws the
+                // message any more.
                 if !m.kept {
                     m.kept = true;
                     put(s.tables, Table::Message, id.as_bytes(), &m);

@@ -8,7 +8,8 @@ use crate::{
 use sealane_records::v1::{self, command_reply::Result as Answer, recipient_record::State};
 use sealane_types::MessageId;
 
-/// No message is delayed before it is so old, in milliseconds: most are gone by then, and leave no record to be removed.
+/// No message is delayed before it is so old, in milliseconds: most are gone by then, and leave no
+/// record to be removed.
 pub const YOUNGEST_MS: u64 = 600_000;
 
 /// By the group's time, which never runs backwards: what once was old enough stays so.
@@ -16,8 +17,8 @@ fn is_old<T>(s: &Step<'_, T>, m: &v1::MessageRecord) -> bool {
     s.latest >= m.enqueued_at_ms.saturating_add(YOUNGEST_MS)
 }
 
-/// Stores the report, and whom it is about. All of them still wait and none was told of before, or nothing happens: the report
-/// names them all.
+/// Stores the report, and whom it is about. All of them still wait and none was told of before, or
+/// nothing happens: the report names them all.
 pub(crate) fn notice<T: WriteTables>(s: &mut Step<'_, T>, o: v1::NoticeOp) -> Kept {
     let id = match parse_id(s, &o.id) {
         Ok(id) => id,

@@ -19,9 +19,10 @@ use std::collections::BTreeMap;
 
 /// Records outcomes under a current epoch, with the report that the failures cause, atomically.
 ///
-/// A report is stored exactly if a failure takes effect, or a success that the sender wants to hear of; if it cannot be
-/// stored, nothing is recorded, for a failure without its report would be lost mail. Under epoch 0, where the leader decides anew
-/// at once, all results take effect or none: a recipient that was leased meanwhile is not reported.
+/// A report is stored exactly if a failure takes effect, or a success that the sender wants to hear
+/// of; if it cannot be stored, nothing is recorded, for a failure without its report would be lost
+/// mail. Under epoch 0, where the leader decides anew at once, all results take effect or none: a
+/// recipient that was leased meanwhile is not reported.
 pub(crate) fn results<T: WriteTables>(s: &mut Step<'_, T>, o: v1::ResultsOp) -> Kept {
     let id = match parse_id(s, &o.id) {
         Ok(id) => id,
@@ -125,8 +126,8 @@ pub(crate) fn check_report<T: WriteTables>(
 }
 
 /// Whether a result counts: its recipient is leased under its epoch. Epoch 0 is the leader's own
-/// verdict, which can only be that the time of a waiting recipient ran out; the group's time decides
-/// that, not the leader's clock.
+/// verdict, which can only be that the time of a waiting recipient ran out; the group's time
+/// decides that, not the leader's clock.
 fn is_current(
     now: u64,
     m: &v1::MessageRecord,

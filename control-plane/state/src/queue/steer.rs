@@ -74,7 +74,8 @@ fn one<T: WriteTables>(
         return Ok(false);
     }
     match o.action() {
-        // Of a part the recipients themselves are held. What is said of the message counts for all of them.
+        // Of a part the recipients themselves are held. What is said of the message counts for all
+        // of them.
         Action::Hold if whole => m.hold.clone_from(&o.reason),
         Action::Release => m.hold.clear(),
         Action::Retry => s.effects.push(Effect::Retried(id)),
@@ -131,8 +132,8 @@ fn change(action: Action, r: &mut v1::RecipientRecord, (now, due): (u64, u64)) {
     }
 }
 
-/// Returns recipients of a message that has time left. For them it is up: while their results are recorded the
-/// message says so, and afterwards it has its time again.
+/// Returns recipients of a message that has time left. For them it is up: while their results are
+/// recorded the message says so, and afterwards it has its time again.
 pub(crate) fn return_recipients<T: WriteTables>(s: &mut Step<'_, T>, o: v1::ReturnOp) -> Kept {
     let Some(o_results) = o.results.filter(|r| r.epoch == 0) else {
         return Ok((refused("return.results", "missing, or of a lease"), false));

@@ -13,8 +13,8 @@ use sealane_records::v1::{self, command_reply::Result as Answer, dedupe_record::
 use sealane_types::MessageId;
 
 /// Forgets what is old: uploads without message, fates of finished and aborted ids. The cut-offs
-/// never are later than the group's time, whatever the leader's clock says. Looks at `limit` uploads
-/// and `limit` fates, oldest ids first.
+/// never are later than the group's time, whatever the leader's clock says. Looks at `limit`
+/// uploads and `limit` fates, oldest ids first.
 pub(crate) fn sweep<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: v1::SweepOp,
@@ -22,7 +22,8 @@ pub(crate) fn sweep<T: WriteTables>(
     let limit = usize::try_from(o.limit).unwrap_or(usize::MAX);
     let uploads = sweep_uploads(s, o.upload_before_ms.min(s.now), limit)?;
     let fates = sweep_fates(s, o.dedupe_before_ms.min(s.now), limit)?;
-    // Where records have a time of their own, that of the history is over for the rest of a message only.
+    // Where records have a time of their own, that of the history is over for the rest of a message
+    // only.
     let stays = |t: &T, id| Ok(o.trace_before_ms > 0 && batches::has(t, id)?);
     let (before, messages) = (o.history_before_ms, o.history_messages);
     let told = history::sweep(s, before, messages, limit, stays)?;

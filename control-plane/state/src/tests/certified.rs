@@ -148,7 +148,8 @@ fn nobody_accepts_what_an_administrator_took_back() {
 }
 
 proptest! {
-    /// Whatever comes in whatever order: there is no receipt without the key in the log, and no key before the receipt.
+    /// Whatever comes in whatever order: there is no receipt without the key in the log, and no key
+    /// before the receipt.
     #[test]
     fn inv8_the_key_is_in_the_log_exactly_where_there_is_a_receipt(
         steps in prop::collection::vec((0u8..7, 1u8..3, 0u64..6000), 1..30)

@@ -67,7 +67,8 @@ fn the_first_message_of_a_group_is_not_as_old_as_its_leaders_clock() {
     assert_eq!(stored.record.expires_at_ms, years + 120 * HOUR);
 }
 
-/// A leader's clock is an hour ahead; then the next leader's is right, an hour behind the group's time.
+/// A leader's clock is an hour ahead; then the next leader's is right, an hour behind the group's
+/// time.
 fn after_a_fast_clock() -> Log {
     let mut log = Log::default();
     tick(&mut log, HOUR);

@@ -150,7 +150,8 @@ fn a_node_leaves_when_every_leader_knew_of_it_and_none_names_it() {
     assert_eq!(log.state(a), State::Leaving);
     assert!(!log.placed_on().contains(&a));
     let placed = log.placed();
-    // The metadata group and one shard have moved; the other still names it, then is reported by a leader that lags.
+    // The metadata group and one shard have moved; the other still names it, then is reported by a
+    // leader that lags.
     let report = |g: &v1::GroupPlacement, more: &[u64], index, revision| v1::GroupReport {
         term: 1,
         leader: g.nodes[0],

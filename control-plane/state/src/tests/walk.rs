@@ -152,7 +152,8 @@ proptest! {
         for (s, wait) in steps {
             pair.model.now += wait;
             let (s, o, body) = match s {
-                // A proposal that was committed twice. (A report's id is new in every proposal but this one.)
+                // A proposal that was committed twice. (A report's id is new in every proposal but
+                // this one.)
                 Do::Repeat => match last.take() {
                     Some((s, Op::Results(o), body)) if o.dsn.is_none() => (s, Op::Results(o), body),
                     Some((_, Op::Results(_), _)) | None => continue,

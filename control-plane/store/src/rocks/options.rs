@@ -14,8 +14,9 @@ const GROUP: usize = 4;
 /// most keys grow with time: they are log indexes or message ids.
 const SERIES: usize = GROUP + 2;
 
-/// `tracked`: each file of the WAL says how long the one before it was. Files reach the disk in any order: after a power loss a
-/// later one may be there and the end of an earlier one gone, and without this nobody would notice the hole.
+/// `tracked`: each file of the WAL says how long the one before it was. Files reach the disk in any
+/// order: after a power loss a later one may be there and the end of an earlier one gone, and
+/// without this nobody would notice the hole.
 pub(super) fn database(o: &Options, tracked: bool) -> Result<rocksdb::Options, rocksdb::Error> {
     // The crate has no function for it.
     let mut db = rocksdb::Options::default()
@@ -47,8 +48,8 @@ pub(super) fn family(
     table.set_block_cache(cache);
     table.set_bloom_filter(10.0, false);
     table.set_cache_index_and_filter_blocks(true);
-    // In pieces: whole, the index and the filter of a large file are read again and again, for no part
-    // of the cache is large enough to keep them.
+    // In pieces: whole, the index and the filter of a large file are read again and again, for no
+    // part of the cache is large enough to keep them.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     table.set_metadata_block_size(4 << 10);
@@ -69,7 +70,8 @@ pub(super) fn family(
             // Values live in blob files: compaction moves references, not mail.
             cf.set_enable_blob_files(true);
             cf.set_min_blob_size(4 << 10);
-            // See `share_to_copy`. It begins by itself where a quarter of the older half was deleted.
+            // See `share_to_copy`. It begins by itself where a quarter of the older half was
+            // deleted.
             cf.set_enable_blob_gc(false);
             cf.set_blob_gc_age_cutoff(0.5);
             cf.set_blob_gc_force_threshold(0.25);

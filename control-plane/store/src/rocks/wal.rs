@@ -1,7 +1,7 @@
 //! The files of the write-ahead log (WAL), seen from outside the database.
 //!
-//! Only a start reads the WAL. So the kernel is told to take its synced pages out of the page cache.
-//! The next writes then use the same pages again, and what is worth caching stays.
+//! Only a start reads the WAL. So the kernel is told to take its synced pages out of the page
+//! cache. The next writes then use the same pages again, and what is worth caching stays.
 use nix::fcntl::{PosixFadviseAdvice::POSIX_FADV_DONTNEED, posix_fadvise};
 use std::{
     fs::{self, File},

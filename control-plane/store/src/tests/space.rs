@@ -1,4 +1,5 @@
-//! What deleted mail took comes back, and what still waits is copied for it only where that is worth it.
+//! What deleted mail took comes back, and what still waits is copied for it only where that is
+//! worth it.
 use super::*;
 use std::{collections::BTreeSet, ffi::OsString};
 

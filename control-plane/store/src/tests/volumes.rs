@@ -182,7 +182,8 @@ fn a_volume_without_its_high_water_mark_is_refused() {
     }
 }
 
-/// The list of files of a database that was opened twice: its last records name what is nowhere else.
+/// The list of files of a database that was opened twice: its last records name what is nowhere
+/// else.
 fn opened_twice(dir: &Path) -> std::path::PathBuf {
     for index in 1..=2 {
         let s = open(dir);

@@ -49,8 +49,8 @@ pub(super) fn relay_map(i: &BuildInput<'_>) -> ConfigMap {
     }
 }
 
-/// Of what a control-plane node must be restarted for. Who its peers are, and whether it may found the cluster, only matters
-/// while its volume is empty.
+/// Of what a control-plane node must be restarted for. Who its peers are, and whether it may found
+/// the cluster, only matters while its volume is empty.
 pub(super) fn control_digest(i: &BuildInput<'_>) -> String {
     let mut common = control(i, 0);
     for of_one in ["name", "advertise"] {
@@ -116,8 +116,9 @@ pub(super) fn control(i: &BuildInput<'_>, ordinal: u32) -> Map<String, Value> {
         .map(|o| n.control_address(o))
         .collect();
     if peers.is_empty() && i.founded {
-        // A node that founds no cluster must have somebody to ask. An only one whose volume is lost gets no answer, and waits
-        // for a person instead of founding an empty cluster over what was there.
+        // A node that founds no cluster must have somebody to ask. An only one whose volume is lost
+        // gets no answer, and waits for a person instead of founding an empty cluster over what was
+        // there.
         peers.push(n.control_client_address());
     }
     object(
@@ -154,8 +155,8 @@ pub(super) fn relay(i: &BuildInput<'_>) -> Map<String, Value> {
         .into_iter()
         .map(|(name, number, _)| (name.to_owned(), json!(any(number))))
         .collect();
-    // As many as there are copies never go: the list is the same whatever the control plane's size, and the others are
-    // learnt from these.
+    // As many as there are copies never go: the list is the same whatever the control plane's size,
+    // and the others are learnt from these.
     let control: Vec<String> = (0..s.control_plane.copies)
         .map(|o| n.control_address(o))
         .collect();

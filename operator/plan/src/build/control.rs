@@ -25,7 +25,8 @@ use std::collections::BTreeMap;
 
 /// Leaderships are handed over, the last writes are synced, the database is closed.
 const GRACE: i64 = 60;
-/// A node that was killed under load reads its log again, and takes what it missed as snapshots afterwards.
+/// A node that was killed under load reads its log again, and takes what it missed as snapshots
+/// afterwards.
 const START_MINUTES: i32 = 30;
 
 pub(super) fn stateful_set(i: &BuildInput<'_>) -> StatefulSet {
@@ -38,12 +39,14 @@ pub(super) fn stateful_set(i: &BuildInput<'_>) -> StatefulSet {
             selector: selector(n, CONTROL),
             // The first nodes found the cluster together, so none may wait for another to be ready.
             pod_management_policy: Some("Parallel".to_owned()),
-            // Pods are restarted by the operator, one at a time, when the groups can do without them.
+            // Pods are restarted by the operator, one at a time, when the groups can do without
+            // them.
             update_strategy: Some(StatefulSetUpdateStrategy {
                 type_: Some("OnDelete".to_owned()),
                 rolling_update: None,
             }),
-            // A volume is deleted by the operator, once the control plane says that its node is removed.
+            // A volume is deleted by the operator, once the control plane says that its node is
+            // removed.
             persistent_volume_claim_retention_policy: Some(
                 StatefulSetPersistentVolumeClaimRetentionPolicy {
                     when_deleted: Some("Retain".to_owned()),

@@ -12,7 +12,8 @@ use k8s_openapi::{
 pub(super) fn all(c: &ValidCluster) -> Vec<PodDisruptionBudget> {
     let n = c.names();
     vec![
-        // One member, and only while all others are ready: a member that is not ready may be a copy that others need.
+        // One member, and only while all others are ready: a member that is not ready may be a copy
+        // that others need.
         budget(
             c,
             n.control(),

@@ -1,4 +1,5 @@
-//! NetworkPolicies: nothing may pass, but for what is listed here. Probes come from the node, which always may.
+//! NetworkPolicies: nothing may pass, but for what is listed here. Probes come from the node, which
+//! always may.
 use super::{meta, relay::listeners, selector, selector_labels};
 use crate::{
     ValidCluster,
@@ -92,7 +93,8 @@ fn metrics(c: &ValidCluster) -> NetworkPolicyIngressRule {
     }
 }
 
-/// The name servers of the cluster may listen on 5353 behind their Service; `others` are ports of those that the spec names.
+/// The name servers of the cluster may listen on 5353 behind their Service; `others` are ports of
+/// those that the spec names.
 fn dns(others: impl Iterator<Item = u16>) -> NetworkPolicyEgressRule {
     let ports: BTreeSet<u16> = [53, 5353].into_iter().chain(others).collect();
     let both = |number: &u16| ["UDP", "TCP"].map(|protocol| port(protocol, *number));

@@ -89,7 +89,8 @@ fn seccomp() -> SeccompProfile {
     }
 }
 
-/// On other machines and in other zones than its like, where that is possible: a cluster of one machine works too.
+/// On other machines and in other zones than its like, where that is possible: a cluster of one
+/// machine works too.
 pub(super) fn spread(c: &ValidCluster, part: &str) -> Vec<TopologySpreadConstraint> {
     ["topology.kubernetes.io/zone", "kubernetes.io/hostname"]
         .map(|key| TopologySpreadConstraint {
@@ -224,8 +225,8 @@ pub(super) fn secret_volume(name: &str, secret: String) -> Volume {
     }
 }
 
-/// The root file system is read-only; what a library wants to write goes here. In memory: autoscalers of machines do not remove
-/// one on which a pod has files.
+/// The root file system is read-only; what a library wants to write goes here. In memory:
+/// autoscalers of machines do not remove one on which a pod has files.
 pub(super) fn scratch_volume(name: &str) -> Volume {
     Volume {
         name: name.to_owned(),

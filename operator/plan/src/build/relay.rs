@@ -20,8 +20,8 @@ use k8s_openapi::{
 };
 use sealane_crd::{ExposeType, Relay};
 
-/// After it was told to stop, a pod takes sessions for so many seconds more: until then load balancers and nodes still send
-/// some to it.
+/// After it was told to stop, a pod takes sessions for so many seconds more: until then load
+/// balancers and nodes still send some to it.
 const STILL_SENT: i64 = 10;
 /// Beside `drainSeconds`: [`STILL_SENT`], and what is left is handed back to the queue.
 const BESIDES_DRAINING: i64 = 30;

@@ -1,4 +1,5 @@
-//! The HorizontalPodAutoscaler. It scales the RelayCluster, not the Deployment: the operator sets that.
+//! The HorizontalPodAutoscaler. It scales the RelayCluster, not the Deployment: the operator sets
+//! that.
 use super::meta;
 use crate::{ValidCluster, names::RELAY};
 use k8s_openapi::api::autoscaling::v2::{

@@ -24,7 +24,8 @@ fn grpc() -> ServicePort {
     }
 }
 
-/// Names of the control plane's pods. They are found before they are ready: the cluster is founded by nodes that are not.
+/// Names of the control plane's pods. They are found before they are ready: the cluster is founded
+/// by nodes that are not.
 fn headless(c: &ValidCluster) -> Service {
     Service {
         metadata: meta(c, c.names().control(), CONTROL),
@@ -61,8 +62,8 @@ fn smtp(c: &ValidCluster) -> Service {
     metadata.annotations = (!x.annotations.is_empty()).then(|| x.annotations.clone());
     let balanced = x.type_ == ExposeType::LoadBalancer;
     let public = balanced || x.type_ == ExposeType::NodePort;
-    // A load balancer that says who the client is has to be known by its own address: with Cluster, relay nodes would see that of
-    // a node of Kubernetes.
+    // A load balancer that says who the client is has to be known by its own address: with Cluster,
+    // relay nodes would see that of a node of Kubernetes.
     let policy = match x.client_address {
         ClientAddress::Local | ClientAddress::ProxyProtocol => "Local",
         ClientAddress::Lost => "Cluster",

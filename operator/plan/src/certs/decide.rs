@@ -7,8 +7,8 @@ use sealane_crd::Issuer;
 
 /// Decides what to make, and whom to trust.
 ///
-/// 1. Who is trusted: those who were, those who are in a bundle, those who signed what is in use or offered; but for those
-///    that have been of no use for long enough.
+/// 1. Who is trusted: those who were, those who are in a bundle, those who signed what is in use or
+///    offered; but for those that have been of no use for long enough.
 /// 2. The CA: make the first, prepare the next, promote it.
 /// 3. Leaves: issue or copy what is missing, wrong, of another CA, or past two thirds of its life.
 pub fn decide(f: &Facts) -> CertPlan {
@@ -142,7 +142,8 @@ fn trusted(f: &Facts) -> Vec<Trust> {
     all
 }
 
-/// A leaf of this CA may be put to use: everybody trusts it for long enough, or everybody's certificate is of it.
+/// A leaf of this CA may be put to use: everybody trusts it for long enough, or everybody's
+/// certificate is of it.
 fn is_usable(f: &Facts, trusted: &[Trust], ca: &str) -> bool {
     let Some(t) = trusted.iter().find(|t| t.fingerprint == ca) else {
         return false;

@@ -84,7 +84,8 @@ impl World {
             .cloned()
     }
 
-    /// What the driver does with a plan; it dies after `most` actions, or before the bundles are written.
+    /// What the driver does with a plan; it dies after `most` actions, or before the bundles are
+    /// written.
     fn pass(&mut self, most: usize) -> CertPlan {
         let plan = decide(&self.facts());
         let mut trusted = plan.trusted.clone();
@@ -380,8 +381,8 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 }
 
 proptest! {
-    /// Whatever happens, no two pods ever refuse each other, and the operator may die at any point of a pass. Only a pass
-    /// that comes within the last third of a life is needed.
+    /// Whatever happens, no two pods ever refuse each other, and the operator may die at any point
+    /// of a pass. Only a pass that comes within the last third of a life is needed.
     #[test]
     fn nobody_is_ever_refused(events in events()) {
         let mut w = World::new(3);

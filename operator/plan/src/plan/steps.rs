@@ -1,4 +1,5 @@
-//! The rules, in the order in which they are asked. The first one that has something to say decides.
+//! The rules, in the order in which they are asked. The first one that has something to say
+//! decides.
 use super::{Next, Step, VolumeGrowth, view::View};
 use crate::{
     observed::{MemberFacts, MemberState, PodFacts, StatefulSetFacts, VolumeFacts},
@@ -74,8 +75,9 @@ pub(super) fn next(v: &View<'_>) -> Next {
         .unwrap_or_default()
 }
 
-/// For the first time; over volumes that were kept; around pods whose StatefulSet was taken away for larger volumes.
-/// Whatever has a volume or a pod gets a place: with fewer, Kubernetes would stop members that are needed.
+/// For the first time; over volumes that were kept; around pods whose StatefulSet was taken away
+/// for larger volumes. Whatever has a volume or a pod gets a place: with fewer, Kubernetes would
+/// stop members that are needed.
 fn create(v: &View<'_>) -> Next {
     let kept = v
         .volumes
@@ -138,7 +140,8 @@ fn pods_come_and_go(v: &View<'_>, set: &StatefulSetFacts) -> Option<Next> {
             format!("{name} is about to be stopped"),
         ));
     }
-    // One that is not wanted any more may never come. Whether it is a member is the control plane's word.
+    // One that is not wanted any more may never come. Whether it is a member is the control plane's
+    // word.
     let awaited = match v.o.cluster {
         Some(_) => set.replicas.min(v.o.wanted.replicas),
         None => set.replicas,
@@ -166,8 +169,9 @@ fn restart_pod(v: &View<'_>, p: &PodFacts) -> Next {
     })
 }
 
-/// A pod that has no running process and an old template: an image that could not be pulled, a node that did not fit, a
-/// crash. It takes part in nothing, so nothing is taken away; and nothing else would ever mend it.
+/// A pod that has no running process and an old template: an image that could not be pulled, a node
+/// that did not fit, a crash. It takes part in nothing, so nothing is taken away; and nothing else
+/// would ever mend it.
 fn restart_what_does_not_run(v: &View<'_>, set: &StatefulSetFacts) -> Option<Next> {
     let dead = v
         .pods
@@ -191,7 +195,8 @@ fn unheard(v: &View<'_>, set: &StatefulSetFacts) -> Next {
             "no control-plane node answers, so nothing is changed: are the pods running, and may the operator connect to port 7000?",
         );
     }
-    // A cluster that was never seen, no pod of which is ready, with a template that was mended since.
+    // A cluster that was never seen, no pod of which is ready, with a template that was mended
+    // since.
     if let Some(p) = v.pods.values().find(|p| none_ready && is_old(p, set)) {
         return restart_pod(v, p);
     }
@@ -277,8 +282,8 @@ fn delete_volume(v: &View<'_>, set: &StatefulSetFacts) -> Option<Next> {
     }))
 }
 
-/// Of a pod that is wanted again though its member was removed. Kubernetes keeps the volume until the pod is gone, then makes both
-/// anew.
+/// Of a pod that is wanted again though its member was removed. Kubernetes keeps the volume until
+/// the pod is gone, then makes both anew.
 fn renew_volume(v: &View<'_>, set: &StatefulSetFacts) -> Option<Next> {
     let wanted = v.o.wanted.replicas.min(set.replicas);
     let n = (0..wanted).find(|n| v.rests(*n))?;
@@ -294,7 +299,8 @@ fn renew_volume(v: &View<'_>, set: &StatefulSetFacts) -> Option<Next> {
     })
 }
 
-/// The highest ordinal that is not wanted, if it holds nothing. It is not waited for until it is ready.
+/// The highest ordinal that is not wanted, if it holds nothing. It is not waited for until it is
+/// ready.
 fn drop_spare(v: &View<'_>, _: &StatefulSetFacts) -> Option<Next> {
     let (n, m) = unwanted(v)?;
     (m.state == MemberState::Spare).then(|| Next::step(Step::RemoveMember { name: v.name(n) }))
@@ -307,7 +313,8 @@ fn unwanted<'a>(v: &View<'a>) -> Option<(u32, &'a MemberFacts)> {
         .last()
 }
 
-/// One that runs, is not ready, and has an old template, while all others are ready: nothing that works is taken away.
+/// One that runs, is not ready, and has an old template, while all others are ready: nothing that
+/// works is taken away.
 fn mend(v: &View<'_>, set: &StatefulSetFacts) -> Option<Next> {
     let ill = v.pods.values().find(|p| !p.ready && is_old(p, set))?;
     let id = v.member(ill.ordinal).map(|m| m.id);
@@ -379,7 +386,8 @@ fn raise(v: &View<'_>, set: &StatefulSetFacts) -> Option<Next> {
             format!("the volume {volume} of a removed member is being deleted"),
         )),
         Some(_) if v.is_gone_for_good(new) => Some(in_the_way(v, &volume)),
-        // Nodes are not ready before there are as many as copies: nothing to wait for, and nothing is taken away.
+        // Nodes are not ready before there are as many as copies: nothing to wait for, and nothing
+        // is taken away.
         _ if v.active() < usize::try_from(v.o.wanted.copies).unwrap_or(usize::MAX) => {
             Some(Next::step(Step::RaiseReplicas { replicas: new + 1 }))
         }
@@ -450,7 +458,8 @@ fn remove(v: &View<'_>, _: &StatefulSetFacts) -> Option<Next> {
     }
 }
 
-/// One that has an old template: spares first, then who leads least; who leads most is the last one.
+/// One that has an old template: spares first, then who leads least; who leads most is the last
+/// one.
 fn restart(v: &View<'_>, set: &StatefulSetFacts) -> Option<Next> {
     let order = |p: &&&PodFacts| {
         let m = v.member(p.ordinal);

@@ -68,16 +68,16 @@ impl<'a> View<'a> {
             .filter(|(_, m)| m.state != MemberState::Removed)
     }
 
-    /// Every member that ever had this name is removed, and there was one: nothing on its volume is needed, and nothing of it
-    /// will ever be valid again.
+    /// Every member that ever had this name is removed, and there was one: nothing on its volume is
+    /// needed, and nothing of it will ever be valid again.
     pub(super) fn is_gone_for_good(&self, ordinal: u32) -> bool {
         self.members.get(&ordinal).is_some_and(|all| {
             !all.is_empty() && all.iter().all(|m| m.state == MemberState::Removed)
         })
     }
 
-    /// Its pod runs on the volume of a member that was removed: it will never be let in again. A volume that was made after
-    /// that member joined is a new one, which is about to join.
+    /// Its pod runs on the volume of a member that was removed: it will never be let in again. A
+    /// volume that was made after that member joined is a new one, which is about to join.
     pub(super) fn rests(&self, ordinal: u32) -> bool {
         let (Some(m), Some(x)) = (self.member(ordinal), self.volumes.get(&ordinal)) else {
             return false;
@@ -85,7 +85,8 @@ impl<'a> View<'a> {
         self.is_gone_for_good(ordinal) && x.created_at <= m.joined_at
     }
 
-    /// Somebody deleted the volume of a member that is needed. Kubernetes keeps it until the pod ends.
+    /// Somebody deleted the volume of a member that is needed. Kubernetes keeps it until the pod
+    /// ends.
     pub(super) fn goes_with_its_pod(&self, ordinal: u32) -> bool {
         let volume = self.volumes.get(&ordinal);
         // Without the control plane's word it may be needed.
@@ -127,8 +128,9 @@ impl<'a> View<'a> {
         self.o.cluster.as_ref().is_some_and(|c| c.settled)
     }
 
-    /// Which groups would have no majority of ready voters without this node; `None`: with all nodes as they are. A group of a
-    /// single copy is no hindrance to a restart of the node that has it: the spec says that nothing is more to be had.
+    /// Which groups would have no majority of ready voters without this node; `None`: with all
+    /// nodes as they are. A group of a single copy is no hindrance to a restart of the node that
+    /// has it: the spec says that nothing is more to be had.
     pub(super) fn endangered(&self, without: Option<u64>) -> Option<String> {
         let groups = self.groups();
         if groups.is_empty() {
@@ -158,8 +160,8 @@ impl<'a> View<'a> {
         up * 2 > g.voters.len()
     }
 
-    /// Pods with an ordinal below `replicas` that are not ready, but for one. Not those that [rest](Self::rests): they never
-    /// will be, and nothing depends on them.
+    /// Pods with an ordinal below `replicas` that are not ready, but for one. Not those that
+    /// [rest](Self::rests): they never will be, and nothing depends on them.
     pub(super) fn not_ready(&self, but: Option<u32>) -> Option<String> {
         let replicas = self.set().map_or(0, |s| s.replicas);
         let bad: Vec<String> = (0..replicas)
@@ -247,7 +249,8 @@ impl<'a> View<'a> {
             .map_or_else(|| format!("node {id}"), |m| m.name.clone())
     }
 
-    /// The volumes are of a cluster with other numbers, which are fixed: a RelayCluster was deleted and made again.
+    /// The volumes are of a cluster with other numbers, which are fixed: a RelayCluster was deleted
+    /// and made again.
     fn founded_otherwise(&self) -> Option<Trouble> {
         let cluster = self.o.cluster.as_ref().filter(|c| c.settled)?;
         let shards = cluster.groups.iter().map(|g| g.group).max()?;

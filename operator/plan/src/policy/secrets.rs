@@ -1,4 +1,5 @@
-//! Texts that a document takes from Secrets: `keySecretRef: { name, key }` stands for the field `key`.
+//! Texts that a document takes from Secrets: `keySecretRef: { name, key }` stands for the field
+//! `key`.
 use super::{Verifiers, secret};
 use sealane_crd::SecretKey;
 use serde_json::{Map, Value, json};

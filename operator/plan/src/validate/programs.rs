@@ -1,8 +1,9 @@
-//! What people add to the configurations of the programs, judged as these judge their files: with one wrong field a process does
-//! not start, and all pods have the same file.
+//! What people add to the configurations of the programs, judged as these judge their files: with
+//! one wrong field a process does not start, and all pods have the same file.
 //!
-//! The programs' own types are not at hand here, for binaries are not imported. Both sides are held to `cases.json`: the
-//! operator in the tests beside this, the programs in `tests/kubernetes/tests/kubernetes_chart.rs`.
+//! The programs' own types are not at hand here, for binaries are not imported. Both sides are held
+//! to `cases.json`: the operator in the tests beside this, the programs in
+//! `tests/kubernetes/tests/kubernetes_chart.rs`.
 use sealane_types::DomainName;
 use sealane_yaml::{ByteSize, ConfigSpan};
 use serde_json::Value;
@@ -223,7 +224,8 @@ pub(super) fn faults(known: &[Field], config: &BTreeMap<String, Value>) -> Vec<(
     all
 }
 
-/// What is kept of traces depends on what is kept of messages, and who reads their log sees a certificate.
+/// What is kept of traces depends on what is kept of messages, and who reads their log sees a
+/// certificate.
 fn traces(config: &BTreeMap<String, Value>) -> Option<(String, String)> {
     let trace = config.get("trace")?;
     let span = |value: Option<&Value>| {

@@ -32,8 +32,8 @@ const COUNT: Duration = Duration::from_secs(30);
 const RECIPIENTS: usize = 2_000;
 /// A lease that ran out is given up after this: the leader may not have taken it back yet.
 const GRACE: Duration = Duration::from_secs(30);
-/// One with a report that was not acknowledged, after this: without a quorum nobody takes it back, and what was
-/// delivered would be delivered again.
+/// One with a report that was not acknowledged, after this: without a quorum nobody takes it back,
+/// and what was delivered would be delivered again.
 const UNTOLD: Duration = Duration::from_secs(3_600);
 /// Leases that last, for each credit of a node: it gives out others beside them.
 const LASTING: u32 = 4;
@@ -90,7 +90,8 @@ struct Held {
     trace: Option<v1::TraceContext>,
     /// Recipients that were not reported yet.
     open: BTreeSet<u32>,
-    /// Reported, not sent yet: one report at a time is on its way, since acknowledgements name the lease only.
+    /// Reported, not sent yet: one report at a time is on its way, since acknowledgements name the
+    /// lease only.
     queued: Vec<v1::RecipientReport>,
     sent: Option<Sent>,
     /// Its credit went back before its end.
@@ -243,7 +244,8 @@ impl Desk {
         Some(since)
     }
 
-    /// The same for a lease that came over no stream: the credit it took is that of the stream to `node`.
+    /// The same for a lease that came over no stream: the credit it took is that of the stream to
+    /// `node`.
     pub(super) fn granted(
         &self,
         lease: &v1::Lease,
@@ -264,7 +266,8 @@ impl Desk {
         };
         let key = (id, report.epoch);
         let mut t = self.lock();
-        // One whose lease is over by our clock is told all the same: without a quorum nobody took it back.
+        // One whose lease is over by our clock is told all the same: without a quorum nobody took
+        // it back.
         let held = t.held.entry(key).or_insert_with(Held::over);
         for r in &report.recipients {
             held.open.remove(&r.recipient);
@@ -382,7 +385,8 @@ impl Desk {
             .map(|l| l.client.clone())
     }
 
-    /// Sends reports again that got no answer, or whose stream or leader is gone; gives up leases that are over.
+    /// Sends reports again that got no answer, or whose stream or leader is gone; gives up leases
+    /// that are over.
     pub(super) async fn keep_reporting(&self) {
         let mut changes = self.submit.changes();
         loop {
@@ -465,8 +469,8 @@ impl Tables {
         })
     }
 
-    /// Says which addresses we have, unless the node knows it. What does not fit into the stream goes with the next look
-    /// through.
+    /// Says which addresses we have, unless the node knows it. What does not fit into the stream
+    /// goes with the next look through.
     fn introduce(&mut self, node: NodeId) {
         let news = self.links.get(&node).is_some_and(|l| !l.introduced);
         let Some(addresses) = self.addresses.clone().filter(|_| news) else {
@@ -497,7 +501,8 @@ impl Tables {
         let Some(held) = self.held.get_mut(&key) else {
             return;
         };
-        // Again exactly what was sent before: an acknowledgement of the first copy must not cover more.
+        // Again exactly what was sent before: an acknowledgement of the first copy must not cover
+        // more.
         let recipients = match held.sent.take() {
             Some(s) => s.report,
             None => {
@@ -528,8 +533,8 @@ impl Tables {
         }
     }
 
-    /// The lease is not settled soon. Its node may give out another all the same, unless there are too many such:
-    /// peers that stall keep no mail from others.
+    /// The lease is not settled soon. Its node may give out another all the same, unless there are
+    /// too many such: peers that stall keep no mail from others.
     fn lasts(&mut self, key: Key) {
         let Some(held) = self.held.get(&key).filter(|h| !h.lasts) else {
             return;
@@ -566,9 +571,9 @@ impl Tables {
         }
     }
 
-    /// Now and then the credits of a node begin anew: without those of the leases that we hold from it. Some get
-    /// lost, with the answer to an enqueue that brought a lease, say, and nobody would ever give them back. What the
-    /// node gives out meanwhile it has too many until the next time.
+    /// Now and then the credits of a node begin anew: without those of the leases that we hold from
+    /// it. Some get lost, with the answer to an enqueue that brought a lease, say, and nobody would
+    /// ever give them back. What the node gives out meanwhile it has too many until the next time.
     fn count_credits(&mut self, node: NodeId) {
         let due = |l: &&Link| l.counted.elapsed() >= COUNT;
         let Some(link) = self.links.get(&node).filter(due).filter(|_| !self.paused) else {

@@ -15,8 +15,8 @@ use tokio::{sync::mpsc, task::JoinSet, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-/// Frames on their way to one node. When full, submissions wait: the node's flow control reaches the
-/// SMTP peers.
+/// Frames on their way to one node. When full, submissions wait: the node's flow control reaches
+/// the SMTP peers.
 const FRAMES: usize = 256;
 /// From the call to the hello.
 const HELLO: Duration = Duration::from_secs(5);

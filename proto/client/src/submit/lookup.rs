@@ -7,7 +7,8 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-/// Answers that wait for one message's settlement. More are never outstanding: one per stream and frame.
+/// Answers that wait for one message's settlement. More are never outstanding: one per stream and
+/// frame.
 const PENDING: usize = 32;
 
 /// An answer, and the stream it came over.

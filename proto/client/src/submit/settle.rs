@@ -1,14 +1,15 @@
 //! From a frame to an outcome that may be told to the SMTP client.
 //!
-//! 1. Until `deadline - ABORT_WINDOW`: send the Enqueue to the shard's leader; after a lost stream, a
-//!    change of leader or a temporary answer send it again, same id, same shard.
-//! 2. Then, if an Enqueue may have been proposed: Abort, until the shard answers that the id is void
-//!    (transient) or durable.
-//! 3. At the deadline: unknown. Who says nothing to the client then goes on with step 2 ([`withdraw`]).
+//! 1. Until `deadline - ABORT_WINDOW`: send the Enqueue to the shard's leader; after a lost stream,
+//!    a change of leader or a temporary answer send it again, same id, same shard.
+//! 2. Then, if an Enqueue may have been proposed: Abort, until the shard answers that the id is
+//!    void (transient) or durable.
+//! 3. At the deadline: unknown. Who says nothing to the client then goes on with step 2
+//!    ([`withdraw`]).
 //!
-//! An Enqueue's "durable" counts only while no Abort was sent, since an Abort removes a message that
-//! never was leased. Answers do not say what they answer; so, once aborting, "durable" counts if
-//! every frame that this stream owes an answer to has said so.
+//! An Enqueue's "durable" counts only while no Abort was sent, since an Abort removes a message
+//! that never was leased. Answers do not say what they answer; so, once aborting, "durable" counts
+//! if every frame that this stream owes an answer to has said so.
 use super::{Desk, lookup::Registration};
 use crate::{
     backoff::Backoff,
@@ -103,8 +104,8 @@ pub enum SubmitError {
     /// Nothing was or ever will be accepted under this id: 451.
     #[error("not accepted: {0}")]
     Transient(String),
-    /// The shard's leader, this node, refuses it for want of disk space, nothing was proposed: try a shard of
-    /// another leader with a new id, or 452.
+    /// The shard's leader, this node, refuses it for want of disk space, nothing was proposed: try
+    /// a shard of another leader with a new id, or 452.
     #[error("node {0} is out of space")]
     StorageFull(NodeId),
     /// The control plane does not accept this content; names the field.
@@ -129,8 +130,8 @@ pub(super) async fn submit(
     }
 }
 
-/// Withdraws a message of unknown outcome, of which nothing was said, once its shard has a leader again. If somebody began
-/// to deliver it, it stays.
+/// Withdraws a message of unknown outcome, of which nothing was said, once its shard has a leader
+/// again. If somebody began to deliver it, it stays.
 pub(super) async fn withdraw(desk: Arc<Desk>, id: MessageId) {
     let mut settlement = Settlement::new(&desk, id, false);
     let settled = settlement.abort(Instant::now() + WITHDRAWING).await;

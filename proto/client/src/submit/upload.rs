@@ -22,8 +22,8 @@ pub enum UploadError {
     /// Not in time: 451.
     #[error("not stored in time: {0}")]
     Transient(String),
-    /// The shard's leader, this node, refuses it for want of disk space. A first piece may go to a shard of another
-    /// leader with a new id; else 452.
+    /// The shard's leader, this node, refuses it for want of disk space. A first piece may go to a
+    /// shard of another leader with a new id; else 452.
     #[error("node {0} is out of space")]
     StorageFull(NodeId),
     /// The control plane does not accept it; names the field.
@@ -33,8 +33,8 @@ pub enum UploadError {
 
 /// A body on its way, in order. Who drops it before [`Self::finish`] succeeded gives it up.
 ///
-/// A message is enqueued only after that, and an id has one upload at most: so what is withdrawn here never was, and never
-/// will be, accepted.
+/// A message is enqueued only after that, and an id has one upload at most: so what is withdrawn
+/// here never was, and never will be, accepted.
 #[derive(Debug)]
 pub struct Upload {
     desk: Arc<Desk>,
@@ -63,8 +63,9 @@ impl Upload {
         self.id
     }
 
-    /// Takes the next piece, 1 octet to 1 MiB; `paid` is dropped when the piece is durable. Waits for the
-    /// first piece, and afterwards while more than two are unacknowledged. After an error give up.
+    /// Takes the next piece, 1 octet to 1 MiB; `paid` is dropped when the piece is durable. Waits
+    /// for the first piece, and afterwards while more than two are unacknowledged. After an error
+    /// give up.
     ///
     /// # Cancel safety
     /// Not cancel safe.
@@ -123,8 +124,9 @@ impl Upload {
 }
 
 impl Drop for Upload {
-    /// Withdraws what was given up, or it would fill the volumes until the control plane forgets it, an hour later. That is
-    /// what happens if this Abort gets lost. A piece that is behind it is refused.
+    /// Withdraws what was given up, or it would fill the volumes until the control plane forgets
+    /// it, an hour later. That is what happens if this Abort gets lost. A piece that is behind it
+    /// is refused.
     fn drop(&mut self) {
         if self.finished || self.next == 0 {
             return;

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 const HEAD: &str = "sealane-answer/v1";
 
-/// A domain accepts for its users, by its standing policy. It signs with a DKIM key, because DNS says whose that is.
+/// A domain accepts for its users, by its standing policy. It signs with a DKIM key, because DNS
+/// says whose that is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainAnswer {
     /// [`super::Offer::id`].
@@ -22,7 +23,8 @@ pub struct DomainAnswer {
 }
 
 impl DomainAnswer {
-    /// What is signed: with RSA and SHA-256, or with Ed25519 over the SHA-256, as RFC 8463 section 3 has it.
+    /// What is signed: with RSA and SHA-256, or with Ed25519 over the SHA-256, as RFC 8463 section
+    /// 3 has it.
     pub fn unsigned(&self) -> String {
         let (offer, key) = (hex(&self.offer), BASE64.encode(&self.key));
         let names = [&self.domain, &self.selector].map(|name| plain(name, &[]));
@@ -73,7 +75,8 @@ impl DomainAnswer {
     }
 }
 
-/// What a person wrote in reply to an offer: whether it accepts. `None`: it does not say, or does not say what.
+/// What a person wrote in reply to an offer: whether it accepts. `None`: it does not say, or does
+/// not say what.
 pub fn word(text: &str, offer: &Hash) -> Option<bool> {
     verb(text).filter(|_| has_number(text, offer))
 }

@@ -15,7 +15,8 @@ impl fmt::Debug for Secret {
 }
 
 impl Secret {
-    /// Always the same for the same delivery: a relay that goes on for another one makes the same offer.
+    /// Always the same for the same delivery: a relay that goes on for another one makes the same
+    /// offer.
     pub fn of(key: &SigningKey, tx: &str) -> Self {
         Self(key.pseudonym("certified", tx))
     }
@@ -34,8 +35,8 @@ impl Secret {
         sha256(&[format!("sealane-{purpose}/v1\n").as_bytes(), &self.0].concat())
     }
 
-    /// What an offer says of the key. ChaCha20-Poly1305 alone would let a sender make one sealed text that two keys open
-    /// to two messages. This names one key.
+    /// What an offer says of the key. ChaCha20-Poly1305 alone would let a sender make one sealed
+    /// text that two keys open to two messages. This names one key.
     pub fn commitment(&self) -> Hash {
         self.derive("key")
     }
@@ -68,8 +69,8 @@ impl Secret {
         Some(message)
     }
 
-    /// By which a message is known again, saved by the sender or by the recipient: what relays add does not count. Without
-    /// the key nobody can try out what the message says.
+    /// By which a message is known again, saved by the sender or by the recipient: what relays add
+    /// does not count. Without the key nobody can try out what the message says.
     pub fn content(&self, message: &[u8]) -> Hash {
         let covered = Covered::new(message, true);
         sha256(&[self.derive("salt"), covered.content, covered.body].concat())

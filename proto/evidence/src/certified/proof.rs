@@ -220,8 +220,9 @@ fn steps(proof: &Proof, tx: &str, keys: &Keys) -> Result<Vec<Step>, Flaw> {
     Ok(found)
 }
 
-/// Checks a file. `keys` are those of logs that are trusted. `person` checks the signed mail of a person who answered this
-/// offer at that time, in seconds since 1970: who signed it, and whether they accept.
+/// Checks a file. `keys` are those of logs that are trusted. `person` checks the signed mail of a
+/// person who answered this offer at that time, in seconds since 1970: who signed it, and whether
+/// they accept.
 pub fn verify(
     proof: &Proof,
     keys: &Keys,

@@ -29,7 +29,8 @@ pub struct Newcomer {
     pub delay_ms: u64,
 }
 
-/// What is one network to greylisting and `per: network`: a /24, or a /48. Large senders try again from a neighbour.
+/// What is one network to greylisting and `per: network`: a /24, or a /48. Large senders try again
+/// from a neighbour.
 fn network(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
         IpAddr::V4(a) => Ipv4Addr::from(u32::from(a) & !0xff).into(),
@@ -87,7 +88,8 @@ pub(super) fn is_limit(said: &AccessRule) -> bool {
     said.rate.is_some() || said.then() == Then::Greylist
 }
 
-/// What to ask the cluster about mail that fits. `None`: the rule is not about it, because it lacks what is counted by.
+/// What to ask the cluster about mail that fits. `None`: the rule is not about it, because it lacks
+/// what is counted by.
 pub(super) fn question(rule: &Rule, facts: &Facts<'_>) -> Option<Lookup> {
     let said = rule.said();
     let Some(rate) = &said.rate else {

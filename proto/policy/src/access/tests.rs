@@ -22,7 +22,8 @@ static FROM: LazyLock<ReversePath> =
     LazyLock::new(|| ReversePath::parse("x@client.example").unwrap());
 static TO: LazyLock<Mailbox> = LazyLock::new(|| Mailbox::parse("bob@served.example").unwrap());
 
-/// Mail from `x@client.example` at 192.0.2.7, which calls itself `client.example`, to `bob@served.example`.
+/// Mail from `x@client.example` at 192.0.2.7, which calls itself `client.example`, to
+/// `bob@served.example`.
 fn ask<'a>(
     policy: &PolicySnapshot,
     known: &Findings,
@@ -199,7 +200,8 @@ fn lists_weigh_together_and_their_errors_weigh_nothing() {
         ("127.0.0.2", "127.0.0.2", 250),
         ("127.0.0.2", "127.0.1.9", 550),
         ("", "127.0.0.4", 550),
-        // RFC 5782 section 2.1 knows no other answers, and what lists say to askers that they refuse.
+        // RFC 5782 section 2.1 knows no other answers, and what lists say to askers that they
+        // refuse.
         ("192.0.2.1", "127.255.255.254", 250),
         ("127.0.0.2", "nonsense", 250),
     ] {

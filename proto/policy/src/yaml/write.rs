@@ -127,8 +127,8 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
         .collect()
 }
 
-/// The documents as YAML that [`parse_yaml`](super::parse_yaml) reads back to the same, but for passwords. Comments show
-/// domains in their own script.
+/// The documents as YAML that [`parse_yaml`](super::parse_yaml) reads back to the same, but for
+/// passwords. Comments show domains in their own script.
 pub fn to_yaml(documents: &[v1::Document]) -> String {
     let parts: Vec<String> = readable(documents)
         .iter()

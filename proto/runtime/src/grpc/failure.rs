@@ -1,5 +1,5 @@
-//! Why a handshake with a control-plane node failed, in words for people, with the way out. Whoever shows them names the
-//! address.
+//! Why a handshake with a control-plane node failed, in words for people, with the way out. Whoever
+//! shows them names the address.
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 use std::io;
 

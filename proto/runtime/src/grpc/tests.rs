@@ -97,7 +97,8 @@ async fn an_authority_is_replaced_while_connections_live() {
 
     let living = fresh();
     call(&living).await.unwrap();
-    // In this order, and each process in its own time: all that come new are understood at every step.
+    // In this order, and each process in its own time: all that come new are understood at every
+    // step.
     let steps = [
         (&served, &server, old.issue(CONTROL, 2080), &both),
         (&calling, &client, old.issue(RELAY, 2080), &both),
@@ -266,7 +267,8 @@ async fn answers_that_are_not_read_keep_no_other_from_coming() {
     call(&channel).await.unwrap();
 }
 
-/// Passes on what is said to `server`, and its answers while `open` is true. Counts connections, and octets on their way there.
+/// Passes on what is said to `server`, and its answers while `open` is true. Counts connections,
+/// and octets on their way there.
 async fn slow_line(
     server: String,
     open: watch::Receiver<bool>,

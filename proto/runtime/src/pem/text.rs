@@ -1,11 +1,13 @@
 //! Certificates and keys as people have them. Pure.
 //!
-//! rustls' parser wants every marker at the beginning of a line of its own, and passes over a block without a word where
-//! it is not. So the blocks are found here, and it decodes them one by one. What may be around them:
+//! rustls' parser wants every marker at the beginning of a line of its own, and passes over a block
+//! without a word where it is not. So the blocks are found here, and it decodes them one by one.
+//! What may be around them:
 //!
 //! - another block on the same line, where two files were joined without a line end between them;
 //! - any text, white space and byte order marks; of a line that begins with `#` nothing counts;
-//! - NULs: ASCII in UTF-16 is ASCII with a NUL in every character. Windows PowerShell appends it to files of any kind.
+//! - NULs: ASCII in UTF-16 is ASCII with a NUL in every character. Windows PowerShell appends it to
+//!   files of any kind.
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer,
     pem::{PemObject, SectionKind},
@@ -233,7 +235,8 @@ fn decoded(
     }
 }
 
-/// Octets of the DER sequence that `octets` begin with, its header counted; `None` if there are fewer.
+/// Octets of the DER sequence that `octets` begin with, its header counted; `None` if there are
+/// fewer.
 fn first_value(octets: &[u8]) -> Option<usize> {
     let (head, rest) = octets.split_first_chunk::<2>()?;
     let (header, length) = match *head {
@@ -253,7 +256,8 @@ fn is_der(octets: &[u8]) -> bool {
     first_value(octets) == Some(octets.len())
 }
 
-/// A sequence that begins with version 3 and another one (RFC 7292 section 4). Its length may be left open.
+/// A sequence that begins with version 3 and another one (RFC 7292 section 4). Its length may be
+/// left open.
 fn is_pkcs12(octets: &[u8]) -> bool {
     let head = octets.get(..10).unwrap_or_default();
     head.starts_with(&[0x30]) && head.windows(4).any(|w| w == [2, 1, 3, 0x30])

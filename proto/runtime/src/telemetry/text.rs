@@ -1,5 +1,5 @@
-//! Fields of the text log. Peers choose what some of them say, so whatever is more than one word is quoted: none looks like
-//! another field, or like a line of ours.
+//! Fields of the text log. Peers choose what some of them say, so whatever is more than one word is
+//! quoted: none looks like another field, or like a line of ours.
 use std::fmt::{self, Debug, Write as _};
 use tracing::field::Field;
 use tracing_subscriber::{

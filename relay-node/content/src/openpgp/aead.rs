@@ -1,5 +1,5 @@
-//! Content in chunks, each with a tag that proves it: version 2 of the packet for protected data (RFC 9580 section 5.13.2), and
-//! what GnuPG writes in its place.
+//! Content in chunks, each with a tag that proves it: version 2 of the packet for protected data
+//! (RFC 9580 section 5.13.2), and what GnuPG writes in its place.
 use super::{
     ocb::Ocb,
     packet::{AEAD_DATA, PROTECTED_DATA, take},
@@ -139,7 +139,8 @@ impl Chunks {
         nonce
     }
 
-    /// What a tag proves beside its chunk; `total`: octets of all chunks, for the tag behind the last one.
+    /// What a tag proves beside its chunk; `total`: octets of all chunks, for the tag behind the
+    /// last one.
     fn beside(&self, number: u64, total: Option<u64>) -> Vec<u8> {
         let mut beside = self.head.to_vec();
         if self.head[0] == tag(AEAD_DATA) {
@@ -240,7 +241,8 @@ pub(super) fn open_gnupg(body: &[u8], session: &[u8]) -> Option<Vec<u8>> {
     chunks.open(rest.to_vec())
 }
 
-/// Appends a packet of version 2 with packets inside, which come in two pieces. All readers have AES-256 and OCB.
+/// Appends a packet of version 2 with packets inside, which come in two pieces. All readers have
+/// AES-256 and OCB.
 pub(super) fn seal(packets: [&[u8]; 2], session: &[u8], out: &mut Vec<u8>) -> Option<()> {
     let mut salt = [0; SALT];
     rand::fill(&mut salt).ok()?;

@@ -1,5 +1,5 @@
-//! Keys with their owners, as `gpg --export` writes them (RFC 9580 section 10.1). What a key says of itself counts only with
-//! its own signature.
+//! Keys with their owners, as `gpg --export` writes them (RFC 9580 section 10.1). What a key says
+//! of itself counts only with its own signature.
 use super::{
     key::Key,
     packet::{self, Packet, Reader},
@@ -67,7 +67,8 @@ impl Certificate {
         owner.or_else(number).unwrap_or_default()
     }
 
-    /// When none of its keys can sign any more, in seconds since 1970; `None`: that is not known. What is revoked has ended.
+    /// When none of its keys can sign any more, in seconds since 1970; `None`: that is not known.
+    /// What is revoked has ended.
     pub(crate) fn ends(&self) -> Option<u64> {
         let signers = self.signers.iter().filter(|s| !s.is_revoked);
         let ends = signers.filter(|s| s.is_for_documents).map(|s| s.expires);
@@ -208,7 +209,8 @@ fn certificate(components: &[Component<'_>]) -> Option<Certificate> {
     })
 }
 
-/// A subkey that may sign: it has to agree, or somebody could call another's key his own (RFC 9580 section 5.2.1.9).
+/// A subkey that may sign: it has to agree, or somebody could call another's key his own (RFC 9580
+/// section 5.2.1.9).
 fn subkey(
     component: &Component<'_>,
     own: &[SignaturePacket<'_>],

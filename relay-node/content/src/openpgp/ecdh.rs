@@ -30,7 +30,8 @@ pub(super) struct Ecdh {
 }
 
 impl Ecdh {
-    /// From what follows the algorithm in a public key. `None`: a curve or cipher that is not known here.
+    /// From what follows the algorithm in a public key. `None`: a curve or cipher that is not known
+    /// here.
     pub(super) fn parse(mut material: &[u8], fingerprint: &[u8]) -> Option<Self> {
         let length = take(&mut material, 1)?;
         let curve = take(&mut material, usize::from(length[0]))?;

@@ -1,5 +1,5 @@
-//! Decrypts. Whatever is wrong has the same answer, after the same work: a difference would tell a stranger, message by
-//! message, what another one says (RFC 9580 section 13.4).
+//! Decrypts. Whatever is wrong has the same answer, after the same work: a difference would tell a
+//! stranger, message by message, what another one says (RFC 9580 section 13.4).
 use super::{
     OpenpgpKey,
     aead::{key_length, open_gnupg, open_protected},
@@ -26,7 +26,8 @@ use std::io::Read;
 const MOST_SESSIONS: usize = 8;
 /// Packed messages in each other.
 const DEEPEST: usize = 2;
-/// Octets that come of each octet of a packed message that everybody can write, and those that may come of any.
+/// Octets that come of each octet of a packed message that everybody can write, and those that may
+/// come of any.
 const GROWTH: usize = 8;
 const SMALL: usize = 1 << 20;
 
@@ -55,8 +56,9 @@ impl Session {
     }
 }
 
-/// What a packet has for a key, if it is for that one. Nobody's is anybody's: the sender may hide whom it is for. Data that names
-/// its cipher comes with packets of version 6 (RFC 9580 section 10.3.2.1).
+/// What a packet has for a key, if it is for that one. Nobody's is anybody's: the sender may hide
+/// whom it is for. Data that names its cipher comes with packets of version 6 (RFC 9580 section
+/// 10.3.2.1).
 fn sealed_for<'a>(packet: &'a [u8], key: &Opener, names_cipher: bool) -> Option<&'a [u8]> {
     let (is_for, sealed) = match packet {
         [3, rest @ ..] if !names_cipher => {

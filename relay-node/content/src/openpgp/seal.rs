@@ -1,5 +1,5 @@
-//! Encrypts (RFC 9580 section 5.13): AES-256 with protection from changes, in the version that every program reads, or in chunks
-//! if all recipients ask for that.
+//! Encrypts (RFC 9580 section 5.13): AES-256 with protection from changes, in the version that
+//! every program reads, or in chunks if all recipients ask for that.
 use super::{
     RecipientKey, aead,
     packet::{LITERAL_DATA, PROTECTED_DATA},

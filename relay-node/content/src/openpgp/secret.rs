@@ -149,7 +149,8 @@ impl OpenpgpKey {
         &self.openers
     }
 
-    /// A signature packet over `content` (RFC 9580 section 5.2.3), and the name of its digest (RFC 3156 section 5).
+    /// A signature packet over `content` (RFC 9580 section 5.2.3), and the name of its digest (RFC
+    /// 3156 section 5).
     pub(crate) fn sign(
         &self,
         content: &[u8],
@@ -255,7 +256,8 @@ fn opener(key: &Key, secret: &Secret) -> Option<Opener> {
 }
 
 impl Opener {
-    /// What a packet has for this key behind the name of its algorithm; `None` if it is not for this key.
+    /// What a packet has for this key behind the name of its algorithm; `None` if it is not for
+    /// this key.
     pub(super) fn open(&self, mut sealed: &[u8]) -> Option<Vec<u8>> {
         match &self.kind {
             OpenerKind::Rsa(key) => {

@@ -126,7 +126,8 @@ impl<'a> SignaturePacket<'a> {
                 9 => self.key_lifetime = Some(number(value.get(..4)?) as u64).filter(|n| *n > 0),
                 27 => self.flags = Some(value.first().copied().unwrap_or(0)),
                 30 => self.features = value.first().copied().unwrap_or(0),
-                // Exportable, trust, revocable, preferences, primary user id, key server, policy and the like.
+                // Exportable, trust, revocable, preferences, primary user id, key server, policy
+                // and the like.
                 4..=7 | 11 | 12 | 21..=26 | 28 | 29 | 31 | 34 | 35 | 39 => {}
                 _ => self.has_unknown |= kind & 0x80 != 0,
             }

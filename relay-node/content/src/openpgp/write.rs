@@ -30,7 +30,8 @@ pub(super) fn push_mpi(out: &mut Vec<u8>, number: &[u8]) {
     out.extend_from_slice(number);
 }
 
-/// Octets as text that mail carries. GnuPG 2.2 does not find the end of a text without the checksum.
+/// Octets as text that mail carries. GnuPG 2.2 does not find the end of a text without the
+/// checksum.
 pub(crate) fn armored(label: &str, octets: &[u8]) -> Vec<u8> {
     let mut out = format!("-----BEGIN {label}-----\r\n\r\n").into_bytes();
     push_base64(&mut out, octets);

@@ -1,5 +1,5 @@
-//! The key of a content for owners of keys on elliptic curves (RFC 5753): what both sides can compute from their own private key
-//! and the other's public one wraps it.
+//! The key of a content for owners of keys on elliptic curves (RFC 5753): what both sides can
+//! compute from their own private key and the other's public one wraps it.
 use super::{ProtectError, error, issuer_and_serial, public_key_info};
 use crate::{
     ber::{self, Malformed, Value},
@@ -115,7 +115,8 @@ impl AgreementKey {
         }
     }
 
-    /// The key of the content from an entry that names `certificate`; empty if it cannot be had. `None`: it is for others.
+    /// The key of the content from an entry that names `certificate`; empty if it cannot be had.
+    /// `None`: it is for others.
     pub(super) fn open(
         &self,
         recipient: Value<'_>,
@@ -197,7 +198,8 @@ impl AgreementKey {
     }
 }
 
-/// From the shared secret (RFC 5753 section 7.2, SEC 1 section 3.6.1). `wrap` names the cipher; `material` is the sender's.
+/// From the shared secret (RFC 5753 section 7.2, SEC 1 section 3.6.1). `wrap` names the cipher;
+/// `material` is the sender's.
 fn wrapping_key(
     (hash, cipher): (&'static digest::Algorithm, &'static AesBlockCipher),
     shared: &[u8],

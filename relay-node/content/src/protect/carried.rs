@@ -1,5 +1,6 @@
-//! Decrypted content as SMTP carries it: text in lines that end with CRLF (RFC 5321 section 2.3.8), and everything else in
-//! base64. Senders may put binary parts into what they encrypt (RFC 8551 section 3.1.2), and few hosts offer BINARYMIME.
+//! Decrypted content as SMTP carries it: text in lines that end with CRLF (RFC 5321 section 2.3.8),
+//! and everything else in base64. Senders may put binary parts into what they encrypt (RFC 8551
+//! section 3.1.2), and few hosts offer BINARYMIME.
 use super::{is_field, push_base64};
 use crate::mime::{Entity, logical_line};
 use memchr::memmem;
@@ -7,8 +8,8 @@ use memchr::memmem;
 /// Parts within each other; deeper ones are text.
 const DEPTH: usize = 50;
 
-/// An entity with any line ends. `is_signed`: a signature covers all of it. `None`: it cannot be carried, or not without breaking
-/// a signature.
+/// An entity with any line ends. `is_signed`: a signature covers all of it. `None`: it cannot be
+/// carried, or not without breaking a signature.
 pub(super) fn carried(entity: &[u8], is_signed: bool) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(entity.len() + entity.len() / 32);
     push(entity, is_signed, DEPTH, &mut out)?;
@@ -71,7 +72,8 @@ fn push(entity: &[u8], is_signed: bool, depth: usize, out: &mut Vec<u8>) -> Opti
     Some(())
 }
 
-/// The parts between lines with the boundary. `end` is how those lines end: what stands before it belongs to the part.
+/// The parts between lines with the boundary. `end` is how those lines end: what stands before it
+/// belongs to the part.
 fn push_parts(
     body: &[u8],
     (boundary, end): (&str, &[u8]),

@@ -8,8 +8,8 @@ use crate::{
     openpgp::{self, OpenpgpKey, armored},
 };
 
-/// `message` as if it had not been encrypted, and how it was. `None`: it is not encrypted for these keys, or damaged; nobody
-/// learns which.
+/// `message` as if it had not been encrypted, and how it was. `None`: it is not encrypted for these
+/// keys, or damaged; nobody learns which.
 ///
 /// A signature inside stays, and so does the subject if it was hidden inside (RFC 9788).
 pub fn decrypt(
@@ -41,7 +41,8 @@ pub fn decrypt(
     Some((kind, joined(message, &content)))
 }
 
-/// A signature that was packed with the content is put beside it, where programs find it (RFC 3156 section 6.2).
+/// A signature that was packed with the content is put beside it, where programs find it (RFC 3156
+/// section 6.2).
 fn signed_beside(opened: openpgp::Opened) -> Option<Vec<u8>> {
     if opened.signatures.is_empty() {
         return carried(&opened.content, false).map(ended);

@@ -11,7 +11,8 @@ use crate::{
 pub struct Keyring(Vec<Certificate>);
 
 impl Keyring {
-    /// From what `gpg --export` writes, armored or not. Each key has to name a mailbox, and to be one for encryption.
+    /// From what `gpg --export` writes, armored or not. Each key has to name a mailbox, and to be
+    /// one for encryption.
     pub fn read(file: &[u8]) -> Result<Self, ProtectError> {
         let certificates = read_keys(&saved::text(file)).or_else(error)?;
         for (number, certificate) in certificates.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! Decrypts CMS objects for a domain (RFC 5652 section 6, RFC 5083). As in OpenPGP, whatever is wrong has the same answer after
-//! the same work (RFC 3218 section 2.3).
+//! Decrypts CMS objects for a domain (RFC 5652 section 6, RFC 5083). As in OpenPGP, whatever is
+//! wrong has the same answer after the same work (RFC 3218 section 2.3).
 use super::{
     ProtectError,
     agreement::{self, AgreementKey},
@@ -48,7 +48,8 @@ impl fmt::Debug for DecryptionKey {
 }
 
 impl DecryptionKey {
-    /// From PEM: the domain's certificate first, and its private key. No message repeats anything of the key.
+    /// From PEM: the domain's certificate first, and its private key. No message repeats anything
+    /// of the key.
     pub fn from_pem(certificates: &[u8], key: &[u8]) -> Result<Self, ProtectError> {
         const OTHER: &str = "S/MIME mail can be decrypted with RSA keys of 2048 bits or more, P-256, P-384 and P-521 only";
         let Some(Ok(certificate)) = CertificateDer::pem_slice_iter(certificates).next() else {
@@ -75,7 +76,8 @@ impl DecryptionKey {
         })
     }
 
-    /// The key of the content from one of the recipients' entries; empty if it cannot be had. `None`: it is for others.
+    /// The key of the content from one of the recipients' entries; empty if it cannot be had.
+    /// `None`: it is for others.
     fn session(&self, recipient: Value<'_>) -> Result<Option<Vec<u8>>, Malformed> {
         match (&self.key, recipient.tag) {
             (Key::Rsa(key), ber::SEQUENCE) => {
@@ -97,7 +99,8 @@ impl DecryptionKey {
     }
 }
 
-/// The key of the content, if it was encrypted in this way; it may be anything if it was not for us.
+/// The key of the content, if it was encrypted in this way; it may be anything if it was not for
+/// us.
 fn transported(
     private: &PrivateDecryptingKey,
     algorithm: Value<'_>,

@@ -10,7 +10,8 @@ use data_encoding::HEXLOWER;
 /// As `multipart/signed` names it, and the file that programs show.
 pub(super) const BESIDE: (&str, &str) = ("application/pgp-signature", "signature.asc");
 
-/// The message with an OpenPGP signature beside its content (RFC 3156 section 5), otherwise like [`super::sign`].
+/// The message with an OpenPGP signature beside its content (RFC 3156 section 5), otherwise like
+/// [`super::sign`].
 pub fn sign_openpgp(message: &[u8], key: &OpenpgpKey, now: u64) -> Result<Vec<u8>, ProtectError> {
     let mut split = split(message);
     split.protect_header();
@@ -20,8 +21,8 @@ pub fn sign_openpgp(message: &[u8], key: &OpenpgpKey, now: u64) -> Result<Vec<u8
     Ok(split.beside(BESIDE, digest, &part))
 }
 
-/// The message with content that only the owners of these keys can read (RFC 3156 section 4). Fields about the message stay
-/// readable.
+/// The message with content that only the owners of these keys can read (RFC 3156 section 4).
+/// Fields about the message stay readable.
 pub fn encrypt_openpgp(message: &[u8], keys: &[RecipientKey]) -> Result<Vec<u8>, ProtectError> {
     let Split {
         mut message,

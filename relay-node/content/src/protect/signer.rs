@@ -45,7 +45,8 @@ impl fmt::Debug for SigningKey {
 }
 
 impl SigningKey {
-    /// From PEM: the signer's certificate first, and its private key. No message repeats anything of the key.
+    /// From PEM: the signer's certificate first, and its private key. No message repeats anything
+    /// of the key.
     pub fn from_pem(certificates: &[u8], key: &[u8]) -> Result<Self, ProtectError> {
         let certificates: Result<Vec<_>, _> =
             CertificateDer::pem_slice_iter(certificates).collect();

@@ -93,7 +93,8 @@ fn openssl_and_gpgsm_agree_about_every_algorithm_and_every_damaged_part() {
             "{sign} -signer alice.pem -inkey alice.key {options}"
         ));
         let object = openssl.read("object");
-        // The digest among the signed attributes (RFC 8551 section 2.5): its name, and the head of a set.
+        // The digest among the signed attributes (RFC 8551 section 2.5): its name, and the head of
+        // a set.
         let digest = behind(&object, b"\x2a\x86\x48\x86\xf7\x0d\x01\x09\x04") + 4;
         let address = behind(&object, b"alice@law");
         let last = object.len() - 1;
@@ -121,7 +122,8 @@ fn openssl_and_gpgsm_agree_about_every_algorithm_and_every_damaged_part() {
             let what = format!("{key} {options}, changed: {part}: {findings:?}");
             assert_eq!(passes, part == "nothing", "{what}");
             assert_eq!(passes, openssl.try_run("", verify), "openssl: {what}");
-            // gpgsm 2.2 reads no digest with P-521, and prefers the certificate that came with an earlier message.
+            // gpgsm 2.2 reads no digest with P-521, and prefers the certificate that came with an
+            // earlier message.
             if key != "ec:P-521" && part != "certificate" {
                 let said = gpgsm.run(&["--verify", "object", "text"], openssl.path());
                 assert_eq!(passes, said, "gpgsm: {what}");
@@ -219,7 +221,8 @@ fn gpg_sq_and_rnp_agree_about_every_algorithm_and_every_damaged_part() {
         let good = signature(name);
         let yes = (Signed::Pass, [true; 3]);
         assert_eq!(judge(name, name, &good, TEXT.as_bytes()), yes, "{name}");
-        // The last octet of its time (RFC 9580 section 5.2.3.11), which gpg writes behind the issuer's fingerprint.
+        // The last octet of its time (RFC 9580 section 5.2.3.11), which gpg writes behind the
+        // issuer's fingerprint.
         let time = behind(&good[..40], b"\x05\x02") + 3;
         for (part, good, text) in [
             ("content", good.clone(), flipped(TEXT.as_bytes(), 30)),
@@ -235,7 +238,8 @@ fn gpg_sq_and_rnp_agree_about_every_algorithm_and_every_damaged_part() {
     assert_eq!(of_another, (Signed::Neutral, [false; 3]));
     let revoked = judge("revoked", "revoked", &signature("revoked"), text);
     assert_eq!(revoked, (Signed::Policy, [false; 3]));
-    // It was made while the key was valid, which is enough for sq and rnp. Mail is judged when it comes.
+    // It was made while the key was valid, which is enough for sq and rnp. Mail is judged when it
+    // comes.
     let expired = judge("expired", "expired", &signature("expired"), text);
     assert_eq!(expired, (Signed::Policy, [false, true, true]));
 }

@@ -1,4 +1,5 @@
-//! OpenPGP of RFC 9580 with programs that know it: Sequoia's, and GnuPG's own way in chunks. Both are of Debian 13.
+//! OpenPGP of RFC 9580 with programs that know it: Sequoia's, and GnuPG's own way in chunks. Both
+//! are of Debian 13.
 use super::{found, gpg::pgp_mime, one};
 use crate::{
     Keyring, OpenpgpKey, Signed, Trust, armor, decrypt, encrypt_openpgp, mime::Entity,

@@ -1,5 +1,6 @@
-//! Messages as Thunderbird, Outlook and Apple Mail build them, with all that they do differently: the order of fields, old
-//! names of types, digests by number or not at all, texts in front of the first part, lengths that are not given.
+//! Messages as Thunderbird, Outlook and Apple Mail build them, with all that they do differently:
+//! the order of fields, old names of types, digests by number or not at all, texts in front of the
+//! first part, lengths that are not given.
 use super::{found, one, openssl::Openssl};
 use crate::{Encrypted, Kind, Signed, Trust, ber::Reader};
 
@@ -74,7 +75,8 @@ const SIGNED: [Mailer; 5] = [
     },
 ];
 
-/// The outer layers of an object as Thunderbird and Apple Mail write them: their ends are marked (X.690 section 8.1.3.6).
+/// The outer layers of an object as Thunderbird and Apple Mail write them: their ends are marked
+/// (X.690 section 8.1.3.6).
 fn without_lengths(object: &[u8]) -> Vec<u8> {
     let mut info = Reader(object).next().unwrap().inside();
     let (id, data) = (info.next().unwrap(), info.next().unwrap());

@@ -1,4 +1,5 @@
-//! The files are made by `openpgp/make.sh` with GnuPG; those of version 6 stand in RFC 9580 appendix A.
+//! The files are made by `openpgp/make.sh` with GnuPG; those of version 6 stand in RFC 9580
+//! appendix A.
 use super::{found, one};
 use crate::{Encrypted, Kind, Signed, Trust};
 

@@ -54,7 +54,8 @@ fn reversed(address: IpAddr) -> String {
 }
 
 impl Resolver {
-    /// The host names of a client that lead back to its address, in lower case. Anybody can claim others.
+    /// The host names of a client that lead back to its address, in lower case. Anybody can claim
+    /// others.
     pub async fn confirmed_names(&self, client: IpAddr) -> Result<Vec<String>, ResolveError> {
         let until = Instant::now() + PATIENCE;
         let client = client.to_canonical();

@@ -1,5 +1,5 @@
-//! Keys that domains publish for their mailboxes: in signed DNS (RFC 8162, RFC 7929), and in a Web Key Directory
-//! (draft-koch-openpgp-webkey-service).
+//! Keys that domains publish for their mailboxes: in signed DNS (RFC 8162, RFC 7929), and in a Web
+//! Key Directory (draft-koch-openpgp-webkey-service).
 use super::Resolver;
 use crate::{
     dns::{self, Found, Missing},
@@ -20,7 +20,8 @@ pub struct PublishedKeys {
     pub openpgp: Vec<Vec<u8>>,
 }
 
-/// The certificate itself, which needs no issuer: usage 3, selector 0, matching type 0 (RFC 6698 section 2.1).
+/// The certificate itself, which needs no issuer: usage 3, selector 0, matching type 0 (RFC 6698
+/// section 2.1).
 const WHOLE: (u8, u8, u8) = (3, 0, 0);
 
 static ZBASE32: LazyLock<Encoding> = LazyLock::new(|| {
@@ -31,7 +32,8 @@ static ZBASE32: LazyLock<Encoding> = LazyLock::new(|| {
     alphabet.encoding().expect("32 different symbols")
 });
 
-/// The label of a mailbox in DNS (RFC 7929 section 3). Nobody but its domain may know variants of it.
+/// The label of a mailbox in DNS (RFC 7929 section 3). Nobody but its domain may know variants of
+/// it.
 fn label(mailbox: &Mailbox) -> String {
     let local = mailbox.local_part_unquoted();
     HEXLOWER.encode(&digest(&SHA256, local.as_bytes()).as_ref()[..28])

@@ -1,4 +1,5 @@
-//! Ports for relays that a domain announces: found by signed SRV records, and proven by TLSA records.
+//! Ports for relays that a domain announces: found by signed SRV records, and proven by TLSA
+//! records.
 use super::{
     Hop, HopSource, HostEvidence, MAX_ADDRESSES, MAX_EXCHANGES, Resolved, Resolver, in_time,
 };
@@ -12,8 +13,8 @@ use tokio::time::Instant;
 type Relay = (Vec<Hop>, HostEvidence);
 
 impl Resolver {
-    /// None, if nothing is announced, or nothing that is proven. Then mail goes to the exchanges, whatever the reason: they
-    /// have to prove what the domain publishes about them.
+    /// None, if nothing is announced, or nothing that is proven. Then mail goes to the exchanges,
+    /// whatever the reason: they have to prove what the domain publishes about them.
     pub(super) async fn relay_ports(&self, domain: &str, until: Instant) -> Vec<Relay> {
         let found = match in_time(until, dns::announced(&self.dns, domain)).await {
             Ok(found) if found.secure => found.value,
@@ -58,7 +59,8 @@ impl Resolver {
     }
 }
 
-/// They come before the exchanges. Of those only hosts that prove as much are left: who blocks a port must not gain by it.
+/// They come before the exchanges. Of those only hosts that prove as much are left: who blocks a
+/// port must not gain by it.
 pub(super) fn before(
     relays: Vec<Relay>,
     mut exchanges: Vec<Hop>,

@@ -230,7 +230,8 @@ async fn names_may_have_underscores() {
     assert_eq!(hops[0].address.to_string(), "192.0.2.4:587");
 }
 
-/// What the second of two name servers is asked, and what comes of it, when the first one answers like this.
+/// What the second of two name servers is asked, and what comes of it, when the first one answers
+/// like this.
 async fn with_a_second_server(
     first: impl Fn(&str, RecordType) -> Result<Vec<RData>, ResponseCode> + Send + 'static,
     second: impl Fn(&str, RecordType) -> Result<Vec<RData>, ResponseCode> + Send + 'static,

@@ -1,4 +1,5 @@
-//! One file over HTTPS, as policies are fetched (RFC 8461 section 3.3): a certificate for exactly this name, no redirects, little of it, soon.
+//! One file over HTTPS, as policies are fetched (RFC 8461 section 3.3): a certificate for exactly
+//! this name, no redirects, little of it, soon.
 use super::{PolicyFault, StsPolicy};
 use crate::{AddressGuard, HopSource};
 use http_body_util::Full;

@@ -17,9 +17,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Domains that are remembered. Then those that are over go, and if that is not enough, all that are not enforced.
+/// Domains that are remembered. Then those that are over go, and if that is not enough, all that
+/// are not enforced.
 const DOMAINS: usize = 20_000;
-/// A policy whose fetch failed is fetched again after this (RFC 8461 section 3.3), and who keeps policies is asked again.
+/// A policy whose fetch failed is fetched again after this (RFC 8461 section 3.3), and who keeps
+/// policies is asked again.
 const AGAIN: Duration = Duration::from_secs(300);
 /// A policy is fetched again before it is over: once a day, and when half of its time is gone.
 const DAY_MS: u64 = 86_400_000;

@@ -74,8 +74,9 @@ fn wrong(field: &'static str, value: &str, reason: &'static str) -> PolicyFault 
 }
 
 impl StsPolicy {
-    /// Reads a file as web servers hand it out: with any line ends, a byte order mark, blank lines and blanks at the ends.
-    /// Fields that are not known are skipped, and of a field that comes twice the first one counts.
+    /// Reads a file as web servers hand it out: with any line ends, a byte order mark, blank lines
+    /// and blanks at the ends. Fields that are not known are skipped, and of a field that comes
+    /// twice the first one counts.
     pub fn parse(file: &[u8], id: &str, fetched_at: u64) -> Result<Self, PolicyFault> {
         let text = std::str::from_utf8(file).map_err(|_| PolicyFault::Encoding)?;
         if text.contains('\0') {

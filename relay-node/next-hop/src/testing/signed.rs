@@ -1,4 +1,5 @@
-//! A tree of zones from its root, signed by ldns and served by NSD (packages `ldnsutils` and `nsd`).
+//! A tree of zones from its root, signed by ldns and served by NSD (packages `ldnsutils` and
+//! `nsd`).
 use crate::{TrustAnchors, anchors};
 use std::{
     collections::BTreeMap,

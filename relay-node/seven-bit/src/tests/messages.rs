@@ -59,7 +59,8 @@ fn node() -> impl Strategy<Value = Node> {
     })
 }
 
-/// The header's last fields, an empty line, the body. It ends with a line end, which may belong to a delimiter.
+/// The header's last fields, an empty line, the body. It ends with a line end, which may belong to
+/// a delimiter.
 fn write(node: &Node, count: &mut u32, out: &mut String) {
     match node {
         Node::Leaf {

@@ -3,7 +3,8 @@ use super::{assert_fits, convert, convert_in};
 use data_encoding::BASE64;
 use proptest::prelude::*;
 
-/// Lines that mean something in the wrong place, or nothing at all. `@` is a word that must not be lost.
+/// Lines that mean something in the wrong place, or nothing at all. `@` is a word that must not be
+/// lost.
 const LINES: &[&str] = &[
     "",
     "",
@@ -45,7 +46,8 @@ const LINES: &[&str] = &[
     "VGhpcyB0ZXh0IGlzIGVuY29kZWQsIGFuZCBpdHMgbGluZSBpcyBsb25nLg",
 ];
 
-/// All that a human can make of it: octets of quoted-printable, of encoded-words and of lines in base64 are decoded.
+/// All that a human can make of it: octets of quoted-printable, of encoded-words and of lines in
+/// base64 are decoded.
 fn visible(out: &[u8]) -> String {
     let text = std::str::from_utf8(out).unwrap();
     let mut seen = unquoted(&text.replace("=\r\n", ""));

@@ -53,8 +53,9 @@ impl Failure {
         }
     }
 
-    /// To RCPT. 552 is what some say who have enough recipients for this message: the others are to come with
-    /// another one (RFC 5321 section 4.5.3.1.10), unless the enhanced status names another reason.
+    /// To RCPT. 552 is what some say who have enough recipients for this message: the others are to
+    /// come with another one (RFC 5321 section 4.5.3.1.10), unless the enhanced status names
+    /// another reason.
     pub(super) fn said_to_recipient(reply: Reply) -> Self {
         let enough = reply.code == 552 && reply.enhanced.is_none_or(|e| (e.1, e.2) == (5, 3));
         Self {
@@ -73,7 +74,8 @@ pub enum RecipientOutcome {
     Failed(Failure),
 }
 
-/// Whether a refusal is of who we are and not of a mailbox: X.7.z, or words to that effect where there is no better status.
+/// Whether a refusal is of who we are and not of a mailbox: X.7.z, or words to that effect where
+/// there is no better status.
 pub(super) fn is_about_us(r: &Reply) -> bool {
     let words = || {
         let text = r.text.to_ascii_lowercase();

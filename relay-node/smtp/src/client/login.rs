@@ -1,5 +1,5 @@
-//! How we log in (RFC 4954), inside TLS only: with PLAIN (RFC 4616), or with LOGIN, which never became a standard and is
-//! all that some hosts offer.
+//! How we log in (RFC 4954), inside TLS only: with PLAIN (RFC 4616), or with LOGIN, which never
+//! became a standard and is all that some hosts offer.
 use data_encoding::BASE64;
 use sealane_types::{Reply, sanitize};
 use std::fmt;
@@ -63,7 +63,8 @@ impl Iterator for Exchange {
 }
 
 impl Login {
-    /// The command, and what answers the challenges behind it; `None`: we know no mechanism that is offered.
+    /// The command, and what answers the challenges behind it; `None`: we know no mechanism that is
+    /// offered.
     pub(super) fn exchange(&self, offered: Mechanisms) -> Option<Exchange> {
         let lines = if offered.plain {
             let command = format!("AUTH PLAIN {}", self.plain());
@@ -89,7 +90,8 @@ impl Login {
         BASE64.encode(message.as_bytes())
     }
 
-    /// The reply as it may be shown. Some hosts repeat a command that they refuse, and the password is in it.
+    /// The reply as it may be shown. Some hosts repeat a command that they refuse, and the password
+    /// is in it.
     pub(super) fn without_secrets(&self, reply: Reply) -> Reply {
         let heard = squeezed(&reply.text);
         let secrets = [

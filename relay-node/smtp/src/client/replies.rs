@@ -18,8 +18,9 @@ pub(super) struct ReplyReader {
 }
 
 impl ReplyReader {
-    /// The next complete reply; `None` until there is more input. All of its lines should have the same code (RFC 5321
-    /// section 4.2.1). Where they do not, the last one counts: a host begins to greet, say, and then thinks better of it.
+    /// The next complete reply; `None` until there is more input. All of its lines should have the
+    /// same code (RFC 5321 section 4.2.1). Where they do not, the last one counts: a host begins to
+    /// greet, say, and then thinks better of it.
     pub(super) fn next(&mut self) -> Result<Option<Reply>, Garbage> {
         loop {
             let Some(end) = memchr::memchr(b'\n', &self.input) else {

@@ -26,7 +26,8 @@ pub struct ClientConfig {
     pub login: Option<Arc<Login>>,
 }
 
-/// What a peer is to us: some refusals mean that we have to log in, at a host where we may have a login.
+/// What a peer is to us: some refusals mean that we have to log in, at a host where we may have a
+/// login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum PeerKind {
     /// DNS names it: it takes mail for its domains from everybody.
@@ -34,7 +35,8 @@ pub enum PeerKind {
     Exchange,
     /// Our operator names it.
     Smarthost,
-    /// The same, at a port that is for those who log in (RFC 6409 section 4.3, RFC 8314 section 3.3).
+    /// The same, at a port that is for those who log in (RFC 6409 section 4.3, RFC 8314 section
+    /// 3.3).
     Submission,
 }
 
@@ -54,7 +56,8 @@ pub enum Action {
     SendChunk(Bytes),
     /// The transaction is over; one outcome per recipient, in order.
     Done(Vec<RecipientOutcome>),
-    /// The connection is of no more use. Before the first [`Action::Ready`], the reason holds for every recipient.
+    /// The connection is of no more use. Before the first [`Action::Ready`], the reason holds for
+    /// every recipient.
     Close(Option<Failure>),
 }
 
@@ -309,7 +312,8 @@ impl ClientSession {
         self.push(Action::Close(why));
     }
 
-    /// Ends everything with this reason: for the open recipients, unless they have a better one, or for the session.
+    /// Ends everything with this reason: for the open recipients, unless they have a better one, or
+    /// for the session.
     fn fail(&mut self, why: Failure) {
         if self.transaction.take().is_some() {
             let why = self.refused.take().unwrap_or(why);
@@ -461,8 +465,8 @@ impl ClientSession {
         }
     }
 
-    /// Whether this refusal means that only those send here who log in. 530 says so (RFC 4954 section 6). At a port for
-    /// submission many hosts say something else.
+    /// Whether this refusal means that only those send here who log in. 530 says so (RFC 4954
+    /// section 6). At a port for submission many hosts say something else.
     fn wants_login(&self, r: &Reply) -> bool {
         let offered = self.config.login.is_none() && self.capabilities.auth.is_some();
         match self.config.peer {
@@ -550,7 +554,8 @@ impl ClientSession {
 
     fn data_reply(&mut self, r: Reply) {
         match r.code {
-            // RFC 2920 section 3.1: 354 though no recipient was valid. An empty message to nobody ends it.
+            // RFC 2920 section 3.1: 354 though no recipient was valid. An empty message to nobody
+            // ends it.
             354 if self.refused.is_some() => {
                 self.command(".");
                 self.state = State::LoneDot;

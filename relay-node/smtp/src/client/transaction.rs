@@ -15,7 +15,8 @@ pub struct Transaction {
     /// The size in `needs` is exact. So the content may go in one chunk, as it is (RFC 3030 section
     /// 2).
     pub exact: bool,
-    /// There is no content: the peer is asked whether it would take the recipients, and RSET follows.
+    /// There is no content: the peer is asked whether it would take the recipients, and RSET
+    /// follows.
     pub asks_only: bool,
     /// ENVID of RFC 3461, decoded; empty: the sender gave none.
     pub envid: String,
@@ -54,12 +55,14 @@ pub struct Needs {
     /// The host has the mailboxes. So it keeps the time by taking the message (RFC 2852 section
     /// 4.1.1).
     pub mailboxes: bool,
-    /// It goes on all the same: a report is not lost because a host on its way lacks REQUIRETLS (RFC 8689 section 5).
+    /// It goes on all the same: a report is not lost because a host on its way lacks REQUIRETLS
+    /// (RFC 8689 section 5).
     pub report: bool,
 }
 
 impl Needs {
-    /// Why this peer cannot have the message as it is. It gets it in no other form: what was asked for would be lost.
+    /// Why this peer cannot have the message as it is. It gets it in no other form: what was asked
+    /// for would be lost.
     pub fn obstacle(self, offers: Capabilities) -> Option<Failure> {
         let too_large = offers.size.is_some_and(|max| max > 0 && self.size > max);
         let least = offers.deliver_by.or(self.mailboxes.then_some(0));

@@ -1,9 +1,9 @@
 //! Content that comes in chunks of a known length (BDAT, RFC 3030).
 //!
-//! The length alone says where a chunk ends: nothing inside of it is a command, and no dot means anything. What is refused is
-//! swallowed to its last octet all the same, for the peer may have sent it already. Without
-//! BODY=BINARYMIME the content is text as in DATA, and is held to the same rules: it leaves by DATA
-//! elsewhere. With it the header still is text.
+//! The length alone says where a chunk ends: nothing inside of it is a command, and no dot means
+//! anything. What is refused is swallowed to its last octet all the same, for the peer may have
+//! sent it already. Without BODY=BINARYMIME the content is text as in DATA, and is held to the same
+//! rules: it leaves by DATA elsewhere. With it the header still is text.
 use super::data::{Fault, LONGEST_LINE};
 use memchr::memchr3_iter;
 

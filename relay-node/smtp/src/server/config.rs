@@ -5,7 +5,8 @@
 pub enum Listener {
     /// Mail for served domains; STARTTLS required.
     Mx,
-    /// Submission (RFC 6409): STARTTLS, then AUTH, required; AUTH not of who is known by its network.
+    /// Submission (RFC 6409): STARTTLS, then AUTH, required; AUTH not of who is known by its
+    /// network.
     Submission,
     /// Submission over implicit TLS (RFC 8314): AUTH required as there.
     Submissions,

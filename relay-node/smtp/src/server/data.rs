@@ -1,18 +1,20 @@
 //! The DATA octets: finds the one true end, undoes dot-stuffing, refuses what smuggles.
 //!
-//! Only CRLF "." CRLF ends the data; or LF "." LF, for a submission that uses LF alone throughout ([`LineEnd`]). Another line end,
-//! a NUL or an overlong line spoils the message: the rest is swallowed up to the true end and nothing of it is ever executed
-//! (RFC 5321 sections 2.3.8, 4.1.1.4).
+//! Only CRLF "." CRLF ends the data; or LF "." LF, for a submission that uses LF alone throughout
+//! ([`LineEnd`]). Another line end, a NUL or an overlong line spoils the message: the rest is
+//! swallowed up to the true end and nothing of it is ever executed (RFC 5321 sections 2.3.8,
+//! 4.1.1.4).
 //!
-//! The sender of a spoiled message may mean another dot as its end, and wait for a reply. It gets one, and the connection ends.
+//! The sender of a spoiled message may mean another dot as its end, and wait for a reply. It gets
+//! one, and the connection ends.
 use super::line_end::LineEnd;
 use bytes::{Bytes, BytesMut};
 use memchr::memchr3;
 use sealane_mutants::{Mutant::M7, mutant};
 use sealane_types::Reply;
 
-/// Octets of a line without its end. Shops write whole pages on one line, and scripts whole attachments. Lines are only
-/// counted here, so a long one costs no memory.
+/// Octets of a line without its end. Shops write whole pages on one line, and scripts whole
+/// attachments. Lines are only counted here, so a long one costs no memory.
 pub(super) const LONGEST_LINE: usize = 16 << 20;
 
 /// Where the scanner stands.
@@ -85,8 +87,8 @@ pub(super) struct Scanned {
 pub(super) struct DataScanner {
     line_end: LineEnd,
     at: At,
-    /// Whether everybody sees a line's start here. Where LF ends lines, one CR makes that doubtful for all that follows: the peer
-    /// may end commands with LF and content with CRLF.
+    /// Whether everybody sees a line's start here. Where LF ends lines, one CR makes that doubtful
+    /// for all that follows: the peer may end commands with LF and content with CRLF.
     clean: bool,
     /// Octets of the line so far, without a dot that was stuffed in.
     line: usize,

@@ -95,7 +95,8 @@ pub enum Event {
     SpokeFirst,
     /// The handshake after [`Action::StartTls`] succeeded.
     TlsEstablished(TlsFacts),
-    /// The peer is this submitter by its address, without AUTH. To be said once TLS stands: a handshake forgets it.
+    /// The peer is this submitter by its address, without AUTH. To be said once TLS stands: a
+    /// handshake forgets it.
     KnownByNetwork(String),
     /// Offer these beside PLAIN and LOGIN. To be said once TLS stands: a handshake forgets it.
     Mechanisms(Vec<Mechanism>),
@@ -153,7 +154,8 @@ pub enum Action {
     },
     /// May the body come, by DATA or in chunks? Answer with [`Event::Verdict`].
     BeginData,
-    /// Message octets, dots undone, CRLF line ends only. Between chunks of BDAT the [`Phase`] is that of a command.
+    /// Message octets, dots undone, CRLF line ends only. Between chunks of BDAT the [`Phase`] is
+    /// that of a command.
     BodyData(Bytes),
     /// The body is complete: make it durable, answer with [`Event::Body`].
     BodyEnd,
@@ -170,7 +172,8 @@ pub enum Action {
 pub struct Refused {
     /// What the peer heard.
     pub reply: Reply,
-    /// The command, in printable ASCII. Only its verb where the rest may be a secret; empty if it is none that is known.
+    /// The command, in printable ASCII. Only its verb where the rest may be a secret; empty if it
+    /// is none that is known.
     pub command: String,
     /// It came in clear, where nothing but STARTTLS is taken.
     pub in_clear: bool,

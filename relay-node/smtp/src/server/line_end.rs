@@ -1,7 +1,8 @@
 //! What ends the lines of a session.
 
-/// RFC 5321 section 2.3.8 knows CRLF only, but some devices and scripts end all lines with LF alone. One of them holds for a whole
-/// session. With both a message could end where its sender did not end it.
+/// RFC 5321 section 2.3.8 knows CRLF only, but some devices and scripts end all lines with LF
+/// alone. One of them holds for a whole session. With both a message could end where its sender did
+/// not end it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LineEnd {
     CrLf,

@@ -197,7 +197,8 @@ impl ServerSession {
         )
     }
 
-    /// Octets from the peer. They are kept while an answer is awaited; the driver should not read on then.
+    /// Octets from the peer. They are kept while an answer is awaited; the driver should not read
+    /// on then.
     pub fn input(&mut self, octets: &[u8]) {
         if !matches!(self.state, State::Closed) {
             self.input.extend_from_slice(octets);
@@ -268,7 +269,8 @@ impl ServerSession {
                     _ => None,
                 };
                 if let Some(fault) = fault {
-                    // Who hears 421 sends the same again: what is refused anyway is better refused now.
+                    // Who hears 421 sends the same again: what is refused anyway is better refused
+                    // now.
                     reply = self.refusal(fault).unwrap_or(reply);
                     self.push(Action::BodyAborted);
                 }
@@ -578,7 +580,8 @@ impl ServerSession {
             return self.error(501, (5, 5, 4), "STARTTLS takes no parameter");
         }
         if !self.input.is_empty() && !mutant(M8) {
-            // CVE-2011-0411: whatever stands behind STARTTLS in clear is an attack or a broken client.
+            // CVE-2011-0411: whatever stands behind STARTTLS in clear is an attack or a broken
+            // client.
             self.say(554, (5, 5, 0), "Octets behind STARTTLS, closing");
             return self.close();
         }
@@ -588,8 +591,9 @@ impl ServerSession {
     }
 }
 
-/// A command as text, if it may be one. The name that a machine gives itself need not be ASCII: it decides nothing, and
-/// comes in whatever encoding the machine uses. Addresses may be UTF-8; whether this message may have such is looked at later.
+/// A command as text, if it may be one. The name that a machine gives itself need not be ASCII: it
+/// decides nothing, and comes in whatever encoding the machine uses. Addresses may be UTF-8;
+/// whether this message may have such is looked at later.
 fn command(line: &[u8]) -> Option<Cow<'_, str>> {
     let verb = line.split(|b| matches!(b, b' ' | b'\t')).next()?;
     let greets = verb.eq_ignore_ascii_case(b"EHLO") || verb.eq_ignore_ascii_case(b"HELO");

@@ -1,4 +1,5 @@
-//! What an attempt counts for TLS reports. One that carries a report counts nothing (RFC 8460 section 5.3).
+//! What an attempt counts for TLS reports. One that carries a report counts nothing (RFC 8460
+//! section 5.3).
 use super::{Courier, waits::At};
 use crate::{
     delivery::{ControlPlane, HopFailure, Lease},
@@ -47,8 +48,9 @@ impl<C: ControlPlane> Courier<C> {
         self.sessions.add(domain, None, &reported, Some(result));
     }
 
-    /// Addresses that get no connection because of what the domain publishes, by the result types of RFC 8460 section 4.3.
-    /// The RFC has none for a host that falls short of `verified` or of REQUIRETLS.
+    /// Addresses that get no connection because of what the domain publishes, by the result types
+    /// of RFC 8460 section 4.3. The RFC has none for a host that falls short of `verified` or of
+    /// REQUIRETLS.
     pub(super) fn count_unused(&self, lease: &Lease, at: &At<'_>, resolved: &Resolved) {
         if lease.own {
             return;

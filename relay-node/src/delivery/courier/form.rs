@@ -25,8 +25,8 @@ pub(super) struct Form {
 }
 
 impl Form {
-    /// Lines that are too long may be folded or refused anywhere on the way. An address in another script would be lost in a
-    /// header of 7 bits.
+    /// Lines that are too long may be folded or refused anywhere on the way. An address in another
+    /// script would be lost in a header of 7 bits.
     pub(super) fn new(lease: &Lease) -> Self {
         Self {
             wanted: lease.long_lines && !lease.smtputf8,
@@ -52,7 +52,8 @@ impl Form {
 }
 
 impl<C: ControlPlane> Courier<C> {
-    /// Before each hop: looks at the content if it is to be converted or signed. No connection waits meanwhile.
+    /// Before each hop: looks at the content if it is to be converted or signed. No connection
+    /// waits meanwhile.
     pub(super) async fn settle(
         &self,
         form: &mut Form,

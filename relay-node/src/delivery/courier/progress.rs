@@ -1,4 +1,5 @@
-//! How far an attempt has come: who is still to be sent to, which hosts are left, what was heard. No I/O.
+//! How far an attempt has come: who is still to be sent to, which hosts are left, what was heard.
+//! No I/O.
 use crate::{
     delivery::{Lease, OutcomeKind, RecipientOutcome, report::HopFailure},
     resolve::Hop,
@@ -10,8 +11,8 @@ use std::{borrow::Cow, mem::take};
 const HOSTS: usize = 3;
 /// Attempts until a greeting of 5yz is final, unless the host takes no mail at all.
 const GREETINGS: u32 = 3;
-/// Times that hosts may hang up on refused recipients within one attempt: who comes back at once again and again looks like
-/// somebody who tries addresses.
+/// Times that hosts may hang up on refused recipients within one attempt: who comes back at once
+/// again and again looks like somebody who tries addresses.
 const HANG_UPS: usize = 3;
 
 #[derive(Debug)]
@@ -106,10 +107,12 @@ impl<'a> Progress<'a> {
         self.seven_bit.clear();
     }
 
-    /// A transaction had these outcomes. Those that come back are to be reported now, while the others go on:
+    /// A transaction had these outcomes. Those that come back are to be reported now, while the
+    /// others go on:
     ///
     /// - where a host put everybody off, another one may take the message (RFC 5321 section 5.1);
-    /// - where it took some and had enough, it takes the others with another message (section 4.5.3.1.10).
+    /// - where it took some and had enough, it takes the others with another message (section
+    ///   4.5.3.1.10).
     ///
     /// What is unknown is never sent again within an attempt.
     pub(super) fn heard(
@@ -141,8 +144,9 @@ impl<'a> Progress<'a> {
         self.go_on_with(one_too_many)
     }
 
-    /// The host hung up before the content was complete, after it refused some for good. That stands, and is to be
-    /// reported now: the others get a message without them, of the same host first.
+    /// The host hung up before the content was complete, after it refused some for good. That
+    /// stands, and is to be reported now: the others get a message without them, of the same host
+    /// first.
     pub(super) fn hung_up(
         &mut self,
         hop: &Hop,
@@ -177,9 +181,10 @@ impl<'a> Progress<'a> {
         self.worst = Some(worse(self.worst.take(), failure));
     }
 
-    /// A greeting of 5yz ends the delivery where it is meant for everybody, and no exchange is hidden. 521 is of a host that
-    /// takes no mail at all (RFC 7504 section 3). Another code, or a policy, may be about our address: then other relays,
-    /// which make the next attempts, have others.
+    /// A greeting of 5yz ends the delivery where it is meant for everybody, and no exchange is
+    /// hidden. 521 is of a host that takes no mail at all (RFC 7504 section 3). Another code, or a
+    /// policy, may be about our address: then other relays, which make the next attempts, have
+    /// others.
     fn tempered(&self, failure: HopFailure) -> HopFailure {
         let reply = &failure.reply;
         if failure.kind != OutcomeKind::Failed || reply.code == 0 {
@@ -194,7 +199,8 @@ impl<'a> Progress<'a> {
         other.cloned().unwrap_or(failure)
     }
 
-    /// This hop does not take the content as it is. Others come first: content that stays as it is cannot be damaged.
+    /// This hop does not take the content as it is. Others come first: content that stays as it is
+    /// cannot be damaged.
     pub(super) fn seven_bit(&mut self, hop: &Hop, failure: HopFailure) {
         self.hops.retain(|other| other != hop);
         self.seven_bit.push(hop.clone());
@@ -223,8 +229,8 @@ impl<'a> Progress<'a> {
         self.worst = Some(worse(self.worst.take(), failure));
     }
 
-    /// This hop is ourselves. Hosts that are liked less would hand the mail to us (RFC 5321 section 5.1); if none is
-    /// liked more, it has nowhere to go. Where the name servers hide one it waits.
+    /// This hop is ourselves. Hosts that are liked less would hand the mail to us (RFC 5321 section
+    /// 5.1); if none is liked more, it has nowhere to go. Where the name servers hide one it waits.
     pub(super) fn looped(&mut self, hop: &Hop, failure: HopFailure) {
         self.hops.clear();
         if hop.host == self.best {
@@ -272,8 +278,8 @@ fn one_too_many(outcome: &RecipientOutcome) -> bool {
             && reply.enhanced.is_none_or(|e| (e.1, e.2) == (5, 3))
 }
 
-/// Who was put off by one host is not given up because another one refuses: it may know less, and the next attempt
-/// begins with the first one again.
+/// Who was put off by one host is not given up because another one refuses: it may know less, and
+/// the next attempt begins with the first one again.
 fn milder(before: Vec<RecipientOutcome>, now: Vec<RecipientOutcome>) -> Vec<RecipientOutcome> {
     let both = before.into_iter().zip(now);
     both.map(|(before, now)| match now.kind {

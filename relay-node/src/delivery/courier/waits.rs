@@ -14,7 +14,8 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-/// A lease waits for a step of its attempt at most this long, and at most half of its length; then it goes back.
+/// A lease waits for a step of its attempt at most this long, and at most half of its length; then
+/// it goes back.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// For the QUIT of an idle connection whose place is needed.
 const EVICTION: Duration = Duration::from_secs(2);
@@ -50,7 +51,8 @@ impl At<'_> {
 
 impl<C: ControlPlane> Courier<C> {
     /// The lease's turn at its destination. No attempt begins while the control plane is far behind
-    /// with recording outcomes: the relay may be cut off, and then all that it delivers comes twice.
+    /// with recording outcomes: the relay may be cut off, and then all that it delivers comes
+    /// twice.
     pub(super) async fn turn(&self, lease: &Lease, destination: &Destination) -> Turn {
         let most = self.options.credits as usize;
         let recorded = || self.control.until_recorded(lease.key, most);
@@ -85,8 +87,8 @@ impl<C: ControlPlane> Courier<C> {
         }
     }
 
-    /// A permit to run, with a token where something of this kind needs one: who waits for a token keeps
-    /// nobody from running, and who has one uses it at once.
+    /// A permit to run, with a token where something of this kind needs one: who waits for a token
+    /// keeps nobody from running, and who has one uses it at once.
     pub(super) async fn run(&self, at: &At<'_>, kind: Kind) -> Option<SemaphorePermit<'_>> {
         let permits = match kind {
             Kind::Connection => &self.opening,

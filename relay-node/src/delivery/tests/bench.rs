@@ -300,7 +300,8 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
 }
 
 impl Bench {
-    /// Failures that were counted for TLS reports since the last call, as "policy type result type".
+    /// Failures that were counted for TLS reports since the last call, as "policy type result
+    /// type".
     pub(super) fn counted(&self) -> Vec<String> {
         let domains = self.courier.sessions.take().into_values().flatten();
         let mut all = Vec::new();

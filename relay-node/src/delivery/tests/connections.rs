@@ -67,8 +67,8 @@ async fn a_421_ends_the_connection() {
     assert_eq!(server.seen(|s| s.connections), 2);
 }
 
-/// Two domains of one host, one place each: the connection serves both, and takes its place where its
-/// message belongs.
+/// Two domains of one host, one place each: the connection serves both, and takes its place where
+/// its message belongs.
 #[tokio::test]
 async fn a_connection_changes_its_place_with_the_destination_it_serves() {
     let (authority, certificate) = valid();

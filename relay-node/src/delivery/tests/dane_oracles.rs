@@ -1,5 +1,5 @@
-//! What Postfix and GnuTLS make of the same hosts and TLSA records. docs/policy.md names the differences. Their reasons are in
-//! RFC 7672 sections 3.1.2 and 3.1.3, and in RFC 7671 section 9.
+//! What Postfix and GnuTLS make of the same hosts and TLSA records. docs/policy.md names the
+//! differences. Their reasons are in RFC 7672 sections 3.1.2 and 3.1.3, and in RFC 7671 section 9.
 use super::{
     BOB,
     bench::{Setup, lease},

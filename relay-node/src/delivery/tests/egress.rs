@@ -76,7 +76,8 @@ async fn the_submitter_goes_before_the_destination() {
     });
 }
 
-/// Where three messages came from, while 127.0.0.9 may have one a day; and how many were given back.
+/// Where three messages came from, while 127.0.0.9 may have one a day; and how many were given
+/// back.
 async fn warm_up(otherwise: Option<v1::Egress>) -> (Vec<String>, usize) {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;

@@ -188,7 +188,8 @@ async fn who_is_put_off_by_one_host_is_not_given_up_because_the_next_refuses() {
     assert_eq!(second.seen(|s| s.connections), 1);
 }
 
-/// The best host comes back while a connection to another one waits: nobody dials it for the next message.
+/// The best host comes back while a connection to another one waits: nobody dials it for the next
+/// message.
 #[tokio::test]
 async fn an_idle_connection_to_any_host_comes_before_a_new_one() {
     let (authority, certificate) = valid();
@@ -504,7 +505,8 @@ async fn a_refusal_amid_the_content_is_heard() {
     assert_eq!(status(&outcomes[0]), "5.3.4");
 }
 
-/// One message and one new connection may be on their way at a time, and a host says nothing to the first one.
+/// One message and one new connection may be on their way at a time, and a host says nothing to the
+/// first one.
 #[tokio::test]
 async fn a_host_that_does_not_greet_keeps_no_message_from_others() {
     let (authority, certificate) = valid();

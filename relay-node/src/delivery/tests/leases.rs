@@ -89,7 +89,8 @@ async fn a_lost_lease_stops_before_the_dot_and_reports_nothing() {
     server.seen(|s| assert!(s.contents.iter().all(|c| !c.ends_with(b"\r\n.\r\n"))));
 }
 
-/// What expires under an attempt is not renewed: its report waits for the lease, so it goes back at once.
+/// What expires under an attempt is not renewed: its report waits for the lease, so it goes back at
+/// once.
 #[tokio::test]
 async fn a_lease_that_is_not_renewed_is_given_back_before_the_dot_and_kept_after_it() {
     let (authority, certificate) = valid();
@@ -111,7 +112,8 @@ async fn a_lease_that_is_not_renewed_is_given_back_before_the_dot_and_kept_after
         let mut bench = setup.build();
         bench.courier.control.renewals = renewals;
         let mut message = lease(&[BOB]);
-        // The first renewal, after a third of it, is to find the final dot sent, however slow the machine is.
+        // The first renewal, after a third of it, is to find the final dot sent, however slow the
+        // machine is.
         message.length = Duration::from_secs(if dot_sent { 9 } else { 1 });
         let (key, clock) = (
             message.key,

@@ -34,8 +34,8 @@ fn end_of(part: &[u8], whole: &[u8]) -> usize {
     begin.unwrap() + part.len()
 }
 
-/// The same certificate as version 1 would have it: it begins behind the version and ends with the key. The
-/// signature of its issuer does not fit any more.
+/// The same certificate as version 1 would have it: it begins behind the version and ends with the
+/// key. The signature of its issuer does not fit any more.
 fn version_one(certificate: &[u8]) -> CertificateDer<'static> {
     let (_, parsed) = X509Certificate::from_der(certificate).unwrap();
     let signed: &[u8] = parsed.tbs_certificate.as_ref();

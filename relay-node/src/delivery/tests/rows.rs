@@ -56,7 +56,8 @@ enum Published {
     Bogus,
 }
 
-/// One destination. Its host `mx.<name>` stands in a signed zone unless the name ends with "plain.example".
+/// One destination. Its host `mx.<name>` stands in a signed zone unless the name ends with
+/// "plain.example".
 struct Case {
     name: &'static str,
     tlsa: Published,

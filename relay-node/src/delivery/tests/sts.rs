@@ -34,7 +34,8 @@ impl Keeps for Cluster {
     }
 }
 
-/// The domain announces a policy. Its web server has a certificate for `name`, and an empty answer with `status`.
+/// The domain announces a policy. Its web server has a certificate for `name`, and an empty answer
+/// with `status`.
 async fn domain(kept: Kept, name: &str, status: &'static str) -> (FakeServer, Bench) {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;

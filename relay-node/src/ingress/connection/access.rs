@@ -79,7 +79,8 @@ impl Connection {
         Ok(added)
     }
 
-    /// Asks the next hop of a domain that wants it, last of all: who is refused anyway costs it nothing.
+    /// Asks the next hop of a domain that wants it, last of all: who is refused anyway costs it
+    /// nothing.
     async fn exists(
         &mut self,
         t: &Transaction,

@@ -1,19 +1,21 @@
-//! The port for relays: who is there shows its certificate, and names the protocol in the handshake.
+//! The port for relays: who is there shows its certificate, and names the protocol in the
+//! handshake.
 use super::Connection;
 use crate::tls::SMTPS_RELAY;
 use rustls::ServerConnection;
 use sealane_smtp::server::Listener;
 
 impl Connection {
-    /// Why a client cannot stay. rustls refuses who names other protocols, and lets in who names none.
+    /// Why a client cannot stay. rustls refuses who names other protocols, and lets in who names
+    /// none.
     pub(super) fn objection(&self, tls: &ServerConnection) -> Option<&'static str> {
         let is_stranger =
             self.listener == Listener::SmtpsRelay && tls.alpn_protocol() != Some(SMTPS_RELAY);
         is_stranger.then_some("the client does not ask for x-smtps-relay/1")
     }
 
-    /// What its certificate proves, as the record of its messages says it. Names count if an issuer that we know vouches
-    /// for them.
+    /// What its certificate proves, as the record of its messages says it. Names count if an issuer
+    /// that we know vouches for them.
     pub(super) fn partner(&self, tls: &ServerConnection) -> String {
         let Some(chain) = tls.peer_certificates() else {
             return "none".to_owned();

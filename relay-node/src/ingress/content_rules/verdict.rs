@@ -1,4 +1,5 @@
-//! Whether a message meets a rule, and what is said of it: in a reply, and in Authentication-Results (RFC 8601).
+//! Whether a message meets a rule, and what is said of it: in a reply, and in
+//! Authentication-Results (RFC 8601).
 use sealane_content::{Encrypted, Finding, Kind, Signed};
 use sealane_types::{Reply, sanitize};
 use sealane_wire::v1::{ContentCheck, ContentDocument, content_document};

@@ -1,4 +1,5 @@
-//! What the relay looks for in content as it streams by: in spoilt headers, too, it is the same however the octets are cut.
+//! What the relay looks for in content as it streams by: in spoilt headers, too, it is the same
+//! however the octets are cut.
 use crate::ingress::{
     header_filter::HeaderFilter,
     header_marks::HeaderMarks,

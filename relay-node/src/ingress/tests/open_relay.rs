@@ -1,11 +1,12 @@
-//! Every way to name a foreign mailbox, on every listener, from everybody (RFC 2505 section 2.1). What counts is whom the
-//! queue gets mail for, and not only what the client hears.
+//! Every way to name a foreign mailbox, on every listener, from everybody (RFC 2505 section 2.1).
+//! What counts is whom the queue gets mail for, and not only what the client hears.
 use super::{
     proxy::{behind, trusting},
     *,
 };
 
-/// Hosts that a client may name to lead the relay past its rules: served domains, and names of the relay itself.
+/// Hosts that a client may name to lead the relay past its rules: served domains, and names of the
+/// relay itself.
 const OURS: [&str; 5] = [
     "served.example",
     "SERVED.Example.",
@@ -120,7 +121,8 @@ fn rules(relay: &Relay) {
     ]);
 }
 
-/// Inside of TLS, introduced, and as much logged in as the listener lets it. `nth`: another address each time.
+/// Inside of TLS, introduced, and as much logged in as the listener lets it. `nth`: another address
+/// each time.
 async fn client(
     relay: &Relay,
     listener: Listener,

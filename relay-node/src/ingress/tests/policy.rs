@@ -17,8 +17,8 @@ impl Relay {
         self.policy.send_replace(Some(Arc::new(policy)));
     }
 
-    /// From now on `printers` are in this network, and `balancer` is where the load balancers of these tests are.
-    /// `alice` has a password.
+    /// From now on `printers` are in this network, and `balancer` is where the load balancers of
+    /// these tests are. `alice` has a password.
     fn printers_are_in(&self, network: &str) {
         let submitter = |name: &str, networks: &[&str], password_verifier| {
             Document::Submitter(v1::SubmitterDocument {

@@ -43,7 +43,8 @@ impl Client<TcpStream> {
 }
 
 impl Relay {
-    /// Takes one message from an MX connection that was not greeted yet; who brought it, and its trace header.
+    /// Takes one message from an MX connection that was not greeted yet; who brought it, and its
+    /// trace header.
     async fn brings(&self, mut client: Client<TcpStream>) -> (String, String) {
         assert_eq!(client.reply().await.0, 220);
         assert_eq!(client.say("EHLO client.example").await, 250);

@@ -1,4 +1,5 @@
-//! The port for relays: TLS 1.3 from the first octet, a protocol of its own, certificates on both sides.
+//! The port for relays: TLS 1.3 from the first octet, a protocol of its own, certificates on both
+//! sides.
 use super::*;
 use crate::tls::{CertificateRequirement, TlsConnector as Outbound};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};

@@ -7,15 +7,16 @@ use rustls::{
 };
 use std::sync::Arc;
 
-/// Shows each client the first certificate for the name that it asks for (RFC 6066 section 3), among those that it can
-/// use. If there is none, or it names nobody, the first one that it can use.
+/// Shows each client the first certificate for the name that it asks for (RFC 6066 section 3),
+/// among those that it can use. If there is none, or it names nobody, the first one that it can
+/// use.
 #[derive(Debug)]
 pub(super) struct Choice(pub(super) Vec<Arc<CertifiedKey>>);
 
 impl ResolvesServerCert for Choice {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        // rustls left out the signatures that go with no cipher suite in common. In TLS 1.2 a suite is for keys of one
-        // kind (RFC 5246 section 7.4.2).
+        // rustls left out the signatures that go with no cipher suite in common. In TLS 1.2 a suite
+        // is for keys of one kind (RFC 5246 section 7.4.2).
         let schemes = hello.signature_schemes();
         let usable = |shown: &&Arc<CertifiedKey>| shown.key.choose_scheme(schemes).is_some();
         let wanted = hello.server_name().filter(|_| self.0.len() > 1);

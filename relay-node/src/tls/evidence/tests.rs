@@ -4,7 +4,8 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use sealane_runtime::identity;
 use std::time::Duration;
 
-/// As `openssl req -x509 -newkey ec -subj /CN=mail.partner.example -days 36500` writes it: a CA without subjectAltName.
+/// As `openssl req -x509 -newkey ec -subj /CN=mail.partner.example -days
+/// 36500` writes it: a CA without subjectAltName.
 const OPENSSL: &str = include_str!("../../../../proto/runtime/src/pem/text/openssl_req_x509.pem");
 
 /// As `openssl x509 -req -signkey` writes it: of version 1, which has no extensions at all.

@@ -200,7 +200,8 @@ impl LocalPod {
         self.folder.join("kubeconfig")
     }
 
-    /// Whether an object is another version than the one that a volume was made of; from now on it is not.
+    /// Whether an object is another version than the one that a volume was made of; from now on it
+    /// is not.
     pub(super) fn has_changed(&mut self, volume: &str, object: &Value) -> bool {
         let version = format!(
             "{} {}",

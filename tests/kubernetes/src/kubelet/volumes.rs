@@ -1,5 +1,6 @@
-//! Files of a pod. Secrets and ConfigMaps follow their objects, in the way of a kubelet: a new folder, then one rename of
-//! the link that leads to it, so that who reads sees all of the old or all of the new.
+//! Files of a pod. Secrets and ConfigMaps follow their objects, in the way of a kubelet: a new
+//! folder, then one rename of the link that leads to it, so that who reads sees all of the old or
+//! all of the new.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +20,8 @@ use crate::pki::{Who, kubeconfig};
 /// How often objects are looked at again. A real kubelet takes about a minute.
 const REFRESH: Duration = Duration::from_secs(2);
 
-/// Makes the volumes of a pod, and looks from time to time whether they are still what their objects say.
+/// Makes the volumes of a pod, and looks from time to time whether they are still what their
+/// objects say.
 pub(super) async fn lay(
     setting: &Setting,
     pod: &Value,
@@ -101,7 +103,8 @@ pub(super) async fn lay(
     Ok(())
 }
 
-/// A kubeconfig with the token of the pod's service account, where a pod would have it: what it may do is what RBAC says.
+/// A kubeconfig with the token of the pod's service account, where a pod would have it: what it may
+/// do is what RBAC says.
 async fn identity(setting: &Setting, pod: &Value, local: &LocalPod) -> Result<()> {
     let mut sources = items(pod, "/spec/volumes").flat_map(|v| items(v, "/projected/sources"));
     if !sources.any(|source| source.get("serviceAccountToken").is_some()) {

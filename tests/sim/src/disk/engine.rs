@@ -20,7 +20,8 @@ pub(crate) struct SimEngine {
 }
 
 impl SimEngine {
-    /// Before each write and each sync: while a snapshot is installed the power may fail at any of them.
+    /// Before each write and each sync: while a snapshot is installed the power may fail at any of
+    /// them.
     fn powered(&self) -> Result<(), StoreError> {
         let fails = {
             let mut v = self.disk.lock();

@@ -159,7 +159,8 @@ impl Traffic {
     }
 }
 
-/// Each attempt has a recipient of its own: so what became of it is known, whatever the client heard.
+/// Each attempt has a recipient of its own: so what became of it is known, whatever the client
+/// heard.
 async fn offer(
     targets: Vec<Target>,
     offered: Arc<Mutex<Vec<Offered>>>,

@@ -60,7 +60,8 @@ pub(super) fn manifest(db: &Path) -> Result<Found> {
     })
 }
 
-/// Where the last record of such a list begins: checksum, length, kind, and what it says. None is in two blocks.
+/// Where the last record of such a list begins: checksum, length, kind, and what it says. None is
+/// in two blocks.
 pub(super) fn last_record(list: &[u8]) -> u64 {
     const BLOCK: usize = 32 << 10;
     const HEAD: usize = 7;
@@ -77,8 +78,8 @@ pub(super) fn last_record(list: &[u8]) -> u64 {
     last as u64
 }
 
-/// What a node has promised, by the newest part of its high-water mark. What the mark knows of the database's files, which is
-/// behind that, changes with every start.
+/// What a node has promised, by the newest part of its high-water mark. What the mark knows of the
+/// database's files, which is behind that, changes with every start.
 pub(super) fn promised(volume: &Path) -> Result<Vec<u8>> {
     const PART: usize = 32 << 10;
     const GROUP: usize = 47;

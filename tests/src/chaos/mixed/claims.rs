@@ -52,8 +52,8 @@ impl Run {
         .await
     }
 
-    /// Looks at the oldest of what waits: a lease never has a lower epoch than one before it, or what a relay of old says
-    /// would be believed (I6).
+    /// Looks at the oldest of what waits: a lease never has a lower epoch than one before it, or
+    /// what a relay of old says would be believed (I6).
     pub(super) async fn epochs_rise(&mut self) -> Result<()> {
         let args = ["queue", "list", "--destination", BACKLOG, "--limit", "200"];
         let seen = wait::until("no epoch goes back", RECOVERY, || async {
@@ -81,7 +81,8 @@ impl Run {
         Ok(())
     }
 
-    /// Listens to everything between all processes for a moment: nothing of mail is there in clear (I9).
+    /// Listens to everything between all processes for a moment: nothing of mail is there in clear
+    /// (I9).
     pub(super) async fn overheard(&mut self) -> Result<()> {
         let layout = &self.cluster.layout;
         let namespaces = self.cluster.namespaces.as_ref().context("namespaces")?;

@@ -161,8 +161,8 @@ impl Run {
             .iter()
             .any(|one| one.name == name)
         {
-            // TCP sends a 250 that was lost again, as long after the loss as that lasted at most: the next fault must
-            // not be blamed for it.
+            // TCP sends a 250 that was lost again, as long after the loss as that lasted at most:
+            // the next fault must not be blamed for it.
             tokio::time::sleep(Duration::from_millis(time)).await;
         }
         Ok(format!("{name}, {loss:?}, {time} ms, {lost} packets"))

@@ -18,8 +18,8 @@ pub(super) const HOLE: &str = "hole.example";
 const TIMES: u16 = 40;
 /// How long others are watched beside a black hole, and before it.
 const WATCHED: Duration = Duration::from_secs(12);
-/// In which 99 of 100 other messages arrive beside black holes. A second one is there all the time (the backlog's), so
-/// what was before is no measure.
+/// In which 99 of 100 other messages arrive beside black holes. A second one is there all the time
+/// (the backlog's), so what was before is no measure.
 const SLOW_MS: u64 = 3000;
 /// Messages for the hole: more than both relay nodes may have in the air.
 const SWALLOWED: usize = 250;

@@ -19,7 +19,8 @@ use crate::{membership, wait};
 
 /// Free octets of a disk that is full: less than the default reserve.
 const FULL: u64 = 200_000_000;
-/// Milliseconds that a sync takes where snapshots come. Each is on the volume for four syncs at least: long enough to be seen.
+/// Milliseconds that a sync takes where snapshots come. Each is on the volume for four syncs at
+/// least: long enough to be seen.
 const STAGED: u64 = 30;
 /// The next snapshot of a node that joins comes in this time.
 const NEXT: Duration = Duration::from_secs(15);
@@ -114,7 +115,8 @@ impl Run {
         Ok(names.join(", "))
     }
 
-    /// A node without an octet ends; started again on the full disk it has its ballast to go on with.
+    /// A node without an octet ends; started again on the full disk it has its ballast to go on
+    /// with.
     pub(super) async fn disk_exhausted(&mut self) -> Result<String> {
         // A spare writes so little that it may go on for minutes.
         let mut names = self.members().await?.active;
@@ -258,7 +260,8 @@ impl Run {
         .await
     }
 
-    /// Snapshots that are on a volume and not installed: numbers of their files, which are never used again, and groups.
+    /// Snapshots that are on a volume and not installed: numbers of their files, which are never
+    /// used again, and groups.
     fn staged(&self, name: &str) -> Result<Vec<(u64, u64)>> {
         let files = fs::read_dir(self.cluster.layout.data(name))?.flatten();
         let snapshot = |file: fs::DirEntry| {
@@ -310,7 +313,8 @@ impl Run {
         let names = std::slice::from_ref(&name);
         self.cluster.slow_syncs(names, STAGED)?;
         self.cluster.start(&name)?;
-        // First whoever sends one of the first snapshots: the very first is always of the same group.
+        // First whoever sends one of the first snapshots: the very first is always of the same
+        // group.
         let (mut old, mut sender) = (0, None);
         for _ in 0..self.rng.random_range(1..=3) {
             if let Some((file, group)) = self.receives_a_snapshot(&name, old).await? {

@@ -1,5 +1,6 @@
-//! What format version 1 stored opens whole: a volume and a backup in `tests/fixtures/format-1`, written by the first
-//! programs that had it. Never write these files anew: they stand for those of users.
+//! What format version 1 stored opens whole: a volume and a backup in `tests/fixtures/format-1`,
+//! written by the first programs that had it. Never write these files anew: they stand for those of
+//! users.
 
 use std::collections::BTreeMap;
 use std::fs;

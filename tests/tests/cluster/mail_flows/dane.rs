@@ -1,5 +1,5 @@
-//! DANE and MTA-STS from DNS to the outcome: the relay node's settings, its resolver, what the cluster keeps, and what
-//! `sealane explain` says of it.
+//! DANE and MTA-STS from DNS to the outcome: the relay node's settings, its resolver, what the
+//! cluster keeps, and what `sealane explain` says of it.
 
 use std::fs;
 use std::net::SocketAddr;

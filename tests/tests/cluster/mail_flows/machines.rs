@@ -1,5 +1,6 @@
-//! From bare machines to a cluster with `sealane setup`, `node invite` and `join`, as docs/install.md says. Each machine is a
-//! network namespace with a root folder of its own, so that files, accounts and ports are the real ones.
+//! From bare machines to a cluster with `sealane setup`, `node invite` and `join`, as
+//! docs/install.md says. Each machine is a network namespace with a root folder of its own, so that
+//! files, accounts and ports are the real ones.
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{MetadataExt, chown, symlink};
@@ -283,7 +284,8 @@ async fn setup_makes_a_mail_relay_and_invitations_make_three_copies() -> Result<
     .await
 }
 
-/// Who founds a cluster for three copies and starts one node hears why no mail is taken, wherever he looks.
+/// Who founds a cluster for three copies and starts one node hears why no mail is taken, wherever
+/// he looks.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_node_for_three_copies_says_so_everywhere() -> Result<()> {
     const SHORTAGE: &str = "3 copies wanted, 1 node";

@@ -39,7 +39,8 @@ async fn text(cluster: &Cluster, token: &str) -> Result<String> {
     Ok(String::from_utf8_lossy(&octets).into_owned())
 }
 
-/// A name that is no ASCII, addresses with dots in odd places, an mbox line, a Bcc field and a long line.
+/// A name that is no ASCII, addresses with dots in odd places, an mbox line, a Bcc field and a long
+/// line.
 async fn a_mail_program(cluster: &Cluster) -> Result<()> {
     let token = load::token();
     let long = "lorem ipsum ".repeat(400);

@@ -1,4 +1,5 @@
-//! Two thousand messages to thirty destinations, of which most are ill: nobody waits without a reason.
+//! Two thousand messages to thirty destinations, of which most are ill: nobody waits without a
+//! reason.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -18,7 +18,8 @@ use super::{PATIENCE, arrived};
 
 const DOMAIN: &str = "client.example";
 
-/// Verifies each signature of the message on standard input. Arguments: names and records, again and again.
+/// Verifies each signature of the message on standard input. Arguments: names and records, again
+/// and again.
 const DKIMPY: &str = r"
 import sys, dkim
 records = dict(zip(sys.argv[1::2], sys.argv[2::2]))

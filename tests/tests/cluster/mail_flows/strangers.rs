@@ -1,4 +1,5 @@
-//! Programs that others wrote: Exim and OpenSMTPD take our mail, and a scanner of TLS finds no fault with our listeners.
+//! Programs that others wrote: Exim and OpenSMTPD take our mail, and a scanner of TLS finds no
+//! fault with our listeners.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -13,7 +14,8 @@ use sealane_tests::{ports, tools, wait};
 
 use super::{PATIENCE, arrived, complete};
 
-/// Sends a message through the server of `domain`, which leads it to the sink; gives it as it arrived there.
+/// Sends a message through the server of `domain`, which leads it to the sink; gives it as it
+/// arrived there.
 async fn led_through(
     cluster: &Cluster,
     (domain, server): (&str, SocketAddr),

@@ -11,7 +11,8 @@ use serde_json::Value;
 
 use super::PATIENCE;
 
-/// `there` serves it, and `here` reaches it through a host that is nobody's friend: the sink of `here`.
+/// `there` serves it, and `here` reaches it through a host that is nobody's friend: the sink of
+/// `here`.
 const BETWEEN: &str = "between.example";
 
 async fn submit(here: &Cluster, to: &str) -> Result<String> {
@@ -39,7 +40,8 @@ async fn arrived(cluster: &Cluster, token: &str) -> Result<Vec<u8>> {
     .await
 }
 
-/// What a stranger finds who has the keys of both clusters: exit status, and the status of each signed hop.
+/// What a stranger finds who has the keys of both clusters: exit status, and the status of each
+/// signed hop.
 fn verified(clusters: [&Cluster; 2], message: &[u8]) -> Result<(Option<i32>, Vec<String>)> {
     let folder = tempfile::tempdir()?;
     let (file, keys) = (folder.path().join("letter.eml"), folder.path().join("KEYS"));
@@ -62,7 +64,8 @@ fn verified(clusters: [&Cluster; 2], message: &[u8]) -> Result<(Option<i32>, Vec
     Ok((output.status.code(), signed.filter_map(told).collect()))
 }
 
-/// The statement in the page of `sealane message proof`, once openssl has checked it as the page says.
+/// The statement in the page of `sealane message proof`, once openssl has checked it as the page
+/// says.
 fn signed_statement(cluster: &Cluster, id: &str) -> Result<String> {
     let folder = tempfile::tempdir()?;
     let file = |name: &str| folder.path().join(name);
@@ -97,8 +100,8 @@ pub(super) async fn trc4_a_message_through_two_clusters_verifies_with_two_keys(
     .await
 }
 
-/// Nothing leaves without TLS, and the record says why. Then the host takes the message over TLS, changes its trace, and
-/// passes it on.
+/// Nothing leaves without TLS, and the record says why. Then the host takes the message over TLS,
+/// changes its trace, and passes it on.
 pub(super) async fn trc5_a_host_between_them_is_seen(
     here: &Cluster,
     there: &Cluster,

@@ -1,7 +1,8 @@
 //! How many copies there are of everything: they grow when there are nodes for more.
 //!
-//! Two nodes would be no safer than one, so the number goes up at once, with the node that completes it. Mail is taken
-//! meanwhile: until every group has all new copies, as many as before are enough.
+//! Two nodes would be no safer than one, so the number goes up at once, with the node that
+//! completes it. Mail is taken meanwhile: until every group has all new copies, as many as before
+//! are enough.
 use crate::{
     cluster::registry::{Registry, allocated},
     records::{get, put},

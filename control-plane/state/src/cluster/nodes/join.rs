@@ -13,7 +13,8 @@ use sealane_records::v1::{self, command_reply::Result as Answer, node_record::St
 /// Most nodes ever registered.
 const NODE_LIMIT: usize = 10_000;
 
-/// A new id is the log index of its allocation: never given twice. The same volume gets the same id.
+/// A new id is the log index of its allocation: never given twice. The same volume gets the same
+/// id.
 pub(crate) fn allocate<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: v1::AllocateNodeOp,
@@ -34,7 +35,8 @@ pub(crate) fn allocate<T: WriteTables>(
                     known.id
                 ),
             ),
-            // Its answer was lost, and its name was corrected since: that volume would be refused at its next start.
+            // Its answer was lost, and its name was corrected since: that volume would be refused
+            // at its next start.
             _ if known.name != o.name => refused(
                 "name",
                 format!(
@@ -72,7 +74,8 @@ pub(crate) fn allocate<T: WriteTables>(
         joined_at_ms: s.now,
         ..Default::default()
     };
-    // Who joins under a known name has lost that name's volume, and nobody listens to the old one any more.
+    // Who joins under a known name has lost that name's volume, and nobody listens to the old one
+    // any more.
     let before = r.newest(|n| n.name == node.name && n.state() != State::Removed);
     if let Some(before) = before {
         let reports = queries::group_reports(s.tables)?;

@@ -10,9 +10,9 @@ use crate::{
 use sealane_records::v1::{self, command_reply::Result as Answer, node_record::State};
 use sealane_types::GroupId;
 
-/// What a group's leader says of its members. A node that leaves is removed by the report after which
-/// no group, as reported by a leader that knew of its leaving, names it: the metadata group among its
-/// voters, a shard at all.
+/// What a group's leader says of its members. A node that leaves is removed by the report after
+/// which no group, as reported by a leader that knew of its leaving, names it: the metadata group
+/// among its voters, a shard at all.
 pub(crate) fn report<T: WriteTables>(
     s: &mut Step<'_, T>,
     o: v1::GroupReportOp,
@@ -70,8 +70,9 @@ pub(crate) fn report<T: WriteTables>(
     effective(1)
 }
 
-/// Whether a node may empty its replica of a shard: nothing is placed there, the shard's leader does not
-/// name it, and every member knows that, so that none of them will ask for this node's vote.
+/// Whether a node may empty its replica of a shard: nothing is placed there, the shard's leader
+/// does not name it, and every member knows that, so that none of them will ask for this node's
+/// vote.
 pub(crate) fn forget_replica<T: WriteTables>(
     s: &Step<'_, T>,
     o: &v1::ForgetReplicaOp,

@@ -1,10 +1,11 @@
-//! How long a login waits until it is checked. Nobody is ever locked out: who guesses is answered slowly, and only where he
-//! guesses.
+//! How long a login waits until it is checked. Nobody is ever locked out: who guesses is answered
+//! slowly, and only where he guesses.
 //!
-//! - A name at one network: after three failures its attempts there go one by one, with a pause that grows to 16 s.
+//! - A name at one network: after three failures its attempts there go one by one, with a pause
+//!   that grows to 16 s.
 //! - A network: after twenty failures with any names its attempts go one by one, a second apart.
-//! - A name: after twenty failures from anywhere its attempts wait four seconds, side by side, so that no crowd of guessers
-//!   can fill a queue in which its owner would stand.
+//! - A name: after twenty failures from anywhere its attempts wait four seconds, side by side, so
+//!   that no crowd of guessers can fill a queue in which its owner would stand.
 //!
 //! The last two do not concern a name at a network where it logged in before.
 use super::{Change, Kind, Memory, Verdict};
@@ -14,7 +15,8 @@ use sealane_types::LONGEST_LOGIN_WAIT_MS;
 
 /// Failures are forgotten after such a time without another one.
 const MEMORY: u64 = 3_600_000;
-/// A network where somebody logged in is his for so long after the last login that was written down.
+/// A network where somebody logged in is his for so long after the last login that was written
+/// down.
 const KNOWN: u64 = 8 * DAY;
 const DAY: u64 = 86_400_000;
 /// Failures without a pause: of a name at a network, and of all names there or a name everywhere.
@@ -36,7 +38,8 @@ pub(super) fn judge<T: ReadTables>(
     }
 }
 
-/// When the one before it had its turn. A time that no pause explains is that of a clock that was wrong.
+/// When the one before it had its turn. A time that no pause explains is that of a clock that was
+/// wrong.
 fn left(record: &ThrottleRecord, now: u64) -> u64 {
     let left = record.next_ms.saturating_sub(now);
     if left > LONGEST_LOGIN_WAIT_MS + LONGEST_PAUSE {

@@ -1,5 +1,5 @@
-//! What is remembered of clients, and for how long. Strangers decide how much that would be, so each kind has a bound: what
-//! would be forgotten next goes first.
+//! What is remembered of clients, and for how long. Strangers decide how much that would be, so
+//! each kind has a bound: what would be forgotten next goes first.
 //!
 //! | key | value |
 //! |---|---|
@@ -7,7 +7,8 @@
 //! | 254, kind | `ThrottleCount` |
 //! | 255, kind, seconds (u32 BE), key | nothing: the order of being forgotten |
 //!
-//! A record that lives longer than it was filed for is filed again when its turn comes, not each time that it changes.
+//! A record that lives longer than it was filed for is filed again when its turn comes, not each
+//! time that it changes.
 use crate::{
     records::{get, prefix_end, put},
     tables::{ReadTables, Table, TableError, WriteTables},

@@ -1,5 +1,6 @@
-//! So many messages at once, and then one more after each equal part of the time. One number is enough for that: when all
-//! that was counted is forgotten (the Generic Cell Rate Algorithm, ITU-T I.371).
+//! So many messages at once, and then one more after each equal part of the time. One number is
+//! enough for that: when all that was counted is forgotten (the Generic Cell Rate Algorithm, ITU-T
+//! I.371).
 use super::{Kind, Memory, Verdict};
 use crate::tables::{ReadTables, TableError};
 use sealane_records::v1::{MailRate, ThrottleRecord};

@@ -75,8 +75,8 @@ fn steps(
     Ok(())
 }
 
-/// All with this Message-ID, which stands in no brackets, in the order in which they came. The second value says whether there are more
-/// than are told.
+/// All with this Message-ID, which stands in no brackets, in the order in which they came. The
+/// second value says whether there are more than are told.
 pub fn by_message_id(
     t: &impl ReadTables,
     message_id: &str,

@@ -1,4 +1,5 @@
-//! Any observation at all, also such as cannot be, and those near a cluster that works: what is never done.
+//! Any observation at all, also such as cannot be, and those near a cluster that works: what is
+//! never done.
 use super::{
     super::{Plan, Step, plan},
     rules::rest,
@@ -420,7 +421,8 @@ fn every_step_is_judged() {
         let working = matches!(p.step, Some(Step::RestartPod { works: true, .. }));
         *steps.entry(format!("{name} {working}")).or_default() += 1;
     }
-    // Eight kinds of steps, one of them for pods that work and for those that do not, and none at all.
+    // Eight kinds of steps, one of them for pods that work and for those that do not, and none at
+    // all.
     assert_eq!(steps.len(), 10, "{steps:?}");
     assert!(steps.values().all(|times| *times >= 20), "{steps:?}");
 }

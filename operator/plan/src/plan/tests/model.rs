@@ -1,6 +1,6 @@
-//! A small cluster: a StatefulSet controller, kubelets, volumes, and a control plane that moves its copies. Nothing happens
-//! but by a call, so a test decides what is late. It keeps the rules of the product
-//! (`control-plane/state/src/cluster/nodes.rs`).
+//! A small cluster: a StatefulSet controller, kubelets, volumes, and a control plane that moves its
+//! copies. Nothing happens but by a call, so a test decides what is late. It keeps the rules of the
+//! product (`control-plane/state/src/cluster/nodes.rs`).
 mod seen;
 
 use crate::{

@@ -387,7 +387,8 @@ fn a_removal_that_cannot_be_taken_back_is_finished_and_the_node_made_anew() {
     waits(&o, "mail-control-4 has not joined");
 }
 
-/// It was wanted again, and then not, while its pod was there; a pod above it keeps it from being lowered.
+/// It was wanted again, and then not, while its pod was there; a pod above it keeps it from being
+/// lowered.
 #[test]
 fn a_pod_of_a_removed_member_below_others_is_not_waited_for() {
     let remove = Step::RemoveMember {

@@ -198,8 +198,8 @@ impl Model {
         all.map(|m| m.name.clone()).collect()
     }
 
-    /// No group loses its quorum by it, unless the spec says that there is one copy only. And one that works goes only while
-    /// all others work.
+    /// No group loses its quorum by it, unless the spec says that there is one copy only. And one
+    /// that works goes only while all others work.
     fn check_restart(&self, n: u32) {
         let lost = self.depends_on(n);
         assert!(

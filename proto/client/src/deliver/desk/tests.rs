@@ -9,7 +9,8 @@ const EPOCH: u64 = 5;
 
 type Sent = mpsc::Receiver<v1::DeliverRequest>;
 
-/// A desk with a stream to a node that has so many credits, the stream's generation, and what was sent over it.
+/// A desk with a stream to a node that has so many credits, the stream's generation, and what was
+/// sent over it.
 fn desk(credits: u32) -> (Desk, u64, Sent) {
     let dial = |_: &str| {
         let nobody = tonic::transport::Endpoint::from_static("http://127.0.0.1:1");

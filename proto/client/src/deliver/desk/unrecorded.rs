@@ -1,4 +1,5 @@
-//! Outcomes that wait for their acknowledgement. If the relay is cut off now, their mail comes twice.
+//! Outcomes that wait for their acknowledgement. If the relay is cut off now, their mail comes
+//! twice.
 use super::{Desk, Held, Key, Tables};
 
 impl Held {
@@ -18,7 +19,8 @@ impl Desk {
             .await;
     }
 
-    /// Leases that last do not count: a shard without a quorum does not stop its node's other shards.
+    /// Leases that last do not count: a shard without a quorum does not stop its node's other
+    /// shards.
     pub(in crate::deliver) async fn until_recorded(&self, key: Key, most: usize) {
         self.until(|t| {
             let from = t.held.get(&key).map(|h| h.from);

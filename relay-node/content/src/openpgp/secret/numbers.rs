@@ -18,7 +18,8 @@ pub(super) enum Secret {
     Number(Vec<u8>),
 }
 
-/// What a packet shows to everybody, and its secret. `None`: it was left out, or its algorithm is not used here.
+/// What a packet shows to everybody, and its secret. `None`: it was left out, or its algorithm is
+/// not used here.
 pub(super) fn split(body: &[u8]) -> Result<(&[u8], Option<Secret>), ProtectError> {
     const CUT: &str = "the OpenPGP key is cut off, or of a kind that is not known here";
     let Some(&[version, _, _, _, _, algorithm]) = body.get(..6) else {

@@ -1,6 +1,6 @@
-//! AUTH (RFC 4954): when it is needed and possible, the exchange, and what comes of it. It understands PLAIN (RFC 4616), and
-//! LOGIN, which never became a standard and is all that many printers, scanners and programs of .NET know. Messages of
-//! other mechanisms it passes on.
+//! AUTH (RFC 4954): when it is needed and possible, the exchange, and what comes of it. It
+//! understands PLAIN (RFC 4616), and LOGIN, which never became a standard and is all that many
+//! printers, scanners and programs of .NET know. Messages of other mechanisms it passes on.
 use super::{Question, ServerSession, State};
 use crate::server::{Action, AuthOutcome, Mechanism, Secret};
 use data_encoding::BASE64;

@@ -30,7 +30,8 @@ impl ServerSession {
         }
     }
 
-    /// The message ends with this chunk: those behind it, which may be on their way, are no message without it.
+    /// The message ends with this chunk: those behind it, which may be on their way, are no message
+    /// without it.
     pub(super) fn refuse_chunk(&mut self, chunk: Chunk, r: &Reply) {
         self.state = State::Skip(chunk.left);
         if self.chunks.is_some() {

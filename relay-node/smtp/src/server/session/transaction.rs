@@ -201,7 +201,8 @@ impl ServerSession {
         let Some(end) = end else { return };
         self.end_content(refusal.as_ref());
         if end == End::Doubtful {
-            // The peer may wait for the reply, or still be inside of its message: nothing behind it is a command.
+            // The peer may wait for the reply, or still be inside of its message: nothing behind it
+            // is a command.
             self.close();
         }
     }

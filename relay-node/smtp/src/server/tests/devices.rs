@@ -125,7 +125,8 @@ fn lf_alone_ends_no_line_of_mail_servers_and_none_in_clear() {
     }
 }
 
-/// What one of two readers takes for the end of a message, and the other does not, is answered at once. Nothing behind it is executed.
+/// What one of two readers takes for the end of a message, and the other does not, is answered at
+/// once. Nothing behind it is executed.
 #[test]
 fn s1_a_mixture_of_line_ends_ends_the_session() {
     let smuggled = "MAIL FROM:<e@e.example>\r\nRCPT TO:<e@e.example>\r\nDATA\r\ny\r\n.\r\n";

@@ -1,5 +1,5 @@
-//! Every short sequence of CR, LF, dots and NUL, in the middle of a message, in front of commands that are none
-//! (CVE-2023-51764 and its kin). What counts is which messages the queue gets.
+//! Every short sequence of CR, LF, dots and NUL, in the middle of a message, in front of commands
+//! that are none (CVE-2023-51764 and its kin). What counts is which messages the queue gets.
 use super::*;
 
 const NAMES: &str = "MAIL FROM:<a@b.example>\r\nRCPT TO:<c@d.example>\r\n";
@@ -56,7 +56,8 @@ fn sequences() -> Vec<Vec<u8>> {
     all
 }
 
-/// How the octets may come: at once, one by one, and in two pieces with each cut inside of `middle`.
+/// How the octets may come: at once, one by one, and in two pieces with each cut inside of
+/// `middle`.
 fn ways(text: &[u8], middle: std::ops::RangeInclusive<usize>) -> Vec<Vec<&[u8]>> {
     let cut = |at| Vec::from(<[&[u8]; 2]>::from(text.split_at(at)));
     let mut ways: Vec<Vec<&[u8]>> = middle.map(cut).collect();
@@ -71,7 +72,8 @@ fn clean(text: &str, end: &str) -> Option<String> {
     (!text.split(end).any(is_odd)).then(|| text.replace(end, "\r\n"))
 }
 
-/// As a reader who knows the rule and nothing else: `text` up to the first dot on a line of its own.
+/// As a reader who knows the rule and nothing else: `text` up to the first dot on a line of its
+/// own.
 fn first_message<'a>(text: &'a str, end: &str) -> &'a str {
     let dot = format!("{end}.{end}");
     let at = text.find(&dot).unwrap();

@@ -119,7 +119,8 @@ fn a_client_that_can_use_none_is_refused_for_its_cipher_suites() {
     assert!(said.contains("no common cipher suite"), "{said}");
 }
 
-/// Which of these certificates a client gets that asks for `name`; an address is not said in a handshake.
+/// Which of these certificates a client gets that asks for `name`; an address is not said in a
+/// handshake.
 fn chosen(list: &[Arc<CertifiedKey>], client: CryptoProvider, name: &str) -> usize {
     let client = ClientConfig::builder_with_provider(Arc::new(client))
         .with_protocol_versions(&[&TLS13])

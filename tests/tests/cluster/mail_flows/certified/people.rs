@@ -1,4 +1,5 @@
-//! What people do with an offer. They have the command line, S/MIME by openssl, or GnuPG; or they say nothing.
+//! What people do with an offer. They have the command line, S/MIME by openssl, or GnuPG; or they
+//! say nothing.
 use super::*;
 use data_encoding::BASE64_MIME;
 use sealane_tests::sink::Received;
