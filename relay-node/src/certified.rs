@@ -10,7 +10,7 @@
 //! Offers and answers are ordinary mail. So they pass every server, and wait in the queue when
 //! something fails.
 mod answers;
-mod desk;
+mod certifier;
 mod keys;
 mod letters;
 mod store;
@@ -18,7 +18,7 @@ mod store;
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
-pub(crate) use desk::{Context, Desk};
+pub(crate) use certifier::{Certifier, Context};
 
 /// Octets of the longest message that can be certified: its offer has to pass other servers.
 pub(crate) const MOST_OCTETS: u64 = 10 << 20;

@@ -1,6 +1,6 @@
 //! The composition root: every task and channel of a relay node is made here.
 use crate::{
-    certified::{self, Desk},
+    certified::{self, Certifier},
     config::RelayNodeConfig,
     crl_answers,
     delivery::{self, CallOuts, DeliveryContext, DeliveryMetrics},
@@ -123,7 +123,7 @@ async fn serve(
         web: WebClient::new(roots.clone(), guard, HTTPS),
         sessions: sessions.clone(),
     };
-    let certified = Desk::new(certified::Context {
+    let certified = Certifier::new(certified::Context {
         name: config.name.clone(),
         hostname: config.hostname.clone(),
         submit: submit.clone(),

@@ -64,7 +64,7 @@ pub trait Engine: Reads + Send + Sync + std::fmt::Debug {
         Ok(())
     }
     /// Ends work in the background: nothing is written any more.
-    fn rest(&self) {}
+    fn stop_background_work(&self) {}
 }
 
 /// Changes that happen together or not at all.

@@ -94,7 +94,7 @@ impl StoreError {
         }
     }
 
-    /// Whether a write found this process at its end ([`crate::engine::Engine::rest`]): what it
+    /// Whether a write found this process at its end ([`crate::engine::Engine::stop_background_work`]): what it
     /// lacks is done at the next start.
     pub(crate) fn is_end(&self) -> bool {
         matches!(self, Self::Io(text) if text.contains("Shutdown in progress"))

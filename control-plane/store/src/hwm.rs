@@ -189,12 +189,12 @@ impl HighWater {
             let mut hwm = hwm.lock().expect("no panic while held");
             hwm.manifest = Some(now);
             hwm.pending = true;
-            hwm.rest();
+            hwm.write_pending();
         }
         Ok(())
     }
 
-    /// Notes what a sync covered; writes the file when it is old. Otherwise [`Self::rest`] does.
+    /// Notes what a sync covered; writes the file when it is old. Otherwise [`Self::write_pending`] does.
     pub(crate) fn note(&mut self, writes: impl Iterator<Item = (GroupId, Wrote)>) {
         for (group, wrote) in writes {
             let mark = self.marks.entry(group).or_default();
@@ -213,7 +213,7 @@ impl HighWater {
     }
 
     /// Nothing is to be synced now: what was noted last is not left out until something is.
-    pub(crate) fn rest(&mut self) {
+    pub(crate) fn write_pending(&mut self) {
         if self.pending
             && let Err(e) = self.write(false)
         {
@@ -384,7 +384,7 @@ mod tests {
             // Many writes, and a sync that does not end: all of them may be torn.
             for n in 1..=7 {
                 h.note([mark(safe + n)].into_iter());
-                h.rest();
+                h.write_pending();
                 if n == 4 {
                     lock(&h.slots).begin_sync();
                 }

@@ -151,7 +151,7 @@ impl Fields {
     pub(crate) fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
-    pub(crate) fn rest(self) -> Bytes {
+    pub(crate) fn remainder(self) -> Bytes {
         self.rest
     }
 }

@@ -158,7 +158,7 @@ pub(crate) fn decode_entry(bytes: Bytes) -> Result<(StoredEntry, u32), StoreErro
     let position = read_position(&mut f)?;
     let kind = f.u8()?;
     let body_len = f.u32()?;
-    let rest = f.rest();
+    let rest = f.remainder();
     let payload = match kind {
         0 => StoredPayload::Blank,
         1 => StoredPayload::Membership(rest),

@@ -231,7 +231,7 @@ impl Engine for Rocks {
         }
         Ok(())
     }
-    fn rest(&self) {
+    fn stop_background_work(&self) {
         self.db.cancel_all_background_work(false);
     }
 }

@@ -453,7 +453,7 @@ pub(crate) fn interrupted(group: &GroupStore) -> Result<Option<(Source, Applied)
     };
     let mut f = crate::layout::Fields::new(META, marker);
     let applied = Applied::decode(f.bytes()?)?;
-    let source = Source::decode(&String::from_utf8_lossy(&f.rest()))?;
+    let source = Source::decode(&String::from_utf8_lossy(&f.remainder()))?;
     Ok(Some((source, applied)))
 }
 

@@ -330,7 +330,7 @@ impl Store {
             return;
         }
         // The process would wait for what `reclaim` still does.
-        core.engine.rest();
+        core.engine.stop_background_work();
         let followed = HighWater::follow(&core.hwm, core.files.as_ref());
         let written = core.hwm.lock().expect("no panic while held").write(true);
         if let Err(e) = followed.and(written) {

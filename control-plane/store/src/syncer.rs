@@ -94,7 +94,7 @@ struct Pace {
 }
 
 impl Pace {
-    fn rest(&self) -> Option<Duration> {
+    fn linger(&self) -> Option<Duration> {
         self.busy.then_some(LINGER)
     }
     fn covers(&mut self, items: usize) {
@@ -206,9 +206,12 @@ impl Shared {
     }
 
     /// With nothing to sync the high-water mark gets what it lacks.
-    fn note_rest(&self) {
+    fn write_mark_if_idle(&self) {
         if self.lock().items.is_empty() {
-            self.hwm.lock().expect("no panic while held").rest();
+            self.hwm
+                .lock()
+                .expect("no panic while held")
+                .write_pending();
         }
     }
 
@@ -216,10 +219,10 @@ impl Shared {
     fn run(&self) {
         let mut pace = Pace::default();
         loop {
-            if let Some(rest) = pace.rest() {
-                std::thread::sleep(rest);
+            if let Some(linger) = pace.linger() {
+                std::thread::sleep(linger);
             }
-            self.note_rest();
+            self.write_mark_if_idle();
             let (items, closed) = {
                 let mut q = self.lock();
                 while q.items.is_empty() && !q.closed {
@@ -393,11 +396,11 @@ impl std::fmt::Debug for Pump {
 impl Pump {
     /// What is next.
     pub fn turn(&mut self) -> Next {
-        if let Some(rest) = self.pace.rest() {
+        if let Some(rest) = self.pace.linger() {
             self.pace = Pace::default();
             return Next::Rest(rest);
         }
-        self.shared.note_rest();
+        self.shared.write_mark_if_idle();
         let mut q = self.shared.lock();
         if q.items.is_empty() {
             return if q.closed { Next::Closed } else { Next::Idle };

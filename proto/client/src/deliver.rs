@@ -1,14 +1,14 @@
 //! Leases out of the queue, outcomes into it.
-mod desk;
 mod link;
+mod table;
 
 use crate::{members::Members, submit::SubmitClient};
 use bytes::Bytes;
-use desk::Desk;
 use futures_util::{StreamExt, stream::BoxStream};
 use sealane_types::{MessageId, NodeId, TraceContext};
 use sealane_wire::v1;
 use std::{sync::Arc, time::Duration};
+use table::LeaseTable;
 use tokio::{
     sync::{Mutex, mpsc},
     time::Instant,
@@ -57,7 +57,7 @@ pub enum Renewal {
 /// A Deliver stream to every member. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct DeliverClient {
-    desk: Arc<Desk>,
+    table: Arc<LeaseTable>,
     leases: Arc<Mutex<mpsc::Receiver<LeasedWork>>>,
     /// For leases that come another way.
     own: mpsc::Sender<LeasedWork>,
@@ -80,21 +80,21 @@ impl DeliverClient {
             .unwrap_or(usize::MAX)
             .min(65_536);
         let (tx, rx) = mpsc::channel(capacity);
-        let desk = Arc::new(Desk::new(submit));
+        let table = Arc::new(LeaseTable::new(submit));
         let supervisor = link::Supervisor {
             relay: relay.to_owned(),
             members,
-            desk: desk.clone(),
+            table: table.clone(),
             credits,
             leases: tx.clone(),
         };
-        let keeper = desk.clone();
+        let keeper = table.clone();
         tasks.spawn(async move {
             let work = async { tokio::join!(supervisor.run(), keeper.keep_reporting()) };
             stop.run_until_cancelled(work).await;
         });
         Self {
-            desk,
+            table,
             leases: Arc::new(Mutex::new(rx)),
             own: tx,
         }
@@ -111,7 +111,7 @@ impl DeliverClient {
     /// A lease that came with the outcome of an enqueue: it is handed out by [`Self::lease`] and
     /// settled like the others. What cannot be taken is given back.
     pub fn granted(&self, lease: v1::Lease, node: NodeId, since: Instant) {
-        if self.desk.granted(&lease, node, since).is_none() {
+        if self.table.granted(&lease, node, since).is_none() {
             return;
         }
         let reference = v1::LeaseRef {
@@ -123,38 +123,38 @@ impl DeliverClient {
             lease,
             received: since,
         };
-        if self.desk.is_paused() || self.own.try_send(work).is_err() {
-            self.desk.give_back(vec![reference], None);
+        if self.table.is_paused() || self.own.try_send(work).is_err() {
+            self.table.give_back(vec![reference], None);
         }
     }
 
     /// No new leases from now on: credits are not given back any more, and streams that open later
     /// get none. Leases on their way may still come out of [`Self::lease`].
     pub fn pause(&self) {
-        self.desk.pause();
+        self.table.pause();
     }
 
     /// Whether [`Self::pause`] was called.
     pub fn is_paused(&self) -> bool {
-        self.desk.is_paused()
+        self.table.is_paused()
     }
 
     /// Says which addresses of the policy we can send from: mail that has to come from another one
     /// is not leased to us.
     pub fn have(&self, addresses: Vec<String>) {
-        self.desk.have(addresses);
+        self.table.have(addresses);
     }
 
     /// Hands over outcomes. They are sent, and sent again after a lost stream, a change of leader
     /// or a silence, until acknowledged or the lease is over by an hour. Never waits for the
     /// control plane.
     pub fn report(&self, report: v1::Report) {
-        self.desk.report(report);
+        self.table.report(report);
     }
 
     /// Outcomes that wait for their acknowledgement.
     pub fn unacknowledged(&self) -> usize {
-        self.desk.unacknowledged()
+        self.table.unacknowledged()
     }
 
     /// Waits until every report is acknowledged (or given up).
@@ -162,7 +162,7 @@ impl DeliverClient {
     /// # Cancel safety
     /// Cancel safe.
     pub async fn settled(&self) {
-        self.desk.settled().await;
+        self.table.settled().await;
     }
 
     /// Waits until fewer than `most` outcomes wait for their acknowledgement, of the leases from
@@ -171,18 +171,18 @@ impl DeliverClient {
     /// # Cancel safety
     /// Cancel safe.
     pub async fn until_recorded(&self, id: MessageId, epoch: u64, most: usize) {
-        self.desk.until_recorded((id, epoch), most).await;
+        self.table.until_recorded((id, epoch), most).await;
     }
 
     /// Leases that will not be worked on: due again at once. Best effort, leases run out by
     /// themselves.
     pub fn give_back(&self, leases: Vec<v1::LeaseRef>) {
-        self.desk.give_back(leases, None);
+        self.table.give_back(leases, None);
     }
 
     /// The same for one that others can deliver, because they have other addresses.
     pub fn pass_on(&self, lease: v1::LeaseRef, spent: v1::SpentAddress) {
-        self.desk.give_back(vec![lease], Some(spent));
+        self.table.give_back(vec![lease], Some(spent));
     }
 
     /// Asks for more time.
@@ -190,14 +190,14 @@ impl DeliverClient {
     /// # Cancel safety
     /// Cancel safe.
     pub async fn renew(&self, id: MessageId, epoch: u64) -> Renewal {
-        let Some(answer) = self.desk.renew(id, epoch) else {
+        let Some(answer) = self.table.renew(id, epoch) else {
             return Renewal::Unknown;
         };
         match tokio::time::timeout(RENEW, answer).await {
             Ok(Ok(0)) => Renewal::Lost,
             Ok(Ok(ms)) => Renewal::Renewed(Duration::from_millis(ms)),
             _ => {
-                self.desk.forget_renewal(id, epoch);
+                self.table.forget_renewal(id, epoch);
                 Renewal::Unknown
             }
         }
@@ -214,7 +214,7 @@ impl DeliverClient {
         trace: TraceContext,
     ) -> Result<BodyStream, FetchError> {
         let mut client = self
-            .desk
+            .table
             .client(id, epoch)
             .ok_or_else(|| FetchError("no stream to the shard's leader".into()))?
             .max_decoding_message_size(MAX_PIECE);

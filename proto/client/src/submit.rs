@@ -38,10 +38,10 @@ const CLOCKS: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Enqueues on whichever node leads a shard. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct SubmitClient(Arc<Desk>);
+pub struct SubmitClient(Arc<Submitter>);
 
 #[derive(Debug)]
-pub(crate) struct Desk {
+pub(crate) struct Submitter {
     pub(crate) leaders: Leaders,
     pub(crate) answers: Answers,
     /// Shards chosen so far.
@@ -52,7 +52,7 @@ pub(crate) struct Desk {
     shortage: Mutex<String>,
 }
 
-impl Desk {
+impl Submitter {
     fn note_shortage(&self, said: &str) {
         let mut known = self.shortage.lock().unwrap_or_else(PoisonError::into_inner);
         said.clone_into(&mut known);
@@ -71,7 +71,7 @@ impl SubmitClient {
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> Self {
-        let desk = Arc::new(Desk {
+        let submitter = Arc::new(Submitter {
             leaders: Leaders::default(),
             answers: Answers::default(),
             chosen: AtomicUsize::new(0),
@@ -79,9 +79,9 @@ impl SubmitClient {
             withdrawals: TaskTracker::new(),
             shortage: Mutex::default(),
         });
-        let supervisor = link::Supervisor::new(relay.to_owned(), members, desk.clone());
+        let supervisor = link::Supervisor::new(relay.to_owned(), members, submitter.clone());
         tasks.spawn(async move { stop.run_until_cancelled(supervisor.run()).await });
-        Self(desk)
+        Self(submitter)
     }
 
     /// A fresh id on `shard`, of this moment. The shard remembers what became of an id for as long

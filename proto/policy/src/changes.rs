@@ -224,14 +224,14 @@ fn only_in(list: &[Value], other: &[Value]) -> Option<String> {
 /// Of two long texts, such as certificates, what begins where they part.
 fn different_part(a: &str, b: &str) -> (String, String) {
     let same = a.chars().zip(b.chars()).take_while(|(a, b)| a == b).count();
-    let rest = |s: &str| {
+    let excerpt = |s: &str| {
         let rest: String = s.chars().skip(same).take(LONG / 2).collect();
         match rest.as_str() {
             "" => "…".to_owned(),
             rest => format!("…{}…", one_line(rest)),
         }
     };
-    (rest(a), rest(b))
+    (excerpt(a), excerpt(b))
 }
 
 /// Puts [`HIDDEN`] in the place of each password verifier: for eyes, not for `apply`.

@@ -265,12 +265,12 @@ impl Table {
     }
 
     fn is_at_rest(&mut self, limit: Limit, now_ms: u64) -> bool {
-        let rest = |bucket: &mut Bucket, rate: Option<u32>| {
+        let is_full = |bucket: &mut Bucket, rate: Option<u32>| {
             rate.is_none_or(|rate| bucket.is_full(rate, now_ms))
         };
-        rest(&mut self.connections, limit.connections_per_minute)
-            && rest(&mut self.messages, limit.messages_per_minute)
-            && rest(&mut self.leases, limit.messages_per_minute)
+        is_full(&mut self.connections, limit.connections_per_minute)
+            && is_full(&mut self.messages, limit.messages_per_minute)
+            && is_full(&mut self.leases, limit.messages_per_minute)
     }
 
     /// The places of a holder from now on: what it should have, as far as others do not have it.

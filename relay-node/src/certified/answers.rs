@@ -1,6 +1,6 @@
 //! Answers to offers of this cluster, on their way to the sender.
 use super::{
-    desk::{Desk, offer_of, read},
+    certifier::{Certifier, offer_of, read},
     keys,
     letters::{Cover, machine},
 };
@@ -29,7 +29,7 @@ pub(super) enum Said {
     Answer { accepts: bool, text: String },
 }
 
-impl Desk {
+impl Certifier {
     /// Whether a mail is an answer that nobody has to read. Everything else goes on, recorded or
     /// not.
     pub(super) async fn answered<C: ControlPlane>(

@@ -21,7 +21,7 @@ use super::{
     wishes,
 };
 use crate::{
-    certified::Desk,
+    certified::Certifier,
     protection::Protector,
     resolve::{Hop, HopSource, ResolveError, Resolved, Resolver, StaticRoute, sts::Mode},
     tls::TlsConnector,
@@ -86,7 +86,7 @@ pub struct Courier<C> {
     /// For TLS reports.
     pub(crate) sessions: Sessions,
     /// Keeps certified mail back until it is accepted.
-    pub(crate) certified: Option<Arc<Desk>>,
+    pub(crate) certified: Option<Arc<Certifier>>,
     /// Nothing new is started any more.
     pub(crate) stopping: CancellationToken,
 }
@@ -214,9 +214,9 @@ impl<C: ControlPlane> Courier<C> {
         }
         remade::note(lease, &mut recipients);
         account::settle(lease, &recipients, &self.metrics);
-        if let Some(desk) = self.certified.as_ref().filter(|_| lease.is_certified()) {
+        if let Some(certifier) = self.certified.as_ref().filter(|_| lease.is_certified()) {
             let policy = self.policy.borrow().clone();
-            Box::pin(desk.after(&self.control, lease, &recipients, policy.as_deref())).await;
+            Box::pin(certifier.after(&self.control, lease, &recipients, policy.as_deref())).await;
         }
         let key = lease.key;
         self.control.report(Report { key, recipients }).await;
@@ -256,8 +256,8 @@ impl<C: ControlPlane> Courier<C> {
             return Err(Ended::NotStarted);
         };
         let mut part = None;
-        if let Some(desk) = self.certified.as_ref().filter(|_| lease.is_certified()) {
-            let sorted = Box::pin(desk.before(&self.control, lease, &policy)).await;
+        if let Some(certifier) = self.certified.as_ref().filter(|_| lease.is_certified()) {
+            let sorted = Box::pin(certifier.before(&self.control, lease, &policy)).await;
             if sorted.goes.is_empty() {
                 return Ok(sorted.settled);
             }

@@ -7,8 +7,8 @@ use super::{
     shares,
 };
 use crate::{
-    certified::Desk, kept::KeptBodies, protection::Protector, resolve::Resolver, tls::TlsConnector,
-    tls_reports::Sessions,
+    certified::Certifier, kept::KeptBodies, protection::Protector, resolve::Resolver,
+    tls::TlsConnector, tls_reports::Sessions,
 };
 use sealane_client::{DeliverClient, LeasedWork, ShareClient, TransportClient};
 use sealane_policy::PolicySnapshot;
@@ -56,7 +56,7 @@ pub struct DeliveryContext {
     /// Signs, encrypts and decrypts content for domains.
     pub(crate) protector: Arc<Protector>,
     /// For certified mail.
-    pub(crate) certified: Arc<Desk>,
+    pub(crate) certified: Arc<Certifier>,
     /// Whether next hops would take mail.
     pub(crate) call_outs: mpsc::Receiver<Asked>,
     /// How long running attempts may take after `shutdown`.

@@ -87,7 +87,7 @@ pub(crate) fn run(count: usize, probe: usize) -> Result<Figures> {
     let filled = began.elapsed();
     eprintln!("   {count} accepted in {:.0} s", filled.as_secs_f64());
     bed.main.block_on(attempted(&bed, count))?;
-    bed.main.block_on(rest(&bed))?;
+    bed.main.block_on(until_idle(&bed))?;
     let idle_processors = bed.main.block_on(idle(&bed))?;
     let answers = bed.main.block_on(answers::seconds(&bed, count))?;
     let case = Case {
@@ -287,7 +287,7 @@ async fn attempted(bed: &Bed, count: usize) -> Result<()> {
 }
 
 /// Waits until no node writes more than an idle one does.
-async fn rest(bed: &Bed) -> Result<()> {
+async fn until_idle(bed: &Bed) -> Result<()> {
     let written = || -> Result<u64> {
         let pids = bed.pids()?;
         pids.values()

@@ -53,7 +53,7 @@ pub(super) async fn run(
         }
     }
     if let Some(mut visible) = visible {
-        write(visible.rest().as_bytes())?;
+        write(visible.unfinished_line().as_bytes())?;
     }
     Ok(())
 }
@@ -81,7 +81,7 @@ impl Visible {
     }
 
     /// What has no end of line.
-    fn rest(&mut self) -> String {
+    fn unfinished_line(&mut self) -> String {
         match std::mem::take(&mut self.line) {
             line if line.is_empty() => String::new(),
             line => visible(&line) + "\n",
@@ -138,7 +138,7 @@ mod tests {
             for size in 1..=octets.len() {
                 let mut v = Visible::default();
                 let mut shown: String = octets.chunks(size).map(|p| v.take(p)).collect();
-                shown += &v.rest();
+                shown += &v.unfinished_line();
                 assert_eq!(shown, text, "in pieces of {size}");
             }
         }

@@ -76,7 +76,7 @@ struct Case {
 }
 
 impl Case {
-    fn rest() -> Self {
+    fn steady() -> Self {
         Self {
             plan: at_rest(),
             relays: Some(relays(2)),
@@ -112,7 +112,7 @@ fn short(
 
 #[test]
 fn at_rest_all_is_well() {
-    let c = Case::rest();
+    let c = Case::steady();
     for (type_, status, reason) in [
         (condition::AVAILABLE, Some(true), reason::READY),
         (condition::PROGRESSING, Some(false), reason::SETTLED),
@@ -127,7 +127,7 @@ fn at_rest_all_is_well() {
 
 #[test]
 fn a_step_a_wait_and_a_roll_out_are_progress() {
-    let mut c = Case::rest();
+    let mut c = Case::steady();
     c.relays = Some(RelayFacts {
         updated: 1,
         ..relays(2)
@@ -163,7 +163,7 @@ fn a_step_a_wait_and_a_roll_out_are_progress() {
 
 #[test]
 fn mail_is_taken_only_with_a_quorum_and_a_relay_node() {
-    let mut c = Case::rest();
+    let mut c = Case::steady();
     c.relays = Some(relays(0));
     assert_eq!(
         short(c.get(condition::AVAILABLE)),
@@ -200,7 +200,7 @@ fn mail_is_taken_only_with_a_quorum_and_a_relay_node() {
 
 #[test]
 fn what_needs_a_person_is_degraded() {
-    let mut c = Case::rest();
+    let mut c = Case::steady();
     c.public = PublicFacts::Missing;
     let (status, reason, message) = c.get(condition::DEGRADED);
     assert_eq!((status, reason), (Some(true), reason::MISSING));
@@ -218,7 +218,7 @@ fn what_needs_a_person_is_degraded() {
         c.public = public;
         assert_eq!(short(c.get(condition::DEGRADED)), (Some(true), reason));
     }
-    let mut c = Case::rest();
+    let mut c = Case::steady();
     c.relays = Some(RelayFacts {
         trouble: Some("FailedCreate: exceeded quota".to_owned()),
         ..relays(1)
@@ -238,7 +238,7 @@ fn what_needs_a_person_is_degraded() {
 
 #[test]
 fn a_rotation_is_ready_and_a_missing_certificate_is_not() {
-    let mut c = Case::rest();
+    let mut c = Case::steady();
     c.certs = certs(CertState::Rotating("r".to_owned()));
     assert_eq!(
         short(c.get(condition::CERTIFICATES_READY)),
@@ -262,7 +262,7 @@ fn a_rotation_is_ready_and_a_missing_certificate_is_not() {
 #[test]
 fn a_certificate_of_days_is_late_with_a_quarter_of_its_life() {
     for (left, reason) in [(2, reason::READY), (1, reason::EXPIRING)] {
-        let mut c = Case::rest();
+        let mut c = Case::steady();
         c.public = PublicFacts::Present {
             cert: public_of(6, left),
             names_host: true,
@@ -274,7 +274,7 @@ fn a_certificate_of_days_is_late_with_a_quarter_of_its_life() {
 
 #[test]
 fn what_is_due_is_said_while_nothing_is_renewed() {
-    let mut c = Case::rest();
+    let mut c = Case::steady();
     c.certs.actions = vec![CertAction::PromoteNext];
     assert_eq!(c.get(condition::CERTIFICATES_READY).1, reason::READY);
     c.plan.waiting = Some(Waiting {
@@ -339,7 +339,7 @@ fn a_refused_policy_says_why_and_so_do_the_others() {
         ]
     );
     assert_eq!(of(3)[0], (Some(false), reason::INVALID));
-    let mut c = Case::rest();
+    let mut c = Case::steady();
     c.policy = state;
     let (status, _, message) = c.get(condition::POLICY_SYNCED);
     assert_eq!(status, Some(false));

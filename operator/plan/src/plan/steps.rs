@@ -286,7 +286,7 @@ fn delete_volume(v: &View<'_>, set: &StatefulSetFacts) -> Option<Next> {
 /// the pod is gone, then makes both anew.
 fn renew_volume(v: &View<'_>, set: &StatefulSetFacts) -> Option<Next> {
     let wanted = v.o.wanted.replicas.min(set.replicas);
-    let n = (0..wanted).find(|n| v.rests(*n))?;
+    let n = (0..wanted).find(|n| v.has_retired_volume(*n))?;
     let (old, pod) = (v.volumes.get(&n)?, v.pods.get(&n)?);
     if old.terminating {
         return Some(restart_pod(v, pod));

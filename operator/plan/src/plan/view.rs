@@ -78,7 +78,7 @@ impl<'a> View<'a> {
 
     /// Its pod runs on the volume of a member that was removed: it will never be let in again. A
     /// volume that was made after that member joined is a new one, which is about to join.
-    pub(super) fn rests(&self, ordinal: u32) -> bool {
+    pub(super) fn has_retired_volume(&self, ordinal: u32) -> bool {
         let (Some(m), Some(x)) = (self.member(ordinal), self.volumes.get(&ordinal)) else {
             return false;
         };
@@ -160,12 +160,12 @@ impl<'a> View<'a> {
         up * 2 > g.voters.len()
     }
 
-    /// Pods with an ordinal below `replicas` that are not ready, but for one. Not those that
-    /// [rest](Self::rests): they never will be, and nothing depends on them.
+    /// Pods with an ordinal below `replicas` that are not ready, but for one. Not those on a
+    /// removed member's volume: they never will be, and nothing depends on them.
     pub(super) fn not_ready(&self, but: Option<u32>) -> Option<String> {
         let replicas = self.set().map_or(0, |s| s.replicas);
         let bad: Vec<String> = (0..replicas)
-            .filter(|n| Some(*n) != but && !self.is_ready(*n) && !self.rests(*n))
+            .filter(|n| Some(*n) != but && !self.is_ready(*n) && !self.has_retired_volume(*n))
             .map(|n| self.describe(n))
             .collect();
         (!bad.is_empty()).then(|| bad.join("; "))
@@ -319,7 +319,7 @@ impl<'a> View<'a> {
         let replicas = self.set().map_or(0, |s| s.replicas);
         let kept = self.o.wanted.on_scale_down == OnScaleDown::Retain;
         let wanted = self.o.wanted.replicas.min(replicas);
-        for n in (0..wanted).filter(|n| kept && self.rests(*n)) {
+        for n in (0..wanted).filter(|n| kept && self.has_retired_volume(*n)) {
             let (name, volume) = (self.name(n), self.o.names.volume(n));
             all.push(Trouble {
                 reason: reason::VOLUME_IN_THE_WAY,

@@ -1,7 +1,7 @@
 //! One Deliver stream per control-plane node, for ever.
 use super::{
     LeasedWork,
-    desk::{Desk, Link},
+    table::{LeaseTable, Link},
 };
 use crate::{backoff::Backoff, members::Members};
 use sealane_types::NodeId;
@@ -25,7 +25,7 @@ const REDUNDANT: Duration = Duration::from_secs(10);
 pub(super) struct Supervisor {
     pub(super) relay: String,
     pub(super) members: Members,
-    pub(super) desk: Arc<Desk>,
+    pub(super) table: Arc<LeaseTable>,
     pub(super) credits: u32,
     pub(super) leases: mpsc::Sender<LeasedWork>,
 }
@@ -105,7 +105,7 @@ impl Supervisor {
         };
         self.members.learn(&hello);
         let node = NodeId(hello.node_id);
-        let Some(generation) = self.desk.join(Link {
+        let Some(generation) = self.table.join(Link {
             node,
             generation: 0,
             frames,
@@ -119,11 +119,11 @@ impl Supervisor {
             return Ok(false);
         };
         let _left = Joined {
-            desk: &self.desk,
+            table: &self.table,
             node,
             generation,
         };
-        self.desk.grant(node, generation);
+        self.table.grant(node, generation);
         backoff.reset();
         tracing::info!(%address, %node, "delivery stream open");
         loop {
@@ -132,7 +132,7 @@ impl Supervisor {
                     Frame::Hello(_) => {}
                     Frame::Lease(lease) => {
                         let arrived = Instant::now();
-                        let since = self.desk.leased(&lease, node, generation, arrived);
+                        let since = self.table.leased(&lease, node, generation, arrived);
                         if let Some(received) = since
                             && self
                                 .leases
@@ -143,8 +143,8 @@ impl Supervisor {
                             return Ok(true);
                         }
                     }
-                    Frame::Ack(ack) => self.desk.acknowledged(&ack),
-                    Frame::Renewed(ack) => self.desk.renewed(&ack),
+                    Frame::Ack(ack) => self.table.acknowledged(&ack),
+                    Frame::Renewed(ack) => self.table.renewed(&ack),
                 },
                 Ok(Some(_)) => {}
                 Ok(None) => {
@@ -162,13 +162,13 @@ impl Supervisor {
 
 /// A stream's end is noted, whatever ends it.
 struct Joined<'a> {
-    desk: &'a Desk,
+    table: &'a LeaseTable,
     node: NodeId,
     generation: u64,
 }
 
 impl Drop for Joined<'_> {
     fn drop(&mut self) {
-        self.desk.leave(self.node, self.generation);
+        self.table.leave(self.node, self.generation);
     }
 }

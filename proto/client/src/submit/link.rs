@@ -1,5 +1,5 @@
 //! One Submit stream per control-plane node, for ever.
-use super::Desk;
+use super::Submitter;
 use crate::{backoff::Backoff, leaders::Link, members::Members};
 use sealane_types::NodeId;
 use sealane_wire::v1::{self, queue_client::QueueClient, submit_reply, submit_request};
@@ -28,16 +28,16 @@ const REDUNDANT: Duration = Duration::from_secs(10);
 pub(super) struct Supervisor {
     relay: String,
     members: Members,
-    desk: Arc<Desk>,
+    submitter: Arc<Submitter>,
     generations: Arc<AtomicU64>,
 }
 
 impl Supervisor {
-    pub(super) fn new(relay: String, members: Members, desk: Arc<Desk>) -> Self {
+    pub(super) fn new(relay: String, members: Members, submitter: Arc<Submitter>) -> Self {
         Self {
             relay,
             members,
-            desk,
+            submitter,
             generations: Arc::default(),
         }
     }
@@ -54,7 +54,7 @@ impl Supervisor {
                         relay: self.relay.clone(),
                         address: address.clone(),
                         members: self.members.clone(),
-                        desk: self.desk.clone(),
+                        submitter: self.submitter.clone(),
                         generations: self.generations.clone(),
                     };
                     links.spawn(link.run());
@@ -76,7 +76,7 @@ struct Runner {
     relay: String,
     address: String,
     members: Members,
-    desk: Arc<Desk>,
+    submitter: Arc<Submitter>,
     generations: Arc<AtomicU64>,
 }
 
@@ -102,11 +102,11 @@ impl Runner {
 
     /// What the node's clock shows, sent after `asked`, and what the cluster lacks.
     fn shows(&self, hello: &v1::ServerHello, asked: u64) {
-        let clock = &self.desk.clock;
+        let clock = &self.submitter.clock;
         if hello.now_ms > 0 {
             clock.heard(hello.node_id, hello.now_ms, (asked, clock.steady_ms()));
         }
-        self.desk.note_shortage(&hello.shortage);
+        self.submitter.note_shortage(&hello.shortage);
     }
 
     async fn converse(&self, backoff: &mut Backoff) -> anyhow::Result<End> {
@@ -119,7 +119,7 @@ impl Runner {
         frames
             .send(v1::SubmitRequest { frame: Some(hello) })
             .await?;
-        let asked = self.desk.clock.steady_ms();
+        let asked = self.submitter.clock.steady_ms();
         let opening = async {
             let mut replies = client
                 .submit(ReceiverStream::new(queued))
@@ -143,11 +143,11 @@ impl Runner {
             frames,
             broken: CancellationToken::new(),
         };
-        if !self.desk.leaders.join(&link) {
+        if !self.submitter.leaders.join(&link) {
             return Ok(End::Redundant);
         }
         let _left = Joined {
-            desk: &self.desk,
+            submitter: &self.submitter,
             link: &link,
         };
         backoff.reset();
@@ -157,10 +157,12 @@ impl Runner {
                 Ok(Some(v1::SubmitReply { frame: Some(frame) })) => match frame {
                     Frame::Hello(hello) => {
                         self.members.learn(&hello);
-                        self.shows(&hello, self.desk.clock.steady_ms());
+                        self.shows(&hello, self.submitter.clock.steady_ms());
                     }
-                    Frame::Leading(leading) => self.desk.leaders.claim(&link, &leading),
-                    Frame::Outcome(outcome) => self.desk.answers.deliver(link.generation, outcome),
+                    Frame::Leading(leading) => self.submitter.leaders.claim(&link, &leading),
+                    Frame::Outcome(outcome) => {
+                        self.submitter.answers.deliver(link.generation, outcome)
+                    }
                 },
                 Ok(Some(_)) => {}
                 Ok(None) => {
@@ -178,13 +180,13 @@ impl Runner {
 
 /// Claims end with the stream, whatever ends it.
 struct Joined<'a> {
-    desk: &'a Desk,
+    submitter: &'a Submitter,
     link: &'a Link,
 }
 
 impl Drop for Joined<'_> {
     fn drop(&mut self) {
-        self.desk.leaders.leave(self.link);
+        self.submitter.leaders.leave(self.link);
         self.link.broken.cancel();
     }
 }

@@ -10,7 +10,7 @@
 //! An Enqueue's "durable" counts only while no Abort was sent, since an Abort removes a message
 //! that never was leased. Answers do not say what they answer; so, once aborting, "durable" counts
 //! if every frame that this stream owes an answer to has said so.
-use super::{Desk, lookup::Registration};
+use super::{Submitter, lookup::Registration};
 use crate::{
     backoff::Backoff,
     leaders::{Link, View},
@@ -117,12 +117,12 @@ pub enum SubmitError {
 }
 
 pub(super) async fn submit(
-    desk: &Desk,
+    submitter: &Submitter,
     submission: Submission,
     deadline: Instant,
 ) -> Result<Durable, SubmitError> {
     let uploaded = matches!(submission.content, Content::Uploaded { .. });
-    let mut settlement = Settlement::new(desk, submission.id, uploaded);
+    let mut settlement = Settlement::new(submitter, submission.id, uploaded);
     let abort_at = deadline.checked_sub(ABORT_WINDOW).unwrap_or(deadline);
     match settlement.enqueue(submission, abort_at).await {
         Some(outcome) => outcome,
@@ -132,8 +132,8 @@ pub(super) async fn submit(
 
 /// Withdraws a message of unknown outcome, of which nothing was said, once its shard has a leader
 /// again. If somebody began to deliver it, it stays.
-pub(super) async fn withdraw(desk: Arc<Desk>, id: MessageId) {
-    let mut settlement = Settlement::new(&desk, id, false);
+pub(super) async fn withdraw(submitter: Arc<Submitter>, id: MessageId) {
+    let mut settlement = Settlement::new(&submitter, id, false);
     let settled = settlement.abort(Instant::now() + WITHDRAWING).await;
     tracing::debug!(message.id = %id, ?settled, "an outcome that was unknown");
 }
@@ -162,12 +162,12 @@ enum Wake {
 }
 
 impl<'a> Settlement<'a> {
-    fn new(desk: &'a Desk, id: MessageId, uploaded: bool) -> Self {
+    fn new(submitter: &'a Submitter, id: MessageId, uploaded: bool) -> Self {
         Self {
             id,
             uploaded,
-            views: desk.leaders.subscribe(),
-            registration: desk.answers.register(id, 0),
+            views: submitter.leaders.subscribe(),
+            registration: submitter.answers.register(id, 0),
             unsettled: 0,
             owed: Vec::new(),
             since: Instant::now(),

@@ -1,5 +1,5 @@
 //! Bodies above 1 MiB, piece by piece.
-use super::{Desk, settle::send};
+use super::{Submitter, settle::send};
 use crate::{backoff::Backoff, leaders::Link};
 use bytes::Bytes;
 use sealane_types::{CHUNK_SIZE, MessageId, NodeId, TraceContext};
@@ -37,7 +37,7 @@ pub enum UploadError {
 /// here never was, and never will be, accepted.
 #[derive(Debug)]
 pub struct Upload {
-    desk: Arc<Desk>,
+    submitter: Arc<Submitter>,
     id: MessageId,
     trace: TraceContext,
     next: u32,
@@ -47,9 +47,9 @@ pub struct Upload {
 }
 
 impl Upload {
-    pub(super) fn new(desk: Arc<Desk>, id: MessageId, trace: TraceContext) -> Self {
+    pub(super) fn new(submitter: Arc<Submitter>, id: MessageId, trace: TraceContext) -> Self {
         Self {
-            desk,
+            submitter,
             id,
             trace,
             next: 0,
@@ -84,9 +84,9 @@ impl Upload {
         self.next = seq
             .checked_add(1)
             .ok_or_else(|| UploadError::Rejected("too many pieces".into()))?;
-        let (desk, id, trace) = (self.desk.clone(), self.id, self.trace.clone());
+        let (submitter, id, trace) = (self.submitter.clone(), self.id, self.trace.clone());
         self.pieces.spawn(async move {
-            let stored = store(&desk, id, seq, data, trace, deadline).await;
+            let stored = store(&submitter, id, seq, data, trace, deadline).await;
             drop(paid);
             stored
         });
@@ -131,7 +131,7 @@ impl Drop for Upload {
         if self.finished || self.next == 0 {
             return;
         }
-        if let Some(leader) = self.desk.leaders.view().leaders.get(&self.id.shard()) {
+        if let Some(leader) = self.submitter.leaders.view().leaders.get(&self.id.shard()) {
             let frame = Frame::Abort(v1::Abort {
                 id: Bytes::copy_from_slice(self.id.as_bytes()),
             });
@@ -143,15 +143,15 @@ impl Drop for Upload {
 
 /// Sends one piece until it is durable: idempotent by id and number.
 async fn store(
-    desk: &Desk,
+    submitter: &Submitter,
     id: MessageId,
     seq: u32,
     data: Bytes,
     trace: TraceContext,
     deadline: Instant,
 ) -> Result<(), UploadError> {
-    let mut views = desk.leaders.subscribe();
-    let mut registration = desk.answers.register(id, seq);
+    let mut views = submitter.leaders.subscribe();
+    let mut registration = submitter.answers.register(id, seq);
     let mut backoff = Backoff::resend();
     let mut clean = true;
     let mut reason = "no leader".to_owned();

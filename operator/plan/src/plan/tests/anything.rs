@@ -2,7 +2,7 @@
 //! never done.
 use super::{
     super::{Plan, Step, plan},
-    rules::rest,
+    rules::steady,
 };
 use crate::{
     Names,
@@ -150,7 +150,7 @@ fn observed() -> impl Strategy<Value = Observed> {
 /// A cluster that is well, in the middle of each kind of work.
 fn at_work(what: u32) -> Observed {
     let nodes = if (3..6).contains(&what) { 5 } else { 3 };
-    let mut o = rest(nodes);
+    let mut o = steady(nodes);
     let members = &mut o.cluster.as_mut().unwrap().members;
     let set = o.stateful_set.as_mut().unwrap();
     match what {

@@ -10,7 +10,7 @@ use crate::{
 use sealane_crd::{OnScaleDown, reason};
 
 /// At rest: everything is as it is to be.
-pub(super) fn rest(nodes: u32) -> Observed {
+pub(super) fn steady(nodes: u32) -> Observed {
     let ids: Vec<u64> = (1..=u64::from(nodes)).collect();
     let voters: Vec<u64> = ids.iter().copied().take(3).collect();
     Observed {
@@ -142,7 +142,7 @@ fn restarts_ill(n: u32) -> Step {
 
 #[test]
 fn at_rest_nothing_is_done() {
-    let p = plan(&rest(3));
+    let p = plan(&steady(3));
     assert_eq!((p.step, p.waiting, p.troubles), (None, None, vec![]));
     assert_eq!(
         (p.quorum, p.control_replicas, p.ordinals),
@@ -153,7 +153,7 @@ fn at_rest_nothing_is_done() {
 
 #[test]
 fn copies_that_move_by_themselves_are_watched() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.cluster.as_mut().unwrap().settled = false;
     let p = waits(&o, "copies are moving");
     assert_eq!(p.waiting.unwrap().reason, reason::STEPPING);
@@ -161,7 +161,7 @@ fn copies_that_move_by_themselves_are_watched() {
 
 #[test]
 fn paused_means_that_nothing_is_done() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.wanted.replicas = 5;
     o.wanted.paused = true;
     let p = waits(&o, "spec.paused");
@@ -170,7 +170,7 @@ fn paused_means_that_nothing_is_done() {
 
 #[test]
 fn the_control_plane_is_made_over_volumes_that_were_kept() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.stateful_set = None;
     o.pods.clear();
     o.cluster = None;
@@ -185,17 +185,17 @@ fn the_control_plane_is_made_over_volumes_that_were_kept() {
 
 #[test]
 fn nothing_is_done_on_a_status_that_is_behind_or_while_pods_come_and_go() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.wanted.replicas = 5;
     set(&mut o).generation = 3;
     waits(&o, "has not looked at the StatefulSet");
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.pods[1].terminating = true;
     waits(&o, "mail-control-1 is ending");
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.pods.remove(2);
     waits(&o, "mail-control-2 is being made");
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.pods.push(pod(3));
     waits(&o, "mail-control-3 is about to be stopped");
 }
@@ -203,13 +203,13 @@ fn nothing_is_done_on_a_status_that_is_behind_or_while_pods_come_and_go() {
 /// A quota forbids it, say.
 #[test]
 fn a_pod_that_does_not_come_is_not_waited_for_once_it_is_not_wanted() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     set(&mut o).replicas = 4;
     assert_eq!(step(&o), Step::LowerReplicas { replicas: 3 });
     o.cluster = None;
     waits(&o, "mail-control-3 is being made");
     // One that joined and is away for a moment has copies.
-    let mut o = rest(5);
+    let mut o = steady(5);
     o.wanted.replicas = 3;
     o.pods.pop();
     assert!(matches!(step(&o), Step::RemoveMember { name } if name == "mail-control-4"));
@@ -219,7 +219,7 @@ fn a_pod_that_does_not_come_is_not_waited_for_once_it_is_not_wanted() {
 
 #[test]
 fn an_old_template_is_replaced_one_by_one_and_who_leads_most_goes_last() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     set(&mut o).update_revision = Some("r2".to_owned());
     for (n, leads) in [(0, 4), (1, 5), (2, 1)] {
         member(&mut o, n).leads = leads;
@@ -234,13 +234,13 @@ fn an_old_template_is_replaced_one_by_one_and_who_leads_most_goes_last() {
 
 #[test]
 fn no_restart_while_another_one_is_not_ready_or_copies_move() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     set(&mut o).update_revision = Some("r2".to_owned());
     o.pods[0].ready = false;
     o.pods[0].revision = Some("r2".to_owned());
     let p = waits(&o, "mail-control-0 is not ready");
     assert!(matches!(p.quorum, Quorum::Reduced(_)));
-    let mut o = rest(3);
+    let mut o = steady(3);
     set(&mut o).update_revision = Some("r2".to_owned());
     o.cluster.as_mut().unwrap().settled = false;
     waits(&o, "copies are moving");
@@ -251,7 +251,7 @@ fn no_restart_while_another_one_is_not_ready_or_copies_move() {
 
 #[test]
 fn what_does_not_run_with_an_old_template_is_restarted_in_any_case() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     set(&mut o).update_revision = Some("r2".to_owned());
     o.pods[1].ready = false;
     o.pods[1].running = false;
@@ -264,7 +264,7 @@ fn what_does_not_run_with_an_old_template_is_restarted_in_any_case() {
 
 #[test]
 fn one_that_runs_and_is_not_ready_is_restarted_when_all_others_are() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     set(&mut o).update_revision = Some("r2".to_owned());
     o.pods[1].ready = false;
     assert_eq!(step(&o), restarts_ill(1));
@@ -275,7 +275,7 @@ fn one_that_runs_and_is_not_ready_is_restarted_when_all_others_are() {
 
 #[test]
 fn a_single_copy_is_restarted_because_the_spec_says_that_there_is_one() {
-    let mut o = rest(1);
+    let mut o = steady(1);
     o.wanted.copies = 1;
     set(&mut o).update_revision = Some("r2".to_owned());
     assert_eq!(step(&o), restarts(0));
@@ -285,7 +285,7 @@ fn a_single_copy_is_restarted_because_the_spec_says_that_there_is_one() {
 
 #[test]
 fn a_volume_that_somebody_deleted_is_said_and_the_only_copy_is_kept() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.volumes[1].terminating = true;
     let p = plan(&o);
     assert_eq!((p.step, p.waiting), (None, None));
@@ -293,7 +293,7 @@ fn a_volume_that_somebody_deleted_is_said_and_the_only_copy_is_kept() {
     set(&mut o).update_revision = Some("r2".to_owned());
     assert_eq!(step(&o), restarts(1), "others have copies: it is made anew");
 
-    let mut o = rest(1);
+    let mut o = steady(1);
     o.wanted.copies = 1;
     set(&mut o).update_revision = Some("r2".to_owned());
     o.volumes[0].terminating = true;
@@ -308,7 +308,7 @@ fn a_volume_that_somebody_deleted_is_said_and_the_only_copy_is_kept() {
 
 #[test]
 fn growing_is_one_pod_then_one_member() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.wanted.replicas = 5;
     let p = plan(&o);
     assert_eq!(p.step, Some(Step::RaiseReplicas { replicas: 4 }));
@@ -342,7 +342,7 @@ fn growing_is_one_pod_then_one_member() {
 
 #[test]
 fn shrinking_is_member_then_pod_then_volume() {
-    let mut o = rest(5);
+    let mut o = steady(5);
     o.wanted.replicas = 3;
     let remove = Step::RemoveMember {
         name: "mail-control-4".to_owned(),
@@ -368,7 +368,7 @@ fn shrinking_is_member_then_pod_then_volume() {
 
 #[test]
 fn a_removal_is_taken_back() {
-    let mut o = rest(5);
+    let mut o = steady(5);
     member(&mut o, 4).state = MemberState::Leaving;
     let add = Step::AddMember {
         name: "mail-control-4".to_owned(),
@@ -378,7 +378,7 @@ fn a_removal_is_taken_back() {
 
 #[test]
 fn a_removal_that_cannot_be_taken_back_is_finished_and_the_node_made_anew() {
-    let mut o = rest(5);
+    let mut o = steady(5);
     member(&mut o, 4).state = MemberState::Removed;
     o.pods[4].ready = false;
     assert!(matches!(step(&o), Step::DeleteVolume { name, .. } if name == "data-mail-control-4"));
@@ -394,7 +394,7 @@ fn a_pod_of_a_removed_member_below_others_is_not_waited_for() {
     let remove = Step::RemoveMember {
         name: "mail-control-5".to_owned(),
     };
-    let mut o = rest(6);
+    let mut o = steady(6);
     o.wanted.replicas = 3;
     member(&mut o, 4).state = MemberState::Removed;
     o.pods[4].ready = false;
@@ -414,7 +414,7 @@ fn a_pod_of_a_removed_member_below_others_is_not_waited_for() {
 
 #[test]
 fn a_wanted_pod_on_the_volume_of_a_removed_member_gets_a_new_one_below_others_too() {
-    let mut o = rest(5);
+    let mut o = steady(5);
     member(&mut o, 3).state = MemberState::Removed;
     o.pods[3].ready = false;
     let delete = Step::DeleteVolume {
@@ -438,7 +438,7 @@ fn a_wanted_pod_on_the_volume_of_a_removed_member_gets_a_new_one_below_others_to
 
 #[test]
 fn an_unwanted_spare_goes_before_it_is_ready() {
-    let mut o = rest(4);
+    let mut o = steady(4);
     o.wanted.replicas = 3;
     member(&mut o, 1).state = MemberState::Spare;
     member(&mut o, 3).state = MemberState::Spare;
@@ -453,7 +453,7 @@ fn an_unwanted_spare_goes_before_it_is_ready() {
 
 #[test]
 fn the_volume_of_a_removed_member_is_in_the_way() {
-    let mut o = rest(4);
+    let mut o = steady(4);
     o.wanted.replicas = 5;
     let mut gone = member(&mut o, 0).clone();
     gone.id = 40;
@@ -472,7 +472,7 @@ fn the_volume_of_a_removed_member_is_in_the_way() {
 
 #[test]
 fn too_few_would_be_left() {
-    let mut o = rest(4);
+    let mut o = steady(4);
     o.wanted.replicas = 3;
     member(&mut o, 0).state = MemberState::Spare;
     o.pods[0].ready = false;
@@ -492,7 +492,7 @@ fn too_few_would_be_left() {
 
 #[test]
 fn a_stateful_set_that_somebody_made_smaller_gets_its_pods_back() {
-    let mut o = rest(5);
+    let mut o = steady(5);
     o.pods.truncate(3);
     set(&mut o).replicas = 3;
     assert_eq!(step(&o), Step::RaiseReplicas { replicas: 5 });
@@ -500,13 +500,13 @@ fn a_stateful_set_that_somebody_made_smaller_gets_its_pods_back() {
 
 #[test]
 fn a_control_plane_that_somebody_stopped_is_started_again() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     set(&mut o).replicas = 0;
     o.pods.clear();
     o.cluster = None;
     assert_eq!(step(&o), Step::RaiseReplicas { replicas: 3 });
     // Only a pause in the conversation: nothing is known, so nothing is done.
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.wanted.replicas = 5;
     o.cluster = None;
     waits(&o, "no control-plane node answers");
@@ -514,7 +514,7 @@ fn a_control_plane_that_somebody_stopped_is_started_again() {
 
 #[test]
 fn another_cluster_is_left_alone() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.wanted.replicas = 5;
     o.cluster_id = Some("other".to_owned());
     let p = waits(&o, "status.clusterId is other");
@@ -534,7 +534,7 @@ fn volumes_of_a_cluster_with_other_numbers_are_said() {
             "spec.controlPlane.copies is 1, but the cluster on these volumes was founded with 3",
         ),
     ] {
-        let mut o = rest(3);
+        let mut o = steady(3);
         change(&mut o.wanted);
         let p = plan(&o);
         assert_eq!(p.troubles[0].reason, reason::INVALID);
@@ -544,7 +544,7 @@ fn volumes_of_a_cluster_with_other_numbers_are_said() {
 
 #[test]
 fn a_pod_whose_image_is_nowhere_needs_a_person() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.pods[1].ready = false;
     o.pods[1].trouble = Some("CrashLoopBackOff: back-off 40s".to_owned());
     assert_eq!(plan(&o).troubles, vec![]);
@@ -560,7 +560,7 @@ fn a_pod_whose_image_is_nowhere_needs_a_person() {
 
 #[test]
 fn a_pod_that_kubernetes_does_not_make_needs_a_person() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.pods.pop();
     set(&mut o).trouble = Some("exceeded quota".to_owned());
     let p = waits(&o, "mail-control-2 is being made");
@@ -570,7 +570,7 @@ fn a_pod_that_kubernetes_does_not_make_needs_a_person() {
 
 #[test]
 fn a_refused_spec_halts_everything_and_is_what_is_said_first() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.wanted.replicas = 5;
     o.wanted.storage = "20Gi".to_owned();
     o.pods[1].stuck = true;
@@ -584,7 +584,7 @@ fn a_refused_spec_halts_everything_and_is_what_is_said_first() {
 
 #[test]
 fn a_member_that_is_no_pod_of_ours_is_said() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     let mut m = member(&mut o, 0).clone();
     m.id = 77;
     m.name = "control-plane-9".to_owned();
@@ -598,7 +598,7 @@ fn a_member_that_is_no_pod_of_ours_is_said() {
 
 #[test]
 fn larger_volumes_are_asked_for_at_once_and_the_stateful_set_is_made_again_in_the_end() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.wanted.storage = "20Gi".to_owned();
     o.cluster = None;
     o.pods[0].ready = false;
@@ -609,7 +609,7 @@ fn larger_volumes_are_asked_for_at_once_and_the_stateful_set_is_made_again_in_th
         ("data-mail-control-2", "20Gi")
     );
     assert_eq!(p.storage, "10Gi", "a volume template cannot be changed");
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.wanted.storage = "20Gi".to_owned();
     assert_eq!(plan(&o).step, None, "first the volumes");
     for v in &mut o.volumes {
@@ -623,7 +623,7 @@ fn larger_volumes_are_asked_for_at_once_and_the_stateful_set_is_made_again_in_th
 
 #[test]
 fn smaller_volumes_are_no_change() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.wanted.storage = "5Gi".to_owned();
     let p = plan(&o);
     assert_eq!((p.step, p.waiting, p.grow), (None, None, vec![]));
@@ -632,13 +632,13 @@ fn smaller_volumes_are_no_change() {
 
 #[test]
 fn nothing_is_settled_while_the_api_server_refuses_something() {
-    let mut p = plan(&rest(3));
+    let mut p = plan(&steady(3));
     assert_eq!((&p.step, &p.waiting), (&None, &None));
     p.refused("no".to_owned());
     assert_eq!(p.troubles[0].reason, reason::INVALID);
     assert_eq!(p.waiting.unwrap().message, "no");
 
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.wanted.replicas = 5;
     let mut p = plan(&o);
     p.refused("no".to_owned());
@@ -648,7 +648,7 @@ fn nothing_is_settled_while_the_api_server_refuses_something() {
 
 #[test]
 fn relays_are_upgraded_after_the_control_plane() {
-    let mut o = rest(3);
+    let mut o = steady(3);
     o.wanted.image = "v2".to_owned();
     assert_eq!(
         plan(&o).relay_image,
@@ -685,7 +685,7 @@ fn states_are_read_as_the_control_plane_says_them() {
 
 #[test]
 fn a_template_that_this_pass_changed_is_not_settled() {
-    let o = rest(3);
+    let o = steady(3);
     let before = o.stateful_set.as_ref();
     let mut same = plan(&o);
     same.after_applying(before, before);

@@ -76,7 +76,7 @@ fn read(algorithm: u8, public: &[&[u8]], mut secret: &[u8]) -> Option<Secret> {
                 mpi(&mut secret)?,
                 mpi(&mut secret)?,
             ];
-            let rest = |prime: &[u8]| {
+            let crt_exponent = |prime: &[u8]| {
                 let prime = BigUint::from_bytes_be(prime);
                 let one = BigUint::from(1u8);
                 let less = (prime > one).then(|| prime - one)?;
@@ -90,8 +90,8 @@ fn read(algorithm: u8, public: &[&[u8]], mut secret: &[u8]) -> Option<Secret> {
                 d,
                 q,
                 p,
-                &rest(q)?,
-                &rest(p)?,
+                &crt_exponent(q)?,
+                &crt_exponent(p)?,
                 inverse,
             ];
             let numbers: Vec<_> = numbers.into_iter().flat_map(ber::encode_number).collect();

@@ -13,29 +13,29 @@ const SILENT: &str = "silent.example";
 const TEXT: &str = "I agree to all of it.";
 
 /// A folder with the keys of everybody. Their programs run there.
-struct Desk(tempfile::TempDir);
+struct KeyFolder(tempfile::TempDir);
 
-impl Desk {
+impl KeyFolder {
     fn new() -> Result<Self> {
-        let desk = Self(tempfile::tempdir()?);
-        desk.run("openssl req -x509 -newkey rsa:2048 -nodes -keyout root.key -out root.pem -days 9 -subj /CN=Issuer")?;
+        let folder = Self(tempfile::tempdir()?);
+        folder.run("openssl req -x509 -newkey rsa:2048 -nodes -keyout root.key -out root.pem -days 9 -subj /CN=Issuer")?;
         for name in ["ann", "ben", "cid"] {
-            desk.run(&format!(
+            folder.run(&format!(
                 "openssl req -x509 -CA root.pem -CAkey root.key -newkey rsa:2048 -nodes -keyout {name}.key -out {name}.crt \
                  -days 9 -subj /CN={name} -addext subjectAltName=email:{name}@{PEOPLE} -addext basicConstraints=CA:FALSE"
             ))?;
             let both = [
-                desk.read(&format!("{name}.key"))?,
-                desk.read(&format!("{name}.crt"))?,
+                folder.read(&format!("{name}.key"))?,
+                folder.read(&format!("{name}.crt"))?,
             ];
-            desk.write(&format!("{name}.pem"), &both.concat())?;
+            folder.write(&format!("{name}.pem"), &both.concat())?;
         }
-        desk.gpg(&format!(
+        folder.gpg(&format!(
             "--quick-generate-key dora@{PEOPLE} ed25519 sign 0"
         ))?;
-        let keys = desk.gpg("--armor --export")?;
-        desk.write("dora.asc", &keys)?;
-        Ok(desk)
+        let keys = folder.gpg("--armor --export")?;
+        folder.write("dora.asc", &keys)?;
+        Ok(folder)
     }
 
     fn path(&self, file: &str) -> PathBuf {
@@ -133,7 +133,7 @@ impl Desk {
     }
 }
 
-impl Drop for Desk {
+impl Drop for KeyFolder {
     fn drop(&mut self) {
         let _ = self.command("gpgconf --kill all").output();
     }
@@ -171,9 +171,9 @@ async fn send(cluster: &Cluster, from: &str, to: &str, mail: &str) -> Result<()>
     Ok(())
 }
 
-async fn policy(cluster: &Cluster, desk: &Desk) -> Result<()> {
+async fn policy(cluster: &Cluster, folder: &KeyFolder) -> Result<()> {
     let indented = |file: &str| -> Result<String> {
-        Ok(String::from_utf8(desk.read(file)?)?.replace('\n', "\n    "))
+        Ok(String::from_utf8(folder.read(file)?)?.replace('\n', "\n    "))
     };
     let sink = cluster.sink.address();
     let text = format!(
@@ -185,8 +185,8 @@ async fn policy(cluster: &Cluster, desk: &Desk) -> Result<()> {
         sink.ip(),
         sink.port(),
     );
-    desk.write("policy.yaml", text.as_bytes())?;
-    let file = desk.path("policy.yaml");
+    folder.write("policy.yaml", text.as_bytes())?;
+    let file = folder.path("policy.yaml");
     let apply = ["policy", "apply", "--wait", "-f", &file.to_string_lossy()];
     cluster.admin_json(&apply).await.map(drop)
 }
@@ -222,14 +222,14 @@ async fn take_back(cluster: &Cluster, from: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certm1_people_accept_refuse_or_say_nothing_and_each_end_has_its_evidence() -> Result<()> {
-    let desk = Desk::new()?;
+    let folder = KeyFolder::new()?;
     let cluster = Cluster::builder()
         .control_planes(1)
         .relays(1)
         .delays("[1s]")
         .start()
         .await?;
-    policy(&cluster, &desk).await?;
+    policy(&cluster, &folder).await?;
     let alice = format!("alice@{SERVED}");
     let names = ["ann", "ben", "cid", "dora"].map(|name| format!("{name}@{PEOPLE}"));
     let [ann, ben, cid, dora] = &names;
@@ -254,8 +254,8 @@ async fn certm1_people_accept_refuse_or_say_nothing_and_each_end_has_its_evidenc
             !offer.contains(TEXT),
             "it can be read before it is accepted"
         );
-        desk.write(&format!("{name}.eml"), offer.as_bytes())?;
-        let signed = desk.sealane(&cluster, &format!("{verb} {name}.eml --key {name}.pem"))?;
+        folder.write(&format!("{name}.eml"), offer.as_bytes())?;
+        let signed = folder.sealane(&cluster, &format!("{verb} {name}.eml --key {name}.pem"))?;
         ensure!(signed.status.success(), "{signed:?}");
         send(&cluster, to, &alice, &String::from_utf8(signed.stdout)?).await?;
     }
@@ -263,9 +263,9 @@ async fn certm1_people_accept_refuse_or_say_nothing_and_each_end_has_its_evidenc
         let offer = mail(&cluster, to, "\r\nCertified-Offer: ").await?;
         let name = to.split('@').next().unwrap_or_default();
         let signed = if to == cid {
-            desk.smime(name, &offer)?
+            folder.smime(name, &offer)?
         } else {
-            desk.openpgp(name, &offer)?
+            folder.openpgp(name, &offer)?
         };
         let answered = field(&offer, "Message-ID").context("Message-ID")?;
         let reply = format!(
@@ -276,7 +276,7 @@ async fn certm1_people_accept_refuse_or_say_nothing_and_each_end_has_its_evidenc
 
     for to in [ann, cid, dora] {
         let letter = mail(&cluster, to, TEXT).await?;
-        desk.write("letter.eml", letter.as_bytes())?;
+        folder.write("letter.eml", letter.as_bytes())?;
     }
     mail(
         &cluster,
@@ -303,7 +303,7 @@ async fn certm1_people_accept_refuse_or_say_nothing_and_each_end_has_its_evidenc
     ensure!(readers == [ann, cid, dora].map(Clone::clone), "{readers:?}");
 
     let keys = tools::run(cluster.layout.admin().args(["trace", "keys"]))?;
-    desk.write("KEYS", &keys.stdout)?;
+    folder.write("KEYS", &keys.stdout)?;
     let list = cluster.admin_json(&["certified", "list"]).await?;
     let deliveries = list["deliveries"].as_array().context("deliveries")?;
     let named = |d: &Value| Some((d["to"].as_str()?.to_owned(), d["tx"].as_str()?.to_owned()));
@@ -319,21 +319,21 @@ async fn certm1_people_accept_refuse_or_say_nothing_and_each_end_has_its_evidenc
         let mut evidence = cluster.layout.admin();
         evidence.args(["certified", "evidence", tx, "--to"]);
         let file = format!("{tx}.json");
-        tools::run(evidence.arg(desk.path(&file)))?;
+        tools::run(evidence.arg(folder.path(&file)))?;
         let verify = "verify -o json --keys KEYS --roots root.pem --openpgp-keys dora.asc --assurance person";
         let letter = if status == 0 {
             " --message letter.eml"
         } else {
             ""
         };
-        let verified = desk.sealane(&cluster, &format!("{verify}{letter} {file}"))?;
+        let verified = folder.sealane(&cluster, &format!("{verify}{letter} {file}"))?;
         let found: Value = serde_json::from_slice(&verified.stdout)?;
         ensure!(
             verified.status.code() == Some(status) && found["outcome"] == outcome,
             "{to}: {found}"
         );
         if status == 0 {
-            desk.stranger(to == dora, &file)?;
+            folder.stranger(to == dora, &file)?;
             ensure!(
                 found["assurance"] == "person" && found["messageMatches"] == true,
                 "{found}"
@@ -345,20 +345,20 @@ async fn certm1_people_accept_refuse_or_say_nothing_and_each_end_has_its_evidenc
                 .context("attachment")?;
             let attached = attached.split("\r\n\r\n--").next().unwrap_or_default();
             ensure!(
-                BASE64_MIME.decode(attached.as_bytes())? == desk.read(&file)?,
+                BASE64_MIME.decode(attached.as_bytes())? == folder.read(&file)?,
                 "{receipt}"
             );
         }
     }
     // Who accepted opens the message with the receipt, should it not come.
-    let opened = desk.sealane(&cluster, &format!("open ann.eml --proof {}.json", txs[ann]))?;
+    let opened = folder.sealane(&cluster, &format!("open ann.eml --proof {}.json", txs[ann]))?;
     ensure!(
         opened
             .stdout
             .ends_with(format!("\r\n\r\n{TEXT}\r\n").as_bytes()),
         "{opened:?}"
     );
-    let refused = desk.sealane(&cluster, &format!("open ben.eml --proof {}.json", txs[ben]))?;
+    let refused = folder.sealane(&cluster, &format!("open ben.eml --proof {}.json", txs[ben]))?;
     let said = String::from_utf8(refused.stderr)?;
     ensure!(
         refused.stdout.is_empty() && said.contains("refused"),

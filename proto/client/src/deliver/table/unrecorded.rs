@@ -1,6 +1,6 @@
 //! Outcomes that wait for their acknowledgement. If the relay is cut off now, their mail comes
 //! twice.
-use super::{Desk, Held, Key, Tables};
+use super::{Held, Key, LeaseTable, Tables};
 
 impl Held {
     pub(super) fn is_unrecorded(&self) -> bool {
@@ -8,7 +8,7 @@ impl Held {
     }
 }
 
-impl Desk {
+impl LeaseTable {
     pub(in crate::deliver) fn unacknowledged(&self) -> usize {
         let tables = self.lock();
         tables.held.values().filter(|h| h.is_unrecorded()).count()

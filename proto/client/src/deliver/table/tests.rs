@@ -9,9 +9,9 @@ const EPOCH: u64 = 5;
 
 type Sent = mpsc::Receiver<v1::DeliverRequest>;
 
-/// A desk with a stream to a node that has so many credits, the stream's generation, and what was
+/// A table with a stream to a node that has so many credits, the stream's generation, and what was
 /// sent over it.
-fn desk(credits: u32) -> (Desk, u64, Sent) {
+fn table(credits: u32) -> (LeaseTable, u64, Sent) {
     let dial = |_: &str| {
         let nobody = tonic::transport::Endpoint::from_static("http://127.0.0.1:1");
         Ok(nobody.connect_lazy())
@@ -20,7 +20,7 @@ fn desk(credits: u32) -> (Desk, u64, Sent) {
     let client = QueueClient::new(members.dial("nobody").unwrap());
     let stop = CancellationToken::new();
     let submit = SubmitClient::start("relay-1", members, &TaskTracker::new(), stop);
-    let desk = Desk::new(submit);
+    let table = LeaseTable::new(submit);
     let (frames, sent) = mpsc::channel(64);
     let link = Link {
         node: NODE,
@@ -33,9 +33,9 @@ fn desk(credits: u32) -> (Desk, u64, Sent) {
         said: Instant::now(),
         introduced: false,
     };
-    let generation = desk.join(link).unwrap();
-    desk.grant(NODE, generation);
-    (desk, generation, sent)
+    let generation = table.join(link).unwrap();
+    table.grant(NODE, generation);
+    (table, generation, sent)
 }
 
 fn id() -> Bytes {
@@ -71,48 +71,48 @@ fn credits(sent: &mut Sent) -> Vec<u32> {
 
 #[tokio::test(start_paused = true)]
 async fn credits_that_were_lost_on_the_way_come_back_when_they_are_counted() {
-    let (desk, generation, mut sent) = desk(7);
+    let (table, generation, mut sent) = table(7);
     assert_eq!(credits(&mut sent), [7]);
     // One lease came. The node may have spent the other credits on some that nobody here heard of.
     let now = Instant::now();
-    desk.leased(&lease(1), NODE, generation, now).unwrap();
-    desk.look_through();
+    table.leased(&lease(1), NODE, generation, now).unwrap();
+    table.look_through();
     assert!(credits(&mut sent).is_empty());
     tokio::time::advance(COUNT).await;
-    desk.look_through();
+    table.look_through();
     assert_eq!(credits(&mut sent), [0, 6]);
-    desk.look_through();
+    table.look_through();
     assert!(credits(&mut sent).is_empty());
     // Who takes no more leases gives no credits back either.
-    desk.pause();
+    table.pause();
     tokio::time::advance(COUNT).await;
-    desk.look_through();
+    table.look_through();
     assert_eq!(credits(&mut sent), [0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_lease_that_lasts_gives_its_credit_back_before_its_end_unless_too_many_do() {
-    let (desk, generation, mut sent) = desk(1);
+    let (table, generation, mut sent) = table(1);
     assert_eq!(credits(&mut sent), [1]);
     let most = u64::from(LASTING);
     for epoch in 0..=most {
         let lease = v1::Lease { epoch, ..lease(1) };
         let now = Instant::now();
-        desk.leased(&lease, NODE, generation, now).unwrap();
+        table.leased(&lease, NODE, generation, now).unwrap();
         for _ in 0..2 {
-            desk.renewed(&v1::RenewAck {
+            table.renewed(&v1::RenewAck {
                 id: id(),
                 epoch,
                 lease_ms: 600_000,
                 since_ms: 0,
             });
         }
-        desk.look_through();
+        table.look_through();
         let given = if epoch < most { vec![1] } else { vec![] };
         assert_eq!(credits(&mut sent), given, "lease {epoch}");
     }
     for (epoch, given) in [(0, vec![]), (most, vec![1])] {
-        desk.give_back(
+        table.give_back(
             vec![v1::LeaseRef {
                 id: id(),
                 epoch,
@@ -120,47 +120,47 @@ async fn a_lease_that_lasts_gives_its_credit_back_before_its_end_unless_too_many
             }],
             None,
         );
-        desk.look_through();
+        table.look_through();
         assert_eq!(credits(&mut sent), given, "end of lease {epoch}");
     }
     tokio::time::advance(COUNT).await;
-    desk.look_through();
+    table.look_through();
     assert_eq!(credits(&mut sent), [0, 1], "those that last do not count");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_outcome_that_comes_when_its_lease_was_given_up_is_told_and_earns_nothing() {
-    let (desk, generation, mut sent) = desk(2);
+    let (table, generation, mut sent) = table(2);
     let began = Instant::now();
-    desk.leased(&lease(1), NODE, generation, began).unwrap();
+    table.leased(&lease(1), NODE, generation, began).unwrap();
     let length = Duration::from_millis(lease(1).lease_ms);
     tokio::time::advance(length + GRACE + TICK).await;
-    desk.look_through();
+    table.look_through();
     // All of them are back.
     assert_eq!(credits(&mut sent).last(), Some(&2));
-    desk.report(v1::Report {
+    table.report(v1::Report {
         id: id(),
         epoch: EPOCH,
         recipients: vec![v1::RecipientReport::default()],
         ..Default::default()
     });
-    assert_eq!(desk.unacknowledged(), 1);
+    assert_eq!(table.unacknowledged(), 1);
     tokio::time::advance(UNTOLD + TICK).await;
-    desk.look_through();
-    assert_eq!(desk.unacknowledged(), 0);
+    table.look_through();
+    assert_eq!(table.unacknowledged(), 0);
     assert_eq!(credits(&mut sent), [0, 2]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_outcome_that_nobody_records_outlives_its_lease_by_an_hour_and_holds_no_credit() {
-    let (desk, generation, mut sent) = desk(2);
+    let (table, generation, mut sent) = table(2);
     assert_eq!(credits(&mut sent), [2]);
     for epoch in [EPOCH, EPOCH + 1] {
         let lease = v1::Lease { epoch, ..lease(1) };
         let now = Instant::now();
-        desk.leased(&lease, NODE, generation, now).unwrap();
+        table.leased(&lease, NODE, generation, now).unwrap();
     }
-    desk.report(v1::Report {
+    table.report(v1::Report {
         id: id(),
         epoch: EPOCH,
         recipients: vec![v1::RecipientReport::default()],
@@ -168,12 +168,12 @@ async fn an_outcome_that_nobody_records_outlives_its_lease_by_an_hour_and_holds_
     });
     let length = Duration::from_millis(lease(1).lease_ms);
     tokio::time::advance(length + GRACE + TICK).await;
-    desk.look_through();
-    assert_eq!(desk.unacknowledged(), 1);
+    table.look_through();
+    assert_eq!(table.unacknowledged(), 1);
     assert_eq!(credits(&mut sent), [0, 2]);
     tokio::time::advance(UNTOLD).await;
-    desk.look_through();
-    assert_eq!(desk.unacknowledged(), 0);
+    table.look_through();
+    assert_eq!(table.unacknowledged(), 0);
 }
 
 #[tokio::test]
@@ -184,15 +184,15 @@ async fn a_report_that_is_too_long_for_a_frame_goes_in_parts_one_after_the_other
             _ => None,
         })
     };
-    let (desk, generation, mut sent) = desk(1);
+    let (table, generation, mut sent) = table(1);
     let all = u32::try_from(RECIPIENTS).unwrap() + 1;
     let now = Instant::now();
-    desk.leased(&lease(all), NODE, generation, now).unwrap();
+    table.leased(&lease(all), NODE, generation, now).unwrap();
     let recipients = (0..all).map(|recipient| v1::RecipientReport {
         recipient,
         ..Default::default()
     });
-    desk.report(v1::Report {
+    table.report(v1::Report {
         id: id(),
         epoch: EPOCH,
         recipients: recipients.collect(),
@@ -204,16 +204,16 @@ async fn a_report_that_is_too_long_for_a_frame_goes_in_parts_one_after_the_other
         accepted: true,
     };
     assert_eq!(reported(&mut sent), [RECIPIENTS]);
-    desk.acknowledged(&ack);
+    table.acknowledged(&ack);
     assert_eq!(reported(&mut sent), [1]);
-    assert_eq!(desk.unacknowledged(), 1);
-    desk.acknowledged(&ack);
-    assert_eq!(desk.unacknowledged(), 0);
+    assert_eq!(table.unacknowledged(), 1);
+    table.acknowledged(&ack);
+    assert_eq!(table.unacknowledged(), 0);
 }
 
 #[tokio::test]
 async fn a_node_hears_which_addresses_we_have_before_it_has_credit_and_when_they_change() {
-    let (desk, generation, mut sent) = desk(8);
+    let (table, generation, mut sent) = table(8);
     let mut heard = move || match sent.try_recv().map(|r| r.frame) {
         Ok(Some(Frame::Hello(hello))) => hello.egress.unwrap().addresses,
         Ok(Some(Frame::Credit(c))) => vec![c.leases.to_string()],
@@ -221,24 +221,24 @@ async fn a_node_hears_which_addresses_we_have_before_it_has_credit_and_when_they
     };
     // Nothing is known yet.
     assert_eq!(heard(), ["8"]);
-    desk.have(vec!["192.0.2.5".into()]);
+    table.have(vec!["192.0.2.5".into()]);
     assert_eq!(heard(), ["192.0.2.5"]);
-    desk.have(Vec::new());
+    table.have(Vec::new());
     assert!(heard().is_empty());
-    desk.grant(NODE, generation);
+    table.grant(NODE, generation);
     assert_eq!(heard(), ["8"], "it knows them");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_lease_waits_while_too_many_outcomes_of_its_node_are_not_recorded() {
     use futures_util::FutureExt;
-    let (desk, generation, _sent) = desk(7);
+    let (table, generation, _sent) = table(7);
     for (epoch, node) in [(1, NODE), (2, NODE), (3, NODE), (4, NodeId(8))] {
         let lease = v1::Lease { epoch, ..lease(1) };
-        desk.leased(&lease, node, generation, Instant::now());
+        table.leased(&lease, node, generation, Instant::now());
     }
     for epoch in [1, 2] {
-        desk.report(v1::Report {
+        table.report(v1::Report {
             id: id(),
             epoch,
             recipients: vec![v1::RecipientReport::default()],
@@ -246,11 +246,11 @@ async fn a_lease_waits_while_too_many_outcomes_of_its_node_are_not_recorded() {
         });
     }
     let message = message_id("id", &id()).unwrap();
-    let of_another_node = desk.until_recorded((message, 4), 2);
+    let of_another_node = table.until_recorded((message, 4), 2);
     assert!(of_another_node.now_or_never().is_some());
-    let mut third = std::pin::pin!(desk.until_recorded((message, 3), 2));
+    let mut third = std::pin::pin!(table.until_recorded((message, 3), 2));
     assert!(third.as_mut().now_or_never().is_none());
-    desk.acknowledged(&v1::ReportAck {
+    table.acknowledged(&v1::ReportAck {
         id: id(),
         epoch: 1,
         accepted: true,

@@ -50,15 +50,15 @@ pub(crate) struct Context {
 }
 
 /// One per process.
-pub(crate) struct Desk {
+pub(crate) struct Certifier {
     pub(super) context: Context,
     pub(super) store: Cluster,
     turns: Semaphore,
 }
 
-impl std::fmt::Debug for Desk {
+impl std::fmt::Debug for Certifier {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Desk").finish_non_exhaustive()
+        f.debug_struct("Certifier").finish_non_exhaustive()
     }
 }
 
@@ -111,7 +111,7 @@ fn settled(to: &str, state: &anyhow::Result<State>) -> Option<HopFailure> {
     })
 }
 
-impl Desk {
+impl Certifier {
     pub(crate) fn new(context: Context) -> Self {
         Self {
             store: Cluster(context.members.clone()),

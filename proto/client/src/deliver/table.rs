@@ -127,13 +127,13 @@ struct Sent {
 }
 
 #[derive(Debug)]
-pub(super) struct Desk {
+pub(super) struct LeaseTable {
     tables: Mutex<Tables>,
     submit: SubmitClient,
     settled: Notify,
 }
 
-impl Desk {
+impl LeaseTable {
     pub(super) fn new(submit: SubmitClient) -> Self {
         Self {
             tables: Mutex::new(Tables {
