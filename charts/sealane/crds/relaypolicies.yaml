@@ -1,4 +1,4 @@
-# Made by `operator crds`; tests/kubernetes/tests/kubernetes_chart.rs notices a difference.
+# Made by `operator crds`; tests/kubernetes/tests/kubernetes/chart.rs notices a difference.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

@@ -9,15 +9,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::sync::{Mutex, MutexGuard};
 
 use super::api::Api;
 use super::assets;
 use super::pki::{Pki, Who, kubeconfig};
 use sealane_tests::process::{Lifetime, Running, Spec};
 use sealane_tests::{ports, tools, wait};
-
-static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 /// Until the API server answers.
 const START: Duration = Duration::from_secs(120);
@@ -53,7 +50,6 @@ pub struct Cluster {
     processes: Vec<(String, Running)>,
     folder: Option<TempDir>,
     passed: bool,
-    _turn: MutexGuard<'static, ()>,
 }
 
 impl Cluster {
@@ -63,7 +59,6 @@ impl Cluster {
     /// When the programs are not there, or do not come up.
     pub async fn start() -> Result<Self> {
         let programs = assets::folder()?;
-        let turn = ONE_AT_A_TIME.lock().await;
         let began = Instant::now();
         let folder = tempfile::Builder::new().prefix("sealane-k8s-").tempdir()?;
         let root = folder.path().to_owned();
@@ -86,7 +81,6 @@ impl Cluster {
             processes: Vec::new(),
             folder: Some(folder),
             passed: false,
-            _turn: turn,
         };
         cluster.come_up().await?;
         println!(

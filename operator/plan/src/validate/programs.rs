@@ -3,7 +3,7 @@
 //!
 //! The programs' own types are not at hand here, for binaries are not imported. Both sides are held
 //! to `cases.json`: the operator in the tests beside this, the programs in
-//! `tests/kubernetes/tests/kubernetes_chart.rs`.
+//! `tests/kubernetes/tests/kubernetes/chart.rs`.
 use sealane_types::DomainName;
 use sealane_yaml::{ByteSize, ConfigSpan};
 use serde_json::Value;

@@ -1,7 +1,6 @@
 //! Years of a relay in minutes, under mail load, while the operator is killed again and again:
 //! scale 3 → 5 → 3, an upgrade, and at last everything is uninstalled and installed again over the
 //! volumes that stayed.
-#![forbid(unsafe_code)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,5 +1,4 @@
 //! A relay whose identities somebody else issues.
-#![forbid(unsafe_code)]
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,5 @@
 //! The image's root file system, as the Dockerfile makes it: its programs run in it alone, and
 //! nothing else is there.
-#![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::fs;

@@ -1,6 +1,5 @@
 //! A relay that helm installed, with real processes for its pods: mail, policy, conflicts,
 //! certificates, `helm test`.
-#![forbid(unsafe_code)]
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

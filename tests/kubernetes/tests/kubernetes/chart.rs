@@ -1,6 +1,5 @@
 //! The chart without a running cluster behind it: its CRDs, what it renders, and what a real API
 //! server says to that.
-#![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,8 +108,7 @@ fn the_dashboard_is_json_whose_panels_have_ids_and_places_of_their_own() {
     assert!(ids.len() > 20);
 }
 
-/// The CRDs are generated. `SEALANE_UPDATE=1 cargo test -p sealane-kubernetes-tests --test
-/// kubernetes_chart` writes them anew.
+/// The CRDs are generated. `SEALANE_UPDATE=1 cargo test -p sealane-kubernetes-tests
 #[test]
 fn the_crds_of_the_chart_are_those_of_the_operator() {
     let binary = tools::folder().unwrap().join("operator");
@@ -124,7 +122,7 @@ fn the_crds_of_the_chart_are_those_of_the_operator() {
         let file = format!("{}.yaml", text(&object, "/spec/names/plural"));
         let path = folder.join(&file);
         let wanted = format!(
-            "# Made by `operator crds`; tests/kubernetes/tests/kubernetes_chart.rs notices a difference.\n{document}"
+            "# Made by `operator crds`; tests/kubernetes/tests/kubernetes/chart.rs notices a difference.\n{document}"
         );
         if golden::updating() {
             fs::create_dir_all(&folder).unwrap();
@@ -133,7 +131,7 @@ fn the_crds_of_the_chart_are_those_of_the_operator() {
         let found = fs::read_to_string(&path).unwrap_or_default();
         assert!(
             found == wanted,
-            "{file} is not what `operator crds` prints: SEALANE_UPDATE=1 cargo test -p sealane-kubernetes-tests --test kubernetes_chart"
+            "{file} is not what `operator crds` prints: SEALANE_UPDATE=1 cargo test -p sealane-kubernetes-tests chart::"
         );
         files.insert(file);
     }

@@ -3,7 +3,6 @@
 //!
 //! The operator runs, as a process with the token of its ServiceAccount, so with no more than what
 //! the chart's RBAC says. Pods of the relay stay pending.
-#![forbid(unsafe_code)]
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! The custom resources on a real API server: what they explain, what they refuse and in which
 //! words, how they scale.
-#![forbid(unsafe_code)]
 
 use std::time::Duration;
 
