@@ -93,7 +93,7 @@ test: packages-test
 test-k8s: packages-test
 	cargo build --workspace --bins --tests --locked
 	assets=$$(tests/kubernetes/build) && KUBEBUILDER_ASSETS="$$assets" \
-	  cargo test --workspace --locked --test 'kubernetes_*' -- --include-ignored --nocapture $(strip $(TESTS))
+	  cargo test --workspace --locked --test kubernetes -- --include-ignored --nocapture $(strip $(TESTS))
 
 # Nothing of ours is built here but what the node needs; its programs stay in ~/.cache/sealane/kubernetes as well.
 e2e-k8s:
@@ -118,8 +118,7 @@ chaos: packages-test
 	  --rounds $(or $(ROUNDS),$(if $(LIES),2,20)) $(if $(SEED),--seed $(SEED)) $(if $(BACKLOG),--backlog $(BACKLOG)) \
 	  $(if $(REPLICAS),--replicas $(REPLICAS)) $(if $(LIES),--lie) $(strip $(ARGS))
 
-# Built as for the tests, then once more with the feature: what has nothing to break is shared. The release build is looked
-# at: it holds none.
+# The release build is looked at: it must hold no mutant.
 mutants: packages-test $(if $(findstring --quick,$(ARGS)),,product)
 	cargo build --workspace --bins --tests --locked
 	@$(TARGET)/debug/sealane-mutants $(strip $(ARGS))

@@ -1,8 +1,8 @@
 //! Negative controls: breaks the product one rule at a time and sees who notices.
 //!
 //! ```text
-//!  table ─► build once with the feature ─► for each catcher: with the mutant it is red, and for this reason,
-//!                                          without a mutant it is green
+//!  table ─► build once ─► for each catcher: with the mutant it is red, and for this reason;
+//!                         without a mutant it is green
 //! ```
 //!
 //! A catcher that is red is believed only if the process said that the broken place was reached,
@@ -69,14 +69,7 @@ pub async fn main(cli: Cli) -> Result<bool> {
     let work = chosen(&cli)?;
     let started = Instant::now();
     let built = Built::make(cli.quick).await?;
-    println!(
-        "built with the feature in {:.0} s; {} binaries hold the marker, {} of the product and {} of its release build do \
-         not",
-        started.elapsed().as_secs_f64(),
-        built.marked,
-        built.clean,
-        built.released
-    );
+    println!("built in {:.0} s", started.elapsed().as_secs_f64());
     let mut lines = Vec::new();
     let mut green: BTreeMap<String, bool> = BTreeMap::new();
     for (mutant, catcher) in work {

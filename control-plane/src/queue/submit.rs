@@ -11,10 +11,7 @@ use crate::{
     raft::{Committed, Groups, ProposeError},
 };
 use bytes::Bytes;
-use sealane_mutants::{
-    Mutant::{M1, M16, M17},
-    mutant,
-};
+use sealane_mutants::mutant;
 use sealane_runtime::telemetry;
 use sealane_types::{CHUNK_SIZE, MessageId};
 use sealane_wire::{
@@ -322,7 +319,7 @@ impl SubmitStreams {
         if takes_space(&body) && self.groups.no_room(&group) {
             return outcome(raw, Kind::StorageFull, "the volume is nearly full".into());
         }
-        if mutant(M1) && matches!(op, Op::Enqueue(_)) {
+        if mutant!(AcksBeforeCommit) && matches!(op, Op::Enqueue(_)) {
             tokio::spawn(async move { group.propose(op, body).await });
             return outcome(raw, Kind::Durable, String::new());
         }
@@ -381,7 +378,7 @@ fn outcome(id: Bytes, kind: Kind, detail: String) -> v1::SubmitOutcome {
 
 /// It may be in a log somewhere, and be committed yet.
 fn unknown() -> Kind {
-    if mutant(M17) {
+    if mutant!(DeniesUnknownOutcome) {
         return Kind::Unavailable;
     }
     Kind::Unknown
@@ -396,7 +393,9 @@ fn answer(id: Bytes, committed: Committed, lease: Duration) -> v1::SubmitOutcome
             ..outcome(id, Kind::Durable, String::new())
         },
         Some(Answer::Chunk(_)) => outcome(id, Kind::ChunkDurable, String::new()),
-        Some(Answer::Aborted(_)) if mutant(M16) => outcome(id, Kind::Durable, String::new()),
+        Some(Answer::Aborted(_)) if mutant!(AcksWithdrawnEnqueue) => {
+            outcome(id, Kind::Durable, String::new())
+        }
         Some(Answer::Aborted(_)) => outcome(id, Kind::Aborted, String::new()),
         Some(Answer::Refused(r)) => {
             outcome(id, Kind::Rejected, format!("{}: {}", r.field, r.reason))

@@ -22,7 +22,7 @@ use openraft::{
     },
     type_config::alias::SnapshotOf,
 };
-use sealane_mutants::{Mutant::M22, mutant};
+use sealane_mutants::mutant;
 use sealane_runtime::{
     blocking::{self, Gone, Outlet},
     identity::Identity,
@@ -288,7 +288,7 @@ impl Network {
             Ok(Err(s)) => status_error(s),
             Err(_) => rpc_error("no stream within the deadline"),
         };
-        if !mutant(M22) {
+        if !mutant!(SpinsOnRefusedStream) {
             tokio::time::sleep(REFUSED * (1 << self.refused.min(DOUBLINGS))).await;
         }
         self.refused = self.refused.saturating_add(1);

@@ -10,7 +10,7 @@ use crate::{
     tables::{Table, TableError, WriteTables},
 };
 use prost::Message;
-use sealane_mutants::{Mutant::M26, mutant};
+use sealane_mutants::mutant;
 use sealane_records::v1::{self, command::Op, command_reply::Result as Answer};
 use sealane_types::{GroupId, MessageId};
 
@@ -49,7 +49,7 @@ pub fn apply(
                 tables,
                 group,
                 index,
-                now: if mutant(M26) {
+                now: if mutant!(RetriesByFastClock) {
                     latest
                 } else {
                     now_ms.min(latest)

@@ -6,7 +6,7 @@ use crate::{
     layout::VERSION,
     manifest::DB_NAME,
 };
-use sealane_mutants::{Mutant::M23, mutant};
+use sealane_mutants::mutant;
 use std::{path::Path, sync::Arc};
 
 const FORMAT: &str = "FORMAT";
@@ -62,10 +62,12 @@ pub(crate) fn check_format(files: &dyn Files) -> Result<(), StoreError> {
     match stated {
         Some([VERSION]) => Ok(()),
         // A power loss may leave the length of a file without its content.
-        Some([found]) if database || found != 0 || mutant(M23) => Err(StoreError::Format {
-            found,
-            known: VERSION,
-        }),
+        Some([found]) if database || found != 0 || mutant!(RefusesEmptyFormat) => {
+            Err(StoreError::Format {
+                found,
+                known: VERSION,
+            })
+        }
         None if database => Err(StoreError::Format {
             found: 0,
             known: VERSION,

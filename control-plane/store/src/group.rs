@@ -16,7 +16,7 @@ use crate::{
     syncer::Flushed,
 };
 use bytes::Bytes;
-use sealane_mutants::{Mutant::M10, mutant};
+use sealane_mutants::mutant;
 use sealane_types::GroupId;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -354,7 +354,7 @@ impl GroupStore {
         };
         let released = self.core.noticed(self.released(next, last))?;
         self.core.write(0, |batch| {
-            if let Some(p) = position.filter(|_| !mutant(M10)) {
+            if let Some(p) = position.filter(|_| !mutant!(ForgetsPurgedPosition)) {
                 self.put_meta(batch, Meta::Purged, &encode_position(p));
             }
             for index in first.into_iter().flat_map(|first| first..=last) {

@@ -15,7 +15,7 @@ use crate::{
     log::{Applied, encode_position},
 };
 use bytes::Bytes;
-use sealane_mutants::{Mutant::M11, mutant};
+use sealane_mutants::mutant;
 use sealane_state::Table;
 use sha2::{Digest, Sha256};
 use std::{
@@ -423,7 +423,7 @@ impl SnapshotStage {
     /// Checks number and digest, makes the file durable.
     pub fn finish(self, records: u64, sha256: &[u8]) -> Result<StagedSnapshot, StoreError> {
         let found: [u8; 32] = self.digest.finalize().into();
-        if records != self.count || (sha256 != found && !mutant(M11)) {
+        if records != self.count || (sha256 != found && !mutant!(SkipsSnapshotDigest)) {
             return Err(damaged("count or digest does not match"));
         }
         let file = self

@@ -16,10 +16,7 @@ use prometheus_client::{
     },
     registry::Registry,
 };
-use sealane_mutants::{
-    Mutant::{M2, M3, M13},
-    mutant,
-};
+use sealane_mutants::mutant;
 use sealane_types::GroupId;
 use std::{
     sync::{Arc, Condvar, Mutex, MutexGuard, mpsc},
@@ -153,7 +150,7 @@ impl Shared {
         }
         let started = Instant::now();
         let result = match self.engine.flush() {
-            Err(_) if mutant(M13) => self.engine.flush(),
+            Err(_) if mutant!(RetriesFailedSync) => self.engine.flush(),
             result => result,
         };
         match &result {
@@ -305,8 +302,8 @@ impl Syncer {
     /// Queues a callback for a write that is in the WAL buffer already.
     pub(crate) fn submit(&self, group: GroupId, wrote: Wrote, done: Flushed) {
         let done = match wrote {
-            Wrote::Log(_) if mutant(M2) => before_the_sync(done),
-            Wrote::Vote(_) if mutant(M3) => before_the_sync(done),
+            Wrote::Log(_) if mutant!(AppendsBeforeSync) => before_the_sync(done),
+            Wrote::Vote(_) if mutant!(VotesBeforeSync) => before_the_sync(done),
             _ => done,
         };
         let mut q = self.shared.lock();

@@ -7,7 +7,7 @@ use crate::{
     log::Applied,
 };
 use bytes::Bytes;
-use sealane_mutants::{Mutant::M6, mutant};
+use sealane_mutants::mutant;
 use sealane_state::{ReadTables, Table, TableError, WriteTables};
 use std::collections::BTreeMap;
 
@@ -150,7 +150,7 @@ impl ApplyTxn {
             };
             for index in &self.released {
                 let key = index_key(group.id(), *index);
-                if mutant(M6) || purged.is_some_and(|p| *index <= p.index) {
+                if mutant!(DropsBodyBeforePurge) || purged.is_some_and(|p| *index <= p.index) {
                     batch.delete(BODY, &key);
                 } else {
                     batch.put(BODY_GC, &key, b"");

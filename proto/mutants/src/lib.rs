@@ -1,131 +1,119 @@
-//! Negative controls: the product with one rule broken, so that it can be seen who notices.
+//! Negative controls: the product with one rule broken, to see which test notices.
 //!
-//! The place that keeps a rule asks [`mutant`] whether this process is the one that breaks it.
-//! Without the feature `mutants` the answer is the constant `false`: nothing of this crate is in
-//! the product. With it one build holds all mutants, and the environment variable `SEALANE_MUTANT`
-//! chooses one (none if it is not set). The first time that the broken place is reached, the
-//! process says so on standard error and in the file that `SEALANE_MUTANT_REACHED` names: a test
-//! that fails without that failed for another reason.
+//! The place that keeps a rule asks [`mutant!`] whether this process breaks it. In the product the
+//! answer is the constant `false`, so nothing of this crate is in it. Mutants exist in the unit
+//! tests of the crate that asks, and in every crate under the feature `mutants`.
 //!
-//! `make mutants` runs them all. Who has to notice each is in `tests/src/mutants/table.rs`;
-//! CONTRIBUTING.md says how to add one.
+//! There the environment variable `SEALANE_MUTANT` chooses one by its number, such as `M14`. A
+//! process that reaches the broken place says so on standard error, and in the file that
+//! `SEALANE_MUTANT_REACHED` names. A test that fails without that failed for another reason.
+//!
+//! `make mutants` runs them all. `tests/src/mutants/table.rs` says which test has to notice each.
 #![forbid(unsafe_code)]
+
+use std::sync::{Once, OnceLock};
 
 #[cfg(all(feature = "mutants", not(debug_assertions)))]
 compile_error!(
     "the feature `mutants` breaks rules on purpose: it is for test builds, never for a release"
 );
 
-/// A rule that can be broken.
+/// A rule that can be broken, with the number that `make mutants` calls it by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutant {
     /// 250 is said before the entry is committed.
-    M1,
+    AcksBeforeCommit = 1,
     /// The callback of an append runs before the sync.
-    M2,
+    AppendsBeforeSync = 2,
     /// A vote is answered before it is synced.
-    M3,
+    VotesBeforeSync = 3,
     /// The result of any lease is accepted, whatever its epoch.
-    M4,
+    AcceptsAnyEpoch = 4,
     /// A repeated enqueue is stored again.
-    M5,
+    StoresRepeatedEnqueue = 5,
     /// A body goes when its message is finished, though its entry may still be sent to a member.
-    M6,
+    DropsBodyBeforePurge = 6,
     /// A bare LF ends a line of DATA, so that LF "." LF ends the data.
-    M7,
+    BareLfEndsData = 7,
     /// Octets that came behind STARTTLS in clear are executed inside TLS.
-    M8,
+    KeepsInputBehindStartTls = 8,
     /// Where STARTTLS is not offered, mail goes in clear.
-    M9,
+    SendsInClear = 9,
     /// Log entries go without a record of where the log begins now.
-    M10,
+    ForgetsPurgedPosition = 10,
     /// A received snapshot is installed without a look at its digest.
-    M11,
+    SkipsSnapshotDigest = 11,
     /// A node's id is the ordinal in its name.
-    M12,
+    ReusesNodeIds = 12,
     /// A sync that failed is tried again.
-    M13,
+    RetriesFailedSync = 13,
     /// The null reverse-path gets reports.
-    M14,
+    ReportsToNullPath = 14,
     /// A failed TLSA lookup counts as no TLSA records.
-    M15,
+    IgnoresTlsaFailure = 15,
     /// An enqueue that was withdrawn is answered as durable.
-    M16,
+    AcksWithdrawnEnqueue = 16,
     /// The leader answers an unknown outcome as "nothing was proposed".
-    M17,
+    DeniesUnknownOutcome = 17,
     /// The relay takes an answer that was lost for "nothing was proposed".
-    M18,
+    DeniesLostAnswer = 18,
     /// The state machine leases what is leased.
-    M19,
-    /// It does, and the dispatcher offers what is leased.
-    M20,
+    LeasesTwice = 19,
+    /// The state machine leases what is leased, and the dispatcher offers what is leased.
+    OffersLeased = 20,
     /// Leases that cannot be granted now are proposed again at once.
-    M21,
+    SpinsOnRefusedLease = 21,
     /// An append stream that was refused is opened again at once.
-    M22,
+    SpinsOnRefusedStream = 22,
     /// An empty `FORMAT`, which a first start leaves on a full volume, is taken for damage.
-    M23,
+    RefusesEmptyFormat = 23,
     /// A repeated enqueue reserves a lease for a message that is known.
-    M24,
+    ReservesForKnownMessage = 24,
     /// The lease that a new leader finds ends by its wall clock.
-    M25,
+    EndsLeaseByWallClock = 25,
     /// What is to be retried waits by the clock of whichever leader was ahead.
-    M26,
+    RetriesByFastClock = 26,
 }
 
-/// Whether this process breaks that rule: never, in a product build.
-#[cfg(not(feature = "mutants"))]
-#[inline(always)]
-#[must_use]
-pub const fn mutant(_: Mutant) -> bool {
-    false
+/// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.
+#[macro_export]
+macro_rules! mutant {
+    ($name:ident) => {
+        (cfg!(test) || $crate::EVERYWHERE) && $crate::Mutant::$name.is_chosen()
+    };
 }
 
-#[cfg(feature = "mutants")]
-pub use chosen::mutant;
+/// Whether mutants exist outside of unit tests.
+pub const EVERYWHERE: bool = cfg!(feature = "mutants");
 
-#[cfg(feature = "mutants")]
-mod chosen {
-    use super::Mutant::{self, *};
-    use std::sync::{Once, OnceLock};
+/// In every program that can break a rule; looked for in those that must not.
+const MARKER: &str = "sealane-mutant-build";
+const CHOSEN: &str = "SEALANE_MUTANT";
+const REACHED: &str = "SEALANE_MUTANT_REACHED";
 
-    /// In every build that can break a rule; looked for in those that must not.
-    static MARKER: &str = "sealane-mutant-build";
-    const VARIABLE: &str = "SEALANE_MUTANT";
-    const REACHED: &str = "SEALANE_MUTANT_REACHED";
-    const ALL: [Mutant; 26] = [
-        M1, M2, M3, M4, M5, M6, M7, M8, M9, M10, M11, M12, M13, M14, M15, M16, M17, M18, M19, M20,
-        M21, M22, M23, M24, M25, M26,
-    ];
-
-    fn choose() -> Option<Mutant> {
-        let wanted = std::env::var(VARIABLE).ok()?;
-        let one = ALL.into_iter().find(|m| format!("{m:?}") == wanted);
-        assert!(one.is_some(), "{VARIABLE}: no mutant is named {wanted:?}");
-        one
+impl Mutant {
+    /// Whether the environment names this mutant. Only [`mutant!`] asks.
+    #[must_use]
+    pub fn is_chosen(self) -> bool {
+        static NUMBER: OnceLock<Option<u8>> = OnceLock::new();
+        static SAID: Once = Once::new();
+        let number = || std::env::var(CHOSEN).ok()?.strip_prefix('M')?.parse().ok();
+        let chosen = *NUMBER.get_or_init(number) == Some(self as u8);
+        if chosen {
+            SAID.call_once(|| self.say_reached());
+        }
+        chosen
     }
 
-    fn say(one: Mutant) {
-        eprintln!("{MARKER}: {one:?} breaks a rule on purpose");
+    fn say_reached(self) {
+        eprintln!("{MARKER}: {self:?} breaks a rule on purpose");
         if let Some(file) = std::env::var_os(REACHED) {
-            let wrote = std::fs::write(&file, format!("{one:?}"));
+            let wrote = std::fs::write(&file, format!("M{}", self as u8));
             assert!(
                 wrote.is_ok(),
                 "{REACHED}: {} cannot be written",
                 file.display()
             );
         }
-    }
-
-    /// Whether this process breaks that rule.
-    #[must_use]
-    pub fn mutant(one: Mutant) -> bool {
-        static CHOSEN: OnceLock<Option<Mutant>> = OnceLock::new();
-        static SAID: Once = Once::new();
-        let on = *CHOSEN.get_or_init(choose) == Some(one);
-        if on {
-            SAID.call_once(|| say(one));
-        }
-        on
     }
 }

@@ -12,7 +12,7 @@
 //!
 //! Entry points: [`decide`] and [`judge`].
 //!
-//! Invariants, proven over all 6720 inputs in `tests/decision_table.rs`:
+//! Invariants, proven over all 6720 inputs in `tests.rs`:
 //! - total: every input has exactly one row;
 //! - a published policy that enforces (usable TLSA, enforced MTA-STS) is checked on every delivery,
 //!   except under a route with its own check (D19) and `TLS-Required: No` (D18);
@@ -23,6 +23,8 @@ mod decide;
 mod facts;
 mod judge;
 mod requirement;
+#[cfg(test)]
+mod tests;
 
 pub use decide::decide;
 pub use facts::{HopFacts, HostSecurity, MxSecurity, PinnedRoute, PolicyLevel, StsPolicy, Tlsa};

@@ -1,8 +1,8 @@
-//! One build that holds all mutants, beside the one that holds none.
+//! The programs that hold mutants.
 //!
-//! Cargo's intermediate files are shared (`build-dir`): only the crates that can be broken are
-//! compiled again, RocksDB is not. The binaries go to a folder of their own, so that what
-//! `make run` and `make test` start never is a mutant.
+//! Unit tests hold those of their crate anyway. The simulation is built once more with the feature.
+//! It shares Cargo's intermediate files (`build-dir`), so RocksDB is not compiled again. It goes to
+//! a folder of its own, so that `make sim` never starts a mutant.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use tokio::process::Command;
 
@@ -18,14 +18,11 @@ use crate::tools;
 
 /// In every binary that can break a rule (`sealane_mutants::MARKER`).
 const MARKER: &[u8] = b"sealane-mutant-build";
+const SIMULATION: &str = "sealane-sim";
 /// Those that link a crate which can be broken.
-const BREAKABLE: [&str; 3] = ["control-plane", "relay-node", "sealane-sim"];
-
+const BREAKABLE: [&str; 3] = ["control-plane", "relay-node", SIMULATION];
 /// What is installed.
 const PRODUCT: [&str; 3] = ["control-plane", "relay-node", "sealane"];
-
-const ALL: &[&str] = &["build", "--bins", "--tests"];
-const LIBRARIES: &[&str] = &["test", "--no-run", "--lib", "--test", "decision_table"];
 
 /// A test executable.
 #[derive(Debug)]
@@ -38,16 +35,10 @@ pub(super) struct Test {
 /// What was built.
 #[derive(Debug)]
 pub(super) struct Built {
-    /// The mutants' binaries.
-    pub(super) folder: PathBuf,
+    /// With the feature. A quick run does not build it.
+    pub(super) simulation: PathBuf,
     /// By target.
-    pub(super) tests: BTreeMap<String, Test>,
-    /// Mutants' binaries with the marker: all of them.
-    pub(super) marked: usize,
-    /// Binaries without the feature, and without the marker: all of them.
-    pub(super) clean: usize,
-    /// Binaries of the release build without the marker: all of them.
-    pub(super) released: usize,
+    tests: BTreeMap<String, Test>,
 }
 
 #[derive(Deserialize)]
@@ -75,75 +66,67 @@ fn is_marked(file: &Path) -> Result<bool> {
     Ok(memchr::memmem::find(&octets, MARKER).is_some())
 }
 
+/// Builds these targets of the workspace, and returns what Cargo says about them.
+async fn build(targets: &[&str], environment: &[(&str, &Path)]) -> Result<Vec<u8>> {
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
+    let output = Command::new(cargo)
+        .args(["build", "--workspace", "--locked"])
+        .args(targets)
+        .arg("--message-format=json-render-diagnostics")
+        .envs(environment.iter().copied())
+        .stdin(Stdio::null())
+        .stderr(Stdio::inherit())
+        .output()
+        .await
+        .context("cargo")?;
+    let status = output.status;
+    ensure!(status.success(), "cargo build ended with {status}");
+    Ok(output.stdout)
+}
+
+/// These programs exist, and hold no mutant.
+fn ensure_unmarked(folder: &Path, names: &[&str]) -> Result<()> {
+    for name in names {
+        let program = folder.join(name);
+        let marked = is_marked(&program).context("`make mutants` builds it")?;
+        ensure!(!marked, "{} holds mutants", program.display());
+    }
+    Ok(())
+}
+
 impl Built {
-    /// Builds; unless it is quick, which has tests of libraries only, looks for the marker on both
-    /// sides.
+    /// Builds the unit tests. Unless it is quick, it also builds the simulation, and checks that no
+    /// other program holds mutants.
     pub(super) async fn make(quick: bool) -> Result<Self> {
         ensure!(
             Path::new("Cargo.lock").is_file(),
             "to be run in the root of the clone (make mutants does)"
         );
         let normal = tools::folder()?;
-        let shared = normal.parent().context("the target folder")?.to_owned();
+        let shared = normal.parent().context("the target folder")?;
         let target = shared.join("mutants");
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
-        let output = Command::new(cargo)
-            .args(if quick { LIBRARIES } else { ALL })
-            .args([
-                "--workspace",
-                "--locked",
-                "--features",
-                "sealane-mutants/mutants",
-            ])
-            .arg("--message-format=json-render-diagnostics")
-            .env("CARGO_TARGET_DIR", &target)
-            .env("CARGO_BUILD_BUILD_DIR", &shared)
-            .stdin(Stdio::null())
-            .stderr(Stdio::inherit())
-            .output()
-            .await
-            .context("cargo")?;
-        if !output.status.success() {
-            bail!("cargo build with the feature ended with {}", output.status);
-        }
-        let mut built = Self {
-            folder: target.join("debug"),
-            tests: tests(&output.stdout)?,
-            marked: 0,
-            clean: 0,
-            released: 0,
+        let built = Self {
+            simulation: target.join("debug").join(SIMULATION),
+            tests: tests(&build(&["--bins", "--tests"], &[]).await?)?,
         };
-        if !quick {
-            built.look_for_markers(&normal)?;
-            built.look_at_release(&shared.join("release"))?;
+        if quick {
+            return Ok(built);
         }
+        ensure_unmarked(&normal, &BREAKABLE)?;
+        ensure_unmarked(&shared.join("release"), &PRODUCT)?;
+        // With a test among the targets, libraries have the features that they were built with.
+        let targets = ["--test", "slice", "--features", "sealane-mutants/mutants"];
+        let folders = [
+            ("CARGO_TARGET_DIR", target.as_path()),
+            ("CARGO_BUILD_BUILD_DIR", shared),
+        ];
+        build(&[&["--bin", SIMULATION], &targets[..]].concat(), &folders).await?;
+        ensure!(
+            is_marked(&built.simulation)?,
+            "{} holds no mutants: the build is not what it should be",
+            built.simulation.display()
+        );
         Ok(built)
-    }
-
-    fn look_for_markers(&mut self, normal: &Path) -> Result<()> {
-        for name in BREAKABLE {
-            let (mutant, product) = (self.folder.join(name), normal.join(name));
-            ensure!(
-                is_marked(&mutant)?,
-                "{} holds no mutants: the build is not what it should be",
-                mutant.display()
-            );
-            self.marked += 1;
-            ensure!(!is_marked(&product)?, "{} holds mutants", product.display());
-            self.clean += 1;
-        }
-        Ok(())
-    }
-
-    /// A release build exists, and holds no mutant.
-    fn look_at_release(&mut self, folder: &Path) -> Result<()> {
-        for name in PRODUCT {
-            let product = folder.join(name);
-            let marked = is_marked(&product).context("a release build is needed: make mutants")?;
-            ensure!(!marked, "{} holds mutants", product.display());
-            self.released += 1;
-        }
-        Ok(())
     }
 
     /// The test executable of a target.

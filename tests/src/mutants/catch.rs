@@ -63,7 +63,7 @@ fn command(built: &Built, catcher: &Catcher) -> Result<Command> {
             command
         }
         Catcher::Simulation { first, seeds, .. } => {
-            let mut command = Command::new(built.folder.join("sealane-sim"));
+            let mut command = Command::new(&built.simulation);
             command
                 .args(["--once", "--first-red", "--first", &first.to_string()])
                 .args(["--seeds", &seeds.to_string()]);

@@ -206,8 +206,14 @@ pub(super) const MUTANTS: [Mutant; 26] = [
         name: "M15",
         breaks: "a failed TLSA lookup counts as no TLSA records",
         caught_by: &[
-            test("decision_table", "every_input_agrees_with_the_reference"),
-            test("decision_table", "every_input_agrees_with_the_golden_table"),
+            test(
+                "sealane_tls_policy",
+                "tests::every_input_agrees_with_the_reference",
+            ),
+            test(
+                "sealane_tls_policy",
+                "tests::every_input_agrees_with_the_golden_table",
+            ),
         ],
     },
     Mutant {

@@ -4,7 +4,7 @@ use crate::raft::Group;
 use bytes::{Bytes, BytesMut};
 use rand::Rng;
 use sealane_dsn::End;
-use sealane_mutants::{Mutant::M14, mutant};
+use sealane_mutants::mutant;
 use sealane_policy::PolicySnapshot;
 use sealane_state::queries::StoredMessage;
 use sealane_types::{Mailbox, MessageId, Notify};
@@ -189,7 +189,7 @@ fn end(
 /// The null reverse-path never does: a report about a report would have no end (RFC 5321 section
 /// 4.5.5).
 fn hears_of_failures(envelope: &v1::Envelope) -> bool {
-    !envelope.reverse_path.is_empty() || mutant(M14)
+    !envelope.reverse_path.is_empty() || mutant!(ReportsToNullPath)
 }
 
 #[cfg(test)]

@@ -5,10 +5,7 @@ use super::{
 };
 use crate::raft::Group;
 use bytes::Bytes;
-use sealane_mutants::{
-    Mutant::{M20, M21},
-    mutant,
-};
+use sealane_mutants::mutant;
 use sealane_scheduler::WorkItem;
 use sealane_state::queries::{self, StoredMessage};
 use sealane_types::MessageId;
@@ -27,7 +24,7 @@ const WRITTEN_HERE: [&str; 4] = ["dsn", "tls-report", "certified", "crl-service"
 
 /// What was not granted is assigned again at once.
 async fn pause(long: std::time::Duration) {
-    if !mutant(M21) {
+    if !mutant!(SpinsOnRefusedLease) {
         tokio::time::sleep(long).await;
     }
 }
@@ -82,7 +79,8 @@ impl Grant {
                 .zip(&message.recipients)
                 .zip(0u32..)
                 .filter(|((g, r), _)| {
-                    (r.state() == State::Waiting || (r.state() == State::Leased && mutant(M20)))
+                    (r.state() == State::Waiting
+                        || (r.state() == State::Leased && mutant!(OffersLeased)))
                         && g.domain() == item.destination
                         && at.may_go(&item.destination, r, release)
                 })

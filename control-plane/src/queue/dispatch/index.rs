@@ -6,10 +6,7 @@
 use super::{Events, expires_at, words::said};
 use crate::raft::EffectBatch;
 use bytes::Bytes;
-use sealane_mutants::{
-    Mutant::{M20, M24, M25},
-    mutant,
-};
+use sealane_mutants::mutant;
 use sealane_runtime::clock::Now;
 use sealane_scheduler::{Candidates, Limits, NewItem, Scheduler, Signature, Standing, WorkItem};
 use sealane_state::{Effect, queries::StoredMessage};
@@ -504,13 +501,13 @@ impl Index {
                         .signature
                         .with_recipient(given.map_or("", |g| g.mailbox.as_str()));
                 }
-                State::Leased if mutant(M20) => {
+                State::Leased if mutant!(OffersLeased) => {
                     waiting.entry(destination).or_insert(whole);
                 }
                 State::Leased => {
                     let same = |k: &&Known| k.epoch == r.epoch && k.until_ms == r.lease_until_ms;
                     // Found, or prolonged: whoever holds it counts from before this.
-                    let end = if mutant(M25) {
+                    let end = if mutant!(EndsLeaseByWallClock) {
                         at.now.steady_at(r.lease_until_ms)
                     } else {
                         at.now.steady_ms.saturating_add(at.lease_ms)
@@ -557,7 +554,8 @@ impl Index {
         };
         // Asked again about a message that is known: its first answer stands, and no effect would
         // end another reservation.
-        let known = !mutant(M24) && (shard.pending.contains(&id) || self.scheduler.knows(id));
+        let known = !mutant!(ReservesForKnownMessage)
+            && (shard.pending.contains(&id) || self.scheduler.knows(id));
         if shard.building.is_some() || shard.reserved.contains_key(&id) || known {
             return false;
         }

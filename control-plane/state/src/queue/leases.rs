@@ -5,10 +5,7 @@ use crate::{
     step::{Effect, Step, parse_id},
     tables::{Table, TableError, WriteTables},
 };
-use sealane_mutants::{
-    Mutant::{M19, M20},
-    mutant,
-};
+use sealane_mutants::mutant;
 use sealane_records::v1::{self, command_reply::Result as Answer, recipient_record::State};
 
 /// When so many relays in a row went silent while they worked on a recipient, it may be the cause:
@@ -23,7 +20,7 @@ const SUSPECT_MS: u64 = 3_600_000;
 fn is_free(r: &v1::RecipientRecord) -> bool {
     match r.state() {
         State::Waiting => true,
-        State::Leased => mutant(M19) || mutant(M20),
+        State::Leased => mutant!(LeasesTwice) || mutant!(OffersLeased),
         _ => false,
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     step::{Effect, Kept, Step, parse_id, refused},
     tables::{Table, TableError, WriteTables},
 };
-use sealane_mutants::{Mutant::M5, mutant};
+use sealane_mutants::mutant;
 use sealane_records::v1::{
     self, command_reply::Result as Answer, dedupe_record::Fate, recipient_record::State,
 };
@@ -47,7 +47,7 @@ fn first_answer<T: WriteTables>(
     id: MessageId,
     holder: &str,
 ) -> Result<Option<Answer>, TableError> {
-    if mutant(M5) {
+    if mutant!(StoresRepeatedEnqueue) {
         return Ok(None);
     }
     let Some(m) = get::<v1::MessageRecord>(s.tables, Table::Message, id.as_bytes())? else {

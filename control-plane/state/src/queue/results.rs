@@ -11,7 +11,7 @@ use crate::{
     step::{Effect, Kept, Step, parse_id, refused},
     tables::{Table, TableError, WriteTables},
 };
-use sealane_mutants::{Mutant::M4, mutant};
+use sealane_mutants::mutant;
 use sealane_records::v1::{
     self, Outcome, command_reply::Result as Answer, dedupe_record::Fate, recipient_record::State,
 };
@@ -138,7 +138,7 @@ fn is_current(
     match r.state() {
         State::Leased => {
             epoch != 0
-                && (r.epoch == epoch || mutant(M4))
+                && (r.epoch == epoch || mutant!(AcceptsAnyEpoch))
                 && result.outcome() != Outcome::Unspecified
         }
         State::Waiting | State::Held => {

@@ -9,7 +9,7 @@ use super::{
     transaction::Transaction,
 };
 use bytes::{Bytes, BytesMut};
-use sealane_mutants::{Mutant::M9, mutant};
+use sealane_mutants::mutant;
 use sealane_types::Reply;
 use std::{collections::VecDeque, sync::Arc};
 
@@ -418,7 +418,7 @@ impl ClientSession {
         self.peer = name.unwrap_or_default().to_owned();
         if self.secure {
             self.log_in();
-        } else if mutant(M9) && !c.starttls {
+        } else if mutant!(SendsInClear) && !c.starttls {
             self.ready();
         } else if c.starttls {
             self.command("STARTTLS");

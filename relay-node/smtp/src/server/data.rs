@@ -10,7 +10,7 @@
 use super::line_end::LineEnd;
 use bytes::{Bytes, BytesMut};
 use memchr::memchr3;
-use sealane_mutants::{Mutant::M7, mutant};
+use sealane_mutants::mutant;
 use sealane_types::Reply;
 
 /// Octets of a line without its end. Shops write whole pages on one line, and scripts whole
@@ -117,7 +117,7 @@ impl DataScanner {
     }
 
     fn is_line_end(&self, found: LineEnd) -> bool {
-        found == self.line_end || mutant(M7)
+        found == self.line_end || mutant!(BareLfEndsData)
     }
 
     /// Behind a line of text.

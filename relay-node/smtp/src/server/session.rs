@@ -11,7 +11,7 @@ use super::{
 };
 use auth::Awaited;
 use bytes::{Buf, BytesMut};
-use sealane_mutants::{Mutant::M8, mutant};
+use sealane_mutants::mutant;
 use sealane_types::{Reply, ReversePath, TlsFacts, sanitize};
 use std::{borrow::Cow, collections::VecDeque, sync::Arc};
 
@@ -579,7 +579,7 @@ impl ServerSession {
         if !argument.is_empty() {
             return self.error(501, (5, 5, 4), "STARTTLS takes no parameter");
         }
-        if !self.input.is_empty() && !mutant(M8) {
+        if !self.input.is_empty() && !mutant!(KeepsInputBehindStartTls) {
             // CVE-2011-0411: whatever stands behind STARTTLS in clear is an attack or a broken
             // client.
             self.say(554, (5, 5, 0), "Octets behind STARTTLS, closing");

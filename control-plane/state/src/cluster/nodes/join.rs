@@ -7,7 +7,7 @@ use crate::{
     step::{Step, audit, refused},
     tables::{Table, TableError, WriteTables},
 };
-use sealane_mutants::{Mutant::M12, mutant};
+use sealane_mutants::mutant;
 use sealane_records::v1::{self, command_reply::Result as Answer, node_record::State};
 
 /// Most nodes ever registered.
@@ -60,7 +60,7 @@ pub(crate) fn allocate<T: WriteTables>(
             format!("{NODE_LIMIT} ids were given: no more"),
         ));
     }
-    let id = if mutant(M12) {
+    let id = if mutant!(ReusesNodeIds) {
         let ordinal = o.name.rsplit('-').next();
         ordinal.and_then(|n| n.parse().ok()).unwrap_or(s.index)
     } else {

@@ -1,7 +1,7 @@
 //! `decide` over all 6720 inputs against a direct port of the executable reference and against a
 //! golden table that the reference itself printed; then the properties of the table.
 #![allow(clippy::unwrap_used, reason = "tests")]
-use sealane_tls_policy::{
+use crate::{
     Checks, HopFacts, HopRequirement, HostSecurity, Judgement, Level, MxSecurity, OnFailure,
     PinnedRoute, PolicyLevel, Row, SessionFacts, StsPolicy, TlsSession, Tlsa, decide, judge,
 };
@@ -152,7 +152,7 @@ fn every_input_agrees_with_the_reference() {
 
 #[test]
 fn every_input_agrees_with_the_golden_table() {
-    let golden = include_str!("golden/decision_table.txt");
+    let golden = include_str!("tests/decision_table.txt");
     let legend: Vec<(char, &str)> = golden
         .lines()
         .filter_map(|l| l.split_once(" = "))
