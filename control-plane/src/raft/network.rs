@@ -2,6 +2,8 @@
 //!
 //! Connections are per peer address and shared by all groups: one for log entries, one for
 //! heartbeats and votes (a large body never delays them), one for snapshots.
+mod snapshot;
+
 use super::{
     codec,
     levels::Levels,
@@ -23,11 +25,8 @@ use openraft::{
     type_config::alias::SnapshotOf,
 };
 use sealane_mutants::mutant;
-use sealane_runtime::{
-    blocking::{self, Gone, Outlet},
-    identity::Identity,
-};
-use sealane_store::{Export, GroupStore, StoreError};
+use sealane_runtime::identity::Identity;
+use sealane_store::GroupStore;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, raft_client::RaftClient};
 use std::{
@@ -38,7 +37,6 @@ use std::{
     time::Duration,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 /// Most octets of a message from node to node: an entry of the metadata group may have a whole
@@ -314,53 +312,6 @@ impl Network {
             leadership_transfer: rpc.leadership_transfer,
         }
     }
-
-    async fn send_snapshot(
-        &self,
-        vote: Vote,
-        snapshot: SnapshotOf<TypeConfig, SnapshotData>,
-        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let SnapshotData::Outgoing(source) = snapshot.snapshot else {
-            return Err(StreamingError::Network(NetworkError::from_string(
-                "a received snapshot is not sent on",
-            )));
-        };
-        let header = v1::SnapshotHeader {
-            address: Some(self.to.clone()),
-            vote: Some(codec::wire_vote(&vote)),
-            format: 1,
-            ..Default::default()
-        };
-        let mut client = self
-            .connections
-            .client(&self.address, self.lane)
-            .map_err(StreamingError::Unreachable)?;
-        let (rx, reader) = blocking::produce(4, move |out| send_records(&source, header, out));
-        let result = tokio::select! {
-            biased;
-            r = client.snapshot(ReceiverStream::new(rx)) => r,
-            closed = cancel => return Err(StreamingError::Closed(closed)),
-        };
-        match reader.await {
-            Ok(Ok(()) | Err(ExportError::ReceiverGone(Gone))) => {}
-            Ok(Err(e)) => {
-                return Err(StreamingError::Network(NetworkError::from_string(format!(
-                    "reading the snapshot: {e}"
-                ))));
-            }
-            Err(e) => return Err(StreamingError::Network(NetworkError::from_string(e))),
-        }
-        let reply = result
-            .map_err(|s| match status_error(s) {
-                RPCError::Unreachable(not_now) => StreamingError::Unreachable(not_now),
-                other => StreamingError::Network(NetworkError::from_string(other)),
-            })?
-            .into_inner();
-        let vote = codec::vote_from_wire(reply.vote)
-            .map_err(|e| StreamingError::Network(NetworkError::from_string(e)))?;
-        Ok(SnapshotResponse::new(vote))
-    }
 }
 
 fn vote_reply(r: v1::VoteReply) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
@@ -438,6 +389,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
                         let (connections, retention, store, peer) = &from;
                         connections.note_room(*peer, reply.full);
                         connections.levels.note(*peer, reply.level);
+                        retention.note_applied(*peer, reply.applied);
                         let check = |store| connections.levels.check_peer(*peer, store);
                         let allowed = store.as_ref().map_or(Ok(()), check);
                         let result = match append_result(reply) {
@@ -575,47 +527,6 @@ async fn overdue(sent: &mut tokio::sync::watch::Receiver<Sent>, answered: u64) {
             return;
         }
     }
-}
-
-/// Header, batches of records, end with count and digest. The header names the position that was
-/// pinned.
-fn send_records(
-    source: &GroupStore,
-    header: v1::SnapshotHeader,
-    out: &mut Outlet<v1::SnapshotFrame>,
-) -> Result<(), ExportError> {
-    use v1::snapshot_frame::Frame;
-    let mut header = Some(header);
-    source.export(|part| {
-        let frame = match part {
-            Export::Start(applied) => {
-                let mut header = header.take().unwrap_or_default();
-                let membership = codec::stored_membership(&applied)?;
-                header.last_applied = applied
-                    .last
-                    .map(codec::log_id)
-                    .as_ref()
-                    .map(codec::wire_log_id);
-                header.membership_id = membership.log_id().as_ref().map(codec::wire_log_id);
-                header.membership = Some(codec::wire_membership(membership.membership()));
-                Frame::Header(header)
-            }
-            Export::Batch(records, crc32c) => Frame::Records(codec::wire_records(records, crc32c)),
-            Export::End(records, sha256) => Frame::End(codec::wire_end(records, sha256)),
-        };
-        out.send(v1::SnapshotFrame { frame: Some(frame) })
-            .map_err(ExportError::ReceiverGone)
-    })
-}
-
-#[derive(Debug, thiserror::Error)]
-enum ExportError {
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    #[error(transparent)]
-    Io(#[from] std::io::Error),
-    #[error(transparent)]
-    ReceiverGone(Gone),
 }
 
 #[cfg(test)]

@@ -20,6 +20,8 @@ pub(super) struct Retention {
     beyond: AtomicU64,
     /// By receiver: the last entry that a snapshot on its way stands for.
     copies: Mutex<BTreeMap<u64, u64>>,
+    /// By member: the last entry that it has applied, as it said last.
+    applied: Mutex<BTreeMap<u64, u64>>,
     /// Members that lag beyond the limits.
     late: Mutex<BTreeMap<u64, Late>>,
 }
@@ -114,6 +116,20 @@ impl Retention {
         let mut copies = self.copies();
         copies.retain(|to, last| matched.get(to).is_some_and(|at| at < last));
         copies
+    }
+
+    fn applied(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
+        self.applied.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What a member says with every answer. It may be less than before: after a power loss, say.
+    pub(super) fn note_applied(&self, member: u64, index: u64) {
+        self.applied().insert(member, index);
+    }
+
+    /// A snapshot for this member need not have the bodies of the entries up to here.
+    pub(super) fn applied_by(&self, member: u64) -> u64 {
+        self.applied().get(&member).copied().unwrap_or(0)
     }
 
     /// A snapshot that ends with this entry is sent to a member.

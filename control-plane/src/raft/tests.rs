@@ -92,6 +92,7 @@ impl Received {
         v1::AppendReply {
             kind: append_reply::Kind::Success.into(),
             matched: self.last,
+            applied: self.last.map_or(0, |last| last.index),
             ..Default::default()
         }
     }
@@ -129,6 +130,7 @@ impl Raft for Slow {
         let Some(Frame::Header(header)) = frames.first() else {
             return Err(Status::invalid_argument("frame: no header"));
         };
+        assert_eq!(header.format, 2, "this member said what it has applied");
         self.log.lock().unwrap().last = header.last_applied;
         let index = header.last_applied.map_or(0, |l| l.index);
         self.snapshots.send(index).unwrap();
@@ -236,6 +238,7 @@ async fn a_member_that_is_slow_but_answers_does_not_keep_the_log_from_being_purg
     };
     let address = serve(member, identity).await;
     group.add_learner(2, &address, "slow").await.unwrap();
+    answered(&group).await;
     add_entries(&group, 100).await;
 
     // It gets no nearer: for each entry that it takes there is a new one.

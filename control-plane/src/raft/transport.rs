@@ -165,7 +165,11 @@ fn append_request(r: v1::AppendRequest) -> std::io::Result<AppendEntriesRequest<
     })
 }
 
-fn append_reply(r: openraft::raft::StreamAppendResult<TypeConfig>, full: bool) -> v1::AppendReply {
+fn append_reply(
+    r: openraft::raft::StreamAppendResult<TypeConfig>,
+    full: bool,
+    applied: u64,
+) -> v1::AppendReply {
     use v1::append_reply::Kind;
     let (kind, matched, vote) = match r {
         Ok(matched) => (Kind::Success, matched, None),
@@ -178,6 +182,7 @@ fn append_reply(r: openraft::raft::StreamAppendResult<TypeConfig>, full: bool) -
         vote: vote.as_ref().map(codec::wire_vote),
         full,
         level: LEVEL,
+        applied,
     }
 }
 
@@ -238,11 +243,13 @@ impl RaftService for RaftTransport {
         let input = futures_util::stream::once(std::future::ready(first)).chain(rest);
         let group = self.groups.shared_group(group.id);
         let groups = self.groups.clone();
+        let metrics = raft.metrics();
         let output = raft.stream_append(input).map(move |r| {
             if let (Ok(Ok(_) | Err(StreamAppendError::Conflict(_))), Some(group)) = (&r, &group) {
                 group.note_leader();
             }
-            r.map(|r| append_reply(r, groups.is_full()))
+            let applied = metrics.borrow_watched().last_applied.map_or(0, |l| l.index);
+            r.map(|r| append_reply(r, groups.is_full(), applied))
                 .map_err(stopped)
         });
         Ok(Response::new(Box::pin(output)))
@@ -290,7 +297,7 @@ impl RaftService for RaftTransport {
                 "frame: the first must be a header",
             ));
         };
-        if header.format != 1 {
+        if !matches!(header.format, 1 | 2) {
             return Err(Status::failed_precondition(format!(
                 "header.format: {} is not known",
                 header.format
@@ -314,6 +321,9 @@ impl RaftService for RaftTransport {
                 membership,
             ),
         };
+        // Before the stage looks at what this replica has. If the replica is emptied meanwhile, this
+        // Raft is retired and installs nothing.
+        let raft = group.raft();
         let mut stage: SnapshotStage = blocking::in_place(|| group.store.stage_snapshot())
             .map_err(|e| Status::internal(e.to_string()))?;
         // It takes the place of what is here: on a volume that is nearly full it is what makes
@@ -363,8 +373,7 @@ impl RaftService for RaftTransport {
             meta,
             snapshot: SnapshotData::Incoming(staged),
         };
-        let reply = group
-            .raft()
+        let reply = raft
             .install_full_snapshot(vote, snapshot)
             .await
             .map_err(stopped)?;

@@ -4,6 +4,10 @@
 //! pinned RocksDB snapshot, in batches with CRC, with count and SHA-256 at the end. Received:
 //! staged to a file, checked, synced; then installed under a marker, so that a crash at any step
 //! redoes the install from the file.
+//!
+//! Bodies that the receiver has are only named: see [`kept`].
+mod kept;
+
 use crate::{
     engine::Range,
     error::StoreError,
@@ -38,12 +42,20 @@ static STAGED: AtomicU64 = AtomicU64::new(0);
 /// A row of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotRecord {
-    /// Table number; 0 is a body.
+    /// Table number; 0 is a body, and 255 names a body that the receiver has.
     pub table: u8,
     /// Key within table and group.
     pub key: Bytes,
     /// Payload.
     pub value: Bytes,
+}
+
+impl SnapshotRecord {
+    /// The entry that a body belongs to.
+    fn log_index(&self) -> Result<u64, StoreError> {
+        let key = self.key.as_ref().try_into();
+        key.map(u64::from_be_bytes).map_err(|_| damaged("body key"))
+    }
 }
 
 /// What an export yields, in this order.
@@ -75,12 +87,14 @@ pub(crate) fn encode(records: &[SnapshotRecord]) -> Vec<u8> {
 }
 
 impl GroupStore {
-    /// Streams the group's state as of now to `sink`, which may block.
+    /// Streams the group's state as of now to `sink`, which may block. The receiver has applied the
+    /// entries up to `applied`, and so has their bodies; 0 sends all bodies.
     pub fn export<E: From<StoreError>>(
         &self,
+        applied: u64,
         sink: impl FnMut(Export) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.export_without(&[], |_| {}, sink)
+        self.export_without(&[], |record| kept::name_only(record, applied), sink)
     }
 
     /// The same without some tables, and with records as `change` leaves them.
@@ -105,8 +119,10 @@ impl GroupStore {
         let (mut batch, mut size) = (Vec::new(), 0usize);
         let mut push = |record: Option<SnapshotRecord>| -> Result<(), E> {
             let flush = record.is_none();
-            if let Some(r) = record {
+            if let Some(mut r) = record {
+                // What was read counts, so that a receiver that is gone is noticed soon.
                 size += r.key.len() + r.value.len();
+                change(&mut r);
                 count += 1;
                 batch.push(r);
             }
@@ -140,12 +156,11 @@ impl GroupStore {
             if left_out.iter().any(|t| *t as u8 == table) {
                 return Ok(true);
             }
-            let mut record = SnapshotRecord {
+            let record = SnapshotRecord {
                 table,
                 key: Bytes::copy_from_slice(key).slice(5..),
                 value: unframe(SM, key, value.to_vec())?,
             };
-            change(&mut record);
             refused = push(Some(record));
             Ok(refused.is_ok())
         });
@@ -175,6 +190,7 @@ impl GroupStore {
         // file each.
         let number = STAGED.fetch_add(1, Ordering::Relaxed);
         let name = format!("{PREFIX}{}-{number}.part", self.id());
+        let applied = self.applied()?.last.map_or(0, |p| p.index);
         let files = self.core.files.clone();
         let file = BufWriter::new(Cursor::new(files.open(&name, How::New)?));
         Ok(SnapshotStage {
@@ -182,6 +198,8 @@ impl GroupStore {
             part: Part { name, files },
             octets: 0,
             count: 0,
+            applied,
+            kept: 0,
             digest: Sha256::new(),
         })
     }
@@ -200,6 +218,7 @@ impl GroupStore {
     ) -> Result<Source, StoreError> {
         let source = Source {
             octets: staged.octets,
+            kept: staged.kept,
             name: staged.part.keep(),
         };
         let mut payload = Vec::new();
@@ -230,7 +249,7 @@ impl GroupStore {
                 index_key(group, 0),
                 index_key(group, last.saturating_add(1)),
             );
-            wipe.delete_range(BODY, &start, &end);
+            wipe.delete_range(BODY, &index_key(group, source.kept + 1), &end);
             wipe.delete_range(BODY_GC, &start, &end);
             // Entries go with their bodies: Raft purges them later, and nobody may read them until
             // then.
@@ -242,25 +261,23 @@ impl GroupStore {
         })?;
         self.recent().purge(last);
         let mut file = BufReader::new(Cursor::new(staged));
+        let mut named = Vec::new();
         while let Some(records) = self.core.noticed(read_batch(&mut file))? {
             self.core.write_once(|batch| {
                 for r in records {
-                    if r.table == BODY_TABLE {
-                        let index = r
-                            .key
-                            .as_ref()
-                            .try_into()
-                            .map(u64::from_be_bytes)
-                            .map_err(|_| damaged("body key"))?;
-                        batch.put(BODY, &index_key(group, index), &frame(&[&r.value]));
-                    } else {
-                        let key = sm_key(group, r.table, &r.key);
-                        batch.put(SM, &key, &frame(&[&r.value]));
+                    match r.table {
+                        kept::TABLE => named.push(r.log_index()?),
+                        BODY_TABLE => {
+                            let key = index_key(group, r.log_index()?);
+                            batch.put(BODY, &key, &frame(&[&r.value]));
+                        }
+                        table => batch.put(SM, &sm_key(group, table, &r.key), &frame(&[&r.value])),
                     }
                 }
                 Ok(())
             })?;
         }
+        self.keep_only(&named)?;
         self.core.write_once(|done| {
             self.put_meta(done, Meta::Applied, &applied.encode());
             done.delete(META, &meta_key(group, Meta::Installing));
@@ -268,6 +285,7 @@ impl GroupStore {
         })?;
         self.core.sync()?;
         discard(self.core.files.as_ref(), &source.name);
+        tracing::info!(%group, index = last, octets = source.octets, kept_bodies = named.len(), "snapshot installed");
         Ok(())
     }
 }
@@ -277,19 +295,27 @@ impl GroupStore {
 pub(crate) struct Source {
     pub(crate) name: String,
     octets: u64,
+    /// The last entry whose body is named and not in the file; 0: none.
+    kept: u64,
 }
 
 impl Source {
+    /// A version that knows no kept bodies refuses a third word, and so does not delete them.
     fn encode(&self) -> String {
-        format!("{} {}", self.name, self.octets)
+        match self.kept {
+            0 => format!("{} {}", self.name, self.octets),
+            kept => format!("{} {} {kept}", self.name, self.octets),
+        }
     }
 
     fn decode(text: &str) -> Result<Self, StoreError> {
         let parts = text.split_once(' ');
-        let source = parts.and_then(|(name, octets)| {
+        let source = parts.and_then(|(name, numbers)| {
+            let (octets, kept) = numbers.split_once(' ').unwrap_or((numbers, "0"));
             Some(Self {
                 name: name.to_owned(),
                 octets: octets.parse().ok()?,
+                kept: kept.parse().ok()?,
             })
         });
         source.ok_or_else(|| {
@@ -391,6 +417,10 @@ pub struct SnapshotStage {
     part: Part,
     octets: u64,
     count: u64,
+    /// The last entry that this replica had applied when the snapshot began to come.
+    applied: u64,
+    /// See [`Source::kept`].
+    kept: u64,
     digest: Sha256,
 }
 
@@ -399,6 +429,14 @@ impl SnapshotStage {
     pub fn write(&mut self, records: &[SnapshotRecord], crc: u32) -> Result<(), StoreError> {
         if checksum(records) != crc {
             return Err(damaged("batch checksum does not match"));
+        }
+        for named in records.iter().filter(|r| r.table == kept::TABLE) {
+            self.kept = self.kept.max(named.log_index()?);
+        }
+        // The sender's knowledge may be older than a power loss here. An entry that is not applied
+        // may be missing, or be another one of the same index.
+        if self.kept > self.applied {
+            return Err(damaged("a body is left out that this replica may lack"));
         }
         let encoded = encode(records);
         self.digest.update(&encoded);
@@ -435,6 +473,7 @@ impl SnapshotStage {
         Ok(StagedSnapshot {
             part: self.part,
             octets: file.at,
+            kept: self.kept,
         })
     }
 }
@@ -444,6 +483,7 @@ impl SnapshotStage {
 pub struct StagedSnapshot {
     part: Part,
     octets: u64,
+    kept: u64,
 }
 
 /// An install that a crash interrupted: its file, and what it leads to.

@@ -9,6 +9,7 @@ use std::{
 };
 
 mod failures;
+mod kept_bodies;
 mod log;
 mod snapshots;
 mod space;

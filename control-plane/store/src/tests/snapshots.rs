@@ -7,17 +7,25 @@ use crate::{
 use sha2::{Digest, Sha256};
 
 pub(super) fn transfer(from: &GroupStore, to: &GroupStore) -> (StagedSnapshot, Applied) {
-    let (mut stage, mut applied, mut done) = (Some(to.stage_snapshot().unwrap()), None, None);
-    from.export::<StoreError>(|part| {
+    transfer_behind(0, from, to).unwrap()
+}
+
+/// The sender believes that `to` has applied the entries up to `has`.
+pub(super) fn transfer_behind(
+    has: u64,
+    from: &GroupStore,
+    to: &GroupStore,
+) -> Result<(StagedSnapshot, Applied), StoreError> {
+    let (mut stage, mut applied, mut done) = (Some(to.stage_snapshot()?), None, None);
+    from.export::<StoreError>(has, |part| {
         match part {
             Export::Start(a) => applied = Some(a),
             Export::Batch(records, crc) => stage.as_mut().unwrap().write(&records, crc)?,
             Export::End(n, sha) => done = Some(stage.take().unwrap().finish(n, &sha)?),
         }
         Ok(())
-    })
-    .unwrap();
-    (done.unwrap(), applied.unwrap())
+    })?;
+    Ok((done.unwrap(), applied.unwrap()))
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn received(to: &GroupStore) -> (StagedSnapshot, Applied) {
     changes.set_applied(applied("m"));
     changes.commit().unwrap();
     let (mut stage, mut staged) = (Some(to.stage_snapshot().unwrap()), None);
-    from.export::<StoreError>(|part| {
+    from.export::<StoreError>(0, |part| {
         match part {
             Export::Start(_) => {}
             Export::Batch(records, crc) => stage.as_mut().unwrap().write(&records, crc)?,

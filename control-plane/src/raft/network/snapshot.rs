@@ -1,0 +1,109 @@
+//! Sends a group's state to a member that the log cannot bring up to date.
+use super::{Network, status_error};
+use crate::raft::{
+    codec,
+    state_machine::SnapshotData,
+    types::{TypeConfig, Vote},
+};
+use openraft::{
+    OptionalSend,
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError},
+    raft::SnapshotResponse,
+    type_config::alias::SnapshotOf,
+};
+use sealane_runtime::blocking::{self, Gone, Outlet};
+use sealane_store::{Export, GroupStore, StoreError};
+use sealane_wire::v1;
+use tokio_stream::wrappers::ReceiverStream;
+
+impl Network {
+    pub(super) async fn send_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: SnapshotOf<TypeConfig, SnapshotData>,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let SnapshotData::Outgoing(source) = snapshot.snapshot else {
+            return Err(StreamingError::Network(NetworkError::from_string(
+                "a received snapshot is not sent on",
+            )));
+        };
+        let has = self.retention.applied_by(self.to.to);
+        let header = v1::SnapshotHeader {
+            address: Some(self.to.clone()),
+            vote: Some(codec::wire_vote(&vote)),
+            format: if has == 0 { 1 } else { 2 },
+            ..Default::default()
+        };
+        let mut client = self
+            .connections
+            .client(&self.address, self.lane)
+            .map_err(StreamingError::Unreachable)?;
+        let (rx, reader) = blocking::produce(4, move |out| send_records(&source, has, header, out));
+        let result = tokio::select! {
+            biased;
+            r = client.snapshot(ReceiverStream::new(rx)) => r,
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+        };
+        match reader.await {
+            Ok(Ok(()) | Err(ExportError::ReceiverGone(Gone))) => {}
+            Ok(Err(e)) => {
+                return Err(StreamingError::Network(NetworkError::from_string(format!(
+                    "reading the snapshot: {e}"
+                ))));
+            }
+            Err(e) => return Err(StreamingError::Network(NetworkError::from_string(e))),
+        }
+        let reply = result
+            .map_err(|s| match status_error(s) {
+                RPCError::Unreachable(not_now) => StreamingError::Unreachable(not_now),
+                other => StreamingError::Network(NetworkError::from_string(other)),
+            })?
+            .into_inner();
+        let vote = codec::vote_from_wire(reply.vote)
+            .map_err(|e| StreamingError::Network(NetworkError::from_string(e)))?;
+        Ok(SnapshotResponse::new(vote))
+    }
+}
+
+/// Header, batches of records, end with count and digest. The header names the position that was
+/// pinned. The receiver has the bodies of the entries up to `has`.
+fn send_records(
+    source: &GroupStore,
+    has: u64,
+    header: v1::SnapshotHeader,
+    out: &mut Outlet<v1::SnapshotFrame>,
+) -> Result<(), ExportError> {
+    use v1::snapshot_frame::Frame;
+    let mut header = Some(header);
+    source.export(has, |part| {
+        let frame = match part {
+            Export::Start(applied) => {
+                let mut header = header.take().unwrap_or_default();
+                let membership = codec::stored_membership(&applied)?;
+                header.last_applied = applied
+                    .last
+                    .map(codec::log_id)
+                    .as_ref()
+                    .map(codec::wire_log_id);
+                header.membership_id = membership.log_id().as_ref().map(codec::wire_log_id);
+                header.membership = Some(codec::wire_membership(membership.membership()));
+                Frame::Header(header)
+            }
+            Export::Batch(records, crc32c) => Frame::Records(codec::wire_records(records, crc32c)),
+            Export::End(records, sha256) => Frame::End(codec::wire_end(records, sha256)),
+        };
+        out.send(v1::SnapshotFrame { frame: Some(frame) })
+            .map_err(ExportError::ReceiverGone)
+    })
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ExportError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    ReceiverGone(Gone),
+}

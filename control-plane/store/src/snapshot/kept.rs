@@ -1,0 +1,65 @@
+//! Bodies that the receiver of a snapshot keeps, so that they are not sent.
+//!
+//! An applied entry is committed, so its body is the same on every replica. A body is released
+//! once, and never referred to again. So a body that the snapshot needs is on every replica that
+//! has applied its entry and is behind the snapshot.
+use super::{BODY_TABLE, SnapshotRecord, damaged};
+use crate::{
+    engine::Range,
+    error::StoreError,
+    group::GroupStore,
+    layout::{BODY, index_key, key_index},
+};
+use bytes::Bytes;
+
+/// Number that stands for a kept body in a snapshot. No table has it.
+pub(super) const TABLE: u8 = u8::MAX;
+/// Bodies deleted in one batch.
+const BATCH: usize = 1000;
+
+/// Leaves only the name of a body whose entry the receiver has `applied`.
+pub(super) fn name_only(record: &mut SnapshotRecord, applied: u64) {
+    if record.table == BODY_TABLE && record.log_index().is_ok_and(|index| index <= applied) {
+        record.table = TABLE;
+        record.value = Bytes::new();
+    }
+}
+
+impl GroupStore {
+    /// Deletes the bodies before and between the `named` ones, which are in ascending order. A named
+    /// one that is not here is damage: the state refers to it.
+    pub(super) fn keep_only(&self, named: &[u64]) -> Result<(), StoreError> {
+        let Some(last) = named.last() else {
+            return Ok(());
+        };
+        let range = Range {
+            family: BODY,
+            from: &index_key(self.id(), 0),
+            to: &index_key(self.id(), last + 1),
+            cache: false,
+        };
+        let (mut missing, mut released) = (named.iter().peekable(), Vec::new());
+        let read = self.core.engine.scan(range, &mut |key, _| {
+            if let Some(index) = key_index(self.id(), key)
+                && missing.next_if_eq(&&index).is_none()
+            {
+                released.push(index);
+            }
+            Ok(true)
+        });
+        self.core.noticed(read)?;
+        if let Some(index) = missing.next() {
+            let why = format!("the body of the applied entry {index} is missing");
+            return Err(self.core.notice(damaged(&why)));
+        }
+        for part in released.chunks(BATCH) {
+            self.core.write_once(|batch| {
+                for index in part {
+                    batch.delete(BODY, &index_key(self.id(), *index));
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+}
