@@ -194,13 +194,13 @@ spec:
                     type: string
                   replicas:
                     default: 3
-                    description: "How many nodes: 1, 3, 5 or 7. Nodes are added and removed one at a time; the queue moves before one goes. With 1 the loss of its volume loses mail."
+                    description: "How many nodes: 1, or 3 to 7. Nodes are added and removed one at a time; the queue moves before one goes. With 1 the loss of its volume loses mail."
                     maximum: 7.0
                     minimum: 1.0
                     type: integer
                     x-kubernetes-validations:
-                    - message: "replicas: must be 1, 3, 5 or 7: an even number of nodes survives no more failures than one less"
-                      rule: self in [1, 3, 5, 7]
+                    - message: "replicas: must be 1, or 3 to 7: two nodes survive no more failures than one"
+                      rule: self != 2
                   resources:
                     default:
                       limits:

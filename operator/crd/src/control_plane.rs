@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
     .message("copies: each copy needs a node of its own, so there must be at least as many replicas as copies; with fewer nodes no mail would be taken"))]
 #[serde(rename_all = "camelCase")]
 pub struct ControlPlane {
-    /// How many nodes: 1, 3, 5 or 7. Nodes are added and removed one at a time; the queue moves before one goes. With 1 the loss of its volume loses mail.
+    /// How many nodes: 1, or 3 to 7. Nodes are added and removed one at a time; the queue moves before one goes. With 1 the loss of its volume loses mail.
     #[serde(default = "three")]
     #[schemars(range(min = 1, max = 7))]
-    #[x_kube(validation = Rule::new("self in [1, 3, 5, 7]")
-        .message("replicas: must be 1, 3, 5 or 7: an even number of nodes survives no more failures than one less"))]
+    #[x_kube(validation = Rule::new("self != 2")
+        .message("replicas: must be 1, or 3 to 7: two nodes survive no more failures than one"))]
     pub replicas: u32,
     /// Queue shards, the unit that is spread over the nodes. Fixed when the cluster is founded.
     #[serde(default = "eight")]

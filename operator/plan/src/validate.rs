@@ -256,9 +256,9 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
 fn control(e: &mut Errors, c: &RelayCluster) {
     let p = &c.spec.control_plane;
     e.check(
-        matches!(p.replicas, 1 | 3 | 5 | 7),
+        matches!(p.replicas, 1 | 3..=7),
         "controlPlane.replicas",
-        "must be 1, 3, 5 or 7: an even number of nodes survives no more failures than one less",
+        "must be 1, or 3 to 7: two nodes survive no more failures than one",
     );
     e.check(
         matches!(p.copies, 1 | 3 | 5),

@@ -136,7 +136,7 @@ fn every_refusal_names_its_field() {
             "spec.relay.config.hostname: is set by the operator",
         ),
         (
-            |c| c["spec"]["controlPlane"]["replicas"] = json!(4),
+            |c| c["spec"]["controlPlane"]["replicas"] = json!(2),
             "spec.controlPlane.replicas: ",
         ),
         (

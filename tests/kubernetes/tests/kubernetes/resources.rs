@@ -127,8 +127,8 @@ fn wrong_clusters() -> Vec<(Value, &'static [&'static str])> {
         ),
         (json!({ "relay": { "drainSeconds": 4 } }), &["drainSeconds"]),
         (
-            json!({ "controlPlane": { "replicas": 4 } }),
-            &["controlPlane.replicas", "1, 3, 5 or 7"],
+            json!({ "controlPlane": { "replicas": 2, "copies": 1 } }),
+            &["controlPlane.replicas", "1, or 3 to 7"],
         ),
         (
             json!({ "controlPlane": { "copies": 2 } }),

@@ -173,7 +173,7 @@ fn some_spec() -> impl Strategy<Value = Value> {
         Just(json!({"type": "ClusterIP"})),
         Just(json!({"clientAddress": "ProxyProtocol", "proxyProtocolFrom": ["10.0.0.0/8"]})),
     ];
-    let sizes = (prop_oneof![Just(3u32), Just(5), Just(7)], 0..20u32);
+    let sizes = (3..8u32, 0..20u32);
     let flags = (
         any::<bool>(),
         any::<bool>(),
