@@ -12,6 +12,7 @@ use super::{
     converse::{Broken, Content, Ending, needs},
     login::{self, RefusedLogins},
     metrics::{ConnectionKind, OutcomeKind},
+    options::STALLED,
     places::Places,
     pool::{Pool, PoolKey},
     remade,
@@ -35,21 +36,15 @@ use sealane_shares::Kind;
 use sealane_tls_policy::DecidedBy;
 use sealane_types::sanitize;
 use sealane_wire::v1;
-use std::{
-    pin::{Pin, pin},
-    sync::Arc,
-    time::Duration,
-};
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::{
-    sync::{Semaphore, SemaphorePermit, watch},
+    sync::{Semaphore, watch},
     time::{Instant, timeout, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, Span, field::display};
-use waits::{At, patience};
+use waits::{At, beside, patience};
 
-/// A message that takes longer lets another one run beside it, and a new connection another one.
-const SLOW: Duration = Duration::from_secs(10);
 /// Connections that may be on their way at once, for each message that may be.
 const OPENING: usize = 4;
 /// Hops and transactions of one attempt: a host that takes one recipient at a time gets no thousand
@@ -74,8 +69,8 @@ pub struct Courier<C> {
     pub(crate) running: Semaphore,
     /// The same for new connections: hosts that do not answer keep no message from those that do.
     pub(crate) opening: Semaphore,
-    /// What takes longer is slow.
-    pub(crate) slow: Duration,
+    /// A new connection that takes longer is slow.
+    pub(crate) slow_opening: Duration,
     /// From the dial until it may carry mail a new connection has this time, while another host may
     /// do better.
     pub(crate) hurry: Duration,
@@ -116,11 +111,11 @@ impl<C: ControlPlane> Courier<C> {
         let connector = Connector::new(hostname, tls, resolver.guard(), options.clone());
         let pool = Arc::new(Pool::new(options.idle.0));
         let places = Places::new(metrics.clone());
-        let running = Semaphore::new(options.credits as usize);
-        let opening = Semaphore::new(options.credits as usize * OPENING);
+        let running = Semaphore::new(options.credits() as usize);
+        let opening = Semaphore::new(options.credits() as usize * OPENING);
         let stopping = CancellationToken::new();
         // A dead host had its time to connect by then, and nobody comes back to it.
-        let hurry = options.connect_timeout.0 + SLOW;
+        let hurry = options.connect_timeout.0 + STALLED;
         Self {
             control,
             policy,
@@ -132,7 +127,7 @@ impl<C: ControlPlane> Courier<C> {
             places,
             running,
             opening,
-            slow: SLOW,
+            slow_opening: STALLED,
             hurry,
             logins: RefusedLogins::default(),
             warm_ups: WarmUps::default(),
@@ -472,7 +467,7 @@ impl<C: ControlPlane> Courier<C> {
             .ok_or(HopEnd::NoPlace)?;
         // Boxed: a warm connection's attempt does not carry the handshake's state.
         let mut work = Box::pin(self.connector.open(hop, requirement, place));
-        let work = self.beside(opening, work.as_mut());
+        let work = beside(opening, self.slow_opening, work.as_mut());
         let opened = if at.hurry {
             timeout(self.hurry, work).await
         } else {
@@ -503,22 +498,6 @@ impl<C: ControlPlane> Courier<C> {
                     return Err(HopEnd::Final(failure));
                 }
                 Err(HopEnd::Next(failure))
-            }
-        }
-    }
-
-    /// What runs under a permit, to its end. Once it turns out to be slow, something else may run
-    /// beside it.
-    async fn beside<T>(
-        &self,
-        permit: SemaphorePermit<'_>,
-        mut work: Pin<&mut impl Future<Output = T>>,
-    ) -> T {
-        match timeout(self.slow, work.as_mut()).await {
-            Ok(done) => done,
-            Err(_) => {
-                drop(permit);
-                work.await
             }
         }
     }
@@ -583,7 +562,7 @@ impl<C: ControlPlane> Courier<C> {
         account::record_session(connection.remote(), connection.tls());
         let ended = {
             let work = pin!(connection.transact(lease, content));
-            self.beside(running, work).await
+            beside(running, self.options.slow_message(), work).await
         };
         match ended {
             Ok(outcomes) => {

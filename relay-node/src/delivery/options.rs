@@ -3,6 +3,11 @@ use sealane_runtime::config::{ConfigError, ConfigSpan};
 use serde::Deserialize;
 use std::time::Duration;
 
+const DEFAULT_CREDITS: u32 = 100;
+/// What takes longer has met a host that stalls.
+pub(super) const STALLED: Duration = Duration::from_secs(10);
+/// A message that takes longer mostly waits for its host, which costs the relay nothing.
+const WAITING: Duration = Duration::from_millis(100);
 /// See [`DeliveryOptions::leases`].
 const LEASES_PER_CREDIT: u32 = 4;
 
@@ -11,8 +16,8 @@ const LEASES_PER_CREDIT: u32 = 4;
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct DeliveryOptions {
-    /// Messages on their way at once, without slow ones. Default 100.
-    pub credits: u32,
+    /// Messages on their way at once, without slow ones: see [`Self::slow_message`]. Default 100.
+    pub credits: Option<u32>,
     /// TCP connection to one address. Default 30 s.
     pub connect_timeout: ConfigSpan,
     /// TLS handshake. Default 30 s.
@@ -39,7 +44,7 @@ impl Default for DeliveryOptions {
     fn default() -> Self {
         let seconds = |s| ConfigSpan(Duration::from_secs(s));
         Self {
-            credits: 100,
+            credits: None,
             connect_timeout: seconds(30),
             tls_timeout: seconds(30),
             greeting_timeout: seconds(300),
@@ -55,18 +60,31 @@ impl Default for DeliveryOptions {
 }
 
 impl DeliveryOptions {
+    /// Messages on their way at once, without slow ones.
+    pub fn credits(&self) -> u32 {
+        self.credits.unwrap_or(DEFAULT_CREDITS)
+    }
+
+    /// A message that takes longer lets another one run beside it.
+    ///
+    /// By default the number at once so grows with the time that hosts take, up to the leases. A
+    /// number that the operator chose holds unless hosts stall.
+    pub fn slow_message(&self) -> Duration {
+        self.credits.map_or(WAITING, |_| STALLED)
+    }
+
     /// Leases that each control-plane node may give this relay, without slow ones.
     ///
     /// A lease counts from before its commit until after the commit of its outcome, which is far
     /// longer than its delivery. New mail that finds no credit needs a second log entry for its
     /// lease. That makes a busy cluster a quarter slower.
     pub fn leases(&self) -> u32 {
-        self.credits.saturating_mul(LEASES_PER_CREDIT)
+        self.credits().saturating_mul(LEASES_PER_CREDIT)
     }
 
     /// Names the first wrong field.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        if self.credits == 0 || self.credits > 10_000 {
+        if !(1..=10_000).contains(&self.credits()) {
             return Err(ConfigError::field("delivery.credits", "needs 1 to 10000"));
         }
         for (name, span) in [
@@ -90,6 +108,15 @@ impl DeliveryOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_default_credits_adapt_to_hosts_that_take_a_second() {
+        let second = Duration::from_secs(1);
+        let mut options = DeliveryOptions::default();
+        assert!(options.slow_message() < second);
+        options.credits = Some(options.credits());
+        assert!(options.slow_message() > second);
+    }
 
     #[test]
     fn peers_have_the_time_of_rfc_5321_section_4_5_3_2() {

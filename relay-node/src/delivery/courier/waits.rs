@@ -8,7 +8,7 @@ use crate::delivery::{
 use futures_util::FutureExt;
 use sealane_policy::Destination;
 use sealane_shares::Kind;
-use std::time::Duration;
+use std::{pin::Pin, time::Duration};
 use tokio::{
     sync::SemaphorePermit,
     time::{Instant, timeout, timeout_at},
@@ -22,6 +22,21 @@ const EVICTION: Duration = Duration::from_secs(2);
 
 pub(super) fn patience(lease: &Lease) -> Duration {
     (lease.length / 2).min(PATIENCE)
+}
+
+/// Does `work` under a permit, to its end. Once it is `slow`, something else may run beside it.
+pub(super) async fn beside<T>(
+    permit: SemaphorePermit<'_>,
+    slow: Duration,
+    mut work: Pin<&mut impl Future<Output = T>>,
+) -> T {
+    match timeout(slow, work.as_mut()).await {
+        Ok(done) => done,
+        Err(_) => {
+            drop(permit);
+            work.await
+        }
+    }
 }
 
 /// Where an attempt is.
@@ -54,7 +69,7 @@ impl<C: ControlPlane> Courier<C> {
     /// with recording outcomes: the relay may be cut off, and then all that it delivers comes
     /// twice.
     pub(super) async fn turn(&self, lease: &Lease, destination: &Destination) -> Turn {
-        let most = self.options.credits as usize;
+        let most = self.options.credits() as usize;
         let recorded = || self.control.until_recorded(lease.key, most);
         loop {
             let name = lease.destination.as_str();

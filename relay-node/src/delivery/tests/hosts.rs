@@ -514,10 +514,10 @@ async fn a_host_that_does_not_greet_keeps_no_message_from_others() {
     let port = server.address.port();
     let silent = TcpListener::bind((SECOND, port)).await.unwrap();
     let mut setup = by_dns(two_domains().await, port, &authority);
-    setup.options.credits = 1;
+    setup.options.credits = Some(1);
     let mut bench = setup.build();
     bench.courier.opening = Semaphore::new(1);
-    bench.courier.slow = Duration::from_millis(50);
+    bench.courier.slow_opening = Duration::from_millis(50);
     let mut stuck = lease(&["eve@silent.example"]);
     stuck.destination = DomainName::parse("silent.example").unwrap();
     let clock = LeaseClock::new(Instant::now(), stuck.length);
@@ -545,10 +545,9 @@ async fn a_host_that_stalls_keeps_no_message_from_others() {
     let listener = TcpListener::bind((SECOND, port)).await.unwrap();
     let stalled = FakeServer::start_on(listener, stalls);
     let mut setup = by_dns(two_domains().await, port, &authority);
-    setup.options.credits = 1;
     setup.options.final_timeout = ConfigSpan(Duration::from_secs(60));
     let mut bench = setup.build();
-    bench.courier.slow = Duration::from_millis(50);
+    bench.courier.running = Semaphore::new(1);
     let mut stuck = lease(&["eve@silent.example"]);
     stuck.destination = DomainName::parse("silent.example").unwrap();
     let clock = LeaseClock::new(Instant::now(), stuck.length);

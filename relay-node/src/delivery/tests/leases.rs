@@ -50,7 +50,7 @@ async fn no_attempt_begins_while_as_many_outcomes_as_credits_are_not_recorded() 
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
     let bench = Setup::route_to(server.address, &authority.roots).build();
-    let credits = bench.courier.options.credits as usize;
+    let credits = bench.courier.options.credits() as usize;
     bench.control.unrecorded.send_replace(credits);
     let mut short = lease(&[BOB]);
     short.length = Duration::from_millis(200);
