@@ -1,5 +1,5 @@
 //! What waits: items, and one timer for each.
-use crate::{destination::Ticket, names::Name, signature::Signature};
+use crate::{blocks::Blocks, destination::Ticket, names::Name, signature::Signature};
 use sealane_types::{MessageId, ShardId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -56,7 +56,7 @@ struct Slot {
 /// All items: a message has one per destination.
 #[derive(Debug, Default)]
 pub(crate) struct Items {
-    slots: Vec<Slot>,
+    slots: Blocks<Slot>,
     free: Vec<u32>,
     /// First slot of each message.
     shards: BTreeMap<ShardId, HashMap<MessageId, u32>>,
@@ -166,11 +166,8 @@ impl Items {
 
     /// What is in `max` of them; an item stays in its slot.
     pub(crate) fn part(&self, from: usize, max: usize) -> impl Iterator<Item = &Item> {
-        self.slots
-            .iter()
-            .skip(from)
-            .take(max)
-            .map(|slot| &slot.item)
+        let slots = (from..self.slots.len()).take(max);
+        slots.map(|slot| &self.slots[slot].item)
     }
 
     /// Octets that they take, about: what a waiting message costs.
@@ -185,6 +182,6 @@ impl Items {
             .sum();
         // Nodes of a B-tree are at least half full.
         let timers = self.timers.len() * size_of::<(u64, u32)>() * 3 / 2;
-        self.slots.capacity() * size_of::<Slot>() + self.free.capacity() * 4 + shards + timers
+        self.slots.len() * size_of::<Slot>() + self.free.capacity() * 4 + shards + timers
     }
 }

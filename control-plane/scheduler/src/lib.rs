@@ -24,6 +24,7 @@
 #![forbid(unsafe_code)]
 
 mod backoff;
+mod blocks;
 mod destination;
 mod items;
 mod lanes;

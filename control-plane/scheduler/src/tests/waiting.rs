@@ -122,6 +122,37 @@ fn a_deferred_message_costs_little_memory_and_no_work() {
     assert!(octets <= 190, "{octets} octets per message");
 }
 
+/// The most memory that this process had, in MiB.
+fn peak_memory() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let line = status.lines().find(|l| l.starts_with("VmHWM:")).unwrap();
+    let kib: u64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
+    kib >> 10
+}
+
+/// When one of three nodes is lost, another may win all of its elections. It then leads six of
+/// eight shards. The default limit is 2 GiB, and a node needs 512 MiB for all else.
+#[test]
+#[ignore = "measures the memory of its process, and needs 1.5 GiB"]
+fn ten_million_messages_fit_the_default_memory_limit_of_two_nodes() {
+    let mut s = Scheduler::new();
+    for n in 0..10_000_000 / 8 {
+        let destination = format!("d{}.example", n % 10_000);
+        for shard in 1..=6 {
+            s.upsert(NewItem {
+                id: id_in(shard, n),
+                ..item(n, &destination, n)
+            });
+        }
+    }
+    // All are due, and each has a ticket in the queue of its destination.
+    s.worker("r", 1);
+    assert_eq!(taken(s.next(10_000_000, 1, &places(1))).len(), 1);
+    let peak = peak_memory();
+    println!("{} messages wait in {peak} MiB", s.waiting());
+    assert!(peak <= 2048 - 512);
+}
+
 #[test]
 fn a_step_costs_the_same_however_much_waits() {
     let steps = |n: u64| {
