@@ -35,6 +35,10 @@ pub(crate) struct Case {
     pub(crate) checked: bool,
     /// The sink takes nothing until all is accepted.
     pub(crate) hold: bool,
+    /// The sink takes seconds for each message, and may have many connections.
+    pub(crate) slow_host: bool,
+    /// Each message goes to a domain of its own.
+    pub(crate) scattered: bool,
     /// Worth running on the peer.
     pub(crate) peer: bool,
 }
@@ -52,6 +56,8 @@ const BASE: Case = Case {
     submitted: false,
     checked: false,
     hold: false,
+    slow_host: false,
+    scattered: false,
     peer: true,
 };
 
@@ -79,7 +85,7 @@ pub(crate) fn all() -> Vec<Case> {
             name: "1m",
             size: 1 << 20,
             connections: 20,
-            messages: 400,
+            messages: 2_000,
             ..BASE
         },
         Case {
@@ -128,6 +134,25 @@ pub(crate) fn all() -> Vec<Case> {
             ..BASE
         },
         Case {
+            name: "12-shards",
+            shards: 12,
+            peer: false,
+            ..BASE
+        },
+        Case {
+            name: "24-shards",
+            shards: 24,
+            peer: false,
+            ..BASE
+        },
+        Case {
+            name: "slow-host",
+            messages: 12_000,
+            slow_host: true,
+            peer: false,
+            ..BASE
+        },
+        Case {
             name: "10000-documents",
             documents: 10_000,
             peer: false,
@@ -140,6 +165,11 @@ pub(crate) fn all() -> Vec<Case> {
             ..BASE
         },
         SUBMITTED,
+        Case {
+            name: "16k-scattered",
+            scattered: true,
+            ..SUBMITTED
+        },
         Case {
             name: "16k-signed",
             rules: Rules::Dkim,
@@ -228,7 +258,7 @@ impl Case {
             format!("{} KiB", self.size >> 10)
         };
         format!(
-            "{size}, {} connections × {} messages, {} in all, {} nodes, {} shards{}{}{}{}{}",
+            "{size}, {} connections × {} messages, {} in all, {} nodes, {} shards{}{}{}{}{}{}{}",
             self.connections,
             self.per_connection,
             self.messages,
@@ -249,6 +279,16 @@ impl Case {
                 Rules::Demo => "",
                 Rules::Dkim => ", signed with DKIM (RSA-2048)",
                 Rules::Content => ", a Content rule asks for signatures",
+            },
+            if self.slow_host {
+                ", to a host that takes 2 s"
+            } else {
+                ""
+            },
+            if self.scattered {
+                ", each to a domain of its own"
+            } else {
+                ""
             },
             if self.hold {
                 ", delivered after all is accepted"

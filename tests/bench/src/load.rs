@@ -38,6 +38,7 @@ struct Shared {
     per_connection: usize,
     submitted: bool,
     domain: String,
+    scattered: bool,
     times: Arc<Times>,
 }
 
@@ -60,6 +61,7 @@ pub(crate) async fn run(
         per_connection: case.per_connection,
         submitted: case.submitted,
         domain: domain.to_owned(),
+        scattered: case.scattered,
         times,
     });
     let mut workers = JoinSet::new();
@@ -141,7 +143,9 @@ async fn offer(
             connection.insert(c)
         }
     };
-    c.envelope(n, &shared.domain).await?;
+    let own = shared.scattered.then(|| format!("d{n}.example"));
+    c.envelope(n, own.as_ref().unwrap_or(&shared.domain))
+        .await?;
     shared.times.dot(n);
     c.send(&shared.bodies[n % shared.bodies.len()]).await?;
     c.expect(b"250").await?;

@@ -193,7 +193,15 @@ impl Bed {
                 ))
             }
         };
-        let documents: Vec<String> = served.chain(rules).collect();
+        let wide = case.slow_host.then(|| {
+            let (host, port) = (self.sink.address.ip(), self.sink.address.port());
+            format!(
+                "kind: Destination\nname: {}\nroute: {{ host: {host}, port: {port} }}\n\
+                 tls: {{ level: encrypt }}\nlimits: {{ connections: 3000 }}\n",
+                policy::SERVED
+            )
+        });
+        let documents: Vec<String> = served.chain(rules).chain(wide).collect();
         if documents.is_empty() {
             return Ok(());
         }
@@ -255,6 +263,9 @@ fn prepare(case: &Case) -> Result<(Bed, Option<(Nsd, TempDir)>)> {
         None => cluster,
     })?;
     bed.extend_policy(case)?;
+    if case.slow_host {
+        bed.sink.slow_down();
+    }
     Ok((bed, dns))
 }
 

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, RwLock};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use memchr::memmem;
@@ -14,6 +15,8 @@ use tokio_rustls::TlsAcceptor;
 use crate::times::Times;
 
 const END: &[u8] = b"\r\n.\r\n";
+/// What a slow host takes for its reply to the final dot.
+const SLOW: Duration = Duration::from_secs(2);
 /// Recipients below this domain hear 451, always.
 pub(crate) const WAITING: &str = "waiting.example";
 
@@ -31,6 +34,7 @@ struct Shared {
     tls: Arc<ServerConfig>,
     /// 451 to every recipient while this stands.
     closed: AtomicBool,
+    slow: AtomicBool,
     connections: AtomicU64,
     deferred: AtomicU64,
 }
@@ -47,6 +51,7 @@ impl Sink {
             times: RwLock::new(times),
             tls: sealane_tests::tls::self_signed_server("sink.example")?,
             closed: AtomicBool::new(closed),
+            slow: AtomicBool::new(false),
             connections: AtomicU64::new(0),
             deferred: AtomicU64::new(0),
         });
@@ -65,6 +70,11 @@ impl Sink {
     /// From now on mail is taken.
     pub(crate) fn open(&self) {
         self.shared.closed.store(false, Relaxed);
+    }
+
+    /// From now on each message takes [`SLOW`].
+    pub(crate) fn slow_down(&self) {
+        self.shared.slow.store(true, Relaxed);
     }
 
     /// Other work begins: deliveries are noted here from now on.
@@ -143,6 +153,9 @@ async fn mail(mut stream: impl AsyncRead + AsyncWrite + Unpin, shared: &Shared) 
                 stream.flush().await?;
                 out.clear();
                 content(&mut stream, &mut buffer).await?;
+                if shared.slow.load(Relaxed) {
+                    tokio::time::sleep(SLOW).await;
+                }
                 {
                     let times = shared.times.read().expect("no panic while held");
                     numbers.drain(..).for_each(|n| times.delivered(n));
