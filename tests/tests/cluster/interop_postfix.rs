@@ -174,5 +174,7 @@ async fn postfix_relays_in_and_receives_over_tls() -> Result<()> {
     ensure!(text.contains("using TLSv1.3"), "not over TLS:\n{text}");
     client.quit().await;
     println!("Postfix -> cluster {arrived} messages, cluster -> Postfix 1");
+    // Postfix stops by its files, which go with the cluster's folder.
+    drop(postfix);
     cluster.pass()
 }

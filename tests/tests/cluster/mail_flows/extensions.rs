@@ -225,5 +225,7 @@ async fn postfix_reports_what_the_sender_wants_to_hear() -> Result<()> {
     ] {
         ensure!(report.contains(line), "{line}:\n{report}");
     }
+    // Postfix stops by its files, which go with the cluster's folder.
+    drop(postfix);
     cluster.pass()
 }
