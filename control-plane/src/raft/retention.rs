@@ -127,9 +127,10 @@ impl Retention {
         self.applied().insert(member, index);
     }
 
-    /// A snapshot for this member need not have the bodies of the entries up to here.
-    pub(super) fn applied_by(&self, member: u64) -> u64 {
-        self.applied().get(&member).copied().unwrap_or(0)
+    /// A snapshot for this member need not have the bodies of the entries up to here. `None`: the
+    /// member has to answer first.
+    pub(super) fn applied_by(&self, member: u64) -> Option<u64> {
+        self.applied().get(&member).copied()
     }
 
     /// A snapshot that ends with this entry is sent to a member.
@@ -138,8 +139,9 @@ impl Retention {
         self.late().remove(&to);
     }
 
-    /// It did not arrive.
+    /// It did not arrive. The member may restart, and then have applied more or less.
     pub(super) fn not_copied(&self, to: u64) {
+        self.applied().remove(&to);
         self.copies().remove(&to);
     }
 

@@ -7,6 +7,7 @@ mod backup_keys;
 mod bad_input;
 mod big_mail;
 mod bootstrap;
+mod catch_up;
 mod certificates;
 mod chaos;
 mod chaos_mixed;

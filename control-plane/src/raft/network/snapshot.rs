@@ -7,7 +7,7 @@ use crate::raft::{
 };
 use openraft::{
     OptionalSend,
-    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError},
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     raft::SnapshotResponse,
     type_config::alias::SnapshotOf,
 };
@@ -28,7 +28,11 @@ impl Network {
                 "a received snapshot is not sent on",
             )));
         };
-        let has = self.retention.applied_by(self.to.to);
+        // openraft offers a snapshot to a member that it never reached, too. Heartbeats go on
+        // meanwhile, and the first answer says which bodies are needed.
+        let has = self.retention.applied_by(self.to.to).ok_or_else(|| {
+            StreamingError::Unreachable(Unreachable::from_string("the member has not answered yet"))
+        })?;
         let header = v1::SnapshotHeader {
             address: Some(self.to.clone()),
             vote: Some(codec::wire_vote(&vote)),

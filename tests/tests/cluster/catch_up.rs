@@ -1,0 +1,86 @@
+//! A node that was away for longer than the log is kept.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use sealane_tests::cluster::Cluster;
+use sealane_tests::ledger::Ledger;
+use sealane_tests::load::{self, Load};
+use sealane_tests::sink::{Act, Rule, Stage};
+use sealane_tests::wait;
+
+const LIMIT: Duration = Duration::from_secs(90);
+/// Messages before the node goes, and as many while it is away.
+const MESSAGES: usize = 100;
+
+/// Of the one shard, from `cluster status`.
+async fn figure(cluster: &Cluster, name: &str) -> Result<u64> {
+    let status = cluster.admin_json(&["cluster", "status"]).await?;
+    let figure = status["groups"][1][name].as_u64();
+    figure.with_context(|| format!("no {name} in {status}"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_comes_back_keeps_its_bodies_and_delivers_them() -> Result<()> {
+    let builder = Cluster::builder().relays(1).delays("[2s]").settings(|s| {
+        s.shards = 1;
+        for n in 1..=3 {
+            let short_log = "raft: { keepEntries: 16 }\n".to_owned();
+            s.control_lines
+                .insert(format!("control-plane-{n}"), short_log);
+        }
+    });
+    let mut cluster = builder.start().await?;
+    cluster.sink.script().add(Rule {
+        stage: Stage::Mail,
+        containing: String::new(),
+        act: Act::Reply("451 4.3.0 not now".to_owned()),
+        times: None,
+    });
+    let ledger = Arc::new(Ledger::default());
+    let targets = cluster.all_targets();
+    let mail = || Load::new(targets.clone(), 4).messages(MESSAGES);
+    load::run(mail(), &ledger).await;
+
+    // The placement prefers this leader, so it leads again when it is back.
+    let (away, _) = cluster.leader_and_follower(1).await?;
+    cluster.terminate(&away, LIMIT).await?;
+    let left_at = figure(&cluster, "appliedIndex").await?;
+    load::run(mail(), &ledger).await;
+    wait::until("a log without what the node lacks", LIMIT, || async {
+        let purged = figure(&cluster, "purgedIndex").await?;
+        ensure!(
+            purged > left_at + MESSAGES as u64 / 2,
+            "purged up to {purged}"
+        );
+        Ok(())
+    })
+    .await?;
+    let from = cluster.log_length(&away);
+    cluster.start(&away)?;
+    let kept: usize = wait::until("a snapshot of the shard", LIMIT, || async {
+        let log = cluster.log_since(&away, from);
+        let mut lines = log.lines();
+        let line = lines.find(|line| line.contains("snapshot installed group=1 "));
+        let kept = line.and_then(|line| line.split_once("kept_bodies="));
+        Ok(kept.context("none yet")?.1.parse()?)
+    })
+    .await?;
+    ensure!(kept == MESSAGES, "{kept} bodies were kept");
+
+    wait::until("the node leads again", LIMIT, || async {
+        let (leader, _) = cluster.leader_and_follower(1).await?;
+        ensure!(leader == away, "{leader} leads");
+        Ok(())
+    })
+    .await?;
+    // A new relay node has no bodies of its own, and must fetch them.
+    cluster.terminate("relay-node-1", LIMIT).await?;
+    cluster.sink.script().clear();
+    cluster.start("relay-node-1")?;
+    let verdict = ledger.settle(cluster.sink.store(), LIMIT).await?;
+    verdict.holds()?;
+    ensure!(verdict.accepted == 2 * MESSAGES, "{verdict}");
+    cluster.pass()
+}
