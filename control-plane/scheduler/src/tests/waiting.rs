@@ -131,9 +131,9 @@ fn peak_memory() -> u64 {
 }
 
 /// When one of three nodes is lost, another may win all of its elections. It then leads six of
-/// eight shards. The default limit is 2 GiB, and a node needs 512 MiB for all else.
+/// eight shards. The default limit is 2 GiB, of which 640 MiB are left for all else.
 #[test]
-#[ignore = "measures the memory of its process, and needs 1.5 GiB"]
+#[ignore = "measures the memory of its process, and needs 1.2 GiB"]
 fn ten_million_messages_fit_the_default_memory_limit_of_two_nodes() {
     let mut s = Scheduler::new();
     for n in 0..10_000_000 / 8 {
@@ -150,7 +150,7 @@ fn ten_million_messages_fit_the_default_memory_limit_of_two_nodes() {
     assert_eq!(taken(s.next(10_000_000, 1, &places(1))).len(), 1);
     let peak = peak_memory();
     println!("{} messages wait in {peak} MiB", s.waiting());
-    assert!(peak <= 2048 - 512);
+    assert!(peak <= 2048 - 640);
 }
 
 #[test]
