@@ -25,7 +25,7 @@ use table::{Catcher, MUTANTS, Mutant};
 /// Breaks the product on purpose, one rule at a time, and shows which test notices.
 #[derive(Debug, Parser)]
 pub struct Cli {
-    /// Only what a test of one crate catches: no binary is built for it.
+    /// Only what unit tests catch: the simulation is not built for it.
     #[arg(long)]
     quick: bool,
     /// These mutants only: M1,M14.
