@@ -89,7 +89,7 @@ async fn impatiently<T>(work: impl Future<Output = T>, late: impl Fn()) -> T {
     }
 }
 
-/// One flipped bit in the write-ahead log can make the database read the same record for ever.
+/// One flipped bit in the log of a volume of format 1 can make RocksDB read a record for ever.
 fn say_still_opening() {
     tracing::warn!(
         "the volume is still being opened, which may take minutes on a slow disk. If it never ends, with one \

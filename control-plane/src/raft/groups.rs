@@ -512,8 +512,8 @@ impl Group {
     /// the limits for members that lag; where the volume is `full`, also what a member needs that
     /// is sent a snapshot. A snapshot is a position here: this is cheap.
     ///
-    /// The sooner an entry goes, the better: a body that is deleted while it still is in the
-    /// memtable is never written again.
+    /// The sooner an entry goes, the better: a body that is deleted while only the WAL has it is
+    /// never written again.
     pub async fn compact(&self, full: bool, now: tokio::time::Instant) {
         let v = self.view();
         let retention = &self.inner.retention;

@@ -11,7 +11,7 @@ use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
-/// Logs are shortened this often: a body whose entry goes before its memtable is flushed is written
+/// Logs are shortened this often: a body whose entry goes before the next checkpoint is written
 /// once.
 const LOOK: Duration = Duration::from_millis(50);
 const SWEEP: Duration = Duration::from_secs(60);

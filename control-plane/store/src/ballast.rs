@@ -1,9 +1,9 @@
 //! Space that is kept back for a start on a full volume.
 //!
-//! Opening a database takes space before anything can be deleted: what only the WAL holds is
-//! written to tables. A node that ended because its volume was full could never start again. So a
-//! file holds that space, and is deleted before such a start, or by a process that is about to end
-//! for want of it; it comes back when there is room for it and for the reserve.
+//! A database takes space before it can delete anything: what only the WAL holds is written to
+//! tables. A node that ended because its volume was full could never get on again. So a file holds
+//! that space, and is deleted before such a start, or by a process that is about to end for want of
+//! it; it comes back when there is room for it and for the reserve.
 use crate::{error::StoreError, files::free};
 use std::{
     fs::File,

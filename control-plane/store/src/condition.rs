@@ -3,13 +3,16 @@
 use crate::{
     error::{OnFatal, StoreError},
     files::{Files, How},
-    layout::VERSION,
     manifest::DB_NAME,
 };
 use sealane_mutants::mutant;
 use std::{path::Path, sync::Arc};
 
 const FORMAT: &str = "FORMAT";
+/// RocksDB holds everything. An orderly stop leaves this format, so that an older version can follow.
+pub(crate) const WITHOUT_WAL: u8 = 1;
+/// The same rows, but some of them may be only in a WAL that older versions do not read.
+pub(crate) const WITH_WAL: u8 = 2;
 /// Its text is the damage that was found.
 const DAMAGED: &str = "DAMAGED";
 
@@ -60,26 +63,31 @@ pub(crate) fn check_format(files: &dyn Files) -> Result<(), StoreError> {
     };
     let database = files.names()?.iter().any(|n| n == DB_NAME);
     match stated {
-        Some([VERSION]) => Ok(()),
+        Some([WITHOUT_WAL | WITH_WAL]) => Ok(()),
         // A power loss may leave the length of a file without its content.
         Some([found]) if database || found != 0 || mutant!(RefusesEmptyFormat) => {
             Err(StoreError::Format {
                 found,
-                known: VERSION,
+                known: WITH_WAL,
             })
         }
         None if database => Err(StoreError::Format {
             found: 0,
-            known: VERSION,
+            known: WITH_WAL,
         }),
         // The first start, or another one after it ended before the octet was on the disk. Durable
         // before the database exists: a volume without it would be refused.
         _ => {
-            let file = files.open(FORMAT, How::Keep)?;
-            file.write_at(&[VERSION], 0)?;
-            file.sync()?;
+            set_format(files, WITHOUT_WAL)?;
             files.sync_names()?;
             Ok(())
         }
     }
+}
+
+/// Synced when it returns.
+pub(crate) fn set_format(files: &dyn Files, format: u8) -> std::io::Result<()> {
+    let file = files.open(FORMAT, How::Keep)?;
+    file.write_at(&[format], 0)?;
+    file.sync()
 }

@@ -22,7 +22,7 @@ use std::{
 pub struct Options {
     /// Octets of block cache.
     pub cache: usize,
-    /// Octets of all memtables together.
+    /// Octets of all memtables together, and of the WAL before a checkpoint.
     pub write_buffers: usize,
     /// Octets that are kept back so that a full volume can be opened; 0: none.
     pub ballast: u64,
@@ -115,20 +115,18 @@ impl Core {
         e
     }
 
-    /// Writes a batch of about so many octets to WAL buffer and memtable, unsynced. A failure is
-    /// final.
+    /// Writes a batch to memory, unsynced. A failure is final.
     ///
     /// Usually this takes microseconds and happens on the caller's thread. While the database is
-    /// stalled (flushes do not keep up) nothing was written at first: the batch is made again, and
+    /// stalled (the disk does not keep up) nothing was written at first: the batch is made again, and
     /// the write waits where [`Options::on_stall`] lets it.
     pub(crate) fn write(
         &self,
-        octets: usize,
         fill: impl Fn(&mut dyn Batch) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         self.syncer.check()?;
         let filled = || {
-            let mut batch = self.engine.batch(octets);
+            let mut batch = self.engine.batch();
             // What fails here is a read: nothing is written yet.
             self.noticed(fill(batch.as_mut()))?;
             Ok::<_, StoreError>(batch)
@@ -155,7 +153,7 @@ impl Core {
         fill: impl FnOnce(&mut dyn Batch) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         self.syncer.check()?;
-        let mut batch = self.engine.batch(0);
+        let mut batch = self.engine.batch();
         fill(batch.as_mut())?;
         self.or_poison(batch.write(Patience::Wait).map(drop))
     }

@@ -1,7 +1,7 @@
 //! How many files may be open.
 //!
 //! A database that may open no more files cannot flush, and a node that cannot flush ends. The more
-//! mail waits, the more files there are: one for each 64 MiB, or more.
+//! mail waits, the more files there are: one for each 32 to 64 MiB.
 use nix::sys::resource::{Resource, getrlimit};
 
 /// What a process usually may, where the system does not say.

@@ -4,7 +4,11 @@
 //! batches become durable in the order in which they were written, and none of them before
 //! [`Engine::flush`] returned: what a crash leaves is a prefix of the batches. Everything else
 //! (framing and checksums, group commit, the order of callbacks, lifetimes of bodies) is above.
-use crate::error::StoreError;
+use crate::{
+    error::StoreError,
+    layout::{BODY, frame, unframe},
+};
+use bytes::Bytes;
 
 /// One of [`crate::layout::FAMILIES`].
 pub type Family = &'static str;
@@ -36,14 +40,19 @@ pub trait Reads {
     fn has(&self, family: Family, key: &[u8]) -> Result<bool, StoreError>;
     /// Hands out rows one after another.
     fn scan(&self, range: Range<'_>, row: &mut Row<'_>) -> Result<(), StoreError>;
+    /// The payload of a body, with its checksum verified.
+    fn body(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let record = self.get(BODY, key)?;
+        record.map(|record| unframe(BODY, key, record)).transpose()
+    }
 }
 
 /// A database.
 pub trait Engine: Reads + Send + Sync + std::fmt::Debug {
     /// The last row of a range.
     fn last(&self, range: Range<'_>) -> Result<Option<OwnedRow>, StoreError>;
-    /// An empty batch for about so many octets.
-    fn batch(&self, octets: usize) -> Box<dyn Batch + '_>;
+    /// An empty batch.
+    fn batch(&self) -> Box<dyn Batch + '_>;
     /// Makes durable all that was written before the call.
     fn flush(&self) -> Result<(), StoreError>;
     /// Reads as of now, for as long as it is kept.
@@ -71,11 +80,15 @@ pub trait Engine: Reads + Send + Sync + std::fmt::Debug {
 pub trait Batch {
     /// Sets a record.
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]);
+    /// Sets the record of a body that will probably go soon.
+    fn put_body(&mut self, key: &[u8], payload: &Bytes) {
+        self.put(BODY, key, &frame(&[payload]));
+    }
     /// Removes one.
     fn delete(&mut self, family: Family, key: &[u8]);
     /// Removes those of `from..to`.
     fn delete_range(&mut self, family: Family, from: &[u8], to: &[u8]);
-    /// Writes to log and memory, unsynced: readable when it returns.
+    /// Writes to memory, unsynced: readable when it returns.
     fn write(self: Box<Self>, patience: Patience) -> Result<Written, StoreError>;
 }
 

@@ -47,7 +47,7 @@ pub enum StoreError {
     },
     /// The volume is of another format.
     #[error(
-        "store format {found} is not known to this version, which reads {known}: start the version that wrote it. \
+        "store format {found} is not known to this version, which reads up to {known}: start the version that wrote it. \
          If no other version ever ran here, the file FORMAT is damaged, and this node must not vote: give its \
          places to another node (sealane node replace), or empty the volume and let it join as a new node"
     )]
@@ -74,14 +74,20 @@ const SHORTAGES: [&str; 3] = [
 /// one hears.
 const ECHOES: [&str; 2] = ["Seen error. Skip writing", "previous error"];
 
+/// What a write hears when the process is at its end, in the words of RocksDB.
+const END: &str = "Shutdown in progress";
+
 impl StoreError {
+    /// See [`Self::is_end`].
+    pub(crate) fn end() -> Self {
+        Self::Io(END.into())
+    }
+
     /// Whether the volume holds something else than what was written to it.
     pub(crate) fn is_damage(&self) -> bool {
         matches!(self, Self::Corrupt { .. } | Self::Damaged(_))
     }
-}
 
-impl StoreError {
     /// Whether the volume must not be opened again.
     pub(crate) fn is_suspicious(&self) -> bool {
         match self {
@@ -97,7 +103,7 @@ impl StoreError {
     /// Whether a write found this process at its end ([`crate::engine::Engine::stop_background_work`]): what it
     /// lacks is done at the next start.
     pub(crate) fn is_end(&self) -> bool {
-        matches!(self, Self::Io(text) if text.contains("Shutdown in progress"))
+        matches!(self, Self::Io(text) if text.contains(END))
     }
 
     /// Whether somebody else knows what really happened.

@@ -81,9 +81,7 @@ impl GroupStore {
         let wrote = entries
             .last()
             .map_or(Wrote::Nothing, |e| Wrote::Log(e.position));
-        // Grown step by step, a batch with bodies would be copied again and again.
-        let octets: usize = entries.iter().map(cost).sum();
-        self.core.write(octets, |batch| {
+        self.core.write(|batch| {
             for e in &entries {
                 let key = index_key(self.id(), e.position.index);
                 let prefix = encode_entry_prefix(e);
@@ -92,7 +90,7 @@ impl GroupStore {
                     StoredPayload::Membership(b) => b,
                     StoredPayload::Command { header, body } => {
                         if !body.is_empty() {
-                            batch.put(BODY, &key, &frame(&[body]));
+                            batch.put_body(&key, body);
                         }
                         header
                     }
@@ -118,7 +116,7 @@ impl GroupStore {
 
     /// Writes the vote through the same sync; `done` runs when it is durable.
     pub fn save_vote(&self, vote: VoteRecord, done: Flushed) -> Result<(), StoreError> {
-        self.core.write(0, |batch| {
+        self.core.write(|batch| {
             self.put_meta(batch, Meta::Vote, &encode_vote(vote));
             Ok(())
         })?;
@@ -204,11 +202,8 @@ impl GroupStore {
             if body_len > 0
                 && let StoredPayload::Command { body, .. } = &mut entry.payload
             {
-                let stored = pinned
-                    .get(BODY, key)?
-                    .map(|stored| unframe(BODY, key, stored))
-                    .transpose()?
-                    .filter(|b| b.len() as u64 == u64::from(body_len));
+                let stored = pinned.body(key)?;
+                let stored = stored.filter(|b| b.len() as u64 == u64::from(body_len));
                 *body = stored.ok_or_else(|| StoreError::Corrupt {
                     family: BODY,
                     key: crate::layout::hex(key),
@@ -277,7 +272,7 @@ impl GroupStore {
             payload.extend_from_slice(&node.to_be_bytes());
             payload.extend_from_slice(&encode_position(*position));
         }
-        self.core.write(0, |batch| {
+        self.core.write(|batch| {
             self.put_meta(batch, Meta::Witnessed, &payload);
             Ok(())
         })
@@ -318,7 +313,7 @@ impl GroupStore {
         let start = index_key(self.id(), index.map_or(0, |i| i + 1));
         let end = index_key(self.id(), u64::MAX);
         self.recent().truncate_after(index);
-        self.core.write(0, |batch| {
+        self.core.write(|batch| {
             for family in [LOG, BODY, BODY_GC] {
                 batch.delete_range(family, &start, &end);
             }
@@ -353,7 +348,7 @@ impl GroupStore {
             self.core.noticed(self.last_of(next, last + 1))?
         };
         let released = self.core.noticed(self.released(next, last))?;
-        self.core.write(0, |batch| {
+        self.core.write(|batch| {
             if let Some(p) = position.filter(|_| !mutant!(ForgetsPurgedPosition)) {
                 self.put_meta(batch, Meta::Purged, &encode_position(p));
             }
@@ -429,6 +424,7 @@ impl GroupStore {
 
     /// The body of an entry.
     pub fn read_body(&self, log_index: u64) -> Result<Option<Bytes>, StoreError> {
-        self.core.get(BODY, &index_key(self.id(), log_index))
+        let key = index_key(self.id(), log_index);
+        self.core.noticed(self.core.engine.body(&key))
     }
 }

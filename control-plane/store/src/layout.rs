@@ -10,6 +10,8 @@
 //!
 //! Numbers are big-endian. Every value but the empty one is framed: version octet, payload,
 //! CRC-32C (little-endian) of both.
+//!
+//! `rocks/wal/record.rs` has the format of the write-ahead log, and `condition.rs` the versions.
 use crate::error::StoreError;
 use bytes::Bytes;
 use sealane_types::GroupId;
@@ -23,6 +25,7 @@ pub(crate) const LOG: &str = "raft_log";
 pub(crate) const BODY: &str = "body";
 pub(crate) const BODY_GC: &str = "body_gc";
 pub(crate) const SM: &str = "sm";
+/// The WAL names a family by its place here.
 pub(crate) const FAMILIES: [&str; 5] = [META, LOG, BODY, BODY_GC, SM];
 
 /// Field octet of `raft_meta`.
@@ -42,6 +45,8 @@ pub(crate) enum Meta {
     Incarnation = 17,
     /// What the node signs the log of traces with.
     Cosigner = 18,
+    /// Which part of the WAL is needed; missing where there is no WAL.
+    Wal = 19,
 }
 
 pub(crate) fn meta_key(group: GroupId, field: Meta) -> [u8; 5] {
@@ -81,6 +86,23 @@ pub(crate) fn frame(payload: &[&[u8]]) -> Vec<u8> {
     let crc = crc32c::crc32c(&out);
     out.extend_from_slice(&crc.to_le_bytes());
     out
+}
+
+/// The checksum that [`frame`] gives a payload.
+pub(crate) fn checksum(payload: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&[VERSION]), payload)
+}
+
+/// A frame with a known checksum, around `length` octets that `fill` brings.
+pub(crate) fn frame_with<E>(
+    length: usize,
+    crc: u32,
+    fill: impl FnOnce(&mut [u8]) -> Result<(), E>,
+) -> Result<Vec<u8>, E> {
+    let mut out = vec![VERSION; 1 + length + CRC];
+    out[1 + length..].copy_from_slice(&crc.to_le_bytes());
+    fill(&mut out[1..=length])?;
+    Ok(out)
 }
 
 pub(crate) fn unframe(

@@ -2,8 +2,8 @@
 //! groups.
 //!
 //! ```text
-//!  append, save_vote ─ write batch ─► RocksDB (WAL buffered, memtable)
-//!            └ callback ─► syncer thread: one flush_wal(true) for all groups ─► callbacks in order
+//!  append, save_vote ─ write batch ─► memory
+//!            └ callback ─► syncer thread: one record of the WAL for all groups ─► callbacks in order
 //!  transaction().commit() ─ one unsynced batch per run of applied entries
 //! ```
 //!
@@ -27,7 +27,7 @@
 //! ```text
 //!  store                            opens a volume: its identity, recovery, shutdown
 //!  snapshot  transaction            a group's state, sent on and installed │ its tables
-//!  group  scrub  rocks              a group's log and votes │ everything, read now and then │ RocksDB
+//!  group  scrub  rocks              a group's log and votes │ everything, read now and then │ RocksDB and the WAL
 //!  core                             what the store and its groups share
 //!  syncer                           one sync for all groups
 //!  hwm  condition  inspect          what was promised │ format, earlier damage │ raw records, read from outside

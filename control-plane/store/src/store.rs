@@ -1,7 +1,9 @@
 //! Opening a volume; what belongs to the node rather than to a group.
 use crate::{
     ballast::Ballast,
-    condition::{check_damaged, check_format, mark_damaged, marking},
+    condition::{
+        WITH_WAL, WITHOUT_WAL, check_damaged, check_format, mark_damaged, marking, set_format,
+    },
     core::{Core, GroupShared, Options},
     engine::Engine,
     error::StoreError,
@@ -41,6 +43,8 @@ pub struct NodeIdentity {
 #[derive(Debug)]
 pub struct Store {
     pub(crate) core: Arc<Core>,
+    /// The engine while it has a WAL to remove.
+    rocks: Mutex<Option<Arc<Rocks>>>,
 }
 
 impl Store {
@@ -60,13 +64,15 @@ impl Store {
             known.check(files.as_ref())?;
         }
         let path = files.path().join(DB_NAME);
-        let (engine, shortened) = Rocks::open(&path, &options, known.is_none())?;
+        set_format(files.as_ref(), WITH_WAL)?;
+        let (rocks, shortened) = Rocks::open(&path, &options, known.is_none())?;
+        let rocks = Arc::new(rocks);
         // The database has a new list of its files now.
         hwm.manifest = Some(Manifest::default());
         let hwm = Arc::new(Mutex::new(hwm));
         HighWater::follow(&hwm, files.as_ref())?;
         HighWater::sync_regularly(&hwm, files.clone(), options.on_fatal.clone())?;
-        let opened = Self::assemble(Arc::new(engine), files, hwm, Some(ballast), options);
+        let opened = Self::assemble(rocks.clone(), files, hwm, Some(ballast), options);
         if let Some(why) = shortened {
             // Opening it again would find a sound, shorter WAL: what is missing is written down
             // now. What else fails may pass, and the high-water mark still knows what was promised.
@@ -80,7 +86,9 @@ impl Store {
                 "the WAL ended in damage: what was never synced is gone, as after a power loss"
             );
         }
-        opened
+        let mut store = opened?;
+        store.rocks = Mutex::new(Some(rocks));
+        Ok(store)
     }
 
     /// The same on another database and other files: see [`crate::engine`].
@@ -112,7 +120,10 @@ impl Store {
             on_stall: options.on_stall,
             groups: Mutex::default(),
         });
-        let store = Self { core };
+        let store = Self {
+            core,
+            rocks: Mutex::default(),
+        };
         store.recover()?;
         Ok(store)
     }
@@ -248,7 +259,7 @@ impl Store {
     }
 
     fn put_meta(&self, field: Meta, payload: &[u8]) -> Result<(), StoreError> {
-        self.core.write(0, |batch| {
+        self.core.write(|batch| {
             let key = meta_key(GroupId::META, field);
             batch.put(META, &key, &frame(&[payload]));
             Ok(())
@@ -322,12 +333,15 @@ impl Store {
         self.core.syncer.metrics.register(registry);
     }
 
-    /// Syncs, writes the high-water mark, stops the syncer.
+    /// Syncs, empties the WAL, writes the high-water mark, stops the syncer.
     pub fn shutdown(&self) {
         let core = &self.core;
         core.syncer.shutdown();
         if core.sync().is_err() {
             return;
+        }
+        if let Err(e) = self.remove_wal() {
+            tracing::warn!(error = %e, "the WAL stays: an older version cannot open this volume");
         }
         // The process would wait for what `reclaim` still does.
         core.engine.stop_background_work();
@@ -336,6 +350,17 @@ impl Store {
         if let Err(e) = followed.and(written) {
             tracing::warn!(error = %e, "high-water mark not written at shutdown");
         }
+    }
+
+    fn remove_wal(&self) -> Result<(), StoreError> {
+        let Some(rocks) = self.rocks.lock().expect("no panic while held").take() else {
+            return Ok(());
+        };
+        if self.in_memory()? > self.free_bytes()? / 2 {
+            return Err(StoreError::Io("the volume is nearly full".into()));
+        }
+        rocks.close()?;
+        Ok(set_format(self.core.files.as_ref(), WITHOUT_WAL)?)
     }
 }
 

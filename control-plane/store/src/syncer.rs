@@ -299,7 +299,7 @@ impl Syncer {
         }
     }
 
-    /// Queues a callback for a write that is in the WAL buffer already.
+    /// Queues a callback for a write that the engine has already.
     pub(crate) fn submit(&self, group: GroupId, wrote: Wrote, done: Flushed) {
         let done = match wrote {
             Wrote::Log(_) if mutant!(AppendsBeforeSync) => before_the_sync(done),

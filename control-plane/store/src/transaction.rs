@@ -133,7 +133,7 @@ impl ApplyTxn {
         let group = &self.reader.group;
         let core = &group.core;
         let _guard = group.shared.bodies.lock().expect("no panic while held");
-        core.write(0, |batch| {
+        core.write(|batch| {
             for ((table, key), value) in &self.overlay {
                 let key = sm_key(group.id(), *table as u8, key);
                 match value {

@@ -29,9 +29,7 @@ const UNREAD: Duration = Duration::from_secs(40);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Damage {
     WalMiddle,
-    /// The last message in it, after an orderly stop.
-    WalTail,
-    /// The last message in it, after SIGKILL.
+    /// The last message in it. An orderly stop would leave no log.
     WalTailAfterKill,
     /// A table of messages.
     Table,
@@ -78,9 +76,8 @@ enum Demand {
 }
 
 impl Damage {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 17] = [
         Self::WalMiddle,
-        Self::WalTail,
         Self::WalTailAfterKill,
         Self::Table,
         Self::Vote,
@@ -230,18 +227,6 @@ async fn one(
                 cluster.kill(victim)?;
             }
         }
-        Damage::Table
-        | Damage::Vote
-        | Damage::Blob
-        | Damage::BlobGone
-        | Damage::ManifestShort
-        | Damage::ManifestLength => {
-            // What the WAL holds becomes tables and blob files at the next start.
-            cluster.terminate(victim, stop).await?;
-            cluster.start(victim)?;
-            cluster.ready(victim, LONG).await?;
-            cluster.terminate(victim, stop).await?;
-        }
         Damage::WalTailAfterKill | Damage::WalMiddle | Damage::WalGone => {
             tokio::time::sleep(Duration::from_secs(2)).await;
             cluster.kill(victim)?;
@@ -252,7 +237,16 @@ async fn one(
             mail(cluster, ledger).await;
             cluster.ended(victim, from, LONG).await?;
         }
-        Damage::WalTail | Damage::Manifest | Damage::ManifestGone | Damage::HighWater => {
+        // An orderly stop makes tables and blob files of what the WAL holds.
+        Damage::Table
+        | Damage::Vote
+        | Damage::Blob
+        | Damage::BlobGone
+        | Damage::Manifest
+        | Damage::ManifestShort
+        | Damage::ManifestLength
+        | Damage::ManifestGone
+        | Damage::HighWater => {
             cluster.terminate(victim, stop).await?;
         }
     }
@@ -348,10 +342,11 @@ pub(super) fn instructs(said: &str) -> Result<()> {
 
 fn harm(cluster: &Cluster, victim: &str, damage: Damage, copy: &Path) -> Result<String> {
     let db = cluster.layout.data(victim).join("db");
+    let wal = db.join("wal");
     let (file, offset) = match damage {
-        Damage::WalMiddle => largest(&db, "log", "")?.at(|size| size / 2),
-        Damage::WalTail | Damage::WalTailAfterKill => {
-            let log = largest(&db, "log", TOKEN_HEADER)?;
+        Damage::WalMiddle => largest(&wal, "log", "")?.at(|size| size / 2),
+        Damage::WalTailAfterKill => {
+            let log = largest(&wal, "log", TOKEN_HEADER)?;
             let last_message = log.text_at;
             log.at(|_| last_message)
         }
@@ -385,7 +380,7 @@ fn harm(cluster: &Cluster, victim: &str, damage: Damage, copy: &Path) -> Result<
             return Ok(format!("{} lacks an octet", list.path.display()));
         }
         Damage::ManifestGone => return delete(cluster, victim, &[manifest(&db)?]),
-        Damage::WalGone => return delete(cluster, victim, &[largest(&db, "log", "")?]),
+        Damage::WalGone => return delete(cluster, victim, &[largest(&wal, "log", "")?]),
         Damage::BlobGone => return delete(cluster, victim, &files(&db, "blob")?),
         Damage::FailedSync => {
             let counted = cluster.disk(victim)?.statistics()?;
@@ -431,10 +426,10 @@ fn delete(cluster: &Cluster, victim: &str, files: &[Found]) -> Result<String> {
     Ok(format!("{} files are gone: {first}", files.len()))
 }
 
-/// The command that flips a bit in the middle of a stopped node's WAL.
+/// The command that flips a bit in the middle of a killed node's WAL.
 pub(super) fn largest_log(cluster: &Cluster, name: &str) -> Result<String> {
     let data = cluster.layout.data(name);
-    let (file, offset) = largest(&data.join("db"), "log", "")?.at(|size| size / 2);
+    let (file, offset) = largest(&data.join("db/wal"), "log", "")?.at(|size| size / 2);
     Ok(format!(
         "flip {} {offset} 3",
         file.strip_prefix(&data)?.display()

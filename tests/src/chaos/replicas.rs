@@ -3,6 +3,8 @@
 //! Families and keys are those of `control-plane/store/src/layout.rs`: the number of a group comes
 //! first, in four octets.
 
+mod wal;
+
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fs;
@@ -14,6 +16,7 @@ use nix::sys::signal::Signal;
 use rocksdb::{DB, IteratorMode, Options};
 use sha2::{Digest, Sha256};
 
+use self::wal::Rows;
 use crate::cluster::Cluster;
 
 /// Records about groups.
@@ -23,6 +26,9 @@ const APPLIED: u8 = 4;
 const INSTALLING: u8 = 5;
 /// Rows of state machines.
 const ROWS: &str = "sm";
+/// What the write-ahead log calls the two.
+const METAS_NUMBER: u8 = 0;
+const ROWS_NUMBER: u8 = 4;
 
 /// In which every node has synced what a majority has.
 const EVERYBODY: Duration = Duration::from_secs(1);
@@ -90,26 +96,34 @@ fn compared(databases: &[(PathBuf, String)]) -> Result<usize> {
 /// One group on one volume.
 struct Replica {
     /// Position and membership, as they are stored.
-    applied: Box<[u8]>,
+    applied: Vec<u8>,
     rows: Sha256,
 }
 
-/// The groups in a database that nobody has open. In memory is only what its write-ahead log has of
-/// them.
-fn replicas(database: &Path) -> Result<BTreeMap<u32, Replica>> {
+/// The two families of a database that nobody has open, by their numbers.
+fn families(database: &Path) -> Result<BTreeMap<u8, Rows>> {
     let mut options = Options::default();
     // As the product has it: RocksDB would write down that it is not so any more, and a reader has
     // nowhere to.
     options.set_track_and_verify_wals_in_manifest(true);
     let db = DB::open_cf_for_read_only(&options, database, [METAS, ROWS], false)?;
-    let (metas, rows) = (
-        db.cf_handle(METAS).context(METAS)?,
-        db.cf_handle(ROWS).context(ROWS)?,
-    );
+    let mut families = BTreeMap::new();
+    for (number, name) in [(METAS_NUMBER, METAS), (ROWS_NUMBER, ROWS)] {
+        let rows = db.iterator_cf(db.cf_handle(name).context(name)?, IteratorMode::Start);
+        let rows = rows.map(|row| row.map(|(key, value)| (key.into(), value.into())));
+        families.insert(number, rows.collect::<Result<Rows, _>>()?);
+    }
+    wal::replay(database, &mut families)?;
+    Ok(families)
+}
+
+/// The groups in such a database.
+fn replicas(database: &Path) -> Result<BTreeMap<u32, Replica>> {
+    let mut families = families(database)?;
+    let mut family = |number| families.remove(&number).unwrap_or_default();
     let mut replicas = BTreeMap::new();
     let mut installing = Vec::new();
-    for record in db.iterator_cf(metas, IteratorMode::Start) {
-        let (key, applied) = record?;
+    for (key, applied) in family(METAS_NUMBER) {
         let group = group(&key)?;
         match key.get(4) {
             Some(&APPLIED) => {
@@ -121,8 +135,7 @@ fn replicas(database: &Path) -> Result<BTreeMap<u32, Replica>> {
         }
     }
     replicas.retain(|group, _| !installing.contains(group));
-    for row in db.iterator_cf(rows, IteratorMode::Start) {
-        let (key, value) = row?;
+    for (key, value) in family(ROWS_NUMBER) {
         if let Some(replica) = replicas.get_mut(&group(&key)?) {
             for octets in [&key, &value] {
                 replica.rows.update(octets.len().to_be_bytes());
@@ -158,7 +171,19 @@ mod tests {
         put(METAS, APPLIED, applied);
         put(ROWS, 7, row);
         put("body", 7, node);
+        fs::create_dir(at.join("wal")).unwrap();
         (at, node.to_owned())
+    }
+
+    #[test]
+    fn what_only_the_write_ahead_log_has_counts() {
+        let folder = tempfile::tempdir().unwrap();
+        let one = database(folder.path(), "one", "at 7", "x");
+        let logged = database(folder.path(), "logged", "at 7", "y");
+        let mut record = b"crc.\0\0\0\x10\x01\x04\0\0\0\x05\0\0\0\x01\x07\0\0\0\x01x".to_vec();
+        record.resize(4096, 0);
+        fs::write(logged.0.join("wal/0.log"), record).unwrap();
+        assert_eq!(compared(&[one, logged]).unwrap(), 1);
     }
 
     #[test]

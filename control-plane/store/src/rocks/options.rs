@@ -14,19 +14,18 @@ const GROUP: usize = 4;
 /// most keys grow with time: they are log indexes or message ids.
 const SERIES: usize = GROUP + 2;
 
-/// `tracked`: each file of the WAL says how long the one before it was. Files reach the disk in any
-/// order: after a power loss a later one may be there and the end of an earlier one gone, and
-/// without this nobody would notice the hole.
+/// `tracked`: each file of RocksDB's own log says how long the one before it was. Files reach the
+/// disk in any order: after a power loss a later one may be there and the end of an earlier one
+/// gone, and without this nobody would notice the hole.
 pub(super) fn database(o: &Options, tracked: bool) -> Result<rocksdb::Options, rocksdb::Error> {
-    // The crate has no function for it.
-    let mut db = rocksdb::Options::default()
-        .get_options_from_string(format!("track_and_verify_wals={tracked}"))?;
-    db.set_manual_wal_flush(true);
-    db.set_recycle_log_file_num(0);
+    // The crate has no functions for these. What is not flushed at the end is in our WAL.
+    let mut db = rocksdb::Options::default().get_options_from_string(format!(
+        "track_and_verify_wals={tracked};avoid_flush_during_shutdown=true"
+    ))?;
+    db.set_atomic_flush(true);
     db.set_paranoid_checks(true);
     db.set_track_and_verify_wals_in_manifest(true);
     db.set_db_write_buffer_size(o.write_buffers);
-    db.set_max_total_wal_size(512 << 20);
     db.set_max_background_jobs(2);
     db.set_max_open_files(descriptors::for_database());
     db.set_bytes_per_sync(1 << 20);

@@ -1,106 +1,196 @@
-//! The files of the write-ahead log (WAL), seen from outside the database.
+//! The write-ahead log: [`record`]s in a row of files, the [`segment`]s.
 //!
-//! Only a start reads the WAL. So the kernel is told to take its synced pages out of the page
-//! cache. The next writes then use the same pages again, and what is worth caching stays.
-use nix::fcntl::{PosixFadviseAdvice::POSIX_FADV_DONTNEED, posix_fadvise};
+//! A position counts octets from the beginning of the WAL, over all segments. A segment is synced to
+//! its end before the next one is made. So a power loss can tear only the last one.
+mod record;
+mod segment;
+
+pub(super) use segment::Segment;
+
+use super::change::Change;
+use crate::error::StoreError;
+use bytes::Bytes;
+use segment::Writer;
 use std::{
+    collections::VecDeque,
     fs::{self, File},
-    io,
+    io::{self, ErrorKind},
     path::{Path, PathBuf},
-    sync::{
-        Mutex,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::Arc,
 };
 
-/// Pages are released after so many octets.
-const STEP: usize = 4 << 20;
+/// The WAL's folder within that of the database.
+const FOLDER: &str = "wal";
 
-/// The file that is written now; `None`: there is no WAL.
-pub(super) fn newest(dir: &Path) -> io::Result<Option<PathBuf>> {
-    let mut newest = None;
-    for file in fs::read_dir(dir)? {
-        let path = file?.path();
-        if path.extension().is_some_and(|e| e == "log") {
-            // Names are numbers, which may outgrow their leading zeros.
-            newest = newest.max(Some((path.as_os_str().len(), path)));
-        }
-    }
-    Ok(newest.map(|(_, path)| path))
+/// What RocksDB knows of the WAL.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Extent {
+    /// Nothing before this position is needed any more. A segment starts here.
+    pub(super) begin: u64,
+    /// RocksDB has the rows up to this position.
+    pub(super) end: u64,
 }
 
-/// What the WAL has in the page cache.
+/// Where a record stands.
 #[derive(Debug)]
-pub(super) struct WalPages {
-    dir: PathBuf,
-    /// Octets since the last release.
-    written: AtomicUsize,
-    /// The file of the last release, and its length then. It is not kept open: a deleted file
-    /// would keep its space.
-    last: Mutex<Option<(PathBuf, u64)>>,
+pub(super) struct Logged {
+    pub(super) segment: Arc<Segment>,
+    /// The position of its first body. The others follow without gaps.
+    pub(super) bodies: u64,
+    /// The position behind the record.
+    pub(super) end: u64,
 }
 
-impl WalPages {
-    pub(super) fn new(dir: &Path) -> Self {
+#[derive(Debug)]
+pub(super) struct Wal {
+    dir: PathBuf,
+    /// The next record begins a new segment if the last one has so many octets.
+    segment_size: u64,
+    sealed: VecDeque<Arc<Segment>>,
+    last: Arc<Segment>,
+    writer: Writer,
+    end: u64,
+}
+
+fn sync_names(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}
+
+impl Wal {
+    /// An empty WAL, in place of what an interrupted [`Self::remove`] left.
+    pub(super) fn create(database: &Path, segment_size: u64) -> io::Result<Self> {
+        Self::remove(database)?;
+        let dir = database.join(FOLDER);
+        fs::create_dir(&dir)?;
+        let last = Arc::new(Segment::open(&dir, 0)?);
+        sync_names(&dir)?;
+        sync_names(database)?;
+        Ok(Self::at(dir, segment_size, last))
+    }
+
+    /// Removes the WAL of a database that needs none.
+    pub(super) fn remove(database: &Path) -> io::Result<()> {
+        match fs::remove_dir_all(database.join(FOLDER)) {
+            Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| sync_names(database)),
+        }
+    }
+
+    fn at(dir: PathBuf, segment_size: u64, last: Arc<Segment>) -> Self {
         Self {
-            dir: dir.to_owned(),
-            written: AtomicUsize::new(0),
-            last: Mutex::default(),
+            dir,
+            segment_size,
+            sealed: VecDeque::new(),
+            writer: Writer::new(&last),
+            end: last.start,
+            last,
         }
     }
 
-    /// A batch goes into the WAL.
-    pub(super) fn count(&self, octets: usize) {
-        self.written.fetch_add(octets, Ordering::Relaxed);
-    }
-
-    /// After a sync. This is advice to the kernel, so a failure does no harm.
-    pub(super) fn release(&self) {
-        if self.written.load(Ordering::Relaxed) < STEP {
-            return;
-        }
-        self.written.store(0, Ordering::Relaxed);
-        if let Err(e) = self.advise() {
-            tracing::debug!(error = %e, "the WAL stays in the page cache");
-        }
-    }
-
-    fn advise(&self) -> io::Result<()> {
-        let mut last = self.last.lock().expect("no panic while held");
-        // The folder may have thousands of files. It is read only when the WAL has moved on.
-        let grows = |(path, length): &(PathBuf, u64)| {
-            fs::metadata(path).is_ok_and(|now| now.len() > *length)
+    /// Hands out all records, in order; says what it found if the WAL had to be cut short.
+    ///
+    /// A power loss leaves any part of a record that was not synced, so damage in the last segment
+    /// is ordinary and ends the WAL. Only the high-water mark can tell that something promised went
+    /// with it (P14). Other damage is refused here, and the records stay as they are.
+    pub(super) fn replay(
+        database: &Path,
+        segment_size: u64,
+        known: Extent,
+        mut each: impl FnMut(Vec<Change>, Logged) -> Result<(), StoreError>,
+    ) -> Result<(Self, Option<StoreError>), StoreError> {
+        let dir = database.join(FOLDER);
+        let lacks = |at: u64| StoreError::Damaged(format!("{} lacks octet {at}", dir.display()));
+        let starts = match Segment::list(&dir) {
+            Err(e) if e.kind() == ErrorKind::NotFound => Vec::new(),
+            starts => starts?,
         };
-        let path = match last.take().filter(grows) {
-            Some((path, _)) => path,
-            None => newest(&self.dir)?.ok_or(io::ErrorKind::NotFound)?,
+        let (retired, starts) = starts.split_at(starts.partition_point(|at| *at < known.begin));
+        let (mut segments, mut end, mut cut) = (VecDeque::new(), known.begin, None);
+        for start in starts {
+            if *start != end || cut.is_some() {
+                return Err(cut.unwrap_or_else(|| lacks(end)));
+            }
+            let segment = Arc::new(Segment::open(&dir, *start)?);
+            // A killed process leaves what was not synced, and RocksDB must not get that.
+            segment.file.sync_all()?;
+            let mut rest = Bytes::from(fs::read(&segment.path)?);
+            while let Some(record) = record::decode(&rest, end) {
+                let logged = Logged {
+                    segment: segment.clone(),
+                    bodies: end + record.head as u64,
+                    end: end + record.length as u64,
+                };
+                (end, rest) = (logged.end, rest.slice(record.length..));
+                each(record.changes, logged)?;
+            }
+            let how = format!("is damaged from octet {} on", end - start);
+            cut = (!rest.is_empty()).then(|| segment.damaged(&how));
+            segments.push_back(segment);
+        }
+        let Some(last) = segments.pop_back().filter(|_| end >= known.end) else {
+            return Err(cut.unwrap_or_else(|| lacks(end)));
         };
-        let file = File::open(&path)?;
-        posix_fadvise(&file, 0, 0, POSIX_FADV_DONTNEED)?;
-        *last = Some((path, file.metadata()?.len()));
+        if cut.is_some() {
+            last.file.set_len(end - last.start)?;
+            last.file.sync_all()?;
+        }
+        for start in retired {
+            Segment::open(&dir, *start)?.remove()?;
+        }
+        sync_names(&dir)?;
+        let wal = Self {
+            sealed: segments,
+            end,
+            ..Self::at(dir, segment_size, last)
+        };
+        Ok((wal, cut))
+    }
+
+    /// Writes one record and syncs it. After an error nothing may be written any more (P4).
+    pub(super) fn append(&mut self, changes: &[Change]) -> io::Result<Logged> {
+        if self.end - self.last.start >= self.segment_size {
+            self.seal()?;
+        }
+        let head = record::head(changes, self.end);
+        let bodies = self.end + head.len() as u64;
+        let parts = record::parts(&head, changes);
+        self.end = self.writer.write(&self.last, self.end, &parts)?;
+        Ok(Logged {
+            segment: self.last.clone(),
+            bodies,
+            end: self.end,
+        })
+    }
+
+    /// Begins a new segment, unless the last one is empty.
+    pub(super) fn seal(&mut self) -> io::Result<()> {
+        if self.end > self.last.start {
+            let next = Arc::new(Segment::open(&self.dir, self.end)?);
+            sync_names(&self.dir)?;
+            self.writer.turn_to(&next);
+            let sealed = std::mem::replace(&mut self.last, next);
+            self.sealed.push_back(sealed);
+        }
         Ok(())
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    pub(super) fn extent(&self) -> Extent {
+        Extent {
+            begin: self.sealed.front().unwrap_or(&self.last).start,
+            end: self.end,
+        }
+    }
 
-    #[test]
-    fn the_release_follows_the_wal_into_its_next_file() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let pages = WalPages::new(dir.path());
-        let released_after = |name: &str, content: &str| {
-            fs::write(dir.path().join(name), content).expect("written");
-            pages.count(STEP);
-            pages.release();
-            let last = pages.last.lock().expect("no panic").clone();
-            last.map(|(path, _)| path)
-        };
-        let (first, next) = ("999999.log", "1000000.log");
-        assert_eq!(released_after("000007.sst", "table"), None);
-        assert_eq!(released_after(first, "a"), Some(dir.path().join(first)));
-        assert_eq!(released_after(first, "ab"), Some(dir.path().join(first)));
-        assert_eq!(released_after(next, "c"), Some(dir.path().join(next)));
+    /// The positions at which sealed segments end, ascending.
+    pub(super) fn seams(&self) -> impl Iterator<Item = u64> {
+        let all = self.sealed.iter().chain([&self.last]);
+        all.skip(1).map(|segment| segment.start)
+    }
+
+    /// Lets the WAL begin at a seam. The segments before it may be removed once RocksDB has flushed
+    /// the new extent.
+    pub(super) fn retire(&mut self, seam: u64) -> Vec<Arc<Segment>> {
+        let before = self.sealed.partition_point(|segment| segment.start < seam);
+        self.sealed.drain(..before).collect()
     }
 }

@@ -181,14 +181,10 @@ fn a_snapshot_that_is_not_installed_leaves_no_file() {
     assert_eq!(staged(b.path()), 0, "it was declined");
 }
 
-/// Octets of the write-ahead logs.
+/// Octets of the write-ahead log.
 fn logged(dir: &Path) -> u64 {
-    let files = std::fs::read_dir(dir.join("db")).unwrap();
-    let files = files.map(|f| f.unwrap().path());
-    files
-        .filter(|f| f.extension().is_some_and(|e| e == "log"))
-        .map(|f| std::fs::metadata(f).unwrap().len())
-        .sum()
+    let files = std::fs::read_dir(dir.join("db/wal")).unwrap();
+    files.map(|f| f.unwrap().metadata().unwrap().len()).sum()
 }
 
 #[test]
@@ -201,7 +197,7 @@ fn a_purge_behind_a_snapshot_deletes_only_what_there_is() {
     s.core.sync().unwrap();
     assert_eq!(g.log_state().unwrap().purged, Some(at(20_000)));
     let wrote = logged(dir.path()) - before;
-    assert!(wrote < 1_000, "{wrote} octets");
+    assert_eq!(wrote, 4096, "one block");
 }
 
 #[test]

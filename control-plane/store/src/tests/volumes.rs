@@ -57,6 +57,38 @@ fn a_truncated_log_is_not_mistaken_for_a_lost_one() {
     );
 }
 
+/// As a version that knows only format 1 opens a database.
+fn plain(dir: &Path) -> rocksdb::DB {
+    let families = crate::layout::FAMILIES;
+    rocksdb::DB::open_cf(&rocksdb::Options::default(), dir.join("db"), families).unwrap()
+}
+
+#[test]
+fn an_orderly_stop_leaves_format_1_and_what_an_older_version_then_writes_is_read() {
+    use crate::layout::{BODY, frame, index_key};
+    let dir = tempfile::tempdir().unwrap();
+    let format = || std::fs::read(dir.path().join("FORMAT")).unwrap();
+    let (s, _) = filled(dir.path());
+    s.set_identity(&identity()).unwrap();
+    assert_eq!(format(), [2]);
+    s.shutdown();
+    drop(s);
+    assert_eq!(format(), [1]);
+    assert!(!dir.path().join("db/wal").exists());
+
+    let db = plain(dir.path());
+    let (bodies, key) = (db.cf_handle(BODY).unwrap(), index_key(GroupId(1), 20));
+    let found = db.get_cf(bodies, key).unwrap();
+    assert_eq!(found, Some(frame(&[b"a body of some length"])));
+    // It stays in RocksDB's own log, as when that version is killed.
+    db.put_cf(bodies, key, frame(&[b"another"])).unwrap();
+    drop(db);
+
+    let g = open(dir.path()).group(GroupId(1));
+    assert_eq!(g.read_body(20).unwrap().unwrap(), "another");
+    assert_eq!(g.read_entries(1, 20, usize::MAX).unwrap().len(), 19);
+}
+
 #[test]
 fn a_first_start_that_ended_early_is_no_damage() {
     // A power loss leaves nothing of the octet, or only its place.
@@ -111,22 +143,18 @@ fn a_flipped_bit_in_a_record_is_noticed() {
     );
 }
 
-/// The WAL of a store that was closed after 50 entries, all of them in the high-water mark.
-fn closed_with_wal(dir: &Path) -> (std::path::PathBuf, Vec<u8>) {
+/// The WAL of a store that ended abruptly after 50 entries, all of them in the high-water mark.
+fn left_with_wal(dir: &Path) -> (std::path::PathBuf, Vec<u8>) {
     let s = open(dir);
     s.set_identity(&identity()).unwrap();
     let g = s.group(GroupId(1));
     for index in 1..=50 {
         append(&g, vec![entry(index, &[b'x'; 1000])]);
     }
-    s.shutdown();
+    s.core.hwm.lock().unwrap().write(true).unwrap();
     drop((g, s));
-    let files = std::fs::read_dir(dir.join("db")).unwrap();
-    let logs = files.map(|f| f.unwrap().path());
-    let wal = logs
-        .filter(|f| f.extension().is_some_and(|e| e == "log"))
-        .max_by_key(|f| std::fs::metadata(f).unwrap().len())
-        .unwrap();
+    let mut segments = std::fs::read_dir(dir.join("db/wal")).unwrap();
+    let wal = segments.next().unwrap().unwrap().path();
     let octets = std::fs::read(&wal).unwrap();
     assert!(octets.len() > 50_000);
     (wal, octets)
@@ -135,12 +163,9 @@ fn closed_with_wal(dir: &Path) -> (std::path::PathBuf, Vec<u8>) {
 #[test]
 fn damage_behind_all_that_was_promised_ends_the_wal_as_a_power_loss_does() {
     let dir = tempfile::tempdir().unwrap();
-    let (wal, mut octets) = closed_with_wal(dir.path());
-    // Whole records whose checksum is wrong: sectors of an unsynced write that came out of order.
-    for _ in 0..10 {
-        octets.extend_from_slice(&[1, 2, 3, 4, 100, 0, 1]);
-        octets.extend_from_slice(&[7; 100]);
-    }
+    let (wal, mut octets) = left_with_wal(dir.path());
+    // Sectors of an unsynced write that came out of order.
+    octets.extend_from_slice(&[[0; 512], [7; 512]].concat());
     std::fs::write(&wal, octets).unwrap();
     let s = open_again(dir.path()).unwrap();
     let last = s.group(GroupId(1)).log_state().unwrap().last;
@@ -150,7 +175,7 @@ fn damage_behind_all_that_was_promised_ends_the_wal_as_a_power_loss_does() {
 #[test]
 fn damage_before_something_promised_is_refused_and_refused_again() {
     let dir = tempfile::tempdir().unwrap();
-    let (wal, mut octets) = closed_with_wal(dir.path());
+    let (wal, mut octets) = left_with_wal(dir.path());
     let middle = octets.len() / 2;
     octets[middle] ^= 1;
     std::fs::write(&wal, octets).unwrap();
@@ -163,7 +188,7 @@ fn damage_before_something_promised_is_refused_and_refused_again() {
 #[test]
 fn a_volume_without_its_high_water_mark_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let (wal, mut octets) = closed_with_wal(dir.path());
+    let (wal, mut octets) = left_with_wal(dir.path());
     let mark = dir.path().join("high-water");
     std::fs::write(&mark, b"").unwrap();
     for wal_too in [false, true] {
@@ -224,9 +249,7 @@ fn a_database_whose_list_of_files_is_short_flipped_or_gone_is_refused_as_it_is()
 fn a_family_that_was_lost_is_not_made_anew() {
     let dir = tempfile::tempdir().unwrap();
     opened_twice(dir.path());
-    let options = rocksdb::Options::default();
-    let families = crate::layout::FAMILIES;
-    let mut db = rocksdb::DB::open_cf(&options, dir.path().join("db"), families).unwrap();
+    let mut db = plain(dir.path());
     db.drop_cf("sm").unwrap();
     drop(db);
     let refused = open_again(dir.path()).unwrap_err();
@@ -266,8 +289,6 @@ fn with_cold_bodies(dir: &Path) -> std::path::PathBuf {
     }
     s.shutdown();
     drop((g, s));
-    // What the WAL holds becomes tables and blob files now.
-    drop(open(dir));
     let files = std::fs::read_dir(dir.join("db")).unwrap();
     let mut blobs = files
         .map(|f| f.unwrap().path())

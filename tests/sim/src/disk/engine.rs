@@ -101,7 +101,7 @@ impl Engine for SimEngine {
         Ok(last.map(|(k, v)| (k.clone(), v.to_vec())))
     }
 
-    fn batch(&self, _: usize) -> Box<dyn Batch + '_> {
+    fn batch(&self) -> Box<dyn Batch + '_> {
         Box::new(SimBatch {
             engine: self,
             changes: Vec::new(),

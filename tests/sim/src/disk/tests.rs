@@ -58,7 +58,7 @@ fn a_death_leaves_a_beginning_of_the_log_that_may_end_anywhere() {
         let disk = disk(seed);
         let (engine, _) = disk.power_on();
         for (n, size) in (0u8..).zip(sizes) {
-            let mut batch = engine.batch(0);
+            let mut batch = engine.batch();
             batch.put(inspect::BODIES, &[n], &vec![n; size]);
             assert_eq!(batch.write(Patience::Wait).unwrap(), Written::Done);
         }

@@ -1,0 +1,249 @@
+//! What was written and is not in RocksDB: rows until their sync, bodies until a checkpoint.
+use super::{
+    change::{Change, number_of},
+    wal::{Logged, Segment},
+};
+use crate::{
+    engine::Family,
+    error::StoreError,
+    layout::{BODY, FAMILIES, frame, frame_with, unframe},
+};
+use bytes::Bytes;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Bound::{Excluded, Included},
+    sync::Arc,
+};
+
+/// What a cached body keeps in memory at least: it is a part of the buffer that it came in.
+const LEAST_COST: usize = 4 << 10;
+
+/// Where a body stands in the WAL.
+#[derive(Debug, Clone)]
+pub(super) struct Place {
+    segment: Arc<Segment>,
+    position: u64,
+    length: usize,
+    crc: u32,
+}
+
+impl Place {
+    /// The record with the checksum that it had when it was written.
+    pub(super) fn read(&self) -> Result<Vec<u8>, StoreError> {
+        frame_with(self.length, self.crc, |payload| {
+            self.segment.read(payload, self.position)
+        })
+    }
+}
+
+/// What the last change of a key left.
+#[derive(Debug, Clone)]
+pub(super) enum Value {
+    Deleted,
+    Row(Bytes),
+    /// The payload of a body that is not synced yet.
+    Body(Bytes),
+    /// A body in the WAL, and its payload while that is cached.
+    Logged(Place, Option<Bytes>),
+}
+
+impl Value {
+    pub(super) fn exists(&self) -> bool {
+        !matches!(self, Self::Deleted)
+    }
+
+    /// The record as it was put. A scrub reads this way, so the cache is passed over.
+    pub(super) fn record(&self) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(match self {
+            Self::Deleted => None,
+            Self::Row(value) => Some(value.to_vec()),
+            Self::Body(payload) => Some(frame(&[payload])),
+            Self::Logged(place, _) => Some(place.read()?),
+        })
+    }
+
+    /// The payload of a body, uncopied where it is in memory.
+    pub(super) fn payload(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        match self {
+            Self::Body(payload) | Self::Logged(_, Some(payload)) => Ok(Some(payload.clone())),
+            _ => self.record()?.map(|r| unframe(BODY, key, r)).transpose(),
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+struct Slot {
+    /// The number of the change that made it.
+    change: u64,
+    value: Value,
+}
+
+/// The overlay of one family.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Layer {
+    slots: BTreeMap<Bytes, Slot>,
+    /// Deleted ranges that RocksDB does not know of yet, oldest first. A slot in one is newer.
+    deleted: VecDeque<(Bytes, Bytes)>,
+}
+
+impl Layer {
+    /// `None`: RocksDB knows.
+    pub(super) fn get(&self, key: &[u8]) -> Option<Value> {
+        let slot = self.slots.get(key).map(|slot| slot.value.clone());
+        slot.or_else(|| self.deleted_until(key).map(|_| Value::Deleted))
+    }
+
+    /// The end of a deleted range that has this key.
+    pub(super) fn deleted_until(&self, key: &[u8]) -> Option<&Bytes> {
+        let has = |(from, to): &&(Bytes, Bytes)| **from <= *key && *key < **to;
+        self.deleted.iter().find(has).map(|(_, to)| to)
+    }
+
+    /// The slots of `from..to`, ascending.
+    pub(super) fn range(
+        &self,
+        from: &[u8],
+        to: &[u8],
+    ) -> impl DoubleEndedIterator<Item = (&Bytes, &Value)> {
+        let bounds = (Included(from), Excluded(to.max(from)));
+        let slots = self.slots.range::<[u8], _>(bounds);
+        slots.map(|(key, slot)| (key, &slot.value))
+    }
+
+    fn places(&self) -> impl Iterator<Item = (&Bytes, &Place)> {
+        self.slots.iter().filter_map(|(key, s)| match &s.value {
+            Value::Logged(place, _) => Some((key, place)),
+            _ => None,
+        })
+    }
+
+    /// The bodies that stand before a position of the WAL, in its order.
+    pub(super) fn logged_before(&self, position: u64) -> Vec<(Bytes, Place)> {
+        let old = self.places().filter(|(_, place)| place.position < position);
+        let mut old: Vec<_> = old.map(|(key, at)| (key.clone(), at.clone())).collect();
+        old.sort_unstable_by_key(|(_, place)| place.position);
+        old
+    }
+
+    /// Whether the body of this key still is the one at this place.
+    pub(super) fn has_at(&self, key: &[u8], place: &Place) -> bool {
+        let value = self.slots.get(key).map(|slot| &slot.value);
+        matches!(value, Some(Value::Logged(now, _)) if now.position == place.position)
+    }
+
+    /// Octets of the bodies that only the WAL has.
+    pub(super) fn logged_octets(&self) -> u64 {
+        self.places().map(|(_, place)| place.length as u64).sum()
+    }
+
+    /// What a change made, unless a later change replaced it.
+    fn made_by(&mut self, change: u64, key: &[u8]) -> Option<&mut Value> {
+        let slot = self.slots.get_mut(key).filter(|slot| slot.change == change);
+        slot.map(|slot| &mut slot.value)
+    }
+}
+
+/// A reader keeps a layer as it is: the next writer then changes a copy.
+pub(super) type Layers = [Arc<Layer>; FAMILIES.len()];
+
+/// Changes are added and settled in the same order, and so have the same numbers in both.
+#[derive(Debug, Default)]
+pub(super) struct Overlay {
+    layers: Layers,
+    added: u64,
+    settled: u64,
+    /// The last bodies, oldest first: change, key and cost. Replication and delivery read them.
+    cached: VecDeque<(u64, Bytes, usize)>,
+    cached_octets: usize,
+}
+
+impl Overlay {
+    pub(super) fn layers(&self) -> &Layers {
+        &self.layers
+    }
+
+    pub(super) fn layer(&self, family: Family) -> &Arc<Layer> {
+        &self.layers[number_of(family)]
+    }
+
+    fn layer_mut(&mut self, family: Family) -> &mut Layer {
+        Arc::make_mut(&mut self.layers[number_of(family)])
+    }
+
+    /// From now on reads see these changes.
+    pub(super) fn add(&mut self, changes: &[Change]) {
+        for change in changes {
+            self.added += 1;
+            let (family, key, value) = match change {
+                Change::Put { family, key, value } => (*family, key, Value::Row(value.clone())),
+                Change::Body { key, payload, .. } => (BODY, key, Value::Body(payload.clone())),
+                Change::Delete { family, key } => (*family, key, Value::Deleted),
+                Change::DeleteRange { family, from, to } => {
+                    let layer = self.layer_mut(family);
+                    layer.slots.retain(|key, _| key < from || key >= to);
+                    layer.deleted.push_back((from.clone(), to.clone()));
+                    continue;
+                }
+            };
+            let change = self.added;
+            let slots = &mut self.layer_mut(family).slots;
+            slots.insert(key.clone(), Slot { change, value });
+        }
+    }
+
+    /// The oldest changes are a record of the WAL now, and RocksDB has their rows.
+    pub(super) fn settle(&mut self, changes: &[Change], logged: &Logged) {
+        let mut position = logged.bodies;
+        for change in changes {
+            self.settled += 1;
+            let number = self.settled;
+            match change {
+                Change::Put { family, key, .. } | Change::Delete { family, key } => {
+                    let layer = self.layer_mut(family);
+                    if let Some((key, slot)) = layer.slots.remove_entry(key)
+                        && slot.change != number
+                    {
+                        layer.slots.insert(key, slot);
+                    }
+                }
+                Change::DeleteRange { family, .. } => {
+                    self.layer_mut(family).deleted.pop_front();
+                }
+                Change::Body { key, payload, crc } => {
+                    let place = Place {
+                        segment: logged.segment.clone(),
+                        position,
+                        length: payload.len(),
+                        crc: *crc,
+                    };
+                    position += payload.len() as u64;
+                    if let Some(value) = self.layer_mut(BODY).made_by(number, key) {
+                        *value = Value::Logged(place, Some(payload.clone()));
+                    }
+                    let cost = payload.len().max(LEAST_COST);
+                    self.cached.push_back((number, key.clone(), cost));
+                    self.cached_octets += cost;
+                }
+            }
+        }
+    }
+
+    /// Keeps only the payloads of the last so many octets of bodies in memory.
+    pub(super) fn evict(&mut self, octets: usize) {
+        while self.cached_octets > octets
+            && let Some((number, key, cost)) = self.cached.pop_front()
+        {
+            self.cached_octets -= cost;
+            if let Some(Value::Logged(_, cached)) = self.layer_mut(BODY).made_by(number, &key) {
+                *cached = None;
+            }
+        }
+    }
+
+    /// RocksDB has the body at this place now.
+    pub(super) fn moved(&mut self, key: &[u8], place: &Place) {
+        if self.layer(BODY).has_at(key, place) {
+            self.layer_mut(BODY).slots.remove(key);
+        }
+    }
+}

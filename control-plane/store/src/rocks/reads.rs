@@ -1,0 +1,138 @@
+//! Reads: the overlay in front of RocksDB.
+//!
+//! A change leaves the overlay only after RocksDB has it. So a look at RocksDB that is taken while
+//! the overlay is locked fits that overlay.
+use super::{
+    change::number_of,
+    database::Database,
+    overlay::{Layer, Layers, Value},
+    tables::{Moment, Rows},
+};
+use crate::{
+    engine::{Family, OwnedRow, Range, Reads, Row},
+    error::StoreError,
+    layout::BODY,
+};
+use bytes::Bytes;
+use std::sync::Arc;
+
+/// Both parts, as of now or of a pinned moment.
+trait View {
+    fn overlaid(&self, family: Family, key: &[u8]) -> Option<Value>;
+    fn stored(&self) -> Moment<'_>;
+    fn both(&self, range: &Range<'_>) -> (Arc<Layer>, Rows<'_>);
+}
+
+impl View for Database {
+    fn overlaid(&self, family: Family, key: &[u8]) -> Option<Value> {
+        self.state().overlay.layer(family).get(key)
+    }
+    fn stored(&self) -> Moment<'_> {
+        self.tables.now()
+    }
+    fn both(&self, range: &Range<'_>) -> (Arc<Layer>, Rows<'_>) {
+        let state = self.state();
+        let layer = state.overlay.layer(range.family).clone();
+        (layer, self.stored().rows(range))
+    }
+}
+
+/// The database as it was at one moment.
+pub(super) struct Pinned<'a> {
+    layers: Layers,
+    snapshot: super::tables::Snapshot<'a>,
+}
+
+impl<'a> Pinned<'a> {
+    pub(super) fn new(database: &'a Database) -> Self {
+        let state = database.state();
+        Self {
+            layers: state.overlay.layers().clone(),
+            snapshot: database.tables.snapshot(),
+        }
+    }
+}
+
+impl View for Pinned<'_> {
+    fn overlaid(&self, family: Family, key: &[u8]) -> Option<Value> {
+        self.layers[number_of(family)].get(key)
+    }
+    fn stored(&self) -> Moment<'_> {
+        self.snapshot.moment()
+    }
+    fn both(&self, range: &Range<'_>) -> (Arc<Layer>, Rows<'_>) {
+        let layer = self.layers[number_of(range.family)].clone();
+        (layer, self.stored().rows(range))
+    }
+}
+
+impl<V: View> Reads for V {
+    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        match self.overlaid(family, key) {
+            Some(value) => value.record(),
+            None => self.stored().get(family, key),
+        }
+    }
+
+    fn has(&self, family: Family, key: &[u8]) -> Result<bool, StoreError> {
+        match self.overlaid(family, key) {
+            Some(value) => Ok(value.exists()),
+            None => self.stored().has(family, key),
+        }
+    }
+
+    fn body(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        match self.overlaid(BODY, key) {
+            Some(value) => value.payload(key),
+            None => self.stored().body(key),
+        }
+    }
+
+    fn scan(&self, range: Range<'_>, row: &mut Row<'_>) -> Result<(), StoreError> {
+        let (layer, mut rows) = self.both(&range);
+        let mut overlaid = layer.range(range.from, range.to).peekable();
+        rows.seek(range.from);
+        loop {
+            let stored = rows.item();
+            if stored.is_none() {
+                rows.status()?;
+            }
+            let is_next = |(key, _): &(&Bytes, _)| stored.is_none_or(|(at, _)| ***key <= *at);
+            if let Some((key, value)) = overlaid.next_if(is_next) {
+                if let Some(record) = value.record()?
+                    && !row(key, &record)?
+                {
+                    return Ok(());
+                }
+                if stored.is_some_and(|(hidden, _)| *key == hidden) {
+                    rows.next();
+                }
+                continue;
+            }
+            let Some((key, value)) = stored else {
+                return Ok(());
+            };
+            match layer.deleted_until(key) {
+                Some(end) => rows.seek(end),
+                None if row(key, value)? => rows.next(),
+                None => return Ok(()),
+            }
+        }
+    }
+}
+
+/// The last row of a range.
+pub(super) fn last(database: &Database, range: &Range<'_>) -> Result<Option<OwnedRow>, StoreError> {
+    let (layer, mut rows) = database.both(range);
+    rows.seek_to_last();
+    while rows.key().is_some_and(|key| layer.get(key).is_some()) {
+        rows.prev();
+    }
+    rows.status()?;
+    let stored = rows.item();
+    let overlaid = layer.range(range.from, range.to).rfind(|(_, v)| v.exists());
+    match overlaid.filter(|(key, _)| stored.is_none_or(|(at, _)| ***key > *at)) {
+        Some((key, value)) => Ok(value.record()?.map(|record| (key.to_vec(), record))),
+        None => Ok(stored.map(|(key, value)| (key.to_vec(), value.to_vec()))),
+    }
+}

@@ -1,0 +1,327 @@
+//! The database against a model, and what is left of it after crashes and damage.
+use super::*;
+use crate::layout::{LOG, frame};
+use proptest::prelude::*;
+use std::{collections::BTreeMap, fs, path::PathBuf};
+
+/// Segments of 64 KiB. Tests that write less than this make their checkpoints themselves.
+const WAL: usize = 512 << 10;
+
+type Model = BTreeMap<(Family, Vec<u8>), Vec<u8>>;
+
+fn open(dir: &Path) -> Result<(Rocks, Option<StoreError>), StoreError> {
+    let options = Options {
+        cache: 1 << 20,
+        write_buffers: WAL,
+        on_fatal: Arc::new(|_| ()),
+        ..Options::default()
+    };
+    Rocks::open(dir, &options, true)
+}
+
+fn whole(dir: &Path) -> Rocks {
+    let (rocks, cut) = open(dir).unwrap();
+    assert!(cut.is_none(), "{cut:?}");
+    rocks
+}
+
+/// Ends it as a killed process does: what is not synced is gone.
+fn crash(rocks: Rocks) {
+    rocks.database.fail(&StoreError::end());
+}
+
+fn write(rocks: &Rocks, fill: impl FnOnce(&mut dyn Batch)) {
+    let mut batch = rocks.batch();
+    fill(batch.as_mut());
+    assert_eq!(batch.write(Patience::Wait).unwrap(), Written::Done);
+}
+
+/// A synced body that fills a segment.
+fn long_body(rocks: &Rocks, key: u8) {
+    write(rocks, |b| b.put_body(&[key], &vec![key; WAL / 8].into()));
+    rocks.flush().unwrap();
+}
+
+fn has_long_body(reads: &dyn Reads, key: u8) -> bool {
+    let body = reads.body(&[key]).unwrap();
+    body.is_some_and(|body| body == vec![key; WAL / 8])
+}
+
+fn files(dir: &Path, ending: &str) -> Vec<PathBuf> {
+    let all = fs::read_dir(dir).unwrap().map(|f| f.unwrap().path());
+    let mut all: Vec<_> = all.collect();
+    all.retain(|f| f.extension().is_some_and(|e| e == ending));
+    all.sort();
+    all
+}
+
+fn segments(dir: &Path) -> Vec<PathBuf> {
+    files(&dir.join("wal"), "log")
+}
+
+fn range<'a>(family: Family, from: &'a [u8], to: &'a [u8]) -> Range<'a> {
+    Range {
+        family,
+        from,
+        to,
+        cache: true,
+    }
+}
+
+fn rows(model: &Model, range: &Range<'_>) -> Vec<OwnedRow> {
+    let within = |key: &[u8]| range.from <= key && key < range.to;
+    let rows = model.iter();
+    let rows = rows.filter(|((family, key), _)| *family == range.family && within(key));
+    rows.map(|((_, k), v)| (k.clone(), v.clone())).collect()
+}
+
+const KEYS: u8 = 8;
+const RANGES: [([u8; 1], [u8; 1]); 3] = [([0], [KEYS]), ([2], [5]), ([5], [2])];
+
+fn assert_reads(reads: &dyn Reads, model: &Model) {
+    for family in [LOG, BODY] {
+        for key in (0..KEYS).map(|key| vec![key]) {
+            let expected = model.get(&(family, key.clone()));
+            assert_eq!(reads.get(family, &key).unwrap().as_ref(), expected);
+            assert_eq!(reads.has(family, &key).unwrap(), expected.is_some());
+            if family == BODY {
+                let body = reads.body(&key).unwrap();
+                assert_eq!(body.map(|b| frame(&[&b])).as_ref(), expected);
+            }
+        }
+        for (from, to) in &RANGES {
+            let (range, mut found) = (range(family, from, to), Vec::new());
+            let mut note = |key: &[u8], value: &[u8]| {
+                found.push((key.to_vec(), value.to_vec()));
+                Ok(true)
+            };
+            reads.scan(range.clone(), &mut note).unwrap();
+            assert_eq!(found, rows(model, &range));
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+enum Step {
+    Put(Family, u8),
+    Body(u8, usize),
+    Delete(Family, u8),
+    DeleteRange(Family, u8, u8),
+    Sync,
+    /// RocksDB may do so at any time.
+    FlushTables,
+    Checkpoint,
+    Crash,
+    Close,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let family = || prop_oneof![Just(LOG), Just(BODY)];
+    prop_oneof![
+        8 => (family(), 0..KEYS).prop_map(|(f, key)| Step::Put(f, key)),
+        10 => (0..KEYS, 1..9000usize).prop_map(|(key, octets)| Step::Body(key, octets)),
+        6 => (family(), 0..KEYS).prop_map(|(f, key)| Step::Delete(f, key)),
+        3 => (family(), 0..KEYS, 0..KEYS).prop_map(|(f, a, b)| Step::DeleteRange(f, a, b)),
+        8 => Just(Step::Sync),
+        2 => Just(Step::FlushTables),
+        2 => Just(Step::Checkpoint),
+        2 => Just(Step::Crash),
+        1 => Just(Step::Close),
+    ]
+}
+
+/// Makes the change of a step in both.
+fn change(batch: &mut dyn Batch, model: &mut Model, step: &Step, fill: u8) {
+    match *step {
+        Step::Put(family, key) => {
+            batch.put(family, &[key], &frame(&[&[fill]]));
+            model.insert((family, vec![key]), frame(&[&[fill]]));
+        }
+        Step::Body(key, octets) => {
+            let payload = Bytes::from(vec![fill; octets]);
+            batch.put_body(&[key], &payload);
+            model.insert((BODY, vec![key]), frame(&[&payload]));
+        }
+        Step::Delete(family, key) => {
+            batch.delete(family, &[key]);
+            model.remove(&(family, vec![key]));
+        }
+        Step::DeleteRange(family, from, to) => {
+            batch.delete_range(family, &[from], &[to]);
+            model.retain(|(f, key), _| *f != family || !(from..to).contains(&key[0]));
+        }
+        _ => {}
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+    #[test]
+    fn reads_pins_and_crashes_agree_with_a_model(
+        steps in prop::collection::vec(prop::collection::vec(step(), 1..5), 1..12),
+    ) {
+        let dir = tempfile::tempdir().unwrap();
+        let mut rocks = whole(dir.path());
+        let (mut now, mut durable, mut fill) = (Model::new(), Model::new(), 0);
+        for some in steps {
+            let (pinned, then) = (rocks.pin(), now.clone());
+            let end = some.iter().position(|s| matches!(s, Step::Crash | Step::Close));
+            for step in &some[..end.unwrap_or(some.len())] {
+                fill += 1;
+                write(&rocks, |batch| change(batch, &mut now, step, fill));
+                match step {
+                    Step::Sync => rocks.flush().unwrap(),
+                    Step::Checkpoint => rocks.reclaim(0).unwrap(),
+                    Step::FlushTables => rocks.database.tables.flush().unwrap(),
+                    _ => {}
+                }
+                if matches!(step, Step::Sync | Step::Checkpoint) {
+                    durable.clone_from(&now);
+                }
+                assert_reads(&rocks, &now);
+                for (family, (from, to)) in [LOG, BODY].into_iter().flat_map(|f| RANGES.map(|r| (f, r))) {
+                    let range = range(family, &from, &to);
+                    assert_eq!(rocks.last(range.clone()).unwrap(), rows(&now, &range).pop());
+                }
+            }
+            assert_reads(pinned.as_ref(), &then);
+            drop(pinned);
+            if let Some(end) = end {
+                if matches!(some[end], Step::Close) {
+                    rocks.close().unwrap();
+                    durable.clone_from(&now);
+                }
+                crash(rocks);
+                rocks = whole(dir.path());
+                now.clone_from(&durable);
+                assert_reads(&rocks, &now);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_body_that_is_deleted_before_a_checkpoint_is_written_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let rocks = whole(dir.path());
+    (0..4).for_each(|key| long_body(&rocks, key));
+    write(&rocks, |b| b.delete_range(BODY, &[0], &[4]));
+    rocks.reclaim(0).unwrap();
+    assert_eq!(files(dir.path(), "blob"), [""; 0].map(PathBuf::from));
+    assert_eq!(segments(dir.path()).len(), 1);
+}
+
+#[test]
+fn checkpoints_keep_the_wal_short_and_lose_nothing_that_is_written_or_deleted_meanwhile() {
+    let dir = tempfile::tempdir().unwrap();
+    let rocks = whole(dir.path());
+    // Each deletion meets a body that is about to move.
+    let deleted = |key: u8| key.is_multiple_of(2) && key < 93;
+    for key in 0..100 {
+        long_body(&rocks, key);
+        if let Some(old) = key.checked_sub(7).filter(|old| deleted(*old)) {
+            write(&rocks, |b| b.delete(BODY, &[old]));
+        }
+        assert!(rocks.database.state().wal_octets <= 3 * WAL as u64);
+    }
+    rocks.flush().unwrap();
+    let right = |rocks: &Rocks| (0..100).all(|key| has_long_body(rocks, key) != deleted(key));
+    assert!(right(&rocks));
+    crash(rocks);
+    assert!(segments(dir.path()).len() < 25);
+    assert!(right(&whole(dir.path())));
+}
+
+#[test]
+fn a_writer_that_nobody_syncs_for_syncs_itself() {
+    let dir = tempfile::tempdir().unwrap();
+    let rocks = whole(dir.path());
+    write(&rocks, |b| b.put(LOG, b"much", &vec![0; WAL / 4]));
+    let hurried = rocks.batch().write(Patience::None);
+    assert_eq!(hurried.unwrap(), Written::Stalled);
+    write(&rocks, |b| b.put(LOG, b"next", b""));
+    crash(rocks);
+    let rocks = whole(dir.path());
+    let there = [b"much", b"next"].map(|key| rocks.has(LOG, key).unwrap());
+    assert_eq!(there, [true, false]);
+}
+
+/// The three segments of a crashed database, with one body each.
+fn crashed(dir: &Path, flushed: bool) -> [PathBuf; 3] {
+    let rocks = whole(dir);
+    (0..3).for_each(|key| long_body(&rocks, key));
+    if flushed {
+        rocks.database.tables.flush().unwrap();
+    }
+    crash(rocks);
+    segments(dir).try_into().unwrap()
+}
+
+fn flip(file: &Path) {
+    let mut octets = fs::read(file).unwrap();
+    octets[1000] ^= 1;
+    fs::write(file, octets).unwrap();
+}
+
+fn empty(file: &Path) {
+    fs::write(file, b"").unwrap();
+}
+
+fn remove(file: &Path) {
+    fs::remove_file(file).unwrap();
+}
+
+#[test]
+fn a_torn_last_record_ends_the_wal_and_the_next_one_takes_its_place() {
+    let dir = tempfile::tempdir().unwrap();
+    flip(&crashed(dir.path(), false)[2]);
+    let (rocks, cut) = open(dir.path()).unwrap();
+    assert!(cut.is_some(), "nobody noticed");
+    write(&rocks, |b| b.put(LOG, b"shorter", b""));
+    drop(rocks);
+    let rocks = whole(dir.path());
+    let there = [0, 1, 2].map(|key| has_long_body(&rocks, key));
+    assert_eq!(there, [true, true, false]);
+    assert!(rocks.has(LOG, b"shorter").unwrap());
+}
+
+#[test]
+fn damage_is_refused_before_the_last_segment_and_where_the_tables_are_further() {
+    for (segment, flushed) in [(0, false), (1, false), (2, true)] {
+        for harm in [flip, empty, remove] {
+            let dir = tempfile::tempdir().unwrap();
+            harm(&crashed(dir.path(), flushed)[segment]);
+            for _twice in 0..2 {
+                let refused = open(dir.path()).unwrap_err();
+                assert!(refused.is_damage(), "segment {segment}: {refused}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_body_that_is_damaged_in_the_wal_is_not_handed_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, second, _] = crashed(dir.path(), false);
+    let rocks = whole(dir.path());
+    flip(&first);
+    empty(&second);
+    for key in [0, 1] {
+        assert!(rocks.body(&[key]).unwrap_err().is_damage());
+    }
+}
+
+#[test]
+fn p4_a_record_that_could_not_be_written_is_the_last_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let rocks = whole(dir.path());
+    long_body(&rocks, 0);
+    let (wal, away) = (dir.path().join("wal"), dir.path().join("away"));
+    // The next segment cannot be made.
+    fs::rename(&wal, &away).unwrap();
+    write(&rocks, |b| b.put(LOG, b"lost", b""));
+    rocks.flush().unwrap_err();
+    fs::rename(&away, &wal).unwrap();
+    rocks.flush().unwrap_err();
+    rocks.batch().write(Patience::Wait).unwrap_err();
+}

@@ -1,0 +1,201 @@
+//! One record of the WAL: the changes that one sync made durable.
+//!
+//! | octets | what |
+//! |---|---|
+//! | 4 | CRC-32C of the record's position, and of the next two fields |
+//! | 4 | length of the list |
+//! | | the list of changes: a kind, a family, and two strings behind their lengths |
+//! | | the payloads of the bodies, in the order of the list |
+//! | | zeros, up to the end of a block |
+//!
+//! The list has length and checksum of each body. Numbers are big-endian.
+use crate::{
+    layout::{BODY, FAMILIES, Fields, checksum, put_bytes},
+    rocks::change::{Change, number_of},
+};
+use bytes::Bytes;
+
+/// A record fills whole blocks. So no write touches a sector that was synced before.
+pub(super) const BLOCK: usize = 4 << 10;
+/// Octets before the list.
+const PREFIX: usize = 8;
+
+const PUT: u8 = 1;
+const LOGGED_BODY: u8 = 2;
+const DELETE: u8 = 3;
+const DELETE_RANGE: u8 = 4;
+
+/// A record that is whole.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Decoded {
+    pub(super) changes: Vec<Change>,
+    /// Octets before the first body.
+    pub(super) head: usize,
+    /// Octets of all of it.
+    pub(super) length: usize,
+}
+
+fn crc(position: u64, octets: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&position.to_be_bytes()), octets)
+}
+
+fn length(octets: usize) -> [u8; 4] {
+    u32::try_from(octets).unwrap_or(u32::MAX).to_be_bytes()
+}
+
+/// What comes before the bodies in a record that begins at `position` of the WAL.
+pub(super) fn head(changes: &[Change], position: u64) -> Vec<u8> {
+    let mut out = Vec::with_capacity(PREFIX + changes.len() * 256);
+    out.resize(PREFIX, 0);
+    let mut list = |kind, family, first: &[u8], second: &[u8]| {
+        out.extend_from_slice(&[kind, u8::try_from(number_of(family)).unwrap_or(u8::MAX)]);
+        put_bytes(&mut out, first);
+        put_bytes(&mut out, second);
+    };
+    for change in changes {
+        match change {
+            Change::Put { family, key, value } => list(PUT, family, key, value),
+            Change::Body { key, payload, crc } => {
+                let facts = [length(payload.len()), crc.to_be_bytes()];
+                list(LOGGED_BODY, BODY, key, facts.as_flattened());
+            }
+            Change::Delete { family, key } => list(DELETE, family, key, &[]),
+            Change::DeleteRange { family, from, to } => list(DELETE_RANGE, family, from, to),
+        }
+    }
+    let list = length(out.len() - PREFIX);
+    out[4..PREFIX].copy_from_slice(&list);
+    let crc = crc(position, &out[4..]);
+    out[..4].copy_from_slice(&crc.to_be_bytes());
+    out
+}
+
+/// All octets of the record that has this head.
+pub(super) fn parts<'a>(head: &'a [u8], changes: &'a [Change]) -> Vec<&'a [u8]> {
+    let bodies = changes.iter().filter_map(|change| match change {
+        Change::Body { payload, .. } => Some(payload.as_ref()),
+        _ => None,
+    });
+    let mut parts: Vec<&[u8]> = std::iter::once(head).chain(bodies).collect();
+    let octets: usize = parts.iter().map(|part| part.len()).sum();
+    parts.push(&[0; BLOCK][..octets.next_multiple_of(BLOCK) - octets]);
+    parts
+}
+
+/// The record at the front of `octets`; `None` unless every octet is as it was written.
+pub(super) fn decode(octets: &Bytes, position: u64) -> Option<Decoded> {
+    let mut prefix = Fields::new("wal", octets.clone());
+    let (stated, list) = (prefix.u32().ok()?, prefix.bytes().ok()?);
+    let head = PREFIX + list.len();
+    (stated == crc(position, &octets[4..head])).then_some(())?;
+    let mut list = Fields::new("wal", list);
+    let (mut changes, mut end) = (Vec::new(), head);
+    while !list.is_empty() {
+        let kind = list.u8().ok()?;
+        let family = *FAMILIES.get(usize::from(list.u8().ok()?))?;
+        let (key, value) = (list.bytes().ok()?, list.bytes().ok()?);
+        changes.push(match kind {
+            PUT => Change::Put { family, key, value },
+            LOGGED_BODY => {
+                let mut facts = Fields::new("wal", value);
+                let (length, crc) = (facts.u32().ok()?, facts.u32().ok()?);
+                let begin = end;
+                end = end.checked_add(usize::try_from(length).ok()?)?;
+                (checksum(octets.get(begin..end)?) == crc).then_some(())?;
+                Change::Body {
+                    // It is kept, and would keep the whole file in memory.
+                    key: Bytes::copy_from_slice(&key),
+                    payload: octets.slice(begin..end),
+                    crc,
+                }
+            }
+            DELETE => Change::Delete { family, key },
+            DELETE_RANGE if key < value => Change::DeleteRange {
+                family,
+                from: key,
+                to: value,
+            },
+            _ => return None,
+        });
+    }
+    let length = end.next_multiple_of(BLOCK);
+    let zeros = octets.get(end..length)?.iter().all(|octet| *octet == 0);
+    zeros.then_some(Decoded {
+        changes,
+        head,
+        length,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::layout::{LOG, SM};
+
+    const POSITION: u64 = 8192;
+
+    fn changes() -> Vec<Change> {
+        let (key, value) = (Bytes::from("key"), Bytes::from("value"));
+        vec![
+            Change::Put {
+                family: SM,
+                key: key.clone(),
+                value: value.clone(),
+            },
+            Change::Body {
+                key: key.clone(),
+                payload: "mail".into(),
+                crc: checksum(b"mail"),
+            },
+            Change::Delete {
+                family: LOG,
+                key: key.clone(),
+            },
+            Change::DeleteRange {
+                family: BODY,
+                from: key,
+                to: value,
+            },
+        ]
+    }
+
+    fn record() -> Vec<u8> {
+        parts(&head(&changes(), POSITION), &changes()).concat()
+    }
+
+    #[test]
+    fn a_record_is_read_as_it_was_written_and_only_at_its_position() {
+        let followed = Bytes::from([record(), vec![7; 10]].concat());
+        let read = decode(&followed, POSITION).expect("whole");
+        assert_eq!((read.changes, read.length), (changes(), BLOCK));
+        assert_eq!(followed[read.head..][..4], *b"mail");
+        assert_eq!(decode(&followed, 0), None);
+    }
+
+    #[test]
+    fn the_format_stays() {
+        let list: [&[u8]; 4] = [
+            b"\x01\x04\0\0\0\x03key\0\0\0\x05value",
+            b"\x02\x02\0\0\0\x03key\0\0\0\x08\0\0\0\x04",
+            &checksum(b"mail").to_be_bytes(),
+            b"\x03\x01\0\0\0\x03key\0\0\0\0\x04\x02\0\0\0\x03key\0\0\0\x05value",
+        ];
+        let checked = [b"\0\0\0\x46".as_slice(), &list.concat()].concat();
+        let crc = crc32c::crc32c(&[b"\0\0\0\0\0\0\x20\0".as_slice(), &checked].concat());
+        let whole = [&crc.to_be_bytes(), checked.as_slice(), b"mail\0"].concat();
+        assert_eq!(record()[..whole.len()], whole);
+    }
+
+    #[test]
+    fn every_changed_or_missing_octet_is_noticed() {
+        let record = record();
+        for at in 0..record.len() {
+            let mut flipped = record.clone();
+            flipped[at] ^= 0x10;
+            assert_eq!(decode(&flipped.into(), POSITION), None, "changed at {at}");
+            let short = Bytes::copy_from_slice(&record[..at]);
+            assert_eq!(decode(&short, POSITION), None, "cut at {at}");
+        }
+        assert_eq!(decode(&vec![0; BLOCK].into(), POSITION), None, "a hole");
+    }
+}

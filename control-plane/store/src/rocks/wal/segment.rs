@@ -1,0 +1,163 @@
+//! One file of the WAL, and how it is written.
+use super::record::BLOCK;
+use crate::error::StoreError;
+use nix::fcntl::OFlag;
+use std::{
+    fmt,
+    fs::File,
+    io::{self, ErrorKind},
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+/// Most octets of one write.
+const BUFFER: usize = 4 << 20;
+
+/// Its name is its `start`. Whoever has it can read it, even after it was removed.
+#[derive(Debug)]
+pub(in crate::rocks) struct Segment {
+    /// The position of its first octet in the WAL.
+    pub(in crate::rocks) start: u64,
+    pub(super) path: PathBuf,
+    pub(super) file: File,
+}
+
+impl Segment {
+    /// Makes it if it does not exist.
+    pub(super) fn open(dir: &Path, start: u64) -> io::Result<Self> {
+        let path = dir.join(format!("{start:020}.log"));
+        let mut options = File::options();
+        options.read(true).write(true).create(true).truncate(false);
+        let file = options.open(&path)?;
+        Ok(Self { start, path, file })
+    }
+
+    /// The starts of the segments in a folder, ascending.
+    pub(super) fn list(dir: &Path) -> io::Result<Vec<u64>> {
+        let mut starts = Vec::new();
+        for file in std::fs::read_dir(dir)? {
+            let name = file?.file_name();
+            let number = name.to_str().and_then(|name| name.strip_suffix(".log"));
+            starts.extend(number.and_then(|number| number.parse::<u64>().ok()));
+        }
+        starts.sort_unstable();
+        Ok(starts)
+    }
+
+    /// Fills `octets` with what stands at a position of the WAL.
+    pub(in crate::rocks) fn read(
+        &self,
+        octets: &mut [u8],
+        position: u64,
+    ) -> Result<(), StoreError> {
+        let read = self.file.read_exact_at(octets, position - self.start);
+        read.map_err(|e| match e.kind() {
+            ErrorKind::UnexpectedEof => self.damaged("is too short"),
+            _ => StoreError::Unread(e.to_string()),
+        })
+    }
+
+    pub(in crate::rocks) fn remove(&self) -> io::Result<()> {
+        std::fs::remove_file(&self.path)
+    }
+
+    pub(super) fn damaged(&self, how: &str) -> StoreError {
+        StoreError::Damaged(format!("{} {how}", self.path.display()))
+    }
+}
+
+/// Writes to one segment past the page cache, where the file system can (`O_DIRECT` in open(2)).
+/// Little of the WAL is ever read, and filling the cache takes four times the CPU time of the write.
+pub(super) struct Writer {
+    direct: Option<File>,
+    /// Direct writes need memory that begins with a block: this has one to spare.
+    buffer: Vec<u8>,
+}
+
+impl fmt::Debug for Writer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Writer")
+    }
+}
+
+impl Writer {
+    pub(super) fn new(segment: &Segment) -> Self {
+        let mut writer = Self {
+            direct: None,
+            buffer: vec![0; BUFFER + BLOCK],
+        };
+        writer.turn_to(segment);
+        writer
+    }
+
+    /// The next writes are for this segment.
+    pub(super) fn turn_to(&mut self, segment: &Segment) {
+        let mut options = File::options();
+        options.write(true).custom_flags(OFlag::O_DIRECT.bits());
+        self.direct = options.open(&segment.path).ok();
+    }
+
+    /// Writes whole blocks at a position of the WAL, syncs them, and says where they end.
+    pub(super) fn write(
+        &mut self,
+        segment: &Segment,
+        position: u64,
+        parts: &[&[u8]],
+    ) -> io::Result<u64> {
+        let Self { direct, buffer } = self;
+        let address = buffer.as_ptr().addr();
+        let buffer = &mut buffer[address.next_multiple_of(BLOCK) - address..][..BUFFER];
+        let (mut offset, mut filled) = (position - segment.start, 0);
+        let mut write = |blocks: &[u8]| {
+            match direct
+                .as_ref()
+                .map(|file| file.write_all_at(blocks, offset))
+            {
+                // The file system wants another alignment, and has written nothing.
+                Some(Err(e)) if e.kind() == ErrorKind::InvalidInput => *direct = None,
+                Some(written) => written?,
+                None => {}
+            }
+            if direct.is_none() {
+                segment.file.write_all_at(blocks, offset)?;
+            }
+            offset += blocks.len() as u64;
+            io::Result::Ok(())
+        };
+        for mut part in parts.iter().copied() {
+            while !part.is_empty() {
+                let (fits, rest) = part.split_at(part.len().min(BUFFER - filled));
+                buffer[filled..][..fits.len()].copy_from_slice(fits);
+                (filled, part) = (filled + fits.len(), rest);
+                if filled == BUFFER {
+                    write(buffer)?;
+                    filled = 0;
+                }
+            }
+        }
+        write(&buffer[..filled])?;
+        // A direct write may still be in the disk's cache, and the file's length in memory.
+        segment.file.sync_data()?;
+        Ok(segment.start + offset)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_longer_than_the_buffer_is_written_whole_with_the_page_cache_or_without() {
+        let long: Vec<u8> = (0..=250).cycle().take(BUFFER + BLOCK).collect();
+        for direct in [true, false] {
+            let dir = tempfile::tempdir().unwrap();
+            let segment = Segment::open(dir.path(), 8192).unwrap();
+            let mut writer = Writer::new(&segment);
+            writer.direct = writer.direct.filter(|_| direct);
+            let end = writer.write(&segment, 8192, &[&long[..5], &long[5..]]);
+            assert_eq!(end.unwrap(), 8192 + long.len() as u64);
+            assert!(std::fs::read(&segment.path).unwrap() == long);
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! The write-ahead log of a killed node, read without the product's code.
+//!
+//! `control-plane/store/src/rocks/wal/record.rs` has the format. A kill tears no record but the
+//! last one, which is too short then, so checksums are not looked at.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use anyhow::Result;
+
+const BLOCK: usize = 4 << 10;
+const PUT: u8 = 1;
+const BODY: u8 = 2;
+const DELETE: u8 = 3;
+
+/// The rows of one family.
+pub(super) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// Kind, family, and two strings.
+type Change<'a> = (u8, u8, &'a [u8], &'a [u8]);
+
+/// Makes every change of the log in the families of these numbers. To make one again does no harm.
+pub(super) fn replay(database: &Path, families: &mut BTreeMap<u8, Rows>) -> Result<()> {
+    let segments = fs::read_dir(database.join("wal"))?.map(|file| Ok(file?.path()));
+    let mut segments = segments.collect::<Result<Vec<_>>>()?;
+    segments.sort();
+    for segment in segments {
+        let octets = fs::read(segment)?;
+        let mut rest = octets.as_slice();
+        while let Some(changes) = record(&mut rest) {
+            for (kind, family, key, second) in changes {
+                let Some(rows) = families.get_mut(&family) else {
+                    continue;
+                };
+                match kind {
+                    PUT => drop(rows.insert(key.to_vec(), second.to_vec())),
+                    DELETE => drop(rows.remove(key)),
+                    _ => rows.retain(|row, _| !(key..second).contains(&row.as_slice())),
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn record<'a>(rest: &mut &'a [u8]) -> Option<Vec<Change<'a>>> {
+    let mut list = string(&mut rest.get(4..)?)?;
+    let (mut changes, mut octets) = (Vec::new(), 8 + list.len());
+    while let Some(&[kind, family]) = list.split_off(..2) {
+        let (key, mut second) = (string(&mut list)?, string(&mut list)?);
+        if kind == BODY {
+            octets += length(&mut second)?;
+        } else {
+            changes.push((kind, family, key, second));
+        }
+    }
+    rest.split_off(..octets.next_multiple_of(BLOCK))?;
+    Some(changes)
+}
+
+fn length(rest: &mut &[u8]) -> Option<usize> {
+    let octets = rest.split_off(..4)?.try_into().ok()?;
+    usize::try_from(u32::from_be_bytes(octets)).ok()
+}
+
+fn string<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = length(rest)?;
+    rest.split_off(..length)
+}
