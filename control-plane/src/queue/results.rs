@@ -7,8 +7,10 @@ use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
 use std::{collections::HashSet, time::Duration};
 use tokio::sync::{mpsc, oneshot};
 
-/// The first outcome of an entry waits this long for others.
-const LINGER: Duration = Duration::from_millis(4);
+/// The first outcome of an entry waits this long for others, or until there are [`ENOUGH`].
+const LINGER: Duration = Duration::from_millis(15);
+/// Far fewer than a relay may have unrecorded, so that waiting here holds no delivery up.
+const ENOUGH: usize = 32;
 /// Messages settled by one entry.
 const BATCH: usize = 256;
 /// Octets of them: replies are as long as peers like, and an entry has to fit a message to other
@@ -48,16 +50,15 @@ async fn run(group: Group, mut items: mpsc::Receiver<Item>) {
     let places = std::sync::Arc::new(tokio::sync::Semaphore::new(PIPELINE));
     let mut batch = Vec::new();
     while items.recv_many(&mut batch, BATCH).await > 0 {
-        if batch.len() < BATCH {
-            tokio::time::sleep(LINGER).await;
-            // What came meanwhile.
-            while batch.len() < BATCH {
-                match items.try_recv() {
-                    Ok(item) => batch.push(item),
-                    Err(_) => break,
+        let gather = async {
+            while batch.len() < ENOUGH {
+                let room = BATCH - batch.len();
+                if items.recv_many(&mut batch, room).await == 0 {
+                    break;
                 }
             }
-        }
+        };
+        let _ = tokio::time::timeout(LINGER, gather).await;
         for entry in entries(std::mem::take(&mut batch)) {
             let Ok(place) = places.clone().acquire_owned().await else {
                 return;

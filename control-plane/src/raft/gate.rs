@@ -4,16 +4,28 @@
 //! What a batch costs (an append, its syncs, a frame to each peer, an apply) hardly depends on how
 //! many proposals it has. Nothing waits when nothing is under way, so a quiet group answers as fast
 //! as ever.
+//!
+//! Those whom a batch answers come back a moment later. If the next batch left at once, it would
+//! leave without them, and there would be twice as many batches of half the size. So the gate rests
+//! after a crowded batch, for as long as that batch took.
 use super::types::{Proposal, TypeConfig};
 use openraft::type_config::alias::WriteResponderOf;
 use std::{future::Future, time::Duration};
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
 
 /// The next batch goes after this long though the one before is not committed: a slow follower or a
 /// lost quorum makes batches later, never stuck.
 pub(super) const PATIENCE: Duration = Duration::from_millis(50);
 /// Proposals that gather; who comes later waits before the gate.
 const GATHER: usize = 1024;
+/// So many proposals make a batch crowded.
+const CROWD: usize = 6;
+/// With bodies of so many octets on average, most of a batch's cost is theirs: resting gains nothing.
+const LARGE: usize = 32 << 10;
+const LONGEST_REST: Duration = Duration::from_millis(15);
 
 pub(super) type Responder = WriteResponderOf<TypeConfig>;
 
@@ -75,6 +87,7 @@ async fn run<F: Future<Output = ()>>(
 ) {
     let mut batch = Vec::new();
     while gathered.recv_many(&mut batch, GATHER).await > 0 {
+        let (began, crowded) = (Instant::now(), is_crowded(&batch));
         let mut last = None;
         for w in batch.drain(..) {
             propose(w.proposal, w.responder).await;
@@ -83,7 +96,15 @@ async fn run<F: Future<Output = ()>>(
         if let Some(settled) = last {
             let _ = tokio::time::timeout(patience, settled).await;
         }
+        if crowded {
+            tokio::time::sleep(began.elapsed().min(LONGEST_REST)).await;
+        }
     }
+}
+
+fn is_crowded(batch: &[Waiting]) -> bool {
+    let octets: usize = batch.iter().map(|w| w.proposal.body.len()).sum();
+    batch.len() >= CROWD && octets < batch.len() * LARGE
 }
 
 #[cfg(test)]
@@ -105,9 +126,13 @@ mod tests {
     }
 
     async fn enter(gate: &Gate, header: &'static str) -> UnderWay {
+        enter_with(gate, header, 0).await
+    }
+
+    async fn enter_with(gate: &Gate, header: &'static str, octets: usize) -> UnderWay {
         let proposal = Proposal {
             header: header.into(),
-            body: Bytes::new(),
+            body: vec![0; octets].into(),
         };
         let (responder, _answer) = Responder::complete_only();
         let under_way = gate.enter(proposal, responder).await;
@@ -130,6 +155,40 @@ mod tests {
         assert_eq!(*written.lock().expect("not poisoned"), ["a"]);
         drop(first);
         until(&written, &["a", "b", "c"]).await;
+    }
+
+    /// For how long the gate rests after so many proposals that took so long.
+    async fn rest_after(proposals: usize, octets: usize, took: Duration) -> Duration {
+        let (gate, written) = gate(Duration::from_secs(3600));
+        let mut batch = Vec::new();
+        for _ in 0..proposals {
+            batch.push(enter_with(&gate, "a", octets).await);
+        }
+        tokio::time::sleep(took).await;
+        let _next = enter(&gate, "b").await;
+        drop(batch);
+        let committed = Instant::now();
+        while written.lock().expect("not poisoned").len() == proposals {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        committed.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_crowd_of_small_proposals_is_followed_by_a_rest() {
+        let ms = Duration::from_millis;
+        for (proposals, octets, took, rest) in [
+            (CROWD - 1, 0, ms(8), ms(0)),
+            (CROWD, LARGE, ms(8), ms(0)),
+            (CROWD, 0, ms(8), ms(8)),
+            (CROWD, 0, ms(500), LONGEST_REST),
+        ] {
+            let found = rest_after(proposals, octets, took).await;
+            assert!(
+                (rest..=rest + ms(1)).contains(&found),
+                "{found:?} for {rest:?}"
+            );
+        }
     }
 
     #[tokio::test]
