@@ -45,6 +45,8 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 const ANSWERS_WINDOW: u32 = (1 << 31) - 1;
 /// A body travels in few frames: each is a write of its own.
 const FRAME: u32 = 256 << 10;
+/// What rustls may hold for one write: a whole frame. Its default of 64 KiB makes four writes of it.
+const TLS_BUFFER: usize = FRAME as usize + (16 << 10);
 const STREAMS: u32 = 1024;
 /// Calls that a peer gave up before we came to look at them. Where a machine is short of
 /// processors, or a cut link is mended, many come at once; at h2's usual limit of 20, made against
@@ -167,7 +169,10 @@ async fn accept(
         );
         tokio::spawn(async move {
             let _slot = slot;
-            let stream = match timeout(HANDSHAKE, acceptor.accept(ReadAhead::new(tcp))).await {
+            let accepting = acceptor.accept_with(ReadAhead::new(tcp), |tls| {
+                tls.set_buffer_limit(Some(TLS_BUFFER));
+            });
+            let stream = match timeout(HANDSHAKE, accepting).await {
                 Ok(Ok(s)) => s,
                 Ok(Err(e)) => return tracing::info!(%from, error = %e, "gRPC connection refused"),
                 Err(_) => return tracing::info!(%from, "gRPC handshake too slow"),
@@ -314,7 +319,10 @@ pub fn channel(address: &str, identity: &Identity) -> anyhow::Result<Channel> {
                 })??;
             let name = ServerName::try_from(CONTROL_SERVER_NAME).expect("a constant DNS name");
             let connector = TlsConnector::from(identity.client_config());
-            let tls = timeout(HANDSHAKE, connector.connect(name, ReadAhead::new(tcp)))
+            let connecting = connector.connect_with(name, ReadAhead::new(tcp), |tls| {
+                tls.set_buffer_limit(Some(TLS_BUFFER));
+            });
+            let tls = timeout(HANDSHAKE, connecting)
                 .await
                 .map_err(|_| {
                     io::Error::new(

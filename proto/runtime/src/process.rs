@@ -39,7 +39,7 @@ pub fn run<C, F>(
 ) -> ExitCode
 where
     C: DeserializeOwned + Validate,
-    F: Future<Output = anyhow::Result<()>>,
+    F: Future<Output = anyhow::Result<()>> + Send + 'static,
 {
     let config = match config::load(file, adjust) {
         Ok(c) => c,
@@ -63,7 +63,9 @@ where
             return ExitCode::FAILURE;
         }
     };
-    match runtime.block_on(Box::pin(node(config))) {
+    // On a worker: this thread would have to be woken for each step that the node takes itself.
+    let ended = runtime.block_on(runtime.spawn(Box::pin(node(config))));
+    match ended.unwrap_or_else(|e| std::panic::resume_unwind(e.into_panic())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             eprintln!("{name}: {e:#}");

@@ -4,6 +4,7 @@ use super::{
     connection::Connection,
     driver::{Driver, Step},
     egress, facts,
+    outgoing::STEP,
     places::Place,
     report::HopFailure,
 };
@@ -239,7 +240,7 @@ impl Connector {
             &self.tls
         };
         let work = tls.connect(stream, &hop.host, &requirement.certificate);
-        let (stream, tls, evidence) = match timeout(self.options.tls_timeout.0, work).await {
+        let (mut stream, tls, evidence) = match timeout(self.options.tls_timeout.0, work).await {
             Ok(Ok(established)) => established,
             Ok(Err(error)) => {
                 tracing::debug!(%error, host = hop.host, "TLS handshake failed");
@@ -258,6 +259,8 @@ impl Connector {
                 ));
             }
         };
+        // A step of content is one write. By default rustls holds 64 KiB.
+        stream.get_mut().1.set_buffer_limit(Some(2 * STEP));
         let session = SessionFacts {
             tls: TlsSession::Established(evidence.passed),
             // Not said yet: the EHLO inside TLS comes next.

@@ -5,7 +5,7 @@ use super::{
     connection::Connection,
     driver::Step,
     line_ends::LineEnds,
-    outgoing::Outgoing,
+    outgoing::{Outgoing, STEP},
     pieces::Pieces,
     report::HopFailure,
     wishes::{tells_of_relaying, time_left},
@@ -169,7 +169,7 @@ impl Connection {
         let (mut ends, mut out) = (LineEnds::default(), BytesMut::new());
         loop {
             let (piece, last) = pieces.next().await?;
-            for step in piece.chunks(outgoing.step()) {
+            for step in piece.chunks(STEP) {
                 if !out.is_empty() {
                     self.driver.write(&out[..], within).await?;
                 }

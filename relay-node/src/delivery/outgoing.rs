@@ -3,8 +3,9 @@ use bytes::{Bytes, BytesMut};
 use sealane_seven_bit::{Converter, Plan};
 use sealane_smtp::client::DotStuffer;
 
-/// Octets that are converted at once: they may become three times as many.
-const STEP: usize = 64 << 10;
+/// Octets of content for one write. So few stay in the processor's cache, and take little memory
+/// where a conversion makes them longer.
+pub(super) const STEP: usize = 128 << 10;
 
 #[derive(Debug)]
 pub(super) struct Outgoing {
@@ -23,15 +24,6 @@ impl Outgoing {
             converter: plan.cloned().map(Converter::new),
             converted: Vec::new(),
             stuffer: DotStuffer::default(),
-        }
-    }
-
-    /// Octets to push at once, at most.
-    pub(super) fn step(&self) -> usize {
-        if self.converter.is_some() {
-            STEP
-        } else {
-            usize::MAX
         }
     }
 

@@ -2,6 +2,9 @@
 use bytes::{BufMut, BytesMut};
 use memchr::memmem;
 
+/// Octets that stuffing adds to a usual piece, at most.
+const SPARE: usize = 64;
+
 /// Doubles the dots at the beginning of lines, and ends the data.
 #[derive(Debug)]
 pub struct DotStuffer {
@@ -21,7 +24,8 @@ impl Default for DotStuffer {
 impl DotStuffer {
     /// Appends the stuffed form of `piece`.
     pub fn stuff(&mut self, piece: &[u8], out: &mut BytesMut) {
-        out.reserve(piece.len());
+        // A buffer that lacks room for a dot or for the end would be copied.
+        out.reserve(piece.len() + SPARE);
         // The CRLF before a dot may have come with the piece before.
         let first = match piece {
             [b'.', ..] if self.line_start => Some(0),
