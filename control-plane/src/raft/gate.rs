@@ -23,7 +23,7 @@ pub(super) const PATIENCE: Duration = Duration::from_millis(50);
 const GATHER: usize = 1024;
 /// So many proposals make a batch crowded.
 const CROWD: usize = 6;
-/// With bodies of so many octets on average, most of a batch's cost is theirs: resting gains nothing.
+/// Bodies of so many octets on average are most of a batch's cost: resting gains nothing.
 const LARGE: usize = 32 << 10;
 const LONGEST_REST: Duration = Duration::from_millis(15);
 

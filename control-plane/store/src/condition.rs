@@ -9,7 +9,7 @@ use sealane_mutants::mutant;
 use std::{path::Path, sync::Arc};
 
 const FORMAT: &str = "FORMAT";
-/// RocksDB holds everything. An orderly stop leaves this format, so that an older version can follow.
+/// RocksDB holds everything. An orderly stop leaves this, so that an older version can follow.
 pub(crate) const WITHOUT_WAL: u8 = 1;
 /// The same rows, but some of them may be only in a WAL that older versions do not read.
 pub(crate) const WITH_WAL: u8 = 2;

@@ -118,8 +118,8 @@ impl Core {
     /// Writes a batch to memory, unsynced. A failure is final.
     ///
     /// Usually this takes microseconds and happens on the caller's thread. While the database is
-    /// stalled (the disk does not keep up) nothing was written at first: the batch is made again, and
-    /// the write waits where [`Options::on_stall`] lets it.
+    /// stalled (the disk does not keep up) nothing was written at first: the batch is made again,
+    /// and the write waits where [`Options::on_stall`] lets it.
     pub(crate) fn write(
         &self,
         fill: impl Fn(&mut dyn Batch) -> Result<(), StoreError>,

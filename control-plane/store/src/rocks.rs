@@ -5,11 +5,11 @@
 //!           (memory)               └─ bodies stay ─ checkpoint ───► RocksDB, if they still wait
 //! ```
 //!
-//! Most mail is delivered within a second. Its body is written once, into the WAL, and RocksDB never
-//! sees it. RocksDB's own log cannot do that: nothing can be read from it while it is open.
+//! Most mail is delivered within a second. Its body is written once, into the WAL, and RocksDB
+//! never sees it. RocksDB's own log cannot do that: nothing can be read from it while it is open.
 //!
-//! RocksDB gets only what is synced in the WAL, so it may flush whenever it likes (P19). Reads see the
-//! [`overlay`] in front of its [`tables`].
+//! RocksDB gets only what is synced in the WAL, so it may flush whenever it likes (P19). Reads see
+//! the [`overlay`] in front of its [`tables`].
 mod change;
 mod checkpoint;
 mod database;
@@ -99,7 +99,7 @@ impl Engine for Rocks {
         reads::last(&self.database, &range)
     }
     fn batch(&self) -> Box<dyn Batch + '_> {
-        Box::new(Changes {
+        Box::new(RocksBatch {
             database: &self.database,
             arena: BytesMut::with_capacity(ARENA),
             changes: Vec::new(),
@@ -130,20 +130,20 @@ impl Engine for Rocks {
 }
 
 /// A batch that is being filled.
-struct Changes<'a> {
+struct RocksBatch<'a> {
     database: &'a Database,
     arena: BytesMut,
     changes: Vec<Change>,
 }
 
-impl Changes<'_> {
+impl RocksBatch<'_> {
     fn keep(&mut self, octets: &[u8]) -> Bytes {
         self.arena.extend_from_slice(octets);
         self.arena.split().freeze()
     }
 }
 
-impl Batch for Changes<'_> {
+impl Batch for RocksBatch<'_> {
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
         let (key, value) = (self.keep(key), self.keep(value));
         self.changes.push(Change::Put { family, key, value });

@@ -45,7 +45,7 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 const ANSWERS_WINDOW: u32 = (1 << 31) - 1;
 /// A body travels in few frames: each is a write of its own.
 const FRAME: u32 = 256 << 10;
-/// What rustls may hold for one write: a whole frame. Its default of 64 KiB makes four writes of it.
+/// What rustls may hold for one write: a whole frame. By default it holds 64 KiB.
 const TLS_BUFFER: usize = FRAME as usize + (16 << 10);
 const STREAMS: u32 = 1024;
 /// Calls that a peer gave up before we came to look at them. Where a machine is short of

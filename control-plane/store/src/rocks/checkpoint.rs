@@ -3,7 +3,7 @@
 use super::{
     change::Change,
     database::Database,
-    overlay::Place,
+    overlay::Location,
     wal::{Extent, Wal},
 };
 use crate::{error::StoreError, layout::BODY};
@@ -17,10 +17,10 @@ const STEP: usize = 1 << 20;
 pub(super) fn whenever_due(database: &Database) {
     loop {
         let idle = database.changed.wait_while(database.state(), |state| {
-            state.wal_octets <= database.limits.wal && !state.closed && state.failed.is_none()
+            state.wal_octets <= database.sizes.wal && !state.closed && state.failed.is_none()
         });
         drop(idle);
-        if unless_closed(database, database.limits.young).is_err() {
+        if unless_closed(database, database.sizes.young).is_err() {
             return;
         }
     }
@@ -80,7 +80,7 @@ fn shorten(database: &Database, young: u64) -> Result<(), StoreError> {
     for seam in &seams {
         moved += move_bodies(database, *seam)?;
         // Step by step: a nearly full volume gets space back, and RocksDB stalls nobody.
-        if moved as u64 >= database.limits.segment || Some(seam) == seams.last() {
+        if moved as u64 >= database.sizes.segment || Some(seam) == seams.last() {
             retire(database, *seam)?;
             moved = 0;
         }
@@ -94,10 +94,10 @@ fn move_bodies(database: &Database, seam: u64) -> Result<usize, StoreError> {
     let old = bodies.logged_before(seam);
     drop(bodies);
     let (mut read, mut octets, mut all) = (Vec::new(), 0, 0);
-    for (key, place) in old {
-        let record = Bytes::from(place.read()?);
+    for (key, location) in old {
+        let record = Bytes::from(location.read()?);
         (octets, all) = (octets + record.len(), all + record.len());
-        read.push((key, place, record));
+        read.push((key, location, record));
         if octets >= STEP {
             store(database, std::mem::take(&mut read))?;
             octets = 0;
@@ -108,12 +108,12 @@ fn move_bodies(database: &Database, seam: u64) -> Result<usize, StoreError> {
 }
 
 /// A body that was deleted meanwhile is left out: RocksDB may have its deletion already.
-fn store(database: &Database, mut read: Vec<(Bytes, Place, Bytes)>) -> Result<(), StoreError> {
+fn store(database: &Database, mut read: Vec<(Bytes, Location, Bytes)>) -> Result<(), StoreError> {
     database.with_wal(|wal| {
         let state = database.state();
-        read.retain(|(key, place, _)| state.overlay.layer(BODY).has_at(key, place));
+        read.retain(|(key, location, _)| state.overlay.layer(BODY).has_at(key, location));
         drop(state);
-        let put = |(key, _, record): &(Bytes, Place, Bytes)| Change::Put {
+        let put = |(key, _, record): &(Bytes, Location, Bytes)| Change::Put {
             family: BODY,
             key: key.clone(),
             value: record.clone(),
@@ -121,8 +121,8 @@ fn store(database: &Database, mut read: Vec<(Bytes, Place, Bytes)>) -> Result<()
         let changes: Vec<Change> = read.iter().map(put).collect();
         database.tables.write(&changes, Some(wal.extent()))?;
         let mut state = database.state();
-        for (key, place, _) in &read {
-            state.overlay.moved(key, place);
+        for (key, location, _) in &read {
+            state.overlay.moved(key, location);
         }
         Ok(())
     })
@@ -147,4 +147,48 @@ fn retire(database: &Database, seam: u64) -> Result<(), StoreError> {
         database.changed.notify_all();
         Ok(())
     })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use crate::{
+        engine::{Engine, Reads},
+        layout::LOG,
+        rocks::tests::{crash, has_long_body, long_body, whole, write},
+    };
+
+    #[test]
+    fn p19_a_segment_goes_only_when_the_deletion_of_its_body_is_durable() {
+        let dir = tempfile::tempdir().unwrap();
+        let rocks = whole(dir.path());
+        (0..2).for_each(|key| long_body(&rocks, key));
+        let seam = rocks.database.with_wal(|wal| Ok(wal.seams().next()));
+        let seam = seam.unwrap().unwrap();
+        write(&rocks, |batch| {
+            batch.delete(BODY, &[0]);
+            batch.put(LOG, b"delivered", b"");
+        });
+        assert_eq!(move_bodies(&rocks.database, seam).unwrap(), 0);
+        retire(&rocks.database, seam).unwrap();
+        crash(rocks);
+        let rocks = whole(dir.path());
+        assert!(rocks.has(LOG, b"delivered").unwrap(), "only its body went");
+        assert!(has_long_body(&rocks, 1));
+    }
+
+    #[test]
+    fn a_body_that_is_deleted_while_it_moves_does_not_come_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let rocks = whole(dir.path());
+        long_body(&rocks, 0);
+        let bodies = rocks.database.state().overlay.layer(BODY).clone();
+        let (key, location) = bodies.logged_before(u64::MAX).remove(0);
+        let record = location.read().unwrap().into();
+        write(&rocks, |batch| batch.delete(BODY, &key));
+        rocks.flush().unwrap();
+        store(&rocks.database, vec![(key, location, record)]).unwrap();
+        assert!(!rocks.has(BODY, &[0]).unwrap());
+    }
 }

@@ -18,7 +18,7 @@ use std::{
 
 /// Sizes in octets, all of them parts of [`Options::write_buffers`].
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct Sizes {
     /// Of a segment.
     pub(super) segment: u64,
     /// A longer WAL is due for a checkpoint. Writes wait while it is twice as long.
@@ -31,7 +31,7 @@ pub(super) struct Limits {
     cached: usize,
 }
 
-impl Limits {
+impl Sizes {
     fn of(write_buffers: usize) -> Self {
         let wal = write_buffers as u64;
         Self {
@@ -62,7 +62,7 @@ pub(super) struct State {
 pub(super) struct Database {
     pub(super) dir: PathBuf,
     pub(super) tables: Tables,
-    pub(super) limits: Limits,
+    pub(super) sizes: Sizes,
     pub(super) on_fatal: OnFatal,
     /// Held during a checkpoint.
     pub(super) checkpoint: Mutex<()>,
@@ -86,11 +86,11 @@ impl Database {
         options: &Options,
         new: bool,
     ) -> Result<(Self, Option<StoreError>), StoreError> {
-        let limits = Limits::of(options.write_buffers);
+        let sizes = Sizes::of(options.write_buffers);
         let (tables, cut) = Tables::open(dir, options, new)?;
         let mut overlay = Overlay::default();
         let (wal, cut) = match tables.extent()? {
-            Some(known) => Wal::replay(dir, limits.segment, known, |changes, logged| {
+            Some(known) => Wal::replay(dir, sizes.segment, known, |changes, logged| {
                 let end = logged.end;
                 if end > known.end {
                     tables.write(&changes, Some(Extent { end, ..known }))?;
@@ -101,7 +101,7 @@ impl Database {
                 Ok(())
             })?,
             None => {
-                let wal = Wal::create(dir, limits.segment)?;
+                let wal = Wal::create(dir, sizes.segment)?;
                 tables.write(&[], Some(wal.extent()))?;
                 tables.flush()?;
                 (wal, cut)
@@ -116,7 +116,7 @@ impl Database {
         let database = Self {
             dir: dir.to_owned(),
             tables,
-            limits,
+            sizes,
             on_fatal: options.on_fatal.clone(),
             checkpoint: Mutex::default(),
             wal: Mutex::new(wal),
@@ -142,8 +142,8 @@ impl Database {
             if state.closed {
                 return Err(StoreError::end());
             }
-            let much = state.unsynced_octets > self.limits.unsynced;
-            if !much && state.wal_octets <= 2 * self.limits.wal {
+            let much = state.unsynced_octets > self.sizes.unsynced;
+            if !much && state.wal_octets <= 2 * self.sizes.wal {
                 break;
             }
             if patience == Patience::None {
@@ -182,10 +182,10 @@ impl Database {
         self.tables.write(&changes, Some(wal.extent()))?;
         let mut state = self.state();
         state.overlay.settle(&changes, &logged);
-        state.overlay.evict(self.limits.cached);
+        state.overlay.evict(self.sizes.cached);
         let Extent { begin, end } = wal.extent();
         state.wal_octets = end - begin;
-        if state.wal_octets > self.limits.wal {
+        if state.wal_octets > self.sizes.wal {
             self.changed.notify_all();
         }
         Ok(())

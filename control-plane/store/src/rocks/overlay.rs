@@ -20,14 +20,14 @@ const LEAST_COST: usize = 4 << 10;
 
 /// Where a body stands in the WAL.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct Location {
     segment: Arc<Segment>,
     position: u64,
     length: usize,
     crc: u32,
 }
 
-impl Place {
+impl Location {
     /// The record with the checksum that it had when it was written.
     pub(super) fn read(&self) -> Result<Vec<u8>, StoreError> {
         frame_with(self.length, self.crc, |payload| {
@@ -44,7 +44,7 @@ pub(super) enum Value {
     /// The payload of a body that is not synced yet.
     Body(Bytes),
     /// A body in the WAL, and its payload while that is cached.
-    Logged(Place, Option<Bytes>),
+    Logged(Location, Option<Bytes>),
 }
 
 impl Value {
@@ -58,7 +58,7 @@ impl Value {
             Self::Deleted => None,
             Self::Row(value) => Some(value.to_vec()),
             Self::Body(payload) => Some(frame(&[payload])),
-            Self::Logged(place, _) => Some(place.read()?),
+            Self::Logged(location, _) => Some(location.read()?),
         })
     }
 
@@ -110,30 +110,34 @@ impl Layer {
         slots.map(|(key, slot)| (key, &slot.value))
     }
 
-    fn places(&self) -> impl Iterator<Item = (&Bytes, &Place)> {
+    fn locations(&self) -> impl Iterator<Item = (&Bytes, &Location)> {
         self.slots.iter().filter_map(|(key, s)| match &s.value {
-            Value::Logged(place, _) => Some((key, place)),
+            Value::Logged(location, _) => Some((key, location)),
             _ => None,
         })
     }
 
     /// The bodies that stand before a position of the WAL, in its order.
-    pub(super) fn logged_before(&self, position: u64) -> Vec<(Bytes, Place)> {
-        let old = self.places().filter(|(_, place)| place.position < position);
+    pub(super) fn logged_before(&self, position: u64) -> Vec<(Bytes, Location)> {
+        let old = self
+            .locations()
+            .filter(|(_, location)| location.position < position);
         let mut old: Vec<_> = old.map(|(key, at)| (key.clone(), at.clone())).collect();
-        old.sort_unstable_by_key(|(_, place)| place.position);
+        old.sort_unstable_by_key(|(_, location)| location.position);
         old
     }
 
-    /// Whether the body of this key still is the one at this place.
-    pub(super) fn has_at(&self, key: &[u8], place: &Place) -> bool {
+    /// Whether the body of this key still is the one at this location.
+    pub(super) fn has_at(&self, key: &[u8], location: &Location) -> bool {
         let value = self.slots.get(key).map(|slot| &slot.value);
-        matches!(value, Some(Value::Logged(now, _)) if now.position == place.position)
+        matches!(value, Some(Value::Logged(now, _)) if now.position == location.position)
     }
 
     /// Octets of the bodies that only the WAL has.
     pub(super) fn logged_octets(&self) -> u64 {
-        self.places().map(|(_, place)| place.length as u64).sum()
+        self.locations()
+            .map(|(_, location)| location.length as u64)
+            .sum()
     }
 
     /// What a change made, unless a later change replaced it.
@@ -210,7 +214,7 @@ impl Overlay {
                     self.layer_mut(family).deleted.pop_front();
                 }
                 Change::Body { key, payload, crc } => {
-                    let place = Place {
+                    let location = Location {
                         segment: logged.segment.clone(),
                         position,
                         length: payload.len(),
@@ -218,7 +222,7 @@ impl Overlay {
                     };
                     position += payload.len() as u64;
                     if let Some(value) = self.layer_mut(BODY).made_by(number, key) {
-                        *value = Value::Logged(place, Some(payload.clone()));
+                        *value = Value::Logged(location, Some(payload.clone()));
                     }
                     let cost = payload.len().max(LEAST_COST);
                     self.cached.push_back((number, key.clone(), cost));
@@ -240,9 +244,9 @@ impl Overlay {
         }
     }
 
-    /// RocksDB has the body at this place now.
-    pub(super) fn moved(&mut self, key: &[u8], place: &Place) {
-        if self.layer(BODY).has_at(key, place) {
+    /// RocksDB has the body at this location now.
+    pub(super) fn moved(&mut self, key: &[u8], location: &Location) {
+        if self.layer(BODY).has_at(key, location) {
             self.layer_mut(BODY).slots.remove(key);
         }
     }

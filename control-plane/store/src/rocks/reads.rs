@@ -6,7 +6,7 @@ use super::{
     change::number_of,
     database::Database,
     overlay::{Layer, Layers, Value},
-    tables::{Moment, Rows},
+    tables::{Lookup, Rows, Snapshot},
 };
 use crate::{
     engine::{Family, OwnedRow, Range, Reads, Row},
@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// Both parts, as of now or of a pinned moment.
 trait View {
     fn overlaid(&self, family: Family, key: &[u8]) -> Option<Value>;
-    fn stored(&self) -> Moment<'_>;
+    fn stored(&self) -> Lookup<'_>;
     fn both(&self, range: &Range<'_>) -> (Arc<Layer>, Rows<'_>);
 }
 
@@ -27,7 +27,7 @@ impl View for Database {
     fn overlaid(&self, family: Family, key: &[u8]) -> Option<Value> {
         self.state().overlay.layer(family).get(key)
     }
-    fn stored(&self) -> Moment<'_> {
+    fn stored(&self) -> Lookup<'_> {
         self.tables.now()
     }
     fn both(&self, range: &Range<'_>) -> (Arc<Layer>, Rows<'_>) {
@@ -40,7 +40,7 @@ impl View for Database {
 /// The database as it was at one moment.
 pub(super) struct Pinned<'a> {
     layers: Layers,
-    snapshot: super::tables::Snapshot<'a>,
+    snapshot: Snapshot<'a>,
 }
 
 impl<'a> Pinned<'a> {
@@ -57,8 +57,8 @@ impl View for Pinned<'_> {
     fn overlaid(&self, family: Family, key: &[u8]) -> Option<Value> {
         self.layers[number_of(family)].get(key)
     }
-    fn stored(&self) -> Moment<'_> {
-        self.snapshot.moment()
+    fn stored(&self) -> Lookup<'_> {
+        self.snapshot.lookup()
     }
     fn both(&self, range: &Range<'_>) -> (Arc<Layer>, Rows<'_>) {
         let layer = self.layers[number_of(range.family)].clone();

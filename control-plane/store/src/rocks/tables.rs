@@ -168,8 +168,8 @@ impl Tables {
         Ok(self.db.flush_cfs_opt(&all, &FlushOptions::default())?)
     }
 
-    pub(super) fn now(&self) -> Moment<'_> {
-        Moment {
+    pub(super) fn now(&self) -> Lookup<'_> {
+        Lookup {
             db: &self.db,
             snapshot: None,
         }
@@ -250,8 +250,8 @@ pub(super) struct Snapshot<'a> {
 }
 
 impl Snapshot<'_> {
-    pub(super) fn moment(&self) -> Moment<'_> {
-        Moment {
+    pub(super) fn lookup(&self) -> Lookup<'_> {
+        Lookup {
             db: self.db,
             snapshot: Some(&self.snapshot),
         }
@@ -263,12 +263,12 @@ pub(super) type Rows<'a> = DBRawIterator<'a>;
 
 /// Reads RocksDB alone: as of a snapshot, or as it is now.
 #[derive(Clone, Copy)]
-pub(super) struct Moment<'a> {
+pub(super) struct Lookup<'a> {
     db: &'a DB,
     snapshot: Option<&'a SnapshotWithThreadMode<'a, DB>>,
 }
 
-impl<'a> Moment<'a> {
+impl<'a> Lookup<'a> {
     fn options(self) -> ReadOptions {
         let mut options = ReadOptions::default();
         if let Some(snapshot) = self.snapshot {

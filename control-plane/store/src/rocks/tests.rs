@@ -19,30 +19,30 @@ fn open(dir: &Path) -> Result<(Rocks, Option<StoreError>), StoreError> {
     Rocks::open(dir, &options, true)
 }
 
-fn whole(dir: &Path) -> Rocks {
+pub(super) fn whole(dir: &Path) -> Rocks {
     let (rocks, cut) = open(dir).unwrap();
     assert!(cut.is_none(), "{cut:?}");
     rocks
 }
 
 /// Ends it as a killed process does: what is not synced is gone.
-fn crash(rocks: Rocks) {
+pub(super) fn crash(rocks: Rocks) {
     rocks.database.fail(&StoreError::end());
 }
 
-fn write(rocks: &Rocks, fill: impl FnOnce(&mut dyn Batch)) {
+pub(super) fn write(rocks: &Rocks, fill: impl FnOnce(&mut dyn Batch)) {
     let mut batch = rocks.batch();
     fill(batch.as_mut());
     assert_eq!(batch.write(Patience::Wait).unwrap(), Written::Done);
 }
 
 /// A synced body that fills a segment.
-fn long_body(rocks: &Rocks, key: u8) {
+pub(super) fn long_body(rocks: &Rocks, key: u8) {
     write(rocks, |b| b.put_body(&[key], &vec![key; WAL / 8].into()));
     rocks.flush().unwrap();
 }
 
-fn has_long_body(reads: &dyn Reads, key: u8) -> bool {
+pub(super) fn has_long_body(reads: &dyn Reads, key: u8) -> bool {
     let body = reads.body(&[key]).unwrap();
     body.is_some_and(|body| body == vec![key; WAL / 8])
 }
@@ -97,6 +97,16 @@ fn assert_reads(reads: &dyn Reads, model: &Model) {
             };
             reads.scan(range.clone(), &mut note).unwrap();
             assert_eq!(found, rows(model, &range));
+        }
+    }
+}
+
+fn assert_last(rocks: &Rocks, model: &Model) {
+    for family in [LOG, BODY] {
+        for (from, to) in &RANGES {
+            let range = range(family, from, to);
+            let expected = rows(model, &range).pop();
+            assert_eq!(rocks.last(range).unwrap(), expected);
         }
     }
 }
@@ -179,10 +189,7 @@ proptest! {
                     durable.clone_from(&now);
                 }
                 assert_reads(&rocks, &now);
-                for (family, (from, to)) in [LOG, BODY].into_iter().flat_map(|f| RANGES.map(|r| (f, r))) {
-                    let range = range(family, &from, &to);
-                    assert_eq!(rocks.last(range.clone()).unwrap(), rows(&now, &range).pop());
-                }
+                assert_last(&rocks, &now);
             }
             assert_reads(pinned.as_ref(), &then);
             drop(pinned);

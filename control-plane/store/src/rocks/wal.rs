@@ -1,7 +1,7 @@
 //! The write-ahead log: [`record`]s in a row of files, the [`segment`]s.
 //!
-//! A position counts octets from the beginning of the WAL, over all segments. A segment is synced to
-//! its end before the next one is made. So a power loss can tear only the last one.
+//! A position counts octets from the beginning of the WAL, over all segments. A segment is synced
+//! to its end before the next one is made. So a power loss can tear only the last one.
 mod record;
 mod segment;
 

@@ -67,7 +67,7 @@ impl Segment {
 }
 
 /// Writes to one segment past the page cache, where the file system can (`O_DIRECT` in open(2)).
-/// Little of the WAL is ever read, and filling the cache takes four times the CPU time of the write.
+/// Little of the WAL is ever read, and a write through the cache takes several times the CPU time.
 pub(super) struct Writer {
     direct: Option<File>,
     /// Direct writes need memory that begins with a block: this has one to spare.
