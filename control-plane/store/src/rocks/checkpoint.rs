@@ -17,7 +17,7 @@ const STEP: usize = 1 << 20;
 pub(super) fn whenever_due(database: &Database) {
     loop {
         let idle = database.changed.wait_while(database.state(), |state| {
-            state.wal_octets <= database.sizes.wal && !state.closed && state.failed.is_none()
+            state.wal_octets <= database.sizes.wal && state.check_open().is_ok()
         });
         drop(idle);
         if unless_closed(database, database.sizes.young).is_err() {
@@ -48,12 +48,7 @@ fn turn(database: &Database) -> MutexGuard<'_, ()> {
 /// A failure ends the process at once: no write may come that would tell of it.
 fn unless_closed(database: &Database, young: u64) -> Result<(), StoreError> {
     let _turn = turn(database);
-    let state = database.state();
-    state.failed.clone().map_or(Ok(()), Err)?;
-    if state.closed {
-        return Err(StoreError::end());
-    }
-    drop(state);
+    database.state().check_open()?;
     shorten(database, young).inspect_err(|e| {
         database.fail(e);
         if !e.is_end() {

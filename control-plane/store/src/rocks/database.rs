@@ -53,9 +53,17 @@ pub(super) struct State {
     unsynced_octets: usize,
     pub(super) wal_octets: u64,
     /// No more writes are taken.
-    pub(super) closed: bool,
+    closed: bool,
     /// P4: nothing is written any more.
-    pub(super) failed: Option<StoreError>,
+    failed: Option<StoreError>,
+}
+
+impl State {
+    /// Fails if the database takes no more writes.
+    pub(super) fn check_open(&self) -> Result<(), StoreError> {
+        let closed = self.closed.then(StoreError::end);
+        self.failed.clone().or(closed).map_or(Ok(()), Err)
+    }
 }
 
 /// Locks are taken in this order: `checkpoint`, `wal`, `state`.
@@ -138,10 +146,7 @@ impl Database {
     ) -> Result<Written, StoreError> {
         let mut state = self.state();
         loop {
-            state.failed.clone().map_or(Ok(()), Err)?;
-            if state.closed {
-                return Err(StoreError::end());
-            }
+            state.check_open()?;
             let much = state.unsynced_octets > self.sizes.unsynced;
             if !much && state.wal_octets <= 2 * self.sizes.wal {
                 break;

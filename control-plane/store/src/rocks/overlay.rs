@@ -6,7 +6,7 @@ use super::{
 use crate::{
     engine::Family,
     error::StoreError,
-    layout::{BODY, FAMILIES, frame, frame_with, unframe},
+    layout::{BODY, FAMILIES, frame, frame_with},
 };
 use bytes::Bytes;
 use std::{
@@ -60,14 +60,6 @@ impl Value {
             Self::Body(payload) => Some(frame(&[payload])),
             Self::Logged(location, _) => Some(location.read()?),
         })
-    }
-
-    /// The payload of a body, uncopied where it is in memory.
-    pub(super) fn payload(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        match self {
-            Self::Body(payload) | Self::Logged(_, Some(payload)) => Ok(Some(payload.clone())),
-            _ => self.record()?.map(|r| unframe(BODY, key, r)).transpose(),
-        }
     }
 }
 

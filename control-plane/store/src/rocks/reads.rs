@@ -11,7 +11,7 @@ use super::{
 use crate::{
     engine::{Family, OwnedRow, Range, Reads, Row},
     error::StoreError,
-    layout::BODY,
+    layout::{BODY, unframe},
 };
 use bytes::Bytes;
 use std::sync::Arc;
@@ -82,10 +82,14 @@ impl<V: View> Reads for V {
     }
 
     fn body(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        match self.overlaid(BODY, key) {
-            Some(value) => value.payload(key),
-            None => self.stored().body(key),
-        }
+        let record = match self.overlaid(BODY, key) {
+            Some(Value::Body(payload) | Value::Logged(_, Some(payload))) => {
+                return Ok(Some(payload));
+            }
+            Some(value) => value.record()?,
+            None => self.stored().get(BODY, key)?,
+        };
+        record.map(|record| unframe(BODY, key, record)).transpose()
     }
 
     fn scan(&self, range: Range<'_>, row: &mut Row<'_>) -> Result<(), StoreError> {

@@ -13,7 +13,6 @@ use crate::{
     error::StoreError,
     layout::{BODY, FAMILIES, Fields, META, Meta, frame, meta_key, unframe},
 };
-use bytes::Bytes;
 use rocksdb::{
     Cache, ColumnFamily, DB, DBRawIterator, DBRecoveryMode, FlushOptions, LruCacheOptions,
     ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
@@ -286,11 +285,6 @@ impl<'a> Lookup<'a> {
         let family = handle(self.db, family);
         let found = self.db.get_pinned_cf_opt(family, key, &self.options())?;
         Ok(found.is_some())
-    }
-
-    pub(super) fn body(self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        let record = self.get(BODY, key)?;
-        record.map(|record| unframe(BODY, key, record)).transpose()
     }
 
     pub(super) fn rows(self, range: &Range<'_>) -> Rows<'a> {
