@@ -51,7 +51,7 @@ pub const RENEW_MS: u64 = 1_000;
 pub struct Need {
     /// Places that it has or uses: it stays within these until it hears the answer.
     pub holds: u32,
-    /// Connections that it would use now: attempts under way, and those that wait.
+    /// Connections that it would use: attempts under way and those that wait, now or a moment ago.
     pub needs: u32,
     /// Connections that are open, used or not.
     pub open: u32,

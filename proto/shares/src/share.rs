@@ -1,6 +1,9 @@
 //! What one holder has at one destination.
 use crate::{Grant, Kind, Need, PerKind, TOKENS_VALID_MS, Tokens};
 
+/// A burst of attempts is forgotten within this time.
+const FADING_MS: u64 = 1_000;
+
 /// Places of one holder: how many it may use until when, and how many it does use.
 #[derive(Debug, Clone, Default)]
 pub struct Share {
@@ -10,6 +13,10 @@ pub struct Share {
     open: u32,
     /// What the dealer was told.
     told: u32,
+    /// The dealer gave less than was needed.
+    short: bool,
+    /// Attempts of the last burst, and when that was.
+    burst: (u32, u64),
     connections: Tokens,
     messages: Tokens,
 }
@@ -29,6 +36,28 @@ impl Share {
         let may = self.busy < self.allowed(now_ms);
         self.busy += u32::from(may);
         may
+    }
+
+    /// So many attempts wait for their turn. Behind others that are under way they are a burst.
+    ///
+    /// Mail comes in bursts, one for each commit. If only the moment of a question counted, places
+    /// would go from holder to holder all the time, and each would cost a new connection.
+    pub fn queued(&mut self, waiting: u32, now_ms: u64) {
+        let attempts = self.busy.saturating_add(waiting);
+        if self.busy > 0 && attempts > self.left_of_burst(now_ms) {
+            self.burst = (attempts, now_ms);
+        }
+    }
+
+    fn left_of_burst(&self, now_ms: u64) -> u32 {
+        let (attempts, at_ms) = self.burst;
+        let left_ms = FADING_MS.saturating_sub(now_ms.saturating_sub(at_ms));
+        u32::try_from(u64::from(attempts) * left_ms / FADING_MS).unwrap_or(attempts)
+    }
+
+    /// Whether the last answer gave fewer places than were needed.
+    pub fn is_short(&self) -> bool {
+        self.short
     }
 
     /// An attempt is over.
@@ -81,10 +110,11 @@ impl Share {
         let needs = self.busy.saturating_add(waiting);
         if needs == 0 && self.open == 0 {
             self.places = 0;
+            self.burst = (0, now_ms);
         }
         Need {
             holds: self.holds(now_ms),
-            needs,
+            needs: needs.max(self.left_of_burst(now_ms)),
             open: self.open,
             tokens: PerKind {
                 connections: lacking(wanted.connections, &mut self.connections, now_ms),
@@ -99,6 +129,7 @@ impl Share {
         self.places = grant.places;
         self.until_ms = asked_ms.saturating_add(valid_ms);
         self.told = need.holds.max(grant.places);
+        self.short = grant.places < need.needs;
         let until = asked_ms.saturating_add(TOKENS_VALID_MS);
         self.connections.add(grant.tokens.connections, until);
         self.messages.add(grant.tokens.messages, until);
@@ -158,6 +189,23 @@ mod tests {
         assert_eq!(s.need(0, PerKind::default(), 3).holds, 2);
         s.close();
         assert_eq!(s.need(0, PerKind::default(), 3).holds, 1);
+    }
+
+    #[test]
+    fn a_burst_is_needed_less_and_less_while_its_connections_are_open() {
+        let mut s = Share::default();
+        s.granted(0, 9_000, Need::default(), grant(1, 0));
+        assert!(s.begin(0) && s.open(0));
+        s.queued(39, 0);
+        s.queued(5, 100);
+        s.end();
+        let needs = |s: &mut Share, at_ms| s.need(0, PerKind::default(), at_ms).needs;
+        assert_eq!([250, 500, 1_000].map(|at| needs(&mut s, at)), [30, 20, 0]);
+        assert!(s.begin(2_000));
+        s.queued(39, 2_000);
+        s.end();
+        s.close();
+        assert_eq!(needs(&mut s, 2_000), 0);
     }
 
     #[test]

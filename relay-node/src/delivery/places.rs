@@ -47,6 +47,12 @@ struct Entry {
     changed: Arc<Notify>,
 }
 
+impl Entry {
+    fn waiting(&self) -> u32 {
+        u32::try_from(self.queue.len()).unwrap_or(u32::MAX)
+    }
+}
+
 /// What was asked of the dealer; its answer goes to [`Places::answered`].
 #[derive(Debug, Default)]
 pub(crate) struct Question(Vec<(Arc<str>, Need)>);
@@ -111,7 +117,9 @@ impl Places {
         let (tx, rx) = oneshot::channel();
         let first = entry.queue.is_empty();
         entry.queue.push_back(tx);
-        let missing = entry.share.allowed(now) < entry.limit;
+        entry.share.queued(entry.waiting(), now);
+        // After an answer that gave too little, the next question comes soon by itself.
+        let missing = entry.share.allowed(now) < entry.limit && !entry.share.is_short();
         drop(table);
         self.0.metrics.waited_for_place();
         if first && missing {
@@ -133,8 +141,7 @@ impl Places {
         let mut table = self.0.lock();
         let needs = table.iter_mut().map(|(name, entry)| {
             entry.queue.retain(|waiter| !waiter.is_closed());
-            let waiting = u32::try_from(entry.queue.len()).unwrap_or(u32::MAX);
-            let need = entry.share.need(waiting, entry.wanted, now);
+            let need = entry.share.need(entry.waiting(), entry.wanted, now);
             (Arc::clone(name), need)
         });
         Question(needs.collect())
@@ -158,7 +165,8 @@ impl Places {
             let allowed = entry.share.allowed(now);
             held = held.saturating_add(allowed);
             let for_tokens = entry.wanted != PerKind::default();
-            wanting |= for_tokens || !entry.queue.is_empty() && allowed < entry.limit;
+            let for_places = !entry.queue.is_empty() || entry.share.is_short();
+            wanting |= for_tokens || for_places && allowed < entry.limit;
             again |= entry.share.holds_less_than_told(now);
             if entry.share.is_gone() && entry.queue.is_empty() && !for_tokens {
                 table.remove(name);

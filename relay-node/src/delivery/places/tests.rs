@@ -136,6 +136,35 @@ async fn a_place_goes_to_another_relay_once_its_connection_is_closed() {
     assert!(one.0.lock().is_empty(), "nothing is remembered");
 }
 
+#[tokio::test(start_paused = true)]
+async fn relays_whose_mail_comes_in_bursts_keep_their_places() {
+    let (mut table, limits) = (Table::of(20, None), limits(20));
+    let burst = async |places: &Places| {
+        let mut attempts: Vec<_> = (0..40)
+            .map(|_| Box::pin(places.enter(A, &limits)))
+            .collect();
+        let turns = attempts.iter_mut().filter_map(|a| a.now_or_never());
+        turns.collect::<Vec<Turn>>()
+    };
+    let relays = [(relay(), "one"), (relay(), "two")];
+    let mut open = Vec::new();
+    for (places, name) in &relays {
+        let first = first_turn(places, &mut table, name, &limits).await;
+        open.extend(first.open());
+    }
+    // Each question comes when the relay's own burst is over.
+    for (places, name) in relays.iter().cycle().take(6) {
+        drop(burst(places).await);
+        table.round(places, name);
+    }
+    for (places, name) in &relays {
+        let _ = places.asked().now_or_never();
+        assert_eq!(burst(places).await.len(), 10);
+        assert!(places.asked().now_or_never().is_none(), "no more to have");
+        assert!(table.round(places, name), "the next question comes soon");
+    }
+}
+
 #[tokio::test]
 async fn a_new_connection_spends_a_token_that_was_asked_for() {
     let (places, mut table, limits) = (relay(), Table::of(5, Some(60)), limits(5));
