@@ -2,6 +2,8 @@
 //!
 //! Connections are per peer address and shared by all groups: one for log entries, one for
 //! heartbeats and votes (a large body never delays them), one for snapshots.
+mod commits;
+mod heartbeat;
 mod snapshot;
 
 use super::{
@@ -11,7 +13,9 @@ use super::{
     state_machine::SnapshotData,
     types::{Entry, Peer, TypeConfig, Vote},
 };
+use commits::Commits;
 use futures_util::{Stream, StreamExt, stream};
+use heartbeat::Heartbeats;
 use openraft::{
     OptionalSend, RaftNetworkFactory,
     base::{BoxFuture, BoxStream},
@@ -32,7 +36,7 @@ use sealane_wire::v1::{self, raft_client::RaftClient};
 use std::{
     collections::{BTreeSet, HashMap},
     fmt::Display,
-    future::Future,
+    future::{Future, ready},
     sync::Arc,
     time::Duration,
 };
@@ -166,6 +170,7 @@ impl NetworkFactory {
             address: node.address.clone(),
             lane,
             refused: 0,
+            heartbeats: None,
             to: v1::RaftAddress {
                 cluster_id: self.connections.cluster_id.clone(),
                 group: self.group.0,
@@ -200,6 +205,7 @@ pub(super) struct Network {
     lane: Lane,
     /// Append streams in a row that could not be opened.
     refused: u32,
+    heartbeats: Option<Heartbeats>,
     to: v1::RaftAddress,
 }
 
@@ -230,6 +236,12 @@ fn append_request(to: &v1::RaftAddress, r: &AppendEntriesRequest<TypeConfig>) ->
             .collect(),
         leader_commit: r.leader_commit.as_ref().map(codec::wire_log_id),
     }
+}
+
+/// Of the entries in a request.
+fn octets(request: &v1::AppendRequest) -> usize {
+    let entries = request.entries.iter();
+    entries.map(|e| e.header.len() + e.body.len()).sum()
 }
 
 fn append_result(
@@ -291,6 +303,25 @@ impl Network {
         }
         self.refused = self.refused.saturating_add(1);
         Err(error)
+    }
+
+    /// What an answer means, and what it tells of the peer.
+    fn answered(
+        &self,
+        reply: v1::AppendReply,
+    ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let peer = self.to.to;
+        self.connections.note_room(peer, reply.full);
+        self.connections.levels.note(peer, reply.level);
+        self.retention.note_applied(peer, reply.applied);
+        let result = append_result(reply)?;
+        if result.is_ok() {
+            if self.retention.is_left_behind(peer) {
+                return Err(rpc_error("it lags more than the log is kept for"));
+            }
+            self.may_have_log().map_err(status_error)?;
+        }
+        Ok(result)
     }
 
     async fn within<T>(
@@ -359,24 +390,29 @@ impl RaftNetworkV2<TypeConfig> for Network {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
+            if self.lane == Lane::Heartbeat {
+                let answers = stream::unfold((self, input), |(network, mut input)| async move {
+                    let answer = network.heartbeat(&input.next().await?).await;
+                    Some((answer, (network, input)))
+                });
+                return Ok(Box::pin(answers) as BoxStream<'s, _>);
+            }
             let to = self.to.clone();
+            // Policy is to be in force at once.
+            let mut commits = (to.group != GroupId::META.0).then(Commits::default);
             // Counts requests that wait for their answer: only then does the deadline run.
             let (sent, owed) = tokio::sync::watch::channel(Sent::default());
-            let requests = input.map(move |r| {
+            let requests = input.filter_map(move |r| {
                 let request = append_request(&to, &r);
-                sent.send_modify(|sent| sent.add(&request));
-                request
+                let request = match &mut commits {
+                    Some(commits) => commits.thin(request),
+                    None => Some(request),
+                };
+                ready(request.inspect(|request| sent.send_modify(|sent| sent.add(request))))
             });
             let replies = self.open(requests).await?;
-            let store = (self.lane == Lane::Log).then(|| self.store.clone());
-            let from = (
-                self.connections.clone(),
-                self.retention.clone(),
-                store,
-                self.to.to,
-            );
-            let stream = stream::unfold(Some((replies, owed, 0u64, from)), |state| async move {
-                let (mut replies, mut owed, answered, from) = state?;
+            let stream = stream::unfold(Some((self, replies, owed, 0u64)), |state| async move {
+                let (network, mut replies, mut owed, answered) = state?;
                 let answer = tokio::select! {
                     biased;
                     m = replies.message() => m,
@@ -386,21 +422,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
                 };
                 match answer {
                     Ok(Some(reply)) => {
-                        let (connections, retention, store, peer) = &from;
-                        connections.note_room(*peer, reply.full);
-                        connections.levels.note(*peer, reply.level);
-                        retention.note_applied(*peer, reply.applied);
-                        let check = |store| connections.levels.check_peer(*peer, store);
-                        let allowed = store.as_ref().map_or(Ok(()), check);
-                        let result = match append_result(reply) {
-                            Ok(Ok(_)) if retention.is_left_behind(*peer) => {
-                                Err(rpc_error("it lags more than the log is kept for"))
-                            }
-                            Ok(Ok(matched)) => allowed.map(|()| Ok(matched)).map_err(status_error),
-                            result => result,
-                        };
+                        let result = network.answered(reply);
                         let go_on = matches!(result, Ok(Ok(_)));
-                        let next = (replies, owed, answered + 1, from);
+                        let next = (network, replies, owed, answered + 1);
                         Some((result, go_on.then_some(next)))
                     }
                     Ok(None) => None,
@@ -501,10 +525,8 @@ struct Sent {
 
 impl Sent {
     fn add(&mut self, request: &v1::AppendRequest) {
-        let entries = request.entries.iter();
-        let octets = entries.map(|e| e.header.len() + e.body.len()).sum();
         self.requests += 1;
-        self.longest = self.longest.max(octets);
+        self.longest = self.longest.max(octets(request));
     }
 
     fn deadline(&self) -> Duration {

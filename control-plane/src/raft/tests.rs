@@ -73,6 +73,22 @@ struct Slow {
     level: Arc<AtomicU32>,
     log: Arc<Mutex<Received>>,
     snapshots: mpsc::UnboundedSender<u64>,
+    /// Of the last request without entries: how many such its stream had, and what is committed.
+    heartbeat: watch::Sender<(usize, u64)>,
+}
+
+impl Slow {
+    /// With the positions of the snapshots that it takes.
+    fn new() -> (Self, mpsc::UnboundedReceiver<u64>) {
+        let (snapshots, taken) = mpsc::unbounded_channel();
+        let member = Self {
+            level: Arc::default(),
+            log: Arc::default(),
+            snapshots,
+            heartbeat: watch::Sender::default(),
+        };
+        (member, taken)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -108,8 +124,14 @@ impl Raft for Slow {
         requests: Request<Streaming<v1::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let (log, level) = (self.log.clone(), self.level.clone());
+        let (heartbeat, mut heartbeats) = (self.heartbeat.clone(), 0);
         let replies = requests.into_inner().map(move |request| {
             let request = request?;
+            if request.entries.is_empty() {
+                heartbeats += 1;
+                let committed = request.leader_commit.map_or(0, |id| id.index);
+                heartbeat.send_replace((heartbeats, committed));
+            }
             let mut reply = log.lock().unwrap().take(&request);
             reply.level = level.load(Ordering::Relaxed);
             Ok::<_, Status>(reply)
@@ -230,12 +252,7 @@ async fn a_member_that_is_slow_but_answers_does_not_keep_the_log_from_being_purg
     let group = groups.group(GroupId(1)).unwrap();
     let raft = group.inner.raft();
 
-    let (snapshots, mut taken) = mpsc::unbounded_channel();
-    let member = Slow {
-        level: Arc::default(),
-        log: Arc::default(),
-        snapshots,
-    };
+    let (member, mut taken) = Slow::new();
     let address = serve(member, identity).await;
     group.add_learner(2, &address, "slow").await.unwrap();
     answered(&group).await;
@@ -257,6 +274,23 @@ async fn a_member_that_is_slow_but_answers_does_not_keep_the_log_from_being_purg
     let purged = |m: &RaftMetrics<TypeConfig>| m.purged.is_some_and(|at| at.index > 100 - KEPT);
     let rid = raft.wait(Some(LIMIT));
     rid.metrics(purged, "the log is purged").await.unwrap();
+    groups.shutdown(Duration::ZERO).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn heartbeats_share_a_stream_and_say_what_is_committed() {
+    let folder = tempfile::tempdir().unwrap();
+    let identity = identity(folder.path());
+    let (groups, _store) = leader(folder.path(), &identity).await;
+    let group = groups.group(GroupId(1)).unwrap();
+    let (member, _taken) = Slow::new();
+    let mut heartbeat = member.heartbeat.subscribe();
+    let address = serve(member, identity).await;
+    group.add_learner(2, &address, "member").await.unwrap();
+    answered(&group).await;
+    let last = group.view().last_log;
+    let heard = heartbeat.wait_for(|(in_stream, committed)| *in_stream > 1 && *committed == last);
+    timeout(LIMIT, heard).await.unwrap().unwrap();
     groups.shutdown(Duration::ZERO).await;
 }
 
@@ -289,12 +323,7 @@ async fn a_leader_writes_nothing_that_a_member_of_an_older_version_does_not_know
     let identity = identity(folder.path());
     let (groups, _store) = leader(folder.path(), &identity).await;
     let group = groups.group(GroupId(1)).unwrap();
-    let (snapshots, _taken) = mpsc::unbounded_channel();
-    let member = Slow {
-        level: Arc::default(),
-        log: Arc::default(),
-        snapshots,
-    };
+    let (member, _taken) = Slow::new();
     let level = member.level.clone();
     let address = serve(member, identity).await;
     group.add_learner(2, &address, "old").await.unwrap();
