@@ -1,5 +1,8 @@
 //! gRPC over mTLS: serving, authorizing, dialling.
 mod failure;
+mod gather;
+
+pub use gather::{gathered, gathered_for};
 
 use crate::{
     identity::{CONTROL_SERVER_NAME, INSTANCE_KEY, Identity, Role, WorkloadId, peer_identity},

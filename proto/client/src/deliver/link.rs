@@ -4,6 +4,7 @@ use super::{
     table::{LeaseTable, Link},
 };
 use crate::{backoff::Backoff, members::Members};
+use sealane_runtime::grpc::gathered_for;
 use sealane_types::NodeId;
 use sealane_wire::v1::{self, deliver_event, deliver_request, queue_client::QueueClient};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -12,10 +13,11 @@ use tokio::{
     task::JoinSet,
     time::{Instant, timeout},
 };
-use tokio_stream::wrappers::ReceiverStream;
 
 /// Frames on their way to one node. When full, reports wait in the table and are sent again.
 const FRAMES: usize = 1024;
+/// A frame waits so long for others: no client waits for a report.
+const LINGER: Duration = Duration::from_millis(5);
 /// From the call to the hello.
 const HELLO: Duration = Duration::from_secs(5);
 /// A second way to a node that is reached already is tried again after this.
@@ -90,7 +92,7 @@ impl Supervisor {
         let opened = client.clone();
         let opening = async {
             let mut events = client
-                .deliver(ReceiverStream::new(queued))
+                .deliver(gathered_for(queued, LINGER))
                 .await?
                 .into_inner();
             let first = events.message().await?;

@@ -1,6 +1,7 @@
 //! One Submit stream per control-plane node, for ever.
 use super::Submitter;
 use crate::{backoff::Backoff, leaders::Link, members::Members};
+use sealane_runtime::grpc::gathered;
 use sealane_types::NodeId;
 use sealane_wire::v1::{self, queue_client::QueueClient, submit_reply, submit_request};
 use std::{
@@ -12,7 +13,6 @@ use std::{
     time::Duration,
 };
 use tokio::{sync::mpsc, task::JoinSet, time::timeout};
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 /// Frames on their way to one node. When full, submissions wait: the node's flow control reaches
@@ -121,10 +121,7 @@ impl Runner {
             .await?;
         let asked = self.submitter.clock.steady_ms();
         let opening = async {
-            let mut replies = client
-                .submit(ReceiverStream::new(queued))
-                .await?
-                .into_inner();
+            let mut replies = client.submit(gathered(queued)).await?.into_inner();
             let first = replies.message().await?;
             anyhow::Ok((replies, first))
         };
