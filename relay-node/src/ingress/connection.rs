@@ -592,7 +592,7 @@ impl Connection {
         )
         .await?;
         if let Some(t) = &mut self.transaction {
-            t.intake = Some(begun.behind(gate).signed(trace_field));
+            t.intake = Some(Box::new(begun.behind(gate).signed(trace_field)));
         }
         Ok(())
     }

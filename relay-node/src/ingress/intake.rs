@@ -494,7 +494,11 @@ impl Intake {
     }
 
     /// After the final dot: durable, refused, or unknown.
-    pub(super) async fn finish(mut self, envelope: v1::Envelope, entry: v1::EntryRecord) -> Ended {
+    pub(super) async fn finish(
+        mut self: Box<Self>,
+        envelope: v1::Envelope,
+        entry: v1::EntryRecord,
+    ) -> Ended {
         let (outcome, why) = match self.settle(envelope, entry).await {
             Ok(outcome) => (outcome, None),
             Err(f) => (BodyOutcome::Reply(f.reply), Some(f.why)),

@@ -53,7 +53,7 @@ pub(super) struct Transaction {
     pub(super) demands: Demands,
     /// What becomes of it if it fails DMARC: the same for all recipients, for there is one reply.
     pub(super) dmarc: Option<DmarcRule>,
-    pub(super) intake: Option<Intake>,
+    pub(super) intake: Option<Box<Intake>>,
     /// What Access rules asked for.
     pub(super) findings: Findings,
     /// Those that are judged after the final dot: the same for all recipients.

@@ -195,11 +195,8 @@ impl Overlay {
             let number = self.settled;
             match change {
                 Change::Put { family, key, .. } | Change::Delete { family, key } => {
-                    let layer = self.layer_mut(family);
-                    if let Some((key, slot)) = layer.slots.remove_entry(key)
-                        && slot.change != number
-                    {
-                        layer.slots.insert(key, slot);
+                    if *family == BODY && self.layer_mut(BODY).made_by(number, key).is_some() {
+                        self.layer_mut(BODY).slots.remove(key);
                     }
                 }
                 Change::DeleteRange { family, .. } => {
@@ -221,6 +218,13 @@ impl Overlay {
                     self.cached_octets += cost;
                 }
             }
+        }
+        // Of other families only the few rows stay that came during the sync.
+        let settled = self.settled;
+        for family in FAMILIES.into_iter().filter(|family| *family != BODY) {
+            let slots = &mut self.layer_mut(family).slots;
+            let all = std::mem::take(slots).into_iter();
+            *slots = all.filter(|(_, slot)| slot.change > settled).collect();
         }
     }
 

@@ -9,13 +9,16 @@
 //! one, and the connection ends.
 use super::line_end::LineEnd;
 use bytes::{Bytes, BytesMut};
-use memchr::memchr3;
+use memchr::{memchr3, memrchr};
 use sealane_mutants::mutant;
 use sealane_types::Reply;
 
 /// Octets of a line without its end. Shops write whole pages on one line, and scripts whole
 /// attachments. Lines are only counted here, so a long one costs no memory.
 pub(super) const LONGEST_LINE: usize = 16 << 20;
+
+/// Octets that [`plain_lines`] judges at once.
+const BLOCK: usize = 256;
 
 /// Where the scanner stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -154,6 +157,14 @@ impl DataScanner {
         let mut end = None;
         let mut i = 0;
         while end.is_none() && i < input.len() {
+            if (self.at, self.line_end) == (At::LineStart, LineEnd::CrLf)
+                && let lines @ [_, ..] = plain_lines(&input[i..])
+            {
+                out.extend_from_slice(lines);
+                i += lines.len();
+                self.clean = true;
+                continue;
+            }
             let b = input[i];
             match self.at {
                 At::Text => {
@@ -198,6 +209,27 @@ impl DataScanner {
             end,
         }
     }
+}
+
+/// Some of the first lines, as far as they pass unchanged: each ends with CRLF, has no other CR or LF
+/// and no NUL, and begins with no dot.
+fn plain_lines(input: &[u8]) -> &[u8] {
+    let plain = |before: u8, octet: u8| {
+        let stuffed = (before == b'\n') & (octet == b'.');
+        ((octet == b'\n') == (before == b'\r')) & (octet != 0) & !stuffed
+    };
+    let input = &input[..input.len().min(LONGEST_LINE)];
+    let Some((_, behind)) = input.split_first().filter(|(b, _)| plain(b'\n', **b)) else {
+        return &[];
+    };
+    let blocks = input.chunks(BLOCK).zip(behind.chunks(BLOCK));
+    let blocks = blocks.take_while(|(before, octets)| {
+        // Without a way out of the loop the compiler compares many octets at once.
+        let pairs = before.iter().zip(*octets);
+        pairs.fold(true, |ok, (before, octet)| ok & plain(*before, *octet))
+    });
+    let judged = &input[..=blocks.map(|(_, octets)| octets.len()).sum()];
+    memrchr(b'\n', judged).map_or(&[], |end| &judged[..=end])
 }
 
 #[cfg(test)]
@@ -308,6 +340,19 @@ mod tests {
     }
 
     proptest! {
+        /// Octet by octet no line is whole, so [`plain_lines`] finds none.
+        #[test]
+        fn plain_lines_pass_as_they_would_octet_by_octet(
+            parts in prop::collection::vec(prop_oneof![
+                40 => "a{0,90}\r\n",
+                1 => "[\r\n.\x00]{1,3}",
+            ], 0..40),
+        ) {
+            let data = parts.concat() + "\r\n.\r\n";
+            let octets: Vec<&[u8]> = data.as_bytes().chunks(1).collect();
+            prop_assert_eq!(run(LineEnd::CrLf, &[data.as_bytes()]), run(LineEnd::CrLf, &octets));
+        }
+
         #[test]
         fn splits_do_not_matter(
             lf in any::<bool>(),
