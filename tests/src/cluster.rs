@@ -242,6 +242,21 @@ impl Cluster {
         .await?
     }
 
+    /// Waits until no message waits or is on its way. A next hop has a message a moment before the
+    /// queue hears of that.
+    ///
+    /// # Errors
+    /// When the queue still has one after `limit`.
+    pub async fn drained(&self, limit: Duration) -> Result<()> {
+        wait::until("an empty queue", limit, || async {
+            let list = self.admin_json(&["queue", "list", "--limit", "3"]).await?;
+            let waiting = list.get("totalWaiting").context("totalWaiting")?;
+            ensure!(waiting == 0, "{waiting} wait: {list}");
+            Ok(())
+        })
+        .await
+    }
+
     /// Name of the control-plane node that leads a group now, and of one that does not. Leaders may
     /// be on their way to their places: waits for one.
     ///

@@ -394,12 +394,7 @@ async fn a_backup_under_load_is_restored_whole_and_a_damaged_one_not_at_all() ->
     let still: Vec<&str> = still.collect();
     change(&target, &["hold", "--reason", "all together"], &still).await?;
     change(&target, &["release"], &still).await?;
-    wait::until("everything delivered", Duration::from_secs(60), || async {
-        let list = target.admin_json(&["queue", "list"]).await?;
-        ensure!(number(&list, "totalWaiting") == 0, "{list}");
-        Ok(())
-    })
-    .await?;
+    target.drained(Duration::from_secs(60)).await?;
     let verdict = ledger.settle(sink.store(), Duration::from_secs(10)).await?;
     println!("parked: {verdict}");
     // Phantoms: the other load's messages came to the same sink.

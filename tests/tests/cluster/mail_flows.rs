@@ -184,13 +184,7 @@ async fn without_faults_nothing_is_lost_and_nothing_comes_twice() -> Result<()> 
         "{verdict}"
     );
     ensure!(verdict.duplicates == 0, "{verdict}");
-    wait::until("an empty queue", PATIENCE, || async {
-        let queue = cluster.admin_json(&["queue", "list"]).await?;
-        let messages = queue.get("messages").unwrap_or(&queue);
-        ensure!(messages.as_array().is_some_and(Vec::is_empty), "{queue}");
-        Ok(())
-    })
-    .await?;
+    cluster.drained(PATIENCE).await?;
     cluster.pass()
 }
 
@@ -444,8 +438,7 @@ async fn mail_that_expires_under_an_attempt_is_reported_before_its_lease_ends() 
         report.envelope.reverse_path.is_empty() && text.contains("Status: 4.4.7"),
         "{text}"
     );
-    let left = cluster.admin_json(&["queue", "list"]).await?;
-    ensure!(left["totalWaiting"] == 0, "{left}");
+    cluster.drained(PATIENCE).await?;
     cluster.pass()
 }
 
@@ -502,8 +495,7 @@ async fn expired_mail_is_reported() -> Result<()> {
         }
         ensure!(found, "no report with {status} for {domain}");
     }
-    let left = cluster.admin_json(&["queue", "list"]).await?;
-    ensure!(left["totalWaiting"] == 0, "{left}");
+    cluster.drained(PATIENCE).await?;
     cluster.pass()
 }
 

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use sealane_tests::cluster::{Cluster, http_get, number};
+use sealane_tests::cluster::{Cluster, http_get};
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, AT_THE_DOT, Load};
 use sealane_tests::wait;
@@ -186,7 +186,7 @@ async fn no_answer_is_a_lie_when_leaders_die_between_commit_and_reply() -> Resul
         cluster.ready(&name, Duration::from_secs(60)).await?;
     }
     load.stop().await;
-    drained(&cluster).await?;
+    cluster.drained(Duration::from_secs(120)).await?;
     faults.count(&cluster).await;
 
     let verdict = ledger
@@ -227,17 +227,4 @@ async fn no_answer_is_a_lie_when_leaders_die_between_commit_and_reply() -> Resul
     ensure!(at_the_dot > 0, "nothing was ever withdrawn");
     ensure!(verdict.unknown > 0, "no outcome was ever unknown");
     cluster.pass()
-}
-
-/// Nothing waits, nothing is on its way.
-async fn drained(cluster: &Cluster) -> Result<()> {
-    wait::until("the queue drained", Duration::from_secs(120), || async {
-        let list = cluster
-            .admin_json(&["queue", "list", "--limit", "3"])
-            .await?;
-        let waiting = list.get("totalWaiting").context("totalWaiting")?;
-        ensure!(number(&list, "totalWaiting") == 0, "{waiting} wait: {list}");
-        Ok(())
-    })
-    .await
 }

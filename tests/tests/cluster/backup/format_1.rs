@@ -84,9 +84,7 @@ async fn everything_arrives(cluster: &Cluster) -> Result<()> {
         Ok(())
     })
     .await?;
-    let left = cluster.admin_json(&["queue", "list"]).await?;
-    ensure!(left["totalWaiting"] == 0, "{left}");
-    Ok(())
+    cluster.drained(PATIENCE).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

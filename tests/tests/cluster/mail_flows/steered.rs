@@ -130,12 +130,7 @@ async fn an_operator_sees_why_mail_waits_and_steers_each_part_of_it() -> Result<
     let deleted = queue(&["delete", "--yes", "--destination", "one.example"]).await?;
     ensure!(number(&deleted["changed"]) == 2, "{deleted}");
     queue(&["release", "--destination", "three.example"]).await?;
-    wait::until("an empty queue", PATIENCE, || async {
-        let left = queue(&["list"]).await?;
-        ensure!(left["totalWaiting"] == 0, "{left}");
-        Ok(())
-    })
-    .await?;
+    cluster.drained(PATIENCE).await?;
     let arrived = cluster.sink.store().list()?;
     let to: Vec<&String> = arrived
         .iter()
