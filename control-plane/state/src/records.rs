@@ -33,6 +33,11 @@ pub(crate) fn put(t: &mut impl WriteTables, table: Table, key: &[u8], record: &i
     t.put(table, key, &record.encode_to_vec());
 }
 
+/// See [`WriteTables::insert`].
+pub(crate) fn insert(t: &mut impl WriteTables, table: Table, key: &[u8], record: &impl Message) {
+    t.insert(table, key, &record.encode_to_vec());
+}
+
 pub(crate) fn recipient_key(id: MessageId, n: u32) -> [u8; 18] {
     let mut key = [0; 18];
     key[..16].copy_from_slice(id.as_bytes());

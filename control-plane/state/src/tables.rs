@@ -131,6 +131,10 @@ pub trait ReadTables {
 pub trait WriteTables: ReadTables {
     /// Sets a value.
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]);
+    /// Sets a value under a key that has none, and that will probably go soon.
+    fn insert(&mut self, table: Table, key: &[u8], value: &[u8]) {
+        self.put(table, key, value);
+    }
     /// Removes a key.
     fn delete(&mut self, table: Table, key: &[u8]);
     /// Nothing refers to the body of this log entry any more.

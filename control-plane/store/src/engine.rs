@@ -80,6 +80,11 @@ pub trait Engine: Reads + Send + Sync + std::fmt::Debug {
 pub trait Batch {
     /// Sets a record.
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]);
+    /// Sets a record that will probably go soon. It is as durable as any other. The key must have
+    /// no record now: that one might come back when this one is deleted.
+    fn put_transient(&mut self, family: Family, key: &[u8], value: &[u8]) {
+        self.put(family, key, value);
+    }
     /// Sets the record of a body that will probably go soon.
     fn put_body(&mut self, key: &[u8], payload: &Bytes) {
         self.put(BODY, key, &frame(&[payload]));

@@ -95,7 +95,7 @@ impl GroupStore {
                         header
                     }
                 };
-                batch.put(LOG, &key, &frame(&[&prefix, header]));
+                batch.put_transient(LOG, &key, &frame(&[&prefix, header]));
             }
             Ok(())
         })?;

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!  batch ─► overlay ─ sync ─► WAL ─┬─ rows ───────────────────────► RocksDB
-//!           (memory)               └─ bodies stay ─ checkpoint ───► RocksDB, if they still wait
+//!           (memory)               ├─ transient rows are held ────► RocksDB, if they are still there
+//!                                  └─ bodies stay ─ checkpoint ───► RocksDB, if they still wait
 //! ```
 //!
 //! Most mail is delivered within a second. Its body is written once, into the WAL, and RocksDB
@@ -13,6 +14,7 @@
 mod change;
 mod checkpoint;
 mod database;
+mod held;
 mod options;
 mod overlay;
 mod reads;
@@ -146,7 +148,16 @@ impl RocksBatch<'_> {
 impl Batch for RocksBatch<'_> {
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
         let (key, value) = (self.keep(key), self.keep(value));
-        self.changes.push(Change::Put { family, key, value });
+        self.changes.push(Change::put(family, key, value));
+    }
+    fn put_transient(&mut self, family: Family, key: &[u8], value: &[u8]) {
+        let (key, value) = (self.keep(key), self.keep(value));
+        self.changes.push(Change::Put {
+            family,
+            key,
+            value,
+            transient: true,
+        });
     }
     fn put_body(&mut self, key: &[u8], payload: &Bytes) {
         self.changes.push(Change::Body {

@@ -104,11 +104,19 @@ impl ReadTables for Reader {
     }
 }
 
+/// What a transaction leaves under a key.
+#[derive(Debug)]
+struct Row {
+    value: Option<Bytes>,
+    /// Its first change was [`WriteTables::insert`]: the database has nothing under the key.
+    new: bool,
+}
+
 /// Changes of a run of entries: read-your-writes, then one batch.
 #[derive(Debug)]
 pub struct ApplyTxn {
     reader: Reader,
-    overlay: BTreeMap<(Table, Vec<u8>), Option<Bytes>>,
+    overlay: BTreeMap<(Table, Vec<u8>), Row>,
     released: Vec<u64>,
     applied: Option<Applied>,
 }
@@ -134,11 +142,13 @@ impl ApplyTxn {
         let core = &group.core;
         let _guard = group.shared.bodies.lock().expect("no panic while held");
         core.write(|batch| {
-            for ((table, key), value) in &self.overlay {
+            for ((table, key), row) in &self.overlay {
                 let key = sm_key(group.id(), *table as u8, key);
-                match value {
-                    Some(v) => batch.put(SM, &key, &frame(&[v])),
-                    None => batch.delete(SM, &key),
+                match (&row.value, row.new) {
+                    (Some(v), true) => batch.put_transient(SM, &key, &frame(&[v])),
+                    (Some(v), false) => batch.put(SM, &key, &frame(&[v])),
+                    (None, true) => {}
+                    (None, false) => batch.delete(SM, &key),
                 }
             }
             if let Some(applied) = &self.applied {
@@ -153,12 +163,12 @@ impl ApplyTxn {
                 if mutant!(DropsBodyBeforePurge) || purged.is_some_and(|p| *index <= p.index) {
                     batch.delete(BODY, &key);
                 } else {
-                    batch.put(BODY_GC, &key, b"");
+                    batch.put_transient(BODY_GC, &key, b"");
                 }
             }
             Ok(())
         })?;
-        if let Some(value) = self.overlay.get(&(Table::Clock, Vec::new())) {
+        if let Some(Row { value, .. }) = self.overlay.get(&(Table::Clock, Vec::new())) {
             group
                 .shared
                 .clock
@@ -167,6 +177,12 @@ impl ApplyTxn {
                 .clone_from(value);
         }
         Ok(())
+    }
+
+    /// `new` counts only for the first change of a key.
+    fn row(&mut self, table: Table, key: &[u8], new: bool) -> &mut Row {
+        let row = self.overlay.entry((table, key.to_vec()));
+        row.or_insert(Row { value: None, new })
     }
 
     /// The clock record, from the database once.
@@ -188,7 +204,7 @@ impl ApplyTxn {
 impl ReadTables for ApplyTxn {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, TableError> {
         match self.overlay.get(&(table, key.to_vec())) {
-            Some(v) => Ok(v.clone()),
+            Some(row) => Ok(row.value.clone()),
             None if table == Table::Clock && key.is_empty() => self.clock(),
             None => self.reader.get(table, key),
         }
@@ -205,7 +221,7 @@ impl ReadTables for ApplyTxn {
             .overlay
             .range((table, start.to_vec())..)
             .take_while(|((t, k), _)| *t == table && (end.is_empty() || k.as_slice() < end))
-            .map(|((_, k), v)| (k, v))
+            .map(|((_, k), row)| (k, &row.value))
             .collect();
         // Each of our rows hides or adds at most one.
         let stored = self
@@ -224,11 +240,13 @@ impl ReadTables for ApplyTxn {
 
 impl WriteTables for ApplyTxn {
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) {
-        self.overlay
-            .insert((table, key.to_vec()), Some(Bytes::copy_from_slice(value)));
+        self.row(table, key, false).value = Some(Bytes::copy_from_slice(value));
+    }
+    fn insert(&mut self, table: Table, key: &[u8], value: &[u8]) {
+        self.row(table, key, true).value = Some(Bytes::copy_from_slice(value));
     }
     fn delete(&mut self, table: Table, key: &[u8]) {
-        self.overlay.insert((table, key.to_vec()), None);
+        self.row(table, key, false).value = None;
     }
     fn release_body(&mut self, log_index: u64) {
         self.released.push(log_index);

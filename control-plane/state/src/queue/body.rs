@@ -1,7 +1,7 @@
 //! Octets of messages: those that ride in an entry, and pieces that come before their message.
 use crate::{
     queue::fates::{exists, fate},
-    records::{put, upload_key, uploads},
+    records::{insert, upload_key, uploads},
     step::{Kept, Step, parse_id, refused},
     tables::{Table, TableError, WriteTables},
 };
@@ -38,7 +38,7 @@ pub(crate) fn chunk<T: WriteTables>(s: &mut Step<'_, T>, o: v1::BodyChunkOp) -> 
         log_index: s.index,
         length: o.length,
     });
-    put(
+    insert(
         s.tables,
         Table::Upload,
         &key,

@@ -6,7 +6,9 @@ use crate::{
         fates::{fate, set_fate},
         history, notices,
     },
-    records::{RECIPIENT_LIMIT, clock, get, put, recipient_count, recipient_key, recipients},
+    records::{
+        RECIPIENT_LIMIT, clock, get, insert, put, recipient_count, recipient_key, recipients,
+    },
     step::{Effect, Kept, Step, parse_id, refused},
     tables::{Table, TableError, WriteTables},
 };
@@ -130,7 +132,7 @@ fn store_message<T: WriteTables>(
         recipient.holder = o.holder;
     }
     for n in 0..open {
-        put(
+        insert(
             s.tables,
             Table::Recipient,
             &recipient_key(id, n),
@@ -155,7 +157,7 @@ fn store_message<T: WriteTables>(
         kept: false,
         returned: false,
     };
-    put(s.tables, Table::Message, id.as_bytes(), &record);
+    insert(s.tables, Table::Message, id.as_bytes(), &record);
     history::list(s, id, &record);
     batches::add(s, id, &record);
     count(s, 1, 0)?;

@@ -3,7 +3,7 @@ use crate::{engine::Family, layout::FAMILIES};
 use bytes::Bytes;
 
 /// What a change takes in memory besides its octets, about.
-const OVERHEAD: usize = 256;
+pub(super) const OVERHEAD: usize = 256;
 
 /// No change depends on what was there before.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,6 +12,9 @@ pub(super) enum Change {
         family: Family,
         key: Bytes,
         value: Bytes,
+        /// The key is new, and will probably go soon: see [`super::held`].
+        /// The WAL does not keep this.
+        transient: bool,
     },
     /// A record of the family `body`, without its frame. It stays in the WAL until a checkpoint.
     Body {
@@ -33,6 +36,16 @@ pub(super) enum Change {
 }
 
 impl Change {
+    /// A row that RocksDB gets at once.
+    pub(super) fn put(family: Family, key: Bytes, value: Bytes) -> Self {
+        Self::Put {
+            family,
+            key,
+            value,
+            transient: false,
+        }
+    }
+
     /// Octets of memory.
     pub(super) fn cost(&self) -> usize {
         OVERHEAD

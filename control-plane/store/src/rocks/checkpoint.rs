@@ -108,10 +108,8 @@ fn store(database: &Database, mut read: Vec<(Bytes, Location, Bytes)>) -> Result
         let state = database.state();
         read.retain(|(key, location, _)| state.overlay.layer(BODY).has_at(key, location));
         drop(state);
-        let put = |(key, _, record): &(Bytes, Location, Bytes)| Change::Put {
-            family: BODY,
-            key: key.clone(),
-            value: record.clone(),
+        let put = |(key, _, record): &(Bytes, Location, Bytes)| {
+            Change::put(BODY, key.clone(), record.clone())
         };
         let changes: Vec<Change> = read.iter().map(put).collect();
         database.tables.write(&changes, Some(wal.extent()))?;
@@ -129,7 +127,8 @@ fn retire(database: &Database, seam: u64) -> Result<(), StoreError> {
         // A body that was left out is needed until its deletion is durable.
         database.sync_into(wal)?;
         let retired = wal.retire(seam);
-        database.tables.write(&[], Some(wal.extent()))?;
+        // Their records go. With them RocksDB hears where the WAL begins now.
+        database.store_held(wal)?;
         Ok(retired)
     })?;
     database.tables.flush()?;
@@ -137,7 +136,7 @@ fn retire(database: &Database, seam: u64) -> Result<(), StoreError> {
         segment.remove()?;
     }
     database.with_wal(|wal| {
-        let Extent { begin, end } = wal.extent();
+        let Extent { begin, end, .. } = wal.extent();
         database.state().wal_octets = end - begin;
         database.changed.notify_all();
         Ok(())

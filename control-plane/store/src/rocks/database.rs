@@ -29,6 +29,8 @@ pub(super) struct Sizes {
     unsynced: usize,
     /// Of synced bodies that stay in memory.
     cached: usize,
+    /// Of held rows. They also go to RocksDB when the WAL has grown by `young` since the first.
+    held: usize,
 }
 
 impl Sizes {
@@ -40,6 +42,7 @@ impl Sizes {
             young: wal / 4,
             unsynced: write_buffers / 4,
             cached: write_buffers / 8,
+            held: write_buffers / 64,
         }
     }
 }
@@ -99,9 +102,17 @@ impl Database {
         let mut overlay = Overlay::default();
         let (wal, cut) = match tables.extent()? {
             Some(known) => Wal::replay(dir, sizes.segment, known, |changes, logged| {
-                let end = logged.end;
-                if end > known.end {
-                    tables.write(&changes, Some(Extent { end, ..known }))?;
+                // No change depends on what was there: RocksDB may have some of them already.
+                let (stored, end) = (logged.end, logged.end.max(known.end));
+                if stored > known.stored {
+                    tables.write(
+                        &changes,
+                        Some(Extent {
+                            stored,
+                            end,
+                            ..known
+                        }),
+                    )?;
                 }
                 overlay.add(&changes);
                 overlay.settle(&changes, &logged);
@@ -115,7 +126,7 @@ impl Database {
                 (wal, cut)
             }
         };
-        let Extent { begin, end } = wal.extent();
+        let Extent { begin, end, .. } = wal.extent();
         let state = State {
             overlay,
             wal_octets: end - begin,
@@ -183,16 +194,31 @@ impl Database {
         if changes.is_empty() {
             return Ok(());
         }
+        let position = wal.extent().end;
         let logged = wal.append(&changes)?;
-        self.tables.write(&changes, Some(wal.extent()))?;
+        let passing = changes.iter().filter(|c| wal.held.passes(c, position));
+        let passing: Vec<&Change> = passing.collect();
+        self.tables.write(passing, Some(wal.extent()))?;
         let mut state = self.state();
         state.overlay.settle(&changes, &logged);
         state.overlay.evict(self.sizes.cached);
-        let Extent { begin, end } = wal.extent();
+        let Extent { begin, stored, end } = wal.extent();
         state.wal_octets = end - begin;
         if state.wal_octets > self.sizes.wal {
             self.changed.notify_all();
         }
+        drop(state);
+        if wal.held.octets() > self.sizes.held || end - stored > self.sizes.young {
+            self.store_held(wal)?;
+        }
+        Ok(())
+    }
+
+    /// Gives RocksDB all held rows.
+    pub(super) fn store_held(&self, wal: &mut Wal) -> Result<(), StoreError> {
+        let rows = wal.held.release();
+        self.tables.write(&rows, Some(wal.extent()))?;
+        self.state().overlay.stored(&rows);
         Ok(())
     }
 

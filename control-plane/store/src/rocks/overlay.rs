@@ -1,4 +1,5 @@
-//! What was written and is not in RocksDB: rows until their sync, bodies until a checkpoint.
+//! What was written and is not in RocksDB: rows until their sync or while they are held,
+//! bodies until a checkpoint.
 use super::{
     change::{Change, number_of},
     wal::{Logged, Segment},
@@ -10,7 +11,7 @@ use crate::{
 };
 use bytes::Bytes;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
     ops::Bound::{Excluded, Included},
     sync::Arc,
 };
@@ -132,6 +133,15 @@ impl Layer {
             .sum()
     }
 
+    /// Leaves a key to RocksDB, unless a change after this one set it.
+    fn forget(&mut self, change: u64, key: &Bytes) {
+        if let Entry::Occupied(slot) = self.slots.entry(key.clone())
+            && slot.get().change <= change
+        {
+            slot.remove();
+        }
+    }
+
     /// What a change made, unless a later change replaced it.
     fn made_by(&mut self, change: u64, key: &[u8]) -> Option<&mut Value> {
         let slot = self.slots.get_mut(key).filter(|slot| slot.change == change);
@@ -171,7 +181,9 @@ impl Overlay {
         for change in changes {
             self.added += 1;
             let (family, key, value) = match change {
-                Change::Put { family, key, value } => (*family, key, Value::Row(value.clone())),
+                Change::Put {
+                    family, key, value, ..
+                } => (*family, key, Value::Row(value.clone())),
                 Change::Body { key, payload, .. } => (BODY, key, Value::Body(payload.clone())),
                 Change::Delete { family, key } => (*family, key, Value::Deleted),
                 Change::DeleteRange { family, from, to } => {
@@ -187,17 +199,18 @@ impl Overlay {
         }
     }
 
-    /// The oldest changes are a record of the WAL now, and RocksDB has their rows.
+    /// The oldest changes are a record of the WAL now, and RocksDB has what it gets at once.
     pub(super) fn settle(&mut self, changes: &[Change], logged: &Logged) {
         let mut position = logged.bodies;
         for change in changes {
             self.settled += 1;
             let number = self.settled;
             match change {
+                Change::Put {
+                    transient: true, ..
+                } => {}
                 Change::Put { family, key, .. } | Change::Delete { family, key } => {
-                    if *family == BODY && self.layer_mut(BODY).made_by(number, key).is_some() {
-                        self.layer_mut(BODY).slots.remove(key);
-                    }
+                    self.layer_mut(family).forget(number, key);
                 }
                 Change::DeleteRange { family, .. } => {
                     self.layer_mut(family).deleted.pop_front();
@@ -219,12 +232,15 @@ impl Overlay {
                 }
             }
         }
-        // Of other families only the few rows stay that came during the sync.
+    }
+
+    /// RocksDB has these rows now, which were held.
+    pub(super) fn stored(&mut self, rows: &[Change]) {
         let settled = self.settled;
-        for family in FAMILIES.into_iter().filter(|family| *family != BODY) {
-            let slots = &mut self.layer_mut(family).slots;
-            let all = std::mem::take(slots).into_iter();
-            *slots = all.filter(|(_, slot)| slot.change > settled).collect();
+        for row in rows {
+            if let Change::Put { family, key, .. } = row {
+                self.layer_mut(family).forget(settled, key);
+            }
         }
     }
 

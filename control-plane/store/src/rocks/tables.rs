@@ -1,6 +1,6 @@
 //! RocksDB itself. It is written without its own log, and flushes all families together.
 //!
-//! So its files always hold a prefix of all writes, and each write says how far the WAL was
+//! So its files always hold a prefix of its writes, and each write says how far the WAL was
 //! ([`Extent`]). See `atomic_flush` in RocksDB's `options.h`.
 use super::{
     change::{Change, number_of},
@@ -70,7 +70,7 @@ impl Tables {
         Self { db, copies }
     }
 
-    fn figure(&self, family: Family, name: &str) -> Result<u64, StoreError> {
+    pub(super) fn figure(&self, family: Family, name: &str) -> Result<u64, StoreError> {
         let figure = self
             .db
             .property_int_value_cf(handle(&self.db, family), name)?;
@@ -129,19 +129,33 @@ impl Tables {
             return Ok(None);
         };
         let mut fields = Fields::new(META, unframe(META, &extent_key(), record)?);
-        let (begin, end) = (fields.u64()?, fields.u64()?);
-        Ok(Some(Extent { begin, end }))
+        let (begin, stored) = (fields.u64()?, fields.u64()?);
+        // A version that holds no rows writes two numbers.
+        let end = if fields.is_empty() {
+            stored
+        } else {
+            fields.u64()?
+        };
+        Ok(Some(Extent { begin, stored, end }))
     }
 
     /// Writes the rows of `changes` and the extent of the WAL, together. May wait for a flush.
-    pub(super) fn write(&self, changes: &[Change], wal: Option<Extent>) -> Result<(), StoreError> {
+    pub(super) fn write<'a>(
+        &self,
+        changes: impl IntoIterator<Item = &'a Change, IntoIter: Clone>,
+        wal: Option<Extent>,
+    ) -> Result<(), StoreError> {
         let handles = FAMILIES.map(|family| handle(&self.db, family));
         let of = |family| handles[number_of(family)];
-        let rows = changes.iter().filter(|c| !matches!(c, Change::Body { .. }));
-        let mut batch = WriteBatch::with_capacity_bytes(rows.map(Change::cost).sum());
-        for change in changes {
+        let rows = changes
+            .into_iter()
+            .filter(|c| !matches!(c, Change::Body { .. }));
+        let mut batch = WriteBatch::with_capacity_bytes(rows.clone().map(Change::cost).sum());
+        for change in rows {
             match change {
-                Change::Put { family, key, value } => batch.put_cf(of(family), key, value),
+                Change::Put {
+                    family, key, value, ..
+                } => batch.put_cf(of(family), key, value),
                 Change::Delete { family, key } => batch.delete_cf(of(family), key),
                 Change::DeleteRange { family, from, to } => {
                     batch.delete_range_cf(of(family), from, to);
@@ -150,8 +164,8 @@ impl Tables {
             }
         }
         match wal {
-            Some(Extent { begin, end }) => {
-                let record = frame(&[&begin.to_be_bytes(), &end.to_be_bytes()]);
+            Some(Extent { begin, stored, end }) => {
+                let record = frame(&[[begin, stored, end].map(u64::to_be_bytes).as_flattened()]);
                 batch.put_cf(of(META), extent_key(), record);
             }
             None => batch.delete_cf(of(META), extent_key()),

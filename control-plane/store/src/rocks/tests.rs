@@ -114,6 +114,7 @@ fn assert_last(rocks: &Rocks, model: &Model) {
 #[derive(Debug, Clone)]
 enum Step {
     Put(Family, u8),
+    Transient(Family, u8, usize),
     Body(u8, usize),
     Delete(Family, u8),
     DeleteRange(Family, u8, u8),
@@ -129,6 +130,7 @@ fn step() -> impl Strategy<Value = Step> {
     let family = || prop_oneof![Just(LOG), Just(BODY)];
     prop_oneof![
         8 => (family(), 0..KEYS).prop_map(|(f, key)| Step::Put(f, key)),
+        12 => (family(), 0..KEYS, 1..5000usize).prop_map(|(f, key, n)| Step::Transient(f, key, n)),
         10 => (0..KEYS, 1..9000usize).prop_map(|(key, octets)| Step::Body(key, octets)),
         6 => (family(), 0..KEYS).prop_map(|(f, key)| Step::Delete(f, key)),
         3 => (family(), 0..KEYS, 0..KEYS).prop_map(|(f, a, b)| Step::DeleteRange(f, a, b)),
@@ -146,6 +148,14 @@ fn change(batch: &mut dyn Batch, model: &mut Model, step: &Step, fill: u8) {
         Step::Put(family, key) => {
             batch.put(family, &[key], &frame(&[&[fill]]));
             model.insert((family, vec![key]), frame(&[&[fill]]));
+        }
+        Step::Transient(family, key, octets) => {
+            let record = frame(&[&vec![fill; octets]]);
+            if model.contains_key(&(family, vec![key])) {
+                batch.delete(family, &[key]);
+            }
+            batch.put_transient(family, &[key], &record);
+            model.insert((family, vec![key]), record);
         }
         Step::Body(key, octets) => {
             let payload = Bytes::from(vec![fill; octets]);
@@ -218,6 +228,74 @@ fn a_body_that_is_deleted_before_a_checkpoint_is_written_once() {
     assert_eq!(segments(dir.path()).len(), 1);
 }
 
+fn is_stored(rocks: &Rocks, key: &[u8]) -> bool {
+    rocks.database.tables.now().has(LOG, key).unwrap()
+}
+
+#[test]
+fn a_transient_row_is_held_until_there_are_many_or_the_wal_has_grown() {
+    let many = |rocks: &Rocks| write(rocks, |b| b.put_transient(LOG, b"long", &[0; WAL / 64]));
+    let grown = |rocks: &Rocks| (0..2).for_each(|key| long_body(rocks, key));
+    for cause in [many, grown] {
+        let dir = tempfile::tempdir().unwrap();
+        let rocks = whole(dir.path());
+        write(&rocks, |b| b.put_transient(LOG, b"waits", b""));
+        // What went counts no more.
+        for _ in 0..3 {
+            write(&rocks, |b| b.put_transient(LOG, b"went", &[0; WAL / 128]));
+            rocks.flush().unwrap();
+            write(&rocks, |b| b.delete(LOG, b"went"));
+        }
+        assert!(!is_stored(&rocks, b"waits") && !is_stored(&rocks, b"went"));
+        cause(&rocks);
+        rocks.flush().unwrap();
+        assert!(is_stored(&rocks, b"waits") && !is_stored(&rocks, b"went"));
+        let overlaid = rocks.database.state().overlay.layer(LOG).get(b"waits");
+        assert!(overlaid.is_none());
+    }
+}
+
+#[test]
+fn the_deletion_of_a_row_reaches_rocksdb_only_if_the_row_did() {
+    let dir = tempfile::tempdir().unwrap();
+    let rocks = whole(dir.path());
+    let database = &rocks.database;
+    for released in [false, true] {
+        write(&rocks, |b| b.put_transient(LOG, b"row", b""));
+        rocks.flush().unwrap();
+        if released {
+            database.with_wal(|wal| database.store_held(wal)).unwrap();
+        }
+        write(&rocks, |b| b.delete(LOG, b"row"));
+        rocks.flush().unwrap();
+        let deletions = database
+            .tables
+            .figure(LOG, "rocksdb.num-deletes-active-mem-table");
+        assert_eq!(deletions.unwrap(), u64::from(released));
+        assert!(!rocks.has(LOG, b"row").unwrap());
+    }
+}
+
+#[test]
+fn p19_a_held_row_outlives_a_crash_that_undoes_its_deletion() {
+    for released in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let rocks = whole(dir.path());
+        write(&rocks, |b| b.put_transient(LOG, b"held", b""));
+        rocks.flush().unwrap();
+        long_body(&rocks, 0);
+        write(&rocks, |b| b.delete(LOG, b"held"));
+        let database = &rocks.database;
+        if released {
+            database.with_wal(|wal| database.store_held(wal)).unwrap();
+        }
+        assert!(!rocks.has(LOG, b"held").unwrap());
+        database.tables.flush().unwrap();
+        crash(rocks);
+        assert!(whole(dir.path()).has(LOG, b"held").unwrap());
+    }
+}
+
 #[test]
 fn checkpoints_keep_the_wal_short_and_lose_nothing_that_is_written_or_deleted_meanwhile() {
     let dir = tempfile::tempdir().unwrap();
@@ -256,7 +334,9 @@ fn a_writer_that_nobody_syncs_for_syncs_itself() {
 /// The three segments of a crashed database, with one body each.
 fn crashed(dir: &Path, flushed: bool) -> [PathBuf; 3] {
     let rocks = whole(dir);
-    (0..3).for_each(|key| long_body(&rocks, key));
+    (0..2).for_each(|key| long_body(&rocks, key));
+    write(&rocks, |b| b.put_transient(LOG, b"held", b""));
+    long_body(&rocks, 2);
     if flushed {
         rocks.database.tables.flush().unwrap();
     }

@@ -7,7 +7,7 @@ mod segment;
 
 pub(super) use segment::Segment;
 
-use super::change::Change;
+use super::{change::Change, held::Held};
 use crate::error::StoreError;
 use bytes::Bytes;
 use segment::Writer;
@@ -27,7 +27,9 @@ const FOLDER: &str = "wal";
 pub(super) struct Extent {
     /// Nothing before this position is needed any more. A segment starts here.
     pub(super) begin: u64,
-    /// RocksDB has the rows up to this position.
+    /// RocksDB has all rows up to this position. A start replays the WAL from here.
+    pub(super) stored: u64,
+    /// RocksDB may have rows up to this position. A WAL that ends before it is damaged.
     pub(super) end: u64,
 }
 
@@ -50,6 +52,7 @@ pub(super) struct Wal {
     last: Arc<Segment>,
     writer: Writer,
     end: u64,
+    pub(super) held: Held,
 }
 
 fn sync_names(dir: &Path) -> io::Result<()> {
@@ -83,6 +86,7 @@ impl Wal {
             sealed: VecDeque::new(),
             writer: Writer::new(&last),
             end: last.start,
+            held: Held::default(),
             last,
         }
     }
@@ -177,6 +181,7 @@ impl Wal {
     pub(super) fn extent(&self) -> Extent {
         Extent {
             begin: self.sealed.front().unwrap_or(&self.last).start,
+            stored: self.held.since().unwrap_or(self.end),
             end: self.end,
         }
     }

@@ -182,6 +182,14 @@ impl Batch for SimBatch<'_> {
         let value = Bytes::copy_from_slice(value);
         self.changes.push(Change::Put(family, key.to_vec(), value));
     }
+    /// The product's engine relies on this promise, and cannot check it.
+    fn put_transient(&mut self, family: Family, key: &[u8], value: &[u8]) {
+        let v = self.engine.disk.lock();
+        let taken = v.alive(self.engine.generation).is_ok() && get(&v.live, family, key).is_some();
+        drop(v);
+        assert!(!taken, "a transient row replaces {key:02x?} of {family}");
+        self.put(family, key, value);
+    }
     fn delete(&mut self, family: Family, key: &[u8]) {
         self.octets += key.len();
         self.changes.push(Change::Delete(family, key.to_vec()));

@@ -54,7 +54,9 @@ pub(super) fn head(changes: &[Change], position: u64) -> Vec<u8> {
     };
     for change in changes {
         match change {
-            Change::Put { family, key, value } => list(PUT, family, key, value),
+            Change::Put {
+                family, key, value, ..
+            } => list(PUT, family, key, value),
             Change::Body { key, payload, crc } => {
                 let facts = [length(payload.len()), crc.to_be_bytes()];
                 list(LOGGED_BODY, BODY, key, facts.as_flattened());
@@ -95,7 +97,7 @@ pub(super) fn decode(octets: &Bytes, position: u64) -> Option<Decoded> {
         let family = *FAMILIES.get(usize::from(list.u8().ok()?))?;
         let (key, value) = (list.bytes().ok()?, list.bytes().ok()?);
         changes.push(match kind {
-            PUT => Change::Put { family, key, value },
+            PUT => Change::put(family, key, value),
             LOGGED_BODY => {
                 let mut facts = Fields::new("wal", value);
                 let (length, crc) = (facts.u32().ok()?, facts.u32().ok()?);
@@ -137,11 +139,7 @@ mod tests {
     fn changes() -> Vec<Change> {
         let (key, value) = (Bytes::from("key"), Bytes::from("value"));
         vec![
-            Change::Put {
-                family: SM,
-                key: key.clone(),
-                value: value.clone(),
-            },
+            Change::put(SM, key.clone(), value.clone()),
             Change::Body {
                 key: key.clone(),
                 payload: "mail".into(),
