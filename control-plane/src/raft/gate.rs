@@ -7,7 +7,8 @@
 //!
 //! Those whom a batch answers come back a moment later. If the next batch left at once, it would
 //! leave without them, and there would be twice as many batches of half the size. So the gate rests
-//! after a crowded batch, for as long as that batch took.
+//! after a crowded batch, for as long as that batch took. Small batches between crowded ones are
+//! followed by a rest too.
 use super::types::{Proposal, TypeConfig};
 use openraft::type_config::alias::WriteResponderOf;
 use std::{future::Future, time::Duration};
@@ -25,6 +26,8 @@ const GATHER: usize = 1024;
 const CROWD: usize = 6;
 /// Bodies of so many octets on average are most of a batch's cost: resting gains nothing.
 const LARGE: usize = 32 << 10;
+/// A crowd is expected back for so long.
+const RETURN: Duration = Duration::from_millis(100);
 const LONGEST_REST: Duration = Duration::from_millis(15);
 
 pub(super) type Responder = WriteResponderOf<TypeConfig>;
@@ -85,9 +88,12 @@ async fn run<F: Future<Output = ()>>(
     patience: Duration,
     propose: impl Fn(Proposal, Responder) -> F,
 ) {
-    let mut batch = Vec::new();
+    let (mut batch, mut crowded_until) = (Vec::new(), Instant::now());
     while gathered.recv_many(&mut batch, GATHER).await > 0 {
-        let (began, crowded) = (Instant::now(), is_crowded(&batch));
+        let began = Instant::now();
+        if is_crowded(&batch) {
+            crowded_until = began + RETURN;
+        }
         let mut last = None;
         for w in batch.drain(..) {
             propose(w.proposal, w.responder).await;
@@ -96,7 +102,7 @@ async fn run<F: Future<Output = ()>>(
         if let Some(settled) = last {
             let _ = tokio::time::timeout(patience, settled).await;
         }
-        if crowded {
+        if began < crowded_until {
             tokio::time::sleep(began.elapsed().min(LONGEST_REST)).await;
         }
     }
@@ -158,14 +164,18 @@ mod tests {
     }
 
     /// For how long the gate rests after so many proposals that took so long.
-    async fn rest_after(proposals: usize, octets: usize, took: Duration) -> Duration {
-        let (gate, written) = gate(Duration::from_secs(3600));
+    async fn rest_after(
+        (gate, written): &(Gate, Written),
+        (proposals, octets): (usize, usize),
+        took: Duration,
+    ) -> Duration {
+        written.lock().expect("not poisoned").clear();
         let mut batch = Vec::new();
         for _ in 0..proposals {
-            batch.push(enter_with(&gate, "a", octets).await);
+            batch.push(enter_with(gate, "a", octets).await);
         }
         tokio::time::sleep(took).await;
-        let _next = enter(&gate, "b").await;
+        let _next = enter(gate, "b").await;
         drop(batch);
         let committed = Instant::now();
         while written.lock().expect("not poisoned").len() == proposals {
@@ -183,12 +193,23 @@ mod tests {
             (CROWD, 0, ms(8), ms(8)),
             (CROWD, 0, ms(500), LONGEST_REST),
         ] {
-            let found = rest_after(proposals, octets, took).await;
+            let found =
+                rest_after(&gate(Duration::from_secs(3600)), (proposals, octets), took).await;
             assert!(
                 (rest..=rest + ms(1)).contains(&found),
                 "{found:?} for {rest:?}"
             );
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_small_batch_is_followed_by_a_rest_only_while_a_crowd_is_expected_back() {
+        let (gate, took) = (gate(Duration::from_secs(3600)), Duration::from_millis(8));
+        rest_after(&gate, (CROWD, 0), took).await;
+        tokio::time::sleep(LONGEST_REST).await;
+        assert!(rest_after(&gate, (1, 0), took).await >= took);
+        tokio::time::sleep(RETURN).await;
+        assert!(rest_after(&gate, (1, 0), took).await < took);
     }
 
     #[tokio::test]
