@@ -1,4 +1,5 @@
 //! gRPC over mTLS: serving, authorizing, dialling.
+mod cut;
 mod failure;
 mod gather;
 
@@ -10,6 +11,7 @@ use crate::{
     world::{Listener, Socket},
 };
 use anyhow::Context;
+use cut::Cut;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use std::{
@@ -28,10 +30,11 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 use tonic::{
     Status,
+    body::Body,
     service::Routes,
     transport::{Channel, Endpoint, Server, Uri, server::Connected},
 };
-use tower::{Layer, Service};
+use tower::{Layer, Service, util::MapRequestLayer};
 
 /// Method path and the roles that may call it.
 pub type AccessTable = &'static [(&'static str, &'static [Role])];
@@ -127,6 +130,9 @@ pub async fn serve(
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .layer(AuthorizeLayer { table })
+        .layer(MapRequestLayer::new(|request: http::Request<Body>| {
+            request.map(Cut::new)
+        }))
         .add_routes(routes)
         .serve_with_incoming_shutdown(incoming, stop.cancelled_owned());
     tokio::select! {
@@ -264,7 +270,7 @@ fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<Option<Wo
 
 impl<S, B> Service<http::Request<B>> for Authorize<S>
 where
-    S: Service<http::Request<B>, Response = http::Response<tonic::body::Body>>,
+    S: Service<http::Request<B>, Response = http::Response<Body>>,
     S::Future: Send + 'static,
     S::Error: Send + 'static,
 {

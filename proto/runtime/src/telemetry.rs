@@ -92,7 +92,7 @@ pub fn init(
     let filter = config.filter()?;
     let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let log = match config.log_format {
-        LogFormat::Text => log.with_ansi(false).fmt_fields(text::fields()).boxed(),
+        LogFormat::Text => log.with_ansi(false).fmt_fields(text::Fields).boxed(),
         LogFormat::Json => log.json().boxed(),
     };
     let provider = match &config.otlp_endpoint {

@@ -169,7 +169,7 @@ impl Connector {
         let (stream, tls) = self.handshake(stream, hop, requirement).await?;
         session.tls_established();
         let mut connection = Connection {
-            driver: Driver::new(stream, session),
+            driver: Box::new(Driver::new(stream, session)),
             remote: remote.to_owned(),
             tls,
             transactions: 0,

@@ -8,7 +8,8 @@ use tokio_rustls::client::TlsStream;
 /// A connection that met its TLS requirement and may carry mail.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    pub(super) driver: Driver<TlsStream<TcpStream>>,
+    /// Boxed: it has almost 2 KiB, and a connection is moved many times for each message.
+    pub(super) driver: Box<Driver<TlsStream<TcpStream>>>,
     pub(super) remote: String,
     pub(super) tls: TlsFacts,
     pub(super) transactions: u32,

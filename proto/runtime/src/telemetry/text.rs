@@ -1,38 +1,89 @@
 //! Fields of the text log. Peers choose what some of them say, so whatever is more than one word is
 //! quoted: none looks like another field, or like a line of ours.
 use std::fmt::{self, Debug, Write as _};
-use tracing::field::Field;
+use tracing::field::{Field, Visit};
 use tracing_subscriber::{
-    field::MakeExt,
-    fmt::{
-        FormatFields,
-        format::{Writer, debug_fn},
-    },
+    field::RecordFields,
+    fmt::{FormatFields, format::Writer},
 };
 
 /// `name=word name="more than one"`, behind the message.
-pub(super) fn fields() -> impl for<'a> FormatFields<'a> + Send + Sync + 'static {
-    debug_fn(write).delimited(" ")
+#[derive(Debug)]
+pub(super) struct Fields;
+
+impl<'a> FormatFields<'a> for Fields {
+    fn format_fields<R: RecordFields>(&self, out: Writer<'a>, fields: R) -> fmt::Result {
+        let mut line = Line {
+            out,
+            // Long enough for most values: a text that grows costs more than writing it.
+            text: String::with_capacity(128),
+            delimiter: "",
+            written: Ok(()),
+        };
+        fields.record(&mut line);
+        line.written
+    }
 }
 
-fn write(out: &mut Writer<'_>, field: &Field, value: &dyn Debug) -> fmt::Result {
-    // Long enough for most values: a text that grows costs more than writing it.
-    let mut text = String::with_capacity(128);
-    write!(text, "{value:?}")?;
+/// Takes the fields of one event or span.
+struct Line<'a> {
+    out: Writer<'a>,
+    /// The value that is being written.
+    text: String,
+    delimiter: &'static str,
+    written: fmt::Result,
+}
+
+impl Line<'_> {
+    fn add(&mut self, write: impl FnOnce(&mut Writer<'_>, &mut String) -> fmt::Result) {
+        self.text.clear();
+        let delimiter = std::mem::replace(&mut self.delimiter, " ");
+        self.written = (self.written)
+            .and_then(|()| self.out.write_str(delimiter))
+            .and_then(|()| write(&mut self.out, &mut self.text));
+    }
+}
+
+impl Visit for Line<'_> {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        self.add(|out, text| {
+            write!(text, "{value:?}")?;
+            write(out, field, text)
+        });
+    }
+
+    /// Each message has two lines with a dozen of these. Most need their quotes and nothing else.
+    fn record_str(&mut self, field: &Field, value: &str) {
+        let plain = |octet| matches!(octet, b' '..=b'~') && !matches!(octet, b'"' | b'\\');
+        if field.name() == "message" || !value.bytes().all(plain) {
+            return self.record_debug(field, &value);
+        }
+        let parts = [name_of(field), "=\"", value, "\""];
+        self.add(|out, _| parts.into_iter().try_for_each(|part| out.write_str(part)));
+    }
+}
+
+fn name_of(field: &Field) -> &str {
+    let name = field.name();
+    name.strip_prefix("r#").unwrap_or(name)
+}
+
+fn write(out: &mut Writer<'_>, field: &Field, text: &str) -> fmt::Result {
     if field.name() == "message" {
         if !text.contains(char::is_control) {
-            return out.write_str(&text);
+            return out.write_str(text);
         }
         return text.chars().try_for_each(|c| match c {
             c if c.is_control() => write!(out, "{}", c.escape_default()),
             c => out.write_char(c),
         });
     }
-    let name = field.name().trim_start_matches("r#");
-    if is_word(&text) || is_literal(&text) {
-        write!(out, "{name}={text}")
+    out.write_str(name_of(field))?;
+    out.write_char('=')?;
+    if is_word(text) || is_literal(text) {
+        out.write_str(text)
     } else {
-        write!(out, "{name}={text:?}")
+        write!(out, "{text:?}")
     }
 }
 
@@ -58,7 +109,7 @@ fn is_literal(text: &str) -> bool {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use super::fields;
+    use super::Fields;
     use std::{
         io,
         sync::{Arc, Mutex},
@@ -90,7 +141,7 @@ mod tests {
         let log = if json {
             log.json().boxed()
         } else {
-            log.with_ansi(false).fmt_fields(fields()).boxed()
+            log.with_ansi(false).fmt_fields(Fields).boxed()
         };
         let subscriber = tracing_subscriber::registry().with(log);
         tracing::subscriber::with_default(subscriber, || {
@@ -106,6 +157,8 @@ mod tests {
             ("250", "250"),
             ("mx.example:25", "mx.example:25"),
             ("", r#""""#),
+            ("it's", "it's"),
+            ("\u{7f}\u{202e}", r#""\u{7f}\u{202e}""#),
             ("550 no", r#""550 no""#),
             ("x outcome=delivered", r#""x outcome=delivered""#),
             ("x\nline\u{1b}[2J", r#""x\nline\u{1b}[2J""#),

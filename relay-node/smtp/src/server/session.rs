@@ -13,7 +13,7 @@ use auth::Awaited;
 use bytes::{Buf, BytesMut};
 use sealane_mutants::mutant;
 use sealane_types::{Reply, ReversePath, TlsFacts, sanitize};
-use std::{borrow::Cow, collections::VecDeque, sync::Arc};
+use std::{borrow::Cow, collections::VecDeque, fmt::Write as _, sync::Arc};
 
 #[derive(Debug)]
 enum State {
@@ -299,14 +299,15 @@ impl ServerSession {
     }
 
     fn reply(&mut self, r: &Reply) {
-        let code = r.code;
-        let enhanced = r.enhanced.map(|e| format!("{e} ")).unwrap_or_default();
-        let lines: Vec<&str> = r.text.split('\n').collect();
-        for (n, line) in lines.iter().enumerate() {
-            let dash = if n + 1 < lines.len() { '-' } else { ' ' };
-            let text = sanitize(line.as_bytes(), 400);
-            self.out
-                .extend_from_slice(format!("{code}{dash}{enhanced}{text}\r\n").as_bytes());
+        let mut lines = r.text.split('\n').peekable();
+        while let Some(line) = lines.next() {
+            let dash = if lines.peek().is_some() { '-' } else { ' ' };
+            let (code, text) = (r.code, sanitize(line.as_bytes(), 400));
+            // Memory takes whatever is written.
+            let _ = match r.enhanced {
+                Some(enhanced) => write!(self.out, "{code}{dash}{enhanced} {text}\r\n"),
+                None => write!(self.out, "{code}{dash}{text}\r\n"),
+            };
         }
     }
 

@@ -1,0 +1,112 @@
+//! The body of a request, cut at the borders of its gRPC messages.
+//!
+//! tonic appends whatever comes to one buffer, and reserves the length of a message on top of that
+//! (`decode_chunk` in its `codec/decode.rs`). The buffer then moves with all that it has, and is up to
+//! twice as long as the message. If the length comes alone, the buffer fits and is filled once.
+use bytes::Bytes;
+use hyper::body::{Body, Frame};
+use std::{
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+/// A flag, then the length in four octets: `Length-Prefixed-Message` in gRPC's `PROTOCOL-HTTP2.md`.
+const PREFIX: usize = 5;
+
+/// Where a stream of messages stands.
+#[derive(Debug, Default)]
+struct Place {
+    prefix: [u8; PREFIX],
+    /// Octets of the next prefix that came.
+    known: usize,
+    /// Octets of the present message that are still to come.
+    left: usize,
+}
+
+impl Place {
+    /// Takes the front of `octets`, up to the end of a prefix or of a message.
+    fn take(&mut self, octets: &mut Bytes) -> Bytes {
+        if self.left > 0 {
+            let piece = octets.split_to(self.left.min(octets.len()));
+            self.left -= piece.len();
+            return piece;
+        }
+        let piece = octets.split_to((PREFIX - self.known).min(octets.len()));
+        self.prefix[self.known..][..piece.len()].copy_from_slice(&piece);
+        self.known = (self.known + piece.len()) % PREFIX;
+        if self.known == 0 {
+            let [_flag, length @ ..] = self.prefix;
+            self.left = u32::from_be_bytes(length) as usize;
+        }
+        piece
+    }
+}
+
+/// The same octets as `body`. No piece has octets of two messages, or of a prefix and its message.
+#[derive(Debug)]
+pub(super) struct Cut<B> {
+    body: B,
+    rest: Bytes,
+    place: Place,
+}
+
+impl<B> Cut<B> {
+    pub(super) fn new(body: B) -> Self {
+        Self {
+            body,
+            rest: Bytes::new(),
+            place: Place::default(),
+        }
+    }
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Body for Cut<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        let Self { body, rest, place } = self.get_mut();
+        while rest.is_empty() {
+            match ready!(Pin::new(&mut *body).poll_frame(cx)) {
+                Some(Ok(frame)) => match frame.into_data() {
+                    Ok(octets) => *rest = octets,
+                    Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
+                },
+                end => return Poll::Ready(end),
+            }
+        }
+        Poll::Ready(Some(Ok(Frame::data(place.take(rest)))))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use futures_util::{StreamExt, stream};
+    use http_body_util::{BodyExt, StreamBody};
+    use std::{collections::BTreeSet, convert::Infallible};
+
+    #[tokio::test]
+    async fn pieces_end_at_each_prefix_and_message_wherever_the_frames_end() {
+        let sent = b"\0\0\0\0\x03one\0\0\0\0\0\0\0\0\0\x05three";
+        let borders = [5, 8, 13, 18, 23];
+        for frame in 1..=sent.len() {
+            let frames = sent.chunks(frame).flat_map(|octets| [octets, b""]);
+            let frames = frames.map(|octets| Ok::<_, Infallible>(Frame::data(Bytes::from(octets))));
+            let body = Cut::new(StreamBody::new(stream::iter(frames)));
+            let pieces: Vec<_> = body.into_data_stream().collect().await;
+            let (mut came, mut ends) = (Vec::new(), BTreeSet::new());
+            for piece in pieces {
+                came.extend(piece.unwrap());
+                ends.insert(came.len());
+            }
+            assert_eq!(came, sent);
+            let expected = (frame..sent.len()).step_by(frame).chain(borders);
+            assert_eq!(ends, expected.collect(), "frames of {frame}");
+        }
+    }
+}
