@@ -101,7 +101,8 @@ e2e-k8s:
 	@IMAGE="$(IMAGE)" BINARIES="$(BINARIES)" tests/kubernetes/e2e
 
 # Measured is what would be installed: the release profile.
-bench: packages-bench release
+bench: packages-bench
+	$(RELEASE) $(LOCAL) --bin sealane-bench
 	@$(BENCH) $(CASES) $(if $(PEER),--peer $(PEER)) --report $(TARGET)/bench/report.json $(strip $(ARGS))
 
 # Deterministic: what is printed for a seed is the same on every machine.

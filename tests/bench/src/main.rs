@@ -41,7 +41,7 @@ struct Args {
     /// A few hundred messages per case: shows that everything works, measures nothing.
     #[arg(long)]
     smoke: bool,
-    /// Runs of every case; the median by delivered messages is reported.
+    /// Runs of every case, in turn with the peer; the median by delivered messages is reported.
     #[arg(long, default_value_t = 1)]
     repeat: usize,
     /// Messages that wait in the case `waiting`.
@@ -94,27 +94,22 @@ fn main() -> Result<()> {
     for case in selected.cases {
         let case = if args.smoke { case.small() } else { case };
         eprintln!("== {} ({})", case.name, case.describe());
-        let mut runs = Vec::new();
+        let with_postfix = args.peer == Some(Peer::Postfix) && case.peer;
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        // In turn: a machine that changes its speed then does so for both.
         for _ in 0..args.repeat.max(1) {
-            runs.push(run::sealane(&case).with_context(|| format!("case {}", case.name))?);
-        }
-        let ours = report::median(runs).context("no run")?;
-        eprintln!("   sealane: {}", ours.line());
-        let theirs = match args.peer {
-            Some(Peer::Postfix) if case.peer => {
-                let mut runs = Vec::new();
-                for _ in 0..args.repeat.max(1) {
-                    runs.push(
-                        run::postfix(&case)
-                            .with_context(|| format!("case {} on Postfix", case.name))?,
-                    );
-                }
-                let theirs = report::median(runs).context("no run")?;
-                eprintln!("   postfix: {}", theirs.line());
-                Some(theirs)
+            let run = run::sealane(&case).with_context(|| format!("case {}", case.name))?;
+            eprintln!("   sealane: {}", run.line());
+            ours.push(run);
+            if with_postfix {
+                let run = run::postfix(&case)
+                    .with_context(|| format!("case {} on Postfix", case.name))?;
+                eprintln!("   postfix: {}", run.line());
+                theirs.push(run);
             }
-            _ => None,
-        };
+        }
+        let ours = report::median(ours).context("no run")?;
+        let theirs = report::median(theirs);
         if args.profile {
             let folder = args.report.with_file_name(case.name);
             for graph in run::profiled(&case, &folder)? {
