@@ -1,8 +1,8 @@
 //! The body of a request, cut at the borders of its gRPC messages.
 //!
 //! tonic appends whatever comes to one buffer, and reserves the length of a message on top of that
-//! (`decode_chunk` in its `codec/decode.rs`). The buffer then moves with all that it has, and is up to
-//! twice as long as the message. If the length comes alone, the buffer fits and is filled once.
+//! (`decode_chunk` in its `codec/decode.rs`). The buffer then moves with all that it has, and is
+//! up to twice as long as the message. If the length comes alone, the buffer is filled once.
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use std::{
