@@ -11,6 +11,7 @@ use crate::{
     raft::{Committed, Groups, ProposeError},
 };
 use bytes::Bytes;
+use futures_util::future::join;
 use sealane_mutants::mutant;
 use sealane_runtime::telemetry;
 use sealane_types::{CHUNK_SIZE, MessageId};
@@ -125,7 +126,7 @@ impl SubmitStreams {
                         let Ok(Some(v1::SubmitRequest { frame: Some(frame) })) = frame else { break };
                         let size = match &frame {
                             Frame::Chunk(c) => c.data.len(),
-                            Frame::Enqueue(e) => e.body.len(),
+                            Frame::Enqueue(e) => e.body.len() + e.last_chunk.len(),
                             _ => 0,
                         };
                         let Some(permit) = self.pay(size).await else { break };
@@ -174,14 +175,20 @@ impl SubmitStreams {
         async {
             let started = Instant::now();
             let raw = e.id.clone();
-            let wanted = e.lease && e.chunks == 0;
+            let (wanted, last) = (e.lease, last_chunk(&e));
             let outcome = match self.enqueue_op(e) {
                 Ok((id, mut op, body)) => {
                     let span = tracing::Span::current();
                     span.record("message.id", field::display(id));
                     span.record("shard", id.shard().get());
                     let reserved = wanted && self.reserve(id, relay, &mut op);
-                    let outcome = self.propose(id, Op::Enqueue(op), body).await;
+                    let enqueue = self.propose(id, Op::Enqueue(op), body);
+                    let outcome = match last {
+                        // `join` polls in order, so the piece stands before its message in the log.
+                        // The two share a round of replication.
+                        Some(last) => of_both(join(self.chunk(last), enqueue).await),
+                        None => enqueue.await,
+                    };
                     if reserved && (outcome.kind() != Kind::Durable || outcome.lease_epoch == 0) {
                         self.dispatch.unreserve(id, relay);
                     }
@@ -234,6 +241,12 @@ impl SubmitStreams {
             return Err(FieldError::new(
                 "enqueue.body",
                 "above 1 MiB: send it in chunks",
+            ));
+        }
+        if e.chunks == 0 && !e.last_chunk.is_empty() {
+            return Err(FieldError::new(
+                "enqueue.chunks",
+                "is 0, though there is a last_chunk: count that too",
             ));
         }
         let lifetime = lifetime_ms(&self.policy, &envelope);
@@ -347,6 +360,25 @@ impl SubmitStreams {
     }
 }
 
+/// The piece that comes with an enqueue.
+fn last_chunk(e: &v1::Enqueue) -> Option<v1::Chunk> {
+    (!e.last_chunk.is_empty()).then(|| v1::Chunk {
+        id: e.id.clone(),
+        seq: e.chunks.saturating_sub(1),
+        data: e.last_chunk.clone(),
+        trace: e.trace.clone(),
+    })
+}
+
+/// The one answer to an enqueue that came with a piece. If that piece was not stored, the shard
+/// refuses the message: the relay then hears the cause, which may pass.
+fn of_both((piece, message): (v1::SubmitOutcome, v1::SubmitOutcome)) -> v1::SubmitOutcome {
+    if message.kind() == Kind::Rejected && piece.kind() != Kind::ChunkDurable {
+        return v1::SubmitOutcome { seq: 0, ..piece };
+    }
+    message
+}
+
 /// Whether a proposal is refused where there is no space for mail. One without octets of mail
 /// settles something: an abort, or the end of a message whose pieces are here already.
 fn takes_space(body: &Bytes) -> bool {
@@ -416,5 +448,25 @@ mod tests {
     fn where_there_is_no_space_a_message_whose_pieces_are_here_still_ends() {
         assert!(takes_space(&Bytes::from_static(b"mail, or a piece of it")));
         assert!(!takes_space(&Bytes::new()));
+    }
+
+    #[test]
+    fn a_message_that_lacks_its_last_piece_is_answered_with_the_cause() {
+        use Kind::{ChunkDurable, Durable, Rejected, StorageFull, Unknown};
+        for (piece, message, heard) in [
+            (ChunkDurable, Durable, Durable),
+            (ChunkDurable, Rejected, Rejected),
+            (StorageFull, Rejected, StorageFull),
+            (Unknown, Rejected, Unknown),
+            // A repetition: the message is there already, or may be.
+            (StorageFull, Durable, Durable),
+            (StorageFull, Unknown, Unknown),
+        ] {
+            let said = |kind, seq| v1::SubmitOutcome {
+                seq,
+                ..outcome(Bytes::new(), kind, String::new())
+            };
+            assert_eq!(of_both((said(piece, 3), said(message, 0))), said(heard, 0));
+        }
     }
 }

@@ -18,6 +18,8 @@ pub(crate) struct Link {
     pub(crate) frames: mpsc::Sender<v1::SubmitRequest>,
     /// Cancelled when the stream broke: what was sent over it and not answered is unknown.
     pub(crate) broken: CancellationToken,
+    /// False for a node of version 0.1.0.
+    pub(crate) takes_last_chunk: bool,
 }
 
 /// Who leads, at one moment.
@@ -219,6 +221,7 @@ mod tests {
             generation: node,
             frames: mpsc::channel(1).0,
             broken: CancellationToken::new(),
+            takes_last_chunk: true,
         }
     }
 

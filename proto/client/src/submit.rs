@@ -11,11 +11,12 @@ use crate::{
     leaders::{Leaders, View},
     members::Members,
 };
+use bytes::Bytes;
 use lookup::Answers;
 pub(crate) use lookup::Waiting;
 use rand::Rng;
 use sealane_runtime::clock::Clock;
-use sealane_types::{MessageId, NodeId, ShardId, TraceContext};
+use sealane_types::{CHUNK_SIZE, MessageId, NodeId, ShardId, TraceContext};
 use std::{
     collections::BTreeSet,
     sync::{
@@ -190,6 +191,23 @@ impl SubmitClient {
     /// otherwise the control plane forgets them.
     pub fn begin_upload(&self, id: MessageId, trace: TraceContext) -> Upload {
         Upload::new(self.0.clone(), id, trace)
+    }
+
+    /// Sends ahead what of a whole body cannot travel with its envelope.
+    ///
+    /// # Cancel safety
+    /// Cancel safe: what was sent is withdrawn.
+    pub async fn upload(
+        &self,
+        id: MessageId,
+        mut body: Bytes,
+        deadline: Instant,
+    ) -> Result<Content, UploadError> {
+        let mut upload = self.begin_upload(id, TraceContext::default());
+        while body.len() > CHUNK_SIZE {
+            upload.push(body.split_to(CHUNK_SIZE), (), deadline).await?;
+        }
+        upload.finish(body).await
     }
 }
 

@@ -2,9 +2,9 @@
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use jiff::Timestamp;
-use sealane_client::{Content, Submission, SubmitClient};
+use sealane_client::{Submission, SubmitClient};
 use sealane_evidence::certified::{ANSWERS, Letter};
-use sealane_types::{CHUNK_SIZE, MessageId, TraceContext};
+use sealane_types::TraceContext;
 use sealane_wire::v1::{self, CertifiedMail};
 use sha2::{Digest, Sha256};
 use std::time::Duration;
@@ -92,29 +92,10 @@ pub(super) async fn send(
         trace: TraceContext::default(),
         size: body.len() as u64,
         sha256: Sha256::digest(&body).into(),
-        content: content(submit, id, body, until).await?,
+        content: submit.upload(id, body, until).await?,
         lease: false,
     };
     let durable = submit.submit(submission, until).await?;
     ensure!(durable.id() == id, "another message was stored");
     Ok(())
-}
-
-/// A long mail goes ahead in pieces.
-async fn content(
-    submit: &SubmitClient,
-    id: MessageId,
-    body: Bytes,
-    until: Instant,
-) -> anyhow::Result<Content> {
-    if body.len() <= CHUNK_SIZE {
-        return Ok(Content::Inline(body));
-    }
-    let mut upload = submit.begin_upload(id, TraceContext::default());
-    for at in (0..body.len()).step_by(CHUNK_SIZE) {
-        let piece = body.slice(at..body.len().min(at + CHUNK_SIZE));
-        upload.push(piece, (), until).await?;
-    }
-    let chunks = upload.finish().await?;
-    Ok(Content::Uploaded { chunks })
 }

@@ -561,19 +561,18 @@ impl Intake {
             trace: self.trace.clone(),
             size: self.size,
             sha256: [0; 32],
-            content: Content::Uploaded { chunks: 0 },
+            content: Content::Inline(Bytes::new()),
             lease: false,
         };
-        if self.upload.is_some() {
-            self.send_piece(deadline).await?;
-            let chunks = match &mut self.upload {
-                Some(upload) => upload
-                    .finish()
-                    .await
-                    .map_err(|e| upload_failed(self.id, &e))?,
-                None => 0,
-            };
-            submission.content = Content::Uploaded { chunks };
+        let mut body = tight(mem::take(&mut self.buffer));
+        let _paid = self.paid.take();
+        if let Some(upload) = &mut self.upload {
+            if !body.is_empty() {
+                self.digest.update(&body);
+                self.sent.push(&body);
+            }
+            let content = upload.finish(body).await;
+            submission.content = content.map_err(|e| upload_failed(self.id, &e))?;
             submission.sha256 = self.digest.clone().finalize().into();
             submission.lease = self.sent.is_whole() && self.handover.wanted(&submission);
             let settled = if deadline.saturating_duration_since(Instant::now()) < SETTLE {
@@ -589,8 +588,6 @@ impl Intake {
             }
             return self.outcome(settled);
         }
-        let mut body = tight(mem::take(&mut self.buffer));
-        let _paid = self.paid.take();
         submission.lease = self.handover.wanted(&submission);
         let mut pause = Duration::from_millis(20);
         loop {

@@ -12,8 +12,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sealane_client::{
-    Content, DeliverClient, LeasedWork, Members, Renewal, Submission, SubmitClient, SubmitError,
-    mtls,
+    DeliverClient, LeasedWork, Members, Renewal, Submission, SubmitClient, SubmitError, mtls,
 };
 use sealane_runtime::identity::Identity;
 use sealane_types::{CHUNK_SIZE, MessageId, TraceContext};
@@ -204,19 +203,12 @@ impl Process {
             .ledger()
             .offer(raw, digest, mailboxes.clone());
         let total = body.len() as u64;
-        let content = if large {
-            match self.upload(id, Bytes::from(body), deadline).await {
-                Some(content) => content,
-                None => {
-                    // Pieces only: nothing was proposed that could be delivered.
-                    return self
-                        .outside()
-                        .ledger()
-                        .answer(raw, Answer::Refused, "upload");
-                }
-            }
-        } else {
-            Content::Inline(body.into())
+        let Ok(content) = self.submit.upload(id, body.into(), deadline).await else {
+            // Pieces only: nothing was proposed that could be delivered.
+            return self
+                .outside()
+                .ledger()
+                .answer(raw, Answer::Refused, "upload");
         };
         let submission = Submission {
             id,
@@ -303,16 +295,6 @@ impl Process {
             };
             self.deliver.granted(lease, grant.node, grant.since);
         }
-    }
-
-    async fn upload(&self, id: MessageId, body: Bytes, deadline: Instant) -> Option<Content> {
-        let mut upload = self.submit.begin_upload(id, TraceContext::default());
-        for piece in body.chunks(CHUNK_SIZE) {
-            let piece = Bytes::copy_from_slice(piece);
-            upload.push(piece, (), deadline).await.ok()?;
-        }
-        let chunks = upload.finish().await.ok()?;
-        Some(Content::Uploaded { chunks })
     }
 
     // ---- mail out

@@ -10,7 +10,7 @@
 //! An Enqueue's "durable" counts only while no Abort was sent, since an Abort removes a message
 //! that never was leased. Answers do not say what they answer; so, once aborting, "durable" counts
 //! if every frame that this stream owes an answer to has said so.
-use super::{Submitter, lookup::Registration};
+use super::{Submitter, UploadError, lookup::Registration, upload::store};
 use crate::{
     backoff::Backoff,
     leaders::{Link, View},
@@ -19,7 +19,7 @@ use bytes::Bytes;
 use sealane_mutants::mutant;
 use sealane_types::{MessageId, NodeId, TraceContext};
 use sealane_wire::v1::{self, submit_outcome::Kind, submit_request::Frame};
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until},
@@ -56,10 +56,12 @@ pub struct Submission {
 pub enum Content {
     /// At most 1 MiB, travels with the envelope.
     Inline(Bytes),
-    /// Sent before, in this many pieces.
+    /// In pieces, as [`super::Upload::finish`] says it.
     Uploaded {
-        /// As counted by [`super::Upload::finish`].
-        chunks: u32,
+        /// So many were sent before.
+        ahead: u32,
+        /// This one travels with the envelope, unless it is empty.
+        last: Bytes,
     },
 }
 
@@ -140,6 +142,7 @@ pub(super) async fn withdraw(submitter: Arc<Submitter>, id: MessageId) {
 
 /// The settlement of one id.
 struct Settlement<'a> {
+    submitter: &'a Submitter,
     id: MessageId,
     uploaded: bool,
     views: watch::Receiver<Arc<View>>,
@@ -164,6 +167,7 @@ enum Wake {
 impl<'a> Settlement<'a> {
     fn new(submitter: &'a Submitter, id: MessageId, uploaded: bool) -> Self {
         Self {
+            submitter,
             id,
             uploaded,
             views: submitter.leaders.subscribe(),
@@ -182,7 +186,7 @@ impl<'a> Settlement<'a> {
         until: Instant,
     ) -> Option<Result<Durable, SubmitError>> {
         let mut reason = "no leader".to_owned();
-        let frame = enqueue_frame(submission);
+        let mut frame = enqueue_frame(submission);
         loop {
             let Some(link) = self.leader() else {
                 if self.unsettled == 0 && !self.uploaded {
@@ -193,7 +197,17 @@ impl<'a> Settlement<'a> {
                 }
                 continue;
             };
-            if !send(&link, frame.clone(), until).await {
+            if !link.takes_last_chunk && !frame.last_chunk.is_empty() {
+                match self.send_ahead(&mut frame, until).await {
+                    Ok(()) => continue,
+                    Err(UploadError::StorageFull(node)) if self.unsettled == 0 => {
+                        return Some(Err(SubmitError::StorageFull(node)));
+                    }
+                    Err(e) => reason = e.to_string(),
+                }
+                break;
+            }
+            if !send(&link, Frame::Enqueue(frame.clone()), until).await {
                 if Instant::now() >= until {
                     break;
                 }
@@ -244,6 +258,14 @@ impl<'a> Settlement<'a> {
             }
         }
         (self.unsettled == 0).then_some(Err(SubmitError::Transient(reason)))
+    }
+
+    /// Takes the last piece out of `frame`, and stores it as the others were stored.
+    async fn send_ahead(&self, frame: &mut v1::Enqueue, until: Instant) -> Result<(), UploadError> {
+        let (seq, piece) = (frame.chunks - 1, mem::take(&mut frame.last_chunk));
+        let trace = frame.trace.clone();
+        // Few messages come here, and the futures of all would be as large as this one.
+        Box::pin(store(self.submitter, self.id, seq, piece, trace, until)).await
     }
 
     async fn abort(&mut self, deadline: Instant) -> Result<Durable, SubmitError> {
@@ -381,12 +403,12 @@ pub(super) async fn send(link: &Link, frame: Frame, until: Instant) -> bool {
     }
 }
 
-fn enqueue_frame(s: Submission) -> Frame {
-    let (body, chunks) = match s.content {
-        Content::Inline(body) => (body, 0),
-        Content::Uploaded { chunks } => (Bytes::new(), chunks),
+fn enqueue_frame(s: Submission) -> v1::Enqueue {
+    let (body, ahead, last_chunk) = match s.content {
+        Content::Inline(body) => (body, 0, Bytes::new()),
+        Content::Uploaded { ahead, last } => (Bytes::new(), ahead, last),
     };
-    Frame::Enqueue(v1::Enqueue {
+    v1::Enqueue {
         id: Bytes::copy_from_slice(s.id.as_bytes()),
         envelope: Some(s.envelope),
         entry: Some(s.entry),
@@ -394,7 +416,8 @@ fn enqueue_frame(s: Submission) -> Frame {
         size: s.size,
         sha256: Bytes::copy_from_slice(&s.sha256),
         body,
-        chunks,
+        chunks: ahead.saturating_add((!last_chunk.is_empty()).into()),
         lease: s.lease,
-    })
+        last_chunk,
+    }
 }

@@ -1,5 +1,5 @@
 //! Bodies above 1 MiB, piece by piece.
-use super::{Submitter, settle::send};
+use super::{Content, Submitter, settle::send};
 use crate::{backoff::Backoff, leaders::Link};
 use bytes::Bytes;
 use sealane_types::{CHUNK_SIZE, MessageId, NodeId, TraceContext};
@@ -86,7 +86,7 @@ impl Upload {
             .ok_or_else(|| UploadError::Rejected("too many pieces".into()))?;
         let (submitter, id, trace) = (self.submitter.clone(), self.id, self.trace.clone());
         self.pieces.spawn(async move {
-            let stored = store(&submitter, id, seq, data, trace, deadline).await;
+            let stored = store(&submitter, id, seq, data, Some(trace.into()), deadline).await;
             drop(paid);
             stored
         });
@@ -101,14 +101,18 @@ impl Upload {
         settled
     }
 
-    /// Waits for all pieces and counts them.
+    /// Waits for all pieces. `last` is the rest of the body, at most 1 MiB: it travels with the
+    /// envelope, which saves a round of replication.
     ///
     /// # Cancel safety
     /// Cancel safe.
-    pub async fn finish(&mut self) -> Result<u32, UploadError> {
+    pub async fn finish(&mut self, last: Bytes) -> Result<Content, UploadError> {
         self.settle(0).await?;
         self.finished = true;
-        Ok(self.next)
+        Ok(match self.next {
+            0 => Content::Inline(last),
+            ahead => Content::Uploaded { ahead, last },
+        })
     }
 
     async fn settle(&mut self, room: usize) -> Result<(), UploadError> {
@@ -142,12 +146,12 @@ impl Drop for Upload {
 }
 
 /// Sends one piece until it is durable: idempotent by id and number.
-async fn store(
+pub(super) async fn store(
     submitter: &Submitter,
     id: MessageId,
     seq: u32,
     data: Bytes,
-    trace: TraceContext,
+    trace: Option<v1::TraceContext>,
     deadline: Instant,
 ) -> Result<(), UploadError> {
     let mut views = submitter.leaders.subscribe();
@@ -159,7 +163,7 @@ async fn store(
         id: Bytes::copy_from_slice(id.as_bytes()),
         seq,
         data,
-        trace: Some(trace.into()),
+        trace,
     };
     while Instant::now() < deadline {
         let link: Option<Link> = views

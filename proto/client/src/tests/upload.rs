@@ -1,6 +1,7 @@
 //! Bodies in pieces.
 use super::*;
 use crate::UploadError;
+use sealane_types::CHUNK_SIZE;
 
 #[tokio::test]
 async fn pieces_are_acknowledged_one_by_one_and_sent_again() {
@@ -16,7 +17,7 @@ async fn pieces_are_acknowledged_one_by_one_and_sent_again() {
                 .await
                 .unwrap();
         }
-        upload.finish().await.unwrap()
+        upload.finish(Bytes::new()).await.unwrap()
     };
     let serve = async {
         assert_eq!(first.hear().await, Heard::Chunk(id, 0));
@@ -33,8 +34,8 @@ async fn pieces_are_acknowledged_one_by_one_and_sent_again() {
             }
         }
     };
-    let (chunks, ()) = tokio::join!(push, serve);
-    assert_eq!(chunks, 3);
+    let (content, ()) = tokio::join!(push, serve);
+    assert!(matches!(content, Content::Uploaded { ahead: 3, .. }));
     let mut other = client.begin_upload(fresh(shard(7)), TraceContext::default());
     let refused = other
         .push(Bytes::from_static(b"piece"), (), deadline(PATIENCE))
@@ -43,6 +44,36 @@ async fn pieces_are_acknowledged_one_by_one_and_sent_again() {
         matches!(refused, Err(UploadError::NotProposed(_))),
         "{refused:?}"
     );
+}
+
+#[tokio::test]
+async fn the_last_piece_travels_with_the_envelope_unless_the_leader_is_older() {
+    let (newer, older) = (FakeNode::start(1).await, FakeNode::start_older(2).await);
+    newer.lead(&[(1, 1)]);
+    let client = client(&[&newer, &older]).await;
+    let (id, last) = (fresh(shard(1)), Bytes::from_static(b"last"));
+    let submit = async {
+        let body = [&vec![0; CHUNK_SIZE], &last[..]].concat().into();
+        let content = client.upload(id, body, deadline(PATIENCE)).await.unwrap();
+        let submission = Submission {
+            content,
+            ..submission(id)
+        };
+        client.submit(submission, deadline(PATIENCE)).await
+    };
+    let serve = async {
+        assert_eq!(newer.hear().await, Heard::Chunk(id, 0));
+        newer.answer(id, Kind::ChunkDurable, 0);
+        assert_eq!(newer.hear().await, Heard::Pieces(id, 2, last.clone()));
+        newer.break_streams();
+        older.lead(&[(1, 2)]);
+        assert_eq!(older.hear().await, Heard::Chunk(id, 1));
+        older.answer(id, Kind::ChunkDurable, 1);
+        assert_eq!(older.hear().await, Heard::Pieces(id, 2, Bytes::new()));
+        older.answer(id, Kind::Durable, 0);
+    };
+    let (outcome, ()) = tokio::join!(submit, serve);
+    assert_eq!(outcome.unwrap().id(), id);
 }
 
 #[tokio::test]
@@ -67,7 +98,7 @@ async fn a_body_that_is_given_up_is_withdrawn_and_a_complete_one_never() {
         let (pushed, ()) = tokio::join!(push, serve);
         assert_eq!(pushed.is_ok(), answer == Kind::ChunkDurable);
         if complete {
-            assert_eq!(upload.finish().await, Ok(1));
+            upload.finish(Bytes::new()).await.unwrap();
         }
         drop(upload);
         // If there is an Abort that should not be, it is what the node hears next.
