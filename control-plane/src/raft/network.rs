@@ -32,7 +32,10 @@ use sealane_mutants::mutant;
 use sealane_runtime::identity::Identity;
 use sealane_store::GroupStore;
 use sealane_types::GroupId;
-use sealane_wire::v1::{self, raft_client::RaftClient};
+use sealane_wire::{
+    spliced::carrying,
+    v1::{self, raft_client::RaftClient},
+};
 use std::{
     collections::{BTreeSet, HashMap},
     fmt::Display,
@@ -114,22 +117,23 @@ impl Connections {
         turn.clone().try_acquire_owned().ok()
     }
 
+    fn channel(&self, address: &str, lane: Lane) -> Result<Channel, Unreachable<TypeConfig>> {
+        let mut channels = self.channels.lock().expect("no panic while held");
+        if let Some(channel) = channels.get(&(address.to_owned(), lane)) {
+            return Ok(channel.clone());
+        }
+        let channel = sealane_runtime::grpc::channel(address, &self.identity)
+            .map_err(|e| Unreachable::from_string(format!("{address}: {e}")))?;
+        channels.insert((address.to_owned(), lane), channel.clone());
+        Ok(channel)
+    }
+
     fn client(
         &self,
         address: &str,
         lane: Lane,
     ) -> Result<RaftClient<Channel>, Unreachable<TypeConfig>> {
-        let mut channels = self.channels.lock().expect("no panic while held");
-        let channel = match channels.get(&(address.to_owned(), lane)) {
-            Some(c) => c.clone(),
-            None => {
-                let c = sealane_runtime::grpc::channel(address, &self.identity)
-                    .map_err(|e| Unreachable::from_string(format!("{address}: {e}")))?;
-                channels.insert((address.to_owned(), lane), c.clone());
-                c
-            }
-        };
-        Ok(RaftClient::new(channel)
+        Ok(RaftClient::new(self.channel(address, lane)?)
             .max_decoding_message_size(MAX_MESSAGE)
             .max_encoding_message_size(MAX_MESSAGE))
     }
@@ -287,9 +291,11 @@ impl Network {
     where
         S: Stream<Item = v1::AppendRequest> + Send + 'static,
     {
-        let mut client = self.client()?;
+        let channel = self.connections.channel(&self.address, self.lane);
+        let channel = channel.map_err(RPCError::Unreachable)?;
+        let mut client = RaftClient::new(carrying(channel, requests));
         let allowed = self.may_have_log();
-        let call = async { client.append(allowed.map(|()| requests)?).await };
+        let call = async { client.append(allowed.map(|()| stream::empty())?).await };
         let error = match tokio::time::timeout(ANSWER_DEADLINE, call).await {
             Ok(Ok(r)) => {
                 self.refused = 0;

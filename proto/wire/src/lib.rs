@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod codec;
+pub mod spliced;
 
 /// Package `sealane.v1`: its messages, and its services, generated.
 #[allow(

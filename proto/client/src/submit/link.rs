@@ -1,9 +1,13 @@
 //! One Submit stream per control-plane node, for ever.
 use super::Submitter;
 use crate::{backoff::Backoff, leaders::Link, members::Members};
+use futures_util::stream;
 use sealane_runtime::grpc::gathered;
 use sealane_types::NodeId;
-use sealane_wire::v1::{self, queue_client::QueueClient, submit_reply, submit_request};
+use sealane_wire::{
+    spliced::carrying,
+    v1::{self, queue_client::QueueClient, submit_reply, submit_request},
+};
 use std::{
     collections::BTreeSet,
     sync::{
@@ -111,8 +115,9 @@ impl Runner {
 
     async fn converse(&self, backoff: &mut Backoff) -> anyhow::Result<End> {
         use submit_reply::Frame;
-        let mut client = QueueClient::new(self.members.dial(&self.address)?);
+        let line = self.members.dial(&self.address)?;
         let (frames, queued) = mpsc::channel(FRAMES);
+        let mut client = QueueClient::new(carrying(line, gathered(queued)));
         let hello = submit_request::Frame::Hello(v1::SubmitHello {
             relay: self.relay.clone(),
         });
@@ -121,7 +126,7 @@ impl Runner {
             .await?;
         let asked = self.submitter.clock.steady_ms();
         let opening = async {
-            let mut replies = client.submit(gathered(queued)).await?.into_inner();
+            let mut replies = client.submit(stream::empty()).await?.into_inner();
             let first = replies.message().await?;
             anyhow::Ok((replies, first))
         };
