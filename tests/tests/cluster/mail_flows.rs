@@ -281,17 +281,13 @@ async fn refusals_of_the_next_hop_are_retried_or_reported() -> Result<()> {
         reports.next_back().context("none")
     })
     .await?;
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    // A report to nobody would stay there. Once the queue is empty, no other report can come.
+    cluster.drained(PATIENCE).await?;
     let verdict = ledger.judge(cluster.sink.store())?;
     println!("{verdict} scripted={:?}", cluster.sink.counts().scripted);
     ensure!(
         verdict.dsns == 1,
         "one failed recipient of one message makes one report: {verdict}"
-    );
-    let left = cluster.admin_json(&["queue", "list"]).await?;
-    ensure!(
-        left["totalWaiting"] == 0,
-        "a report to nobody, or a message that does not end: {left}"
     );
     ensure!(verdict.duplicates == 0, "{verdict}");
     ensure!(

@@ -364,6 +364,17 @@ mod tests {
     }
 
     #[test]
+    fn an_extent_of_two_numbers_ends_where_its_replay_begins() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (tables, _) = Tables::open(dir.path(), &Options::default(), true).expect("new");
+        let record = frame(&[[4096u64, 8192].map(u64::to_be_bytes).as_flattened()]);
+        let meta = handle(&tables.db, META);
+        tables.db.put_cf(meta, extent_key(), record).expect("put");
+        let Extent { begin, stored, end } = tables.extent().expect("read").expect("there");
+        assert_eq!((begin, stored, end), (4096, 8192, 8192));
+    }
+
+    #[test]
     fn a_database_whose_own_log_has_no_name_yet_is_opened() {
         let dir = tempfile::tempdir().expect("a folder");
         drop(Tables::open(dir.path(), &Options::default(), true).expect("new"));
