@@ -32,9 +32,9 @@ pub(crate) struct Collected {
 }
 
 impl Collected {
-    /// The next piece went.
+    /// The next piece went, unless it is empty.
     pub(crate) fn push(&mut self, piece: &Bytes) {
-        let Some(pieces) = &mut self.pieces else {
+        let Some(pieces) = self.pieces.as_mut().filter(|_| !piece.is_empty()) else {
             return;
         };
         let octets = piece.len() + pieces.iter().map(Bytes::len).sum::<usize>();

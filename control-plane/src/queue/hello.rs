@@ -12,7 +12,7 @@ pub(super) fn hello(groups: &Groups) -> v1::ServerHello {
         control_addresses: registry.addresses(),
         registry_revision: registry.revision,
         now_ms: groups.clock().wall_ms(),
-        takes_last_chunk: true,
+        takes_last_chunks: true,
         shortage: registry
             .shortage()
             .filter(|_| registry.is_short())

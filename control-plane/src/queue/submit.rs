@@ -11,7 +11,7 @@ use crate::{
     raft::{Committed, Groups, ProposeError},
 };
 use bytes::Bytes;
-use futures_util::future::join;
+use futures_util::future::{join, join_all};
 use sealane_mutants::mutant;
 use sealane_runtime::telemetry;
 use sealane_types::{CHUNK_SIZE, MessageId};
@@ -35,6 +35,8 @@ use tracing::{Instrument, field, info_span};
 const UNIT: usize = 1024;
 /// A proposal without result for this long has an unknown outcome.
 const PROPOSE_DEADLINE: Duration = Duration::from_secs(25);
+/// Pieces that may come with an enqueue.
+const LAST_CHUNKS: u32 = 2;
 /// Replies that wait for a slow relay.
 const REPLIES: usize = 1024;
 
@@ -126,7 +128,7 @@ impl SubmitStreams {
                         let Ok(Some(v1::SubmitRequest { frame: Some(frame) })) = frame else { break };
                         let size = match &frame {
                             Frame::Chunk(c) => c.data.len(),
-                            Frame::Enqueue(e) => e.body.len() + e.last_chunk.len(),
+                            Frame::Enqueue(e) => e.last_chunks.iter().chain([&e.body]).map(Bytes::len).sum(),
                             _ => 0,
                         };
                         let Some(permit) = self.pay(size).await else { break };
@@ -175,20 +177,19 @@ impl SubmitStreams {
         async {
             let started = Instant::now();
             let raw = e.id.clone();
-            let (wanted, last) = (e.lease, last_chunk(&e));
-            let outcome = match self.enqueue_op(e) {
-                Ok((id, mut op, body)) => {
+            let wanted = e.lease;
+            let checked = last_chunks(&e).and_then(|last| Ok((last, self.enqueue_op(e)?)));
+            let outcome = match checked {
+                Ok((last, (id, mut op, body))) => {
                     let span = tracing::Span::current();
                     span.record("message.id", field::display(id));
                     span.record("shard", id.shard().get());
                     let reserved = wanted && self.reserve(id, relay, &mut op);
-                    let enqueue = self.propose(id, Op::Enqueue(op), body);
-                    let outcome = match last {
-                        // `join` polls in order, so the piece stands before its message in the log.
-                        // The two share a round of replication.
-                        Some(last) => of_both(join(self.chunk(last), enqueue).await),
-                        None => enqueue.await,
-                    };
+                    // Both joins poll in order, so the pieces stand before their message in the
+                    // log. All of them share a round of replication.
+                    let pieces = join_all(last.into_iter().map(|piece| self.chunk(piece)));
+                    let message = self.propose(id, Op::Enqueue(op), body);
+                    let outcome = of_all(join(pieces, message).await);
                     if reserved && (outcome.kind() != Kind::Durable || outcome.lease_epoch == 0) {
                         self.dispatch.unreserve(id, relay);
                     }
@@ -241,12 +242,6 @@ impl SubmitStreams {
             return Err(FieldError::new(
                 "enqueue.body",
                 "above 1 MiB: send it in chunks",
-            ));
-        }
-        if e.chunks == 0 && !e.last_chunk.is_empty() {
-            return Err(FieldError::new(
-                "enqueue.chunks",
-                "is 0, though there is a last_chunk: count that too",
             ));
         }
         let lifetime = lifetime_ms(&self.policy, &envelope);
@@ -360,23 +355,30 @@ impl SubmitStreams {
     }
 }
 
-/// The piece that comes with an enqueue.
-fn last_chunk(e: &v1::Enqueue) -> Option<v1::Chunk> {
-    (!e.last_chunk.is_empty()).then(|| v1::Chunk {
+/// The pieces that come with an enqueue.
+fn last_chunks(e: &v1::Enqueue) -> Result<Vec<v1::Chunk>, FieldError> {
+    let came = u32::try_from(e.last_chunks.len()).unwrap_or(u32::MAX);
+    if came > LAST_CHUNKS.min(e.chunks) {
+        let why = "more than two, or more than `chunks` counts: send the others before";
+        return Err(FieldError::new("enqueue.last_chunks", why));
+    }
+    let numbered = e.last_chunks.iter().zip(e.chunks - came..);
+    let piece = |(data, seq): (&Bytes, u32)| v1::Chunk {
         id: e.id.clone(),
-        seq: e.chunks.saturating_sub(1),
-        data: e.last_chunk.clone(),
+        seq,
+        data: data.clone(),
         trace: e.trace.clone(),
-    })
+    };
+    Ok(numbered.map(piece).collect())
 }
 
-/// The one answer to an enqueue that came with a piece. If that piece was not stored, the shard
-/// refuses the message: the relay then hears the cause, which may pass.
-fn of_both((piece, message): (v1::SubmitOutcome, v1::SubmitOutcome)) -> v1::SubmitOutcome {
-    if message.kind() == Kind::Rejected && piece.kind() != Kind::ChunkDurable {
-        return v1::SubmitOutcome { seq: 0, ..piece };
+/// The one answer to an enqueue and its pieces. If a piece was not stored, the shard refuses the
+/// message: the relay then hears the cause, which may pass.
+fn of_all((pieces, message): (Vec<v1::SubmitOutcome>, v1::SubmitOutcome)) -> v1::SubmitOutcome {
+    match pieces.into_iter().find(|p| p.kind() != Kind::ChunkDurable) {
+        Some(cause) if message.kind() == Kind::Rejected => v1::SubmitOutcome { seq: 0, ..cause },
+        _ => message,
     }
-    message
 }
 
 /// Whether a proposal is refused where there is no space for mail. One without octets of mail
@@ -451,6 +453,23 @@ mod tests {
     }
 
     #[test]
+    fn the_pieces_of_an_enqueue_are_the_last_ones_and_few() {
+        let numbers = |chunks, came| {
+            let e = v1::Enqueue {
+                chunks,
+                last_chunks: vec![Bytes::from_static(b"piece"); came],
+                ..Default::default()
+            };
+            let pieces = last_chunks(&e).ok()?;
+            Some(pieces.iter().map(|piece| piece.seq).collect::<Vec<_>>())
+        };
+        assert_eq!(numbers(0, 0), Some(vec![]));
+        assert_eq!(numbers(2, 2), Some(vec![0, 1]));
+        assert_eq!(numbers(5, 1), Some(vec![4]));
+        assert_eq!([numbers(1, 2), numbers(5, 3)], [None, None]);
+    }
+
+    #[test]
     fn a_message_that_lacks_its_last_piece_is_answered_with_the_cause() {
         use Kind::{ChunkDurable, Durable, Rejected, StorageFull, Unknown};
         for (piece, message, heard) in [
@@ -466,7 +485,8 @@ mod tests {
                 seq,
                 ..outcome(Bytes::new(), kind, String::new())
             };
-            assert_eq!(of_both((said(piece, 3), said(message, 0))), said(heard, 0));
+            let pieces = vec![said(ChunkDurable, 2), said(piece, 3)];
+            assert_eq!(of_all((pieces, said(message, 0))), said(heard, 0));
         }
     }
 }

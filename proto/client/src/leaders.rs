@@ -19,7 +19,7 @@ pub(crate) struct Link {
     /// Cancelled when the stream broke: what was sent over it and not answered is unknown.
     pub(crate) broken: CancellationToken,
     /// False for a node of version 0.1.0.
-    pub(crate) takes_last_chunk: bool,
+    pub(crate) takes_last_chunks: bool,
 }
 
 /// Who leads, at one moment.
@@ -221,7 +221,7 @@ mod tests {
             generation: node,
             frames: mpsc::channel(1).0,
             broken: CancellationToken::new(),
-            takes_last_chunk: true,
+            takes_last_chunks: true,
         }
     }
 

@@ -186,8 +186,8 @@ impl SubmitClient {
         self.0.withdrawals.wait().await;
     }
 
-    /// Starts a body that is too long for one entry; once for an `id`. Its pieces become part of a
-    /// message only by [`Self::submit`] with [`Content::Uploaded`], after [`Upload::finish`];
+    /// Starts a body that is too long to travel with its envelope; once for an `id`. Its pieces become part of a
+    /// message only by [`Self::submit`] with [`Content::Pieces`], after [`Upload::finish`];
     /// otherwise the control plane forgets them.
     pub fn begin_upload(&self, id: MessageId, trace: TraceContext) -> Upload {
         Upload::new(self.0.clone(), id, trace)
@@ -203,6 +203,10 @@ impl SubmitClient {
         mut body: Bytes,
         deadline: Instant,
     ) -> Result<Content, UploadError> {
+        if body.len() <= 2 * CHUNK_SIZE {
+            let first = body.split_to(body.len().min(CHUNK_SIZE));
+            return Ok(Content::at_once(first, body));
+        }
         let mut upload = self.begin_upload(id, TraceContext::default());
         while body.len() > CHUNK_SIZE {
             upload.push(body.split_to(CHUNK_SIZE), (), deadline).await?;

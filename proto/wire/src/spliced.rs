@@ -67,8 +67,8 @@ impl CarriesMail for v1::AppendRequest {
         let entries = mem::take(&mut self.entries);
         out.fields(&self);
         for mut entry in entries {
-            let body = mem::take(&mut entry.body);
-            out.nested((4, &entry), (4, body));
+            let body = take(&mut entry.body);
+            out.nested((4, &entry), (4, body.as_slice()));
         }
     }
 }
@@ -77,7 +77,11 @@ impl CarriesMail for v1::SubmitRequest {
     fn has_long_body(&self) -> bool {
         match &self.frame {
             Some(Submit::Chunk(c)) => c.data.len() >= LONG,
-            Some(Submit::Enqueue(e)) => e.body.len().max(e.last_chunk.len()) >= LONG,
+            Some(Submit::Enqueue(e)) => e
+                .last_chunks
+                .iter()
+                .chain([&e.body])
+                .any(|body| body.len() >= LONG),
             _ => false,
         }
     }
@@ -85,19 +89,25 @@ impl CarriesMail for v1::SubmitRequest {
     fn splice(mut self, out: &mut Segments) {
         match &mut self.frame {
             Some(Submit::Chunk(c)) => {
-                let data = (3, mem::take(&mut c.data));
-                out.nested((2, c), data);
+                let data = take(&mut c.data);
+                out.nested((2, c), (3, data.as_slice()));
+            }
+            Some(Submit::Enqueue(e)) if e.last_chunks.is_empty() => {
+                let body = take(&mut e.body);
+                out.nested((3, e), (7, body.as_slice()));
             }
             Some(Submit::Enqueue(e)) => {
-                let body = match e.chunks {
-                    0 => (7, mem::take(&mut e.body)),
-                    _ => (10, mem::take(&mut e.last_chunk)),
-                };
-                out.nested((3, e), body);
+                let pieces = mem::take(&mut e.last_chunks);
+                out.nested((3, e), (10, &pieces));
             }
             _ => out.fields(&self),
         }
     }
+}
+
+/// An empty field is not encoded.
+fn take(field: &mut Bytes) -> Option<Bytes> {
+    Some(mem::take(field)).filter(|octets| !octets.is_empty())
 }
 
 /// The octets of a stream that are still to be sent.
@@ -130,20 +140,20 @@ impl Segments {
         message.encode(&mut self.open).expect("a BytesMut grows");
     }
 
-    /// A field that has `message`, and `body` as a field of that. Each comes with its number.
-    fn nested(&mut self, (outer, message): (u32, &impl Message), (inner, body): (u32, Bytes)) {
-        if body.is_empty() {
-            return encoding::message::encode(outer, message, &mut self.open);
-        }
-        let length = message.encoded_len() + encoding::bytes::encoded_len(inner, &body);
+    /// A field that has `message`, and `bodies` as a field of that. Each comes with its number.
+    fn nested(&mut self, (outer, message): (u32, &impl Message), (inner, bodies): (u32, &[Bytes])) {
+        let length = message.encoded_len() + encoding::bytes::encoded_len_repeated(inner, bodies);
         self.key(outer, length);
         self.fields(message);
-        self.key(inner, body.len());
-        if body.len() < LONG {
-            return self.open.put(body);
+        for body in bodies {
+            self.key(inner, body.len());
+            if body.len() < LONG {
+                self.open.put_slice(body);
+            } else {
+                self.close();
+                self.closed.push_back(body.clone());
+            }
         }
-        self.close();
-        self.closed.push_back(body);
     }
 
     /// What stands before a field of `length` octets.
@@ -209,11 +219,10 @@ mod tests {
     #[test]
     fn pieces_and_messages_arrive_and_their_long_bodies_are_not_copied() {
         let long = Bytes::from(vec![7; LONG]);
-        let enqueue = |body: &Bytes, chunks, last_chunk: &Bytes| {
+        let enqueue = |body: &Bytes, last_chunks: &[Bytes]| {
             Submit::Enqueue(v1::Enqueue {
                 body: body.clone(),
-                chunks,
-                last_chunk: last_chunk.clone(),
+                last_chunks: last_chunks.to_vec(),
                 lease: true,
                 ..Default::default()
             })
@@ -225,9 +234,9 @@ mod tests {
                 data: long.clone(),
                 ..Default::default()
             }),
-            enqueue(&long, 0, &Bytes::new()),
-            enqueue(&Bytes::new(), 2, &long),
-            enqueue(&"short".into(), 0, &Bytes::new()),
+            enqueue(&long, &[]),
+            enqueue(&Bytes::new(), &[long.clone(), "short".into()]),
+            enqueue(&"short".into(), &[]),
         ];
         let requests = frames.map(|frame| v1::SubmitRequest { frame: Some(frame) });
         assert_eq!(uncopied(&requests, &long), 3);

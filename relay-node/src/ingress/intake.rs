@@ -1,7 +1,7 @@
 //! A message body between the peer and the queue.
 //!
-//! Up to 1 MiB it is kept whole and travels with the envelope. Longer ones leave piece by piece as
-//! they fill, and their memory is free when the queue acknowledged them: a connection holds about
+//! Up to 2 MiB it is kept whole and travels with the envelope. Longer ones leave in pieces of 1 MiB
+//! as they fill, and their memory is free when the queue acknowledged them: a connection holds about
 //! 3 MiB at most. Memory is paid for from the budget before the peer is read. Who cannot get more
 //! within a moment sends off what it has as a shorter piece, so that connections which all hold
 //! half a piece never wait for each other. So does who is slow: 16 KiB is all that a connection can
@@ -82,6 +82,8 @@ pub(super) struct Intake {
     /// Where fields stand in it that the message may not need; empty once that is settled.
     date: Range<usize>,
     message_id: Range<usize>,
+    /// The first piece while the second one fills: the message may end in that.
+    first: Option<(Bytes, Option<Paid>)>,
     buffer: BytesMut,
     paid: Option<Paid>,
     capacity: usize,
@@ -183,6 +185,7 @@ impl Intake {
             date: header.date.clone(),
             message_id: header.message_id.clone(),
             size: buffer.len() as u64,
+            first: None,
             buffer,
             paid: Some(paid),
             capacity: FIRST,
@@ -253,9 +256,10 @@ impl Intake {
     }
 
     /// How long the peer may take for its next octets before [`Self::release`] is due. `None` if
-    /// there is little to release: so a piece has 12 KiB at least, whatever the peer does.
+    /// there is little to release: so a piece has 12 KiB at least, whatever the peer does. Only the
+    /// second piece of a message may have less.
     pub(super) fn patience(&self) -> Option<Duration> {
-        let much = self.failed.is_none() && self.capacity > FIRST;
+        let much = self.failed.is_none() && (self.capacity > FIRST || self.first.is_some());
         much.then(|| SLOW.saturating_sub(self.since.elapsed()))
     }
 
@@ -334,7 +338,7 @@ impl Intake {
         self.size = self.size.saturating_add(octets.len() as u64);
         while !octets.is_empty() {
             if self.buffer.len() >= CHUNK_SIZE
-                && let Err(e) = self.flush().await
+                && let Err(e) = self.next_piece().await
             {
                 return self.fail(e);
             }
@@ -346,28 +350,50 @@ impl Intake {
 
     fn fail(&mut self, why: Failed) {
         self.failed = Some(why);
+        self.first = None;
         self.buffer = BytesMut::new();
         self.paid = None;
         self.upload = None;
         self.gate = None;
     }
 
-    /// Sends off what is in the buffer and starts another.
+    /// The buffer is full, and more comes. The first piece stays if there is memory for the second.
+    async fn next_piece(&mut self) -> Result<(), Failed> {
+        if self.upload.is_none()
+            && self.first.is_none()
+            && let Some(paid) = self.budget.pay(FIRST, IMPATIENCE).await
+        {
+            self.first = Some(self.end_piece());
+            self.begin_piece(paid);
+            return Ok(());
+        }
+        self.flush().await
+    }
+
+    /// Sends off all that is here, and starts another piece.
     async fn flush(&mut self) -> Result<(), Failed> {
+        let deadline = Instant::now() + self.enqueue_timeout;
+        let pieces = [self.first.take(), Some(self.end_piece())];
+        for (piece, paid) in pieces.into_iter().flatten() {
+            self.send_piece(piece, paid, deadline).await?;
+        }
+        let paid = self.budget.pay(FIRST, self.budget_timeout).await;
+        self.begin_piece(paid.ok_or_else(no_space)?);
+        Ok(())
+    }
+
+    /// Takes what is in the buffer, though the message goes on.
+    fn end_piece(&mut self) -> (Bytes, Option<Paid>) {
         self.settle_header(self.scan.is_over());
         self.settle_trace(false);
-        self.send_piece(Instant::now() + self.enqueue_timeout)
-            .await?;
-        self.paid = Some(
-            self.budget
-                .pay(FIRST, self.budget_timeout)
-                .await
-                .ok_or_else(no_space)?,
-        );
+        (mem::take(&mut self.buffer).freeze(), self.paid.take())
+    }
+
+    fn begin_piece(&mut self, paid: Paid) {
+        self.paid = Some(paid);
         self.capacity = FIRST;
         self.since = Instant::now();
         self.buffer = BytesMut::with_capacity(FIRST);
-        Ok(())
     }
 
     /// Before the first octets leave: takes out the fields of ours that the message has itself. All
@@ -418,9 +444,12 @@ impl Intake {
         }
     }
 
-    async fn send_piece(&mut self, deadline: Instant) -> Result<(), Failed> {
-        let piece = mem::take(&mut self.buffer).freeze();
-        let paid = self.paid.take();
+    async fn send_piece(
+        &mut self,
+        mut piece: Bytes,
+        paid: Option<Paid>,
+        deadline: Instant,
+    ) -> Result<(), Failed> {
         if piece.is_empty() {
             return Ok(());
         }
@@ -433,7 +462,6 @@ impl Intake {
                 .map_err(|e| upload_failed(self.id, &e));
         }
         // The first piece decides the shard: until it is durable the id may change.
-        let mut piece = piece;
         let mut pause = Duration::from_millis(20);
         loop {
             let mut upload = self.submit.begin_upload(self.id, self.trace.clone());
@@ -564,14 +592,11 @@ impl Intake {
             content: Content::Inline(Bytes::new()),
             lease: false,
         };
-        let mut body = tight(mem::take(&mut self.buffer));
-        let _paid = self.paid.take();
+        let last = tight(mem::take(&mut self.buffer));
         if let Some(upload) = &mut self.upload {
-            if !body.is_empty() {
-                self.digest.update(&body);
-                self.sent.push(&body);
-            }
-            let content = upload.finish(body).await;
+            self.digest.update(&last);
+            self.sent.push(&last);
+            let content = upload.finish(last).await;
             submission.content = content.map_err(|e| upload_failed(self.id, &e))?;
             submission.sha256 = self.digest.clone().finalize().into();
             submission.lease = self.sent.is_whole() && self.handover.wanted(&submission);
@@ -580,42 +605,57 @@ impl Intake {
             } else {
                 self.submit.submit(submission.clone(), deadline).await
             };
-            match &settled {
-                Ok(durable) => self.handover.accepted(&submission, durable, &mut self.sent),
-                Err(SubmitError::Unknown) => {}
-                // Or the pieces would stay on the volumes for an hour.
-                Err(_) => self.submit.withdraw(self.id),
+            self.withdraw_pieces(&settled);
+            if let Ok(durable) = &settled {
+                self.handover.accepted(&submission, durable, &mut self.sent);
             }
             return self.outcome(settled);
         }
+        let (mut first, rest) = match &self.first {
+            Some((first, _)) => (first.clone(), last),
+            None => (last, Bytes::new()),
+        };
         submission.lease = self.handover.wanted(&submission);
         let mut pause = Duration::from_millis(20);
         loop {
             submission.id = self.id;
             submission.entry.relay_trace = self.relay_trace();
-            submission.sha256 = Sha256::digest(&body).into();
-            submission.content = Content::Inline(body.clone());
-            match self.submit.submit(submission.clone(), deadline).await {
+            let digest = Sha256::new_with_prefix(&first).chain_update(&rest);
+            submission.sha256 = digest.finalize().into();
+            submission.content = Content::at_once(first.clone(), rest.clone());
+            let settled = self.submit.submit(submission.clone(), deadline).await;
+            if !rest.is_empty() {
+                self.withdraw_pieces(&settled);
+            }
+            match settled {
                 Err(SubmitError::NotProposed(_)) => {
                     if !self.move_on(deadline, &mut pause).await {
                         return Err(no_queue_for(&self.submit.shortage()));
                     }
-                    body = self.renamed(&body);
+                    first = self.renamed(&first);
                 }
                 Err(SubmitError::StorageFull(node)) => {
                     if !self.step_aside(node, deadline) {
                         return Err(no_space());
                     }
-                    body = self.renamed(&body);
+                    first = self.renamed(&first);
                 }
                 settled => {
                     if let Ok(durable) = &settled {
-                        self.sent.push(&body);
+                        self.sent.push(&first);
+                        self.sent.push(&rest);
                         self.handover.accepted(&submission, durable, &mut self.sent);
                     }
                     return self.outcome(settled);
                 }
             }
+        }
+    }
+
+    /// The pieces of a message that was refused would stay on the volumes for an hour.
+    fn withdraw_pieces(&self, settled: &Result<sealane_client::Durable, SubmitError>) {
+        if !matches!(settled, Ok(_) | Err(SubmitError::Unknown)) {
+            self.submit.withdraw(self.id);
         }
     }
 

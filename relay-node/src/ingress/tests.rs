@@ -398,6 +398,8 @@ async fn mail_for_a_served_domain_is_kept_behind_our_trace_header() {
             .to_string();
         assert!(text.contains(&id), "{text} {id}");
         assert!(stored.ends_with(&body), "{size}");
+        let ahead = enqueue.chunks as usize - enqueue.last_chunks.len();
+        assert_eq!(ahead, if size > 2 << 20 { 9 } else { 0 }, "{size}");
         let header = String::from_utf8(stored[..stored.len() - body.len()].to_vec()).unwrap();
         assert!(header.starts_with(
             "Received: from client.example ([127.0.0.1])\r\n\tby relay.example with ESMTPS\r\n\tid "

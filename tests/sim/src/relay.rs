@@ -192,7 +192,8 @@ impl Process {
         let every = u64::from(self.relay.plan.large_every);
         let large = every > 0 && self.pick(1, every) == 1;
         let size = if large {
-            CHUNK_SIZE + 200_000
+            // All pieces with the envelope, or two of them ahead.
+            CHUNK_SIZE * (1 + usize::from(serial.is_multiple_of(4))) + 200_000
         } else {
             usize::try_from(self.pick(60, self.relay.plan.body as u64)).unwrap_or(60)
         };

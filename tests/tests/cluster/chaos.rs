@@ -41,7 +41,7 @@ async fn random_faults_lose_nothing() -> Result<()> {
     let small = load::start(Load::new(cluster.all_targets(), 12), &ledger);
     let large = load::start(
         Load::new(cluster.all_targets(), 2)
-            .size((2 << 20)..=(4 << 20))
+            .size((1 << 20)..=(4 << 20))
             .pause(Duration::from_millis(300)),
         &ledger,
     );

@@ -144,7 +144,7 @@ impl Runner {
             generation: self.generations.fetch_add(1, Ordering::Relaxed),
             frames,
             broken: CancellationToken::new(),
-            takes_last_chunk: hello.takes_last_chunk,
+            takes_last_chunks: hello.takes_last_chunks,
         };
         if !self.submitter.leaders.join(&link) {
             return Ok(End::Redundant);

@@ -56,13 +56,24 @@ pub struct Submission {
 pub enum Content {
     /// At most 1 MiB, travels with the envelope.
     Inline(Bytes),
-    /// In pieces, as [`super::Upload::finish`] says it.
-    Uploaded {
-        /// So many were sent before.
+    /// In pieces of 1 octet to 1 MiB.
+    Pieces {
+        /// So many were sent before, by an [`super::Upload`].
         ahead: u32,
-        /// This one travels with the envelope, unless it is empty.
-        last: Bytes,
+        /// These travel with the envelope: two at most.
+        last: Vec<Bytes>,
     },
+}
+
+impl Content {
+    /// A whole body that travels with its envelope. `rest` may be empty.
+    pub fn at_once(first: Bytes, rest: Bytes) -> Self {
+        if rest.is_empty() {
+            return Self::Inline(first);
+        }
+        let last = vec![first, rest];
+        Self::Pieces { ahead: 0, last }
+    }
 }
 
 /// The shard's state machine has the message, fsynced on a majority.
@@ -123,8 +134,11 @@ pub(super) async fn submit(
     submission: Submission,
     deadline: Instant,
 ) -> Result<Durable, SubmitError> {
-    let uploaded = matches!(submission.content, Content::Uploaded { .. });
-    let mut settlement = Settlement::new(submitter, submission.id, uploaded);
+    let ahead = match submission.content {
+        Content::Inline(_) => 0,
+        Content::Pieces { ahead, .. } => ahead,
+    };
+    let mut settlement = Settlement::new(submitter, submission.id, ahead);
     let abort_at = deadline.checked_sub(ABORT_WINDOW).unwrap_or(deadline);
     match settlement.enqueue(submission, abort_at).await {
         Some(outcome) => outcome,
@@ -135,7 +149,7 @@ pub(super) async fn submit(
 /// Withdraws a message of unknown outcome, of which nothing was said, once its shard has a leader
 /// again. If somebody began to deliver it, it stays.
 pub(super) async fn withdraw(submitter: Arc<Submitter>, id: MessageId) {
-    let mut settlement = Settlement::new(&submitter, id, false);
+    let mut settlement = Settlement::new(&submitter, id, 0);
     let settled = settlement.abort(Instant::now() + WITHDRAWING).await;
     tracing::debug!(message.id = %id, ?settled, "an outcome that was unknown");
 }
@@ -144,7 +158,8 @@ pub(super) async fn withdraw(submitter: Arc<Submitter>, id: MessageId) {
 struct Settlement<'a> {
     submitter: &'a Submitter,
     id: MessageId,
-    uploaded: bool,
+    /// Pieces that the shard has: with any, the message cannot take another shard.
+    ahead: u32,
     views: watch::Receiver<Arc<View>>,
     registration: Registration<'a>,
     /// Enqueues that were sent and not answered with "nothing was proposed".
@@ -165,11 +180,11 @@ enum Wake {
 }
 
 impl<'a> Settlement<'a> {
-    fn new(submitter: &'a Submitter, id: MessageId, uploaded: bool) -> Self {
+    fn new(submitter: &'a Submitter, id: MessageId, ahead: u32) -> Self {
         Self {
             submitter,
             id,
-            uploaded,
+            ahead,
             views: submitter.leaders.subscribe(),
             registration: submitter.answers.register(id, 0),
             unsettled: 0,
@@ -189,7 +204,7 @@ impl<'a> Settlement<'a> {
         let mut frame = enqueue_frame(submission);
         loop {
             let Some(link) = self.leader() else {
-                if self.unsettled == 0 && !self.uploaded {
+                if self.unsettled == 0 && self.ahead == 0 {
                     return Some(Err(SubmitError::NotProposed(reason)));
                 }
                 if !self.wait_for_view(until).await {
@@ -197,11 +212,15 @@ impl<'a> Settlement<'a> {
                 }
                 continue;
             };
-            if !link.takes_last_chunk && !frame.last_chunk.is_empty() {
-                match self.send_ahead(&mut frame, until).await {
+            if !link.takes_last_chunks && !frame.last_chunks.is_empty() {
+                // Few messages come here, and the futures of all would be as large as this one.
+                match Box::pin(self.send_ahead(&mut frame, until)).await {
                     Ok(()) => continue,
                     Err(UploadError::StorageFull(node)) if self.unsettled == 0 => {
                         return Some(Err(SubmitError::StorageFull(node)));
+                    }
+                    Err(UploadError::NotProposed(why)) if self.unsettled == 0 => {
+                        return Some(Err(SubmitError::NotProposed(why)));
                     }
                     Err(e) => reason = e.to_string(),
                 }
@@ -235,7 +254,7 @@ impl<'a> Settlement<'a> {
                     if self.unsettled == 0 && kind == Kind::StorageFull {
                         return Some(Err(SubmitError::StorageFull(link.node)));
                     }
-                    if self.unsettled == 0 && !self.uploaded {
+                    if self.unsettled == 0 && self.ahead == 0 {
                         let why = if detail.is_empty() {
                             kind.as_str_name().to_owned()
                         } else {
@@ -247,7 +266,7 @@ impl<'a> Settlement<'a> {
                     self.pause(until).await;
                 }
                 Wake::Answer(..) => self.pause(until).await,
-                Wake::Elsewhere if mutant!(DeniesLostAnswer) && !self.uploaded => {
+                Wake::Elsewhere if mutant!(DeniesLostAnswer) && self.ahead == 0 => {
                     return Some(Err(SubmitError::NotProposed("the stream broke".into())));
                 }
                 Wake::Elsewhere => {}
@@ -260,12 +279,27 @@ impl<'a> Settlement<'a> {
         (self.unsettled == 0).then_some(Err(SubmitError::Transient(reason)))
     }
 
-    /// Takes the last piece out of `frame`, and stores it as the others were stored.
-    async fn send_ahead(&self, frame: &mut v1::Enqueue, until: Instant) -> Result<(), UploadError> {
-        let (seq, piece) = (frame.chunks - 1, mem::take(&mut frame.last_chunk));
-        let trace = frame.trace.clone();
-        // Few messages come here, and the futures of all would be as large as this one.
-        Box::pin(store(self.submitter, self.id, seq, piece, trace, until)).await
+    /// Takes the pieces out of `frame`, and stores them as an upload does.
+    async fn send_ahead(
+        &mut self,
+        frame: &mut v1::Enqueue,
+        until: Instant,
+    ) -> Result<(), UploadError> {
+        let last = mem::take(&mut frame.last_chunks);
+        for (data, seq) in last.into_iter().zip(self.ahead..) {
+            let chunk = v1::Chunk {
+                id: frame.id.clone(),
+                seq,
+                data,
+                trace: frame.trace.clone(),
+            };
+            // The first piece and the message have one number.
+            let mut own = (seq > 0).then(|| self.submitter.answers.register(self.id, seq));
+            let registration = own.as_mut().unwrap_or(&mut self.registration);
+            store(self.submitter, registration, self.id, chunk, until).await?;
+            self.ahead += 1;
+        }
+        Ok(())
     }
 
     async fn abort(&mut self, deadline: Instant) -> Result<Durable, SubmitError> {
@@ -404,10 +438,11 @@ pub(super) async fn send(link: &Link, frame: Frame, until: Instant) -> bool {
 }
 
 fn enqueue_frame(s: Submission) -> v1::Enqueue {
-    let (body, ahead, last_chunk) = match s.content {
-        Content::Inline(body) => (body, 0, Bytes::new()),
-        Content::Uploaded { ahead, last } => (Bytes::new(), ahead, last),
+    let (body, ahead, last_chunks) = match s.content {
+        Content::Inline(body) => (body, 0, Vec::new()),
+        Content::Pieces { ahead, last } => (Bytes::new(), ahead, last),
     };
+    let last = u32::try_from(last_chunks.len()).unwrap_or(u32::MAX);
     v1::Enqueue {
         id: Bytes::copy_from_slice(s.id.as_bytes()),
         envelope: Some(s.envelope),
@@ -416,8 +451,8 @@ fn enqueue_frame(s: Submission) -> v1::Enqueue {
         size: s.size,
         sha256: Bytes::copy_from_slice(&s.sha256),
         body,
-        chunks: ahead.saturating_add((!last_chunk.is_empty()).into()),
+        chunks: ahead.saturating_add(last),
         lease: s.lease,
-        last_chunk,
+        last_chunks,
     }
 }

@@ -1,5 +1,5 @@
-//! Bodies above 1 MiB, piece by piece.
-use super::{Content, Submitter, settle::send};
+//! Bodies above 2 MiB, piece by piece.
+use super::{Content, Submitter, lookup::Registration, settle::send};
 use crate::{backoff::Backoff, leaders::Link};
 use bytes::Bytes;
 use sealane_types::{CHUNK_SIZE, MessageId, NodeId, TraceContext};
@@ -84,9 +84,16 @@ impl Upload {
         self.next = seq
             .checked_add(1)
             .ok_or_else(|| UploadError::Rejected("too many pieces".into()))?;
-        let (submitter, id, trace) = (self.submitter.clone(), self.id, self.trace.clone());
+        let (submitter, id) = (self.submitter.clone(), self.id);
+        let chunk = v1::Chunk {
+            id: Bytes::copy_from_slice(id.as_bytes()),
+            seq,
+            data,
+            trace: Some(self.trace.clone().into()),
+        };
         self.pieces.spawn(async move {
-            let stored = store(&submitter, id, seq, data, Some(trace.into()), deadline).await;
+            let mut registration = submitter.answers.register(id, seq);
+            let stored = store(&submitter, &mut registration, id, chunk, deadline).await;
             drop(paid);
             stored
         });
@@ -109,9 +116,9 @@ impl Upload {
     pub async fn finish(&mut self, last: Bytes) -> Result<Content, UploadError> {
         self.settle(0).await?;
         self.finished = true;
-        Ok(match self.next {
-            0 => Content::Inline(last),
-            ahead => Content::Uploaded { ahead, last },
+        Ok(Content::Pieces {
+            ahead: self.next,
+            last: Vec::from_iter(Some(last).filter(|last| !last.is_empty())),
         })
     }
 
@@ -148,23 +155,15 @@ impl Drop for Upload {
 /// Sends one piece until it is durable: idempotent by id and number.
 pub(super) async fn store(
     submitter: &Submitter,
+    registration: &mut Registration<'_>,
     id: MessageId,
-    seq: u32,
-    data: Bytes,
-    trace: Option<v1::TraceContext>,
+    chunk: v1::Chunk,
     deadline: Instant,
 ) -> Result<(), UploadError> {
     let mut views = submitter.leaders.subscribe();
-    let mut registration = submitter.answers.register(id, seq);
     let mut backoff = Backoff::resend();
     let mut clean = true;
     let mut reason = "no leader".to_owned();
-    let chunk = v1::Chunk {
-        id: Bytes::copy_from_slice(id.as_bytes()),
-        seq,
-        data,
-        trace,
-    };
     while Instant::now() < deadline {
         let link: Option<Link> = views
             .borrow_and_update()
@@ -172,7 +171,7 @@ pub(super) async fn store(
             .get(&id.shard())
             .map(|l| l.link.clone());
         let Some(link) = link else {
-            if seq == 0 && clean {
+            if chunk.seq == 0 && clean {
                 return Err(UploadError::NotProposed(reason));
             }
             tokio::select! {
@@ -216,7 +215,7 @@ pub(super) async fn store(
                 } else {
                     answer.detail
                 };
-                if seq == 0 && clean {
+                if chunk.seq == 0 && clean {
                     return Err(UploadError::NotProposed(why));
                 }
                 reason = why;

@@ -30,8 +30,8 @@ use tonic::{Request, Response, Status, Streaming};
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Heard {
     Enqueue(MessageId),
-    /// An enqueue of so many pieces, and the last of them if it came along.
-    Pieces(MessageId, u32, Bytes),
+    /// An enqueue of so many pieces, and how many of them came along.
+    Pieces(MessageId, u32, usize),
     Chunk(MessageId, u32),
     Abort(MessageId),
     Credit(u32),
@@ -50,7 +50,7 @@ pub(super) struct FakeNode {
 #[derive(Debug)]
 struct Shared {
     node: u64,
-    takes_last_chunk: bool,
+    takes_last_chunks: bool,
     heard: mpsc::Sender<Heard>,
     leading: watch::Sender<v1::Leading>,
     broken: broadcast::Sender<()>,
@@ -81,13 +81,13 @@ impl FakeNode {
         Self::serve(node, false).await
     }
 
-    async fn serve(node: u64, takes_last_chunk: bool) -> Self {
+    async fn serve(node: u64, takes_last_chunks: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (tx, rx) = mpsc::channel(256);
         let shared = Arc::new(Shared {
             node,
-            takes_last_chunk,
+            takes_last_chunks,
             heard: tx,
             leading: watch::Sender::default(),
             broken: broadcast::Sender::new(4),
@@ -251,7 +251,7 @@ impl Shared {
         v1::ServerHello {
             node_id: self.node,
             shards: 8,
-            takes_last_chunk: self.takes_last_chunk,
+            takes_last_chunks: self.takes_last_chunks,
             ..Default::default()
         }
     }
@@ -357,7 +357,7 @@ impl Queue for Service {
                         let Ok(Some(v1::SubmitRequest { frame: Some(frame) })) = frame else { return };
                         let heard = match frame {
                             Frame::Hello(_) => continue,
-                            Frame::Enqueue(e) if e.chunks > 0 => Heard::Pieces(id(&e.id), e.chunks, e.last_chunk),
+                            Frame::Enqueue(e) if e.chunks > 0 => Heard::Pieces(id(&e.id), e.chunks, e.last_chunks.len()),
                             Frame::Enqueue(e) => Heard::Enqueue(id(&e.id)),
                             Frame::Chunk(c) => Heard::Chunk(id(&c.id), c.seq),
                             Frame::Abort(a) => Heard::Abort(id(&a.id)),

@@ -35,7 +35,7 @@ async fn pieces_are_acknowledged_one_by_one_and_sent_again() {
         }
     };
     let (content, ()) = tokio::join!(push, serve);
-    assert!(matches!(content, Content::Uploaded { ahead: 3, .. }));
+    assert!(matches!(content, Content::Pieces { ahead: 3, .. }));
     let mut other = client.begin_upload(fresh(shard(7)), TraceContext::default());
     let refused = other
         .push(Bytes::from_static(b"piece"), (), deadline(PATIENCE))
@@ -47,33 +47,40 @@ async fn pieces_are_acknowledged_one_by_one_and_sent_again() {
 }
 
 #[tokio::test]
-async fn the_last_piece_travels_with_the_envelope_unless_the_leader_is_older() {
-    let (newer, older) = (FakeNode::start(1).await, FakeNode::start_older(2).await);
-    newer.lead(&[(1, 1)]);
-    let client = client(&[&newer, &older]).await;
-    let (id, last) = (fresh(shard(1)), Bytes::from_static(b"last"));
-    let submit = async {
-        let body = [&vec![0; CHUNK_SIZE], &last[..]].concat().into();
-        let content = client.upload(id, body, deadline(PATIENCE)).await.unwrap();
-        let submission = Submission {
-            content,
-            ..submission(id)
+async fn the_last_pieces_travel_with_the_envelope_unless_the_leader_is_older() {
+    for (pieces, ahead) in [(2, 0), (3, 2)] {
+        let (newer, older) = (FakeNode::start(1).await, FakeNode::start_older(2).await);
+        newer.lead(&[(1, 1)]);
+        let client = client(&[&newer, &older]).await;
+        let id = fresh(shard(1));
+        let submit = async {
+            let body = vec![0; pieces as usize * CHUNK_SIZE].into();
+            let content = client.upload(id, body, deadline(PATIENCE)).await.unwrap();
+            let submission = Submission {
+                content,
+                ..submission(id)
+            };
+            client.submit(submission, deadline(PATIENCE)).await
         };
-        client.submit(submission, deadline(PATIENCE)).await
-    };
-    let serve = async {
-        assert_eq!(newer.hear().await, Heard::Chunk(id, 0));
-        newer.answer(id, Kind::ChunkDurable, 0);
-        assert_eq!(newer.hear().await, Heard::Pieces(id, 2, last.clone()));
-        newer.break_streams();
-        older.lead(&[(1, 2)]);
-        assert_eq!(older.hear().await, Heard::Chunk(id, 1));
-        older.answer(id, Kind::ChunkDurable, 1);
-        assert_eq!(older.hear().await, Heard::Pieces(id, 2, Bytes::new()));
-        older.answer(id, Kind::Durable, 0);
-    };
-    let (outcome, ()) = tokio::join!(submit, serve);
-    assert_eq!(outcome.unwrap().id(), id);
+        let store = async |node: &FakeNode, numbers| {
+            for seq in numbers {
+                assert_eq!(node.hear().await, Heard::Chunk(id, seq));
+                node.answer(id, Kind::ChunkDurable, seq);
+            }
+        };
+        let serve = async {
+            store(&newer, 0..ahead).await;
+            let last = (pieces - ahead) as usize;
+            assert_eq!(newer.hear().await, Heard::Pieces(id, pieces, last));
+            newer.break_streams();
+            older.lead(&[(1, 2)]);
+            store(&older, ahead..pieces).await;
+            assert_eq!(older.hear().await, Heard::Pieces(id, pieces, 0));
+            older.answer(id, Kind::Durable, 0);
+        };
+        let (outcome, ()) = tokio::join!(submit, serve);
+        assert_eq!(outcome.unwrap().id(), id);
+    }
 }
 
 #[tokio::test]

@@ -53,6 +53,7 @@ impl Queue for Keeper {
         let reply = |frame| Ok(v1::SubmitReply { frame: Some(frame) });
         tx.send(reply(Reply::Hello(v1::ServerHello {
             node_id: self.node,
+            takes_last_chunks: true,
             ..Default::default()
         })))
         .await
@@ -102,9 +103,10 @@ impl Queue for Keeper {
                         let mut own: Vec<_> =
                             pieces.iter().filter(|(i, ..)| *i == id).cloned().collect();
                         own.sort_by_key(|(_, seq, _)| *seq);
-                        assert_eq!(own.len(), e.chunks as usize);
+                        assert_eq!(own.len() + e.last_chunks.len(), e.chunks as usize);
                         own.iter()
                             .for_each(|(_, _, data)| body.extend_from_slice(data));
+                        body.extend(e.last_chunks.concat());
                         assert_eq!(Sha256::digest(&body).to_vec(), e.sha256);
                         assert_eq!(body.len() as u64, e.size);
                         if verdict == Kind::Durable {

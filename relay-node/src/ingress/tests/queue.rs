@@ -35,7 +35,7 @@ async fn sub9_a_queue_that_cannot_take_it_is_451_in_time() {
 async fn mail_goes_to_a_leader_that_has_space_before_452_is_said() {
     let relay = Relay::with(vec![(Kind::StorageFull, 1..=7), (Kind::Durable, 8..=8)]).await;
     let mut client = relay.mx().await;
-    for octets in [100, 3 << 20] {
+    for octets in [100, 3 << 19, 3 << 20] {
         for _ in 0..6 {
             let (code, text) = client
                 .mail("x@client.example", "bob@served.example", &body(octets))
@@ -44,7 +44,7 @@ async fn mail_goes_to_a_leader_that_has_space_before_452_is_said() {
         }
     }
     let kept = relay.kept.lock().unwrap();
-    assert_eq!(kept.len(), 12);
+    assert_eq!(kept.len(), 18);
     for (enqueue, body) in kept.iter() {
         let id = MessageId::from_slice(&enqueue.id).unwrap().to_string();
         // Our header names the id under which it was accepted.
@@ -56,7 +56,7 @@ async fn mail_goes_to_a_leader_that_has_space_before_452_is_said() {
 async fn where_every_leader_is_out_of_space_it_is_452_at_once() {
     let relay = Relay::with(vec![(Kind::StorageFull, 1..=4), (Kind::StorageFull, 5..=8)]).await;
     let mut client = relay.mx().await;
-    for octets in [100, 3 << 20] {
+    for octets in [100, 3 << 19, 3 << 20] {
         let started = Instant::now();
         let (code, text) = client
             .mail("x@client.example", "bob@served.example", &body(octets))
@@ -80,6 +80,22 @@ async fn while_all_disks_are_full_it_is_452_before_the_message_is_sent() {
         .mail("x@client.example", "bob@served.example", &body(100))
         .await;
     assert_eq!(code, 250, "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pieces_that_came_with_a_refused_message_are_withdrawn() {
+    let relay = Relay::start(Kind::Rejected).await;
+    let mut client = relay.mx().await;
+    let (code, text) = client
+        .mail("x@client.example", "bob@served.example", &body(3 << 19))
+        .await;
+    assert_eq!(code, 451, "{text}");
+    let withdrawn = async {
+        while relay.aborts.load(Ordering::Relaxed) == 0 {
+            tokio::task::yield_now().await;
+        }
+    };
+    timeout(PATIENCE, withdrawn).await.unwrap();
 }
 
 /// Its client comes again: the message would be there twice.
