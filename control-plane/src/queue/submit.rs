@@ -17,7 +17,10 @@ use sealane_runtime::telemetry;
 use sealane_types::{CHUNK_SIZE, MessageId};
 use sealane_wire::{
     FieldError, message_id,
-    v1::{self, command::Op, command_reply::Result as Answer, submit_outcome::Kind},
+    v1::{
+        self, command::Op, command_reply::Result as Answer, submit_outcome::Kind,
+        submit_request::Frame,
+    },
 };
 use std::{
     sync::{
@@ -93,7 +96,7 @@ impl SubmitStreams {
         relay: String,
         mut frames: Streaming<v1::SubmitRequest>,
     ) -> mpsc::Receiver<Result<v1::SubmitReply, Status>> {
-        use v1::{submit_reply::Frame as Reply, submit_request::Frame};
+        use v1::submit_reply::Frame as Reply;
         let (tx, rx) = mpsc::channel(REPLIES);
         let relay: Arc<str> = relay.into();
         tokio::spawn(async move {
@@ -126,12 +129,7 @@ impl SubmitStreams {
                     }
                     frame = frames.message() => {
                         let Ok(Some(v1::SubmitRequest { frame: Some(frame) })) = frame else { break };
-                        let size = match &frame {
-                            Frame::Chunk(c) => c.data.len(),
-                            Frame::Enqueue(e) => e.last_chunks.iter().chain([&e.body]).map(Bytes::len).sum(),
-                            _ => 0,
-                        };
-                        let Some(permit) = self.pay(size).await else { break };
+                        let Some(permit) = self.pay(octets(&frame)).await else { break };
                         let (streams, tx, relay) = (self.clone(), tx.clone(), relay.clone());
                         tasks.spawn(async move {
                             let outcome = match frame {
@@ -352,6 +350,15 @@ impl SubmitStreams {
             Ok(Err(ProposeError::Unknown(why))) => outcome(raw, unknown(), why),
             Err(_) => outcome(raw, unknown(), "no commit within the deadline".into()),
         }
+    }
+}
+
+/// Of mail in a frame.
+fn octets(frame: &Frame) -> usize {
+    match frame {
+        Frame::Chunk(c) => c.data.len(),
+        Frame::Enqueue(e) => e.last_chunks.iter().chain([&e.body]).map(Bytes::len).sum(),
+        Frame::Hello(_) | Frame::Abort(_) => 0,
     }
 }
 

@@ -186,8 +186,8 @@ impl SubmitClient {
         self.0.withdrawals.wait().await;
     }
 
-    /// Starts a body that is too long to travel with its envelope; once for an `id`. Its pieces become part of a
-    /// message only by [`Self::submit`] with [`Content::Pieces`], after [`Upload::finish`];
+    /// Starts a body that is too long to travel with its envelope; once for an `id`. Its pieces
+    /// become part of a message only by [`Self::submit`] with what [`Upload::finish`] gives;
     /// otherwise the control plane forgets them.
     pub fn begin_upload(&self, id: MessageId, trace: TraceContext) -> Upload {
         Upload::new(self.0.clone(), id, trace)

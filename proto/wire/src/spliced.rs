@@ -22,8 +22,8 @@ const LONG: usize = 64 << 10;
 /// A flag, then the length in four octets: `Length-Prefixed-Message` in gRPC's `PROTOCOL-HTTP2.md`.
 const PREFIX: usize = 5;
 
-/// `channel`, for one call whose requests are `requests`. Give the generated client an empty stream:
-/// `RaftClient::new(carrying(channel, requests)).append(stream::empty())`.
+/// `channel`, for one call whose requests are `requests`. Give the generated client an empty
+/// stream: `RaftClient::new(carrying(channel, requests)).append(stream::empty())`.
 pub fn carrying<C>(
     channel: C,
     requests: impl Stream<Item: CarriesMail> + Send + 'static,

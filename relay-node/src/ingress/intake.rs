@@ -1,11 +1,11 @@
 //! A message body between the peer and the queue.
 //!
 //! Up to 2 MiB it is kept whole and travels with the envelope. Longer ones leave in pieces of 1 MiB
-//! as they fill, and their memory is free when the queue acknowledged them: a connection holds about
-//! 3 MiB at most. Memory is paid for from the budget before the peer is read. Who cannot get more
-//! within a moment sends off what it has as a shorter piece, so that connections which all hold
-//! half a piece never wait for each other. So does who is slow: 16 KiB is all that a connection can
-//! keep for long.
+//! as they fill, and their memory is free when the queue acknowledged them: a connection holds
+//! about 3 MiB at most. Memory is paid for from the budget before the peer is read. Who cannot get
+//! more within a moment sends off what it has as a shorter piece, so that connections which all
+//! hold half a piece never wait for each other. So does who is slow: 16 KiB is all that a
+//! connection can keep for long.
 use super::{
     content_rules::Gate,
     gatekeeper,

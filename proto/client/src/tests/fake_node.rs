@@ -357,7 +357,9 @@ impl Queue for Service {
                         let Ok(Some(v1::SubmitRequest { frame: Some(frame) })) = frame else { return };
                         let heard = match frame {
                             Frame::Hello(_) => continue,
-                            Frame::Enqueue(e) if e.chunks > 0 => Heard::Pieces(id(&e.id), e.chunks, e.last_chunks.len()),
+                            Frame::Enqueue(e) if e.chunks > 0 => {
+                                Heard::Pieces(id(&e.id), e.chunks, e.last_chunks.len())
+                            }
                             Frame::Enqueue(e) => Heard::Enqueue(id(&e.id)),
                             Frame::Chunk(c) => Heard::Chunk(id(&c.id), c.seq),
                             Frame::Abort(a) => Heard::Abort(id(&a.id)),
