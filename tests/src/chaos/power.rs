@@ -80,6 +80,21 @@ pub async fn run(plan: &Plan) -> Result<Quantities> {
             plan.rounds
         );
     }
+    // A short plan may miss every sync by chance, and would prove nothing.
+    for _ in 0..MANY {
+        if cluster.disk_statistics()?.discarded_wal > 0 {
+            break;
+        }
+        let all = (cluster.disk_names().len(), PowerLoss::Clean, plan.lie);
+        let more = one(
+            &mut cluster,
+            &traffic.ledger,
+            &mut rng,
+            all,
+            &mut quantities,
+        );
+        Box::pin(more).await.context("a round beyond the plan")?;
+    }
     for name in cluster.layout.names() {
         cluster.ready(&name, RECOVERY).await?;
     }

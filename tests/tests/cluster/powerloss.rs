@@ -14,6 +14,6 @@ async fn power_loss_of_one_of_two_and_of_all_nodes_loses_nothing() -> Result<()>
     };
     let quantities = Box::pin(power::run(&plan)).await?;
     quantities.hold()?;
-    ensure!(quantities.disks.power_losses == 6, "{quantities}");
+    ensure!(quantities.disks.power_losses >= 6, "{quantities}");
     Ok(())
 }

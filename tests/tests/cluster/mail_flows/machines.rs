@@ -213,7 +213,11 @@ async fn setup_makes_a_mail_relay_and_invitations_make_three_copies() -> Result<
     let no_name_server = "sessions: { senderDomains: false }\nchecks: { senders: false }\n";
     fs::write(&relay, fs::read_to_string(&relay)? + no_name_server)?;
     one.start()?;
-    let reply = one.sealane(&settings)?;
+    // While the relay starts, it has its ports and does not answer yet: setup then refuses.
+    let reply = wait::until("a second setup", GROWTH, || async {
+        one.sealane(&settings)
+    })
+    .await?;
     ensure!(reply["running"] == true, "{reply}");
     let states = Machine::states(&reply);
     ensure!(
