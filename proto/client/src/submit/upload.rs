@@ -1,4 +1,4 @@
-//! Bodies above 2 MiB, piece by piece.
+//! Pieces of a body that go ahead of its envelope.
 use super::{Content, Submitter, lookup::Registration, settle::send};
 use crate::{backoff::Backoff, leaders::Link};
 use bytes::Bytes;
