@@ -15,6 +15,7 @@
 use crate::error::StoreError;
 use bytes::Bytes;
 use sealane_types::GroupId;
+use smallvec::SmallVec;
 
 /// Version octet of every record.
 pub(crate) const VERSION: u8 = 1;
@@ -27,6 +28,10 @@ pub(crate) const BODY_GC: &str = "body_gc";
 pub(crate) const SM: &str = "sm";
 /// The WAL names a family by its place here.
 pub(crate) const FAMILIES: [&str; 5] = [META, LOG, BODY, BODY_GC, SM];
+
+/// A key in memory. The keys that every message has fit without an allocation, so a map compares
+/// them without following a pointer.
+pub(crate) type Key = SmallVec<[u8; 32]>;
 
 /// Field octet of `raft_meta`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,8 +75,8 @@ pub(crate) fn key_index(group: GroupId, key: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(index.try_into().ok()?))
 }
 
-pub(crate) fn sm_key(group: GroupId, table: u8, key: &[u8]) -> Vec<u8> {
-    let mut k = Vec::with_capacity(5 + key.len());
+pub(crate) fn sm_key(group: GroupId, table: u8, key: &[u8]) -> Key {
+    let mut k = Key::with_capacity(5 + key.len());
     k.extend_from_slice(&group.0.to_be_bytes());
     k.push(table);
     k.extend_from_slice(key);

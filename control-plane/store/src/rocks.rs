@@ -28,14 +28,14 @@ use crate::{
     core::Options,
     engine::{Batch, Engine, Family, OwnedRow, Patience, Range, Reads, Row, Written},
     error::StoreError,
-    layout::{BODY, checksum},
+    layout::{BODY, Key, checksum},
 };
 use bytes::{Bytes, BytesMut};
 use change::Change;
 use database::Database;
 use std::{path::Path, sync::Arc, thread::JoinHandle};
 
-/// Keys and values of a batch share allocations of so many octets.
+/// The values of a batch share allocations of so many octets.
 const ARENA: usize = 4 << 10;
 
 /// The open database, and the thread that makes its checkpoints.
@@ -147,11 +147,11 @@ impl RocksBatch<'_> {
 
 impl Batch for RocksBatch<'_> {
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
-        let (key, value) = (self.keep(key), self.keep(value));
+        let (key, value) = (Key::from_slice(key), self.keep(value));
         self.changes.push(Change::put(family, key, value));
     }
     fn put_transient(&mut self, family: Family, key: &[u8], value: &[u8]) {
-        let (key, value) = (self.keep(key), self.keep(value));
+        let (key, value) = (Key::from_slice(key), self.keep(value));
         self.changes.push(Change::Put {
             family,
             key,
@@ -161,19 +161,18 @@ impl Batch for RocksBatch<'_> {
     }
     fn put_body(&mut self, key: &[u8], payload: &Bytes) {
         self.changes.push(Change::Body {
-            // It outlives the batch, and would keep the arena.
-            key: Bytes::copy_from_slice(key),
+            key: Key::from_slice(key),
             payload: payload.clone(),
             crc: checksum(payload),
         });
     }
     fn delete(&mut self, family: Family, key: &[u8]) {
-        let key = self.keep(key);
+        let key = Key::from_slice(key);
         self.changes.push(Change::Delete { family, key });
     }
     fn delete_range(&mut self, family: Family, from: &[u8], to: &[u8]) {
         if from < to {
-            let (from, to) = (self.keep(from), self.keep(to));
+            let (from, to) = (Key::from_slice(from), Key::from_slice(to));
             self.changes.push(Change::DeleteRange { family, from, to });
         }
     }

@@ -3,7 +3,7 @@ use crate::{
     engine::Range,
     error::StoreError,
     group::GroupStore,
-    layout::{BODY, BODY_GC, Meta, SM, frame, index_key, sm_key, unframe},
+    layout::{BODY, BODY_GC, Key, Meta, SM, frame, index_key, sm_key, unframe},
     log::Applied,
 };
 use bytes::Bytes;
@@ -116,7 +116,7 @@ struct Row {
 #[derive(Debug)]
 pub struct ApplyTxn {
     reader: Reader,
-    overlay: BTreeMap<(Table, Vec<u8>), Row>,
+    overlay: BTreeMap<(Table, Key), Row>,
     released: Vec<u64>,
     applied: Option<Applied>,
 }
@@ -168,7 +168,7 @@ impl ApplyTxn {
             }
             Ok(())
         })?;
-        if let Some(Row { value, .. }) = self.overlay.get(&(Table::Clock, Vec::new())) {
+        if let Some(Row { value, .. }) = self.overlay.get(&(Table::Clock, Key::new())) {
             group
                 .shared
                 .clock
@@ -181,7 +181,7 @@ impl ApplyTxn {
 
     /// `new` counts only for the first change of a key.
     fn row(&mut self, table: Table, key: &[u8], new: bool) -> &mut Row {
-        let row = self.overlay.entry((table, key.to_vec()));
+        let row = self.overlay.entry((table, Key::from_slice(key)));
         row.or_insert(Row { value: None, new })
     }
 
@@ -203,7 +203,7 @@ impl ApplyTxn {
 
 impl ReadTables for ApplyTxn {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, TableError> {
-        match self.overlay.get(&(table, key.to_vec())) {
+        match self.overlay.get(&(table, Key::from_slice(key))) {
             Some(row) => Ok(row.value.clone()),
             None if table == Table::Clock && key.is_empty() => self.clock(),
             None => self.reader.get(table, key),
@@ -217,9 +217,9 @@ impl ReadTables for ApplyTxn {
         end: &[u8],
         limit: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, TableError> {
-        let ours: Vec<(&Vec<u8>, &Option<Bytes>)> = self
+        let ours: Vec<(&Key, &Option<Bytes>)> = self
             .overlay
-            .range((table, start.to_vec())..)
+            .range((table, Key::from_slice(start))..)
             .take_while(|((t, k), _)| *t == table && (end.is_empty() || k.as_slice() < end))
             .map(|((_, k), row)| (k, &row.value))
             .collect();

@@ -95,49 +95,41 @@ pub fn init(
         LogFormat::Text => log.with_ansi(false).fmt_fields(text::Fields).boxed(),
         LogFormat::Json => log.json().boxed(),
     };
-    let provider = match &config.otlp_endpoint {
-        None => None,
-        Some(endpoint) => {
-            let exporter = SpanExporter::builder()
-                .with_tonic()
-                .with_endpoint(endpoint)
-                .with_timeout(EXPORT)
-                .build()?;
-            let resource = Resource::builder()
-                .with_service_name(service.to_owned())
-                .with_attribute(KeyValue::new("service.instance.id", instance.to_owned()))
-                .build();
-            Some(
-                SdkTracerProvider::builder()
-                    .with_batch_exporter(exporter)
-                    .with_resource(resource)
-                    .build(),
-            )
-        }
+    let Some(endpoint) = &config.otlp_endpoint else {
+        // Nobody looks at spans. Only a filter for all layers keeps them from being made: one for
+        // a single layer hides them from that layer ("Per-Layer Filtering" in tracing-subscriber).
+        let no_spans = FilterFn::new(|m| !m.is_span());
+        let registry = tracing_subscriber::registry();
+        registry.with(log).with(filter).with(no_spans).try_init()?;
+        return Ok(TelemetryGuard(None));
     };
-    let spans = provider.as_ref().map(|p| {
-        // Our own spans only: the exporter's gRPC must not trace itself.
-        let ours = FilterFn::new(|m| {
-            m.is_span()
-                && *m.level() <= tracing::Level::INFO
-                && ["sealane", "control_plane", "relay_node"]
-                    .iter()
-                    .any(|t| m.target().starts_with(t))
-        });
-        tracing_opentelemetry::layer()
-            .with_tracer(p.tracer("sealane"))
-            .with_filter(ours)
+    let exporter = SpanExporter::builder()
+        .with_tonic()
+        .with_endpoint(endpoint)
+        .with_timeout(EXPORT)
+        .build()?;
+    let resource = Resource::builder()
+        .with_service_name(service.to_owned())
+        .with_attribute(KeyValue::new("service.instance.id", instance.to_owned()))
+        .build();
+    let provider = SdkTracerProvider::builder()
+        .with_batch_exporter(exporter)
+        .with_resource(resource)
+        .build();
+    // Our own spans only: the exporter's gRPC must not trace itself.
+    let ours = FilterFn::new(|m| {
+        m.is_span()
+            && *m.level() <= tracing::Level::INFO
+            && ["sealane", "control_plane", "relay_node"]
+                .iter()
+                .any(|t| m.target().starts_with(t))
     });
-    // Without a collector nobody looks at spans, and a span that nobody looks at costs nothing.
-    let traced = provider.is_some();
-    let log = log
-        .with_filter(FilterFn::new(move |m| traced || m.is_event()))
-        .with_filter(filter);
+    let spans = tracing_opentelemetry::layer().with_tracer(provider.tracer("sealane"));
     tracing_subscriber::registry()
-        .with(spans)
-        .with(log)
+        .with(log.with_filter(filter))
+        .with(spans.with_filter(ours))
         .try_init()?;
-    Ok(TelemetryGuard(provider))
+    Ok(TelemetryGuard(Some(provider)))
 }
 
 struct Carrier(TraceContext);

@@ -105,7 +105,7 @@ impl MessageId {
 
 impl fmt::Display for MessageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&BASE32.encode(&self.0))
+        f.write_str(BASE32.encode_mut_str(&self.0, &mut [0; 26]))
     }
 }
 

@@ -13,7 +13,9 @@ use crate::{
     tls::{CertificateRequirement, TlsConnector, failed_with_host},
 };
 use sealane_smtp::client::{Action, Awaited, ClientConfig, ClientSession, Failure};
-use sealane_tls_policy::{HopRequirement, Judgement, Row, SessionFacts, TlsSession, decide, judge};
+use sealane_tls_policy::{
+    Checks, HopRequirement, Judgement, Row, SessionFacts, TlsSession, decide, judge,
+};
 use sealane_types::TlsFacts;
 use sealane_wire::v1::TlsRequirement;
 use sha2::{Digest, Sha256};
@@ -65,7 +67,22 @@ impl Requirements {
             let published = facts::published(decision.checks, lease, resolved, hop);
             let certificate = published.unwrap_or_else(|| by_policy.clone());
             let mut key = Sha256::new_with_prefix(certificate.key());
-            key.update(format!("{:?} {}", decision.checks, decision.require_tls));
+            let Checks {
+                dane,
+                webpki,
+                secure,
+                fingerprint,
+                peer,
+            } = decision.checks;
+            let asked = [
+                dane,
+                webpki,
+                secure,
+                fingerprint,
+                peer,
+                decision.require_tls,
+            ];
+            key.update(asked.map(u8::from));
             let requirement = Requirement {
                 decision,
                 certificate,

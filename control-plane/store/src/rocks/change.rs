@@ -1,16 +1,19 @@
 //! What a batch is made of.
-use crate::{engine::Family, layout::FAMILIES};
+use crate::{
+    engine::Family,
+    layout::{FAMILIES, Key},
+};
 use bytes::Bytes;
 
 /// What a change takes in memory besides its octets, about.
-pub(super) const OVERHEAD: usize = 256;
+const OVERHEAD: usize = 256;
 
 /// No change depends on what was there before.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Change {
     Put {
         family: Family,
-        key: Bytes,
+        key: Key,
         value: Bytes,
         /// The key is new, and will probably go soon: see [`super::held`].
         /// The WAL does not keep this.
@@ -18,26 +21,26 @@ pub(super) enum Change {
     },
     /// A record of the family `body`, without its frame. It stays in the WAL until a checkpoint.
     Body {
-        key: Bytes,
+        key: Key,
         payload: Bytes,
         /// The checksum of its frame.
         crc: u32,
     },
     Delete {
         family: Family,
-        key: Bytes,
+        key: Key,
     },
     /// `from` is before `to`.
     DeleteRange {
         family: Family,
-        from: Bytes,
-        to: Bytes,
+        from: Key,
+        to: Key,
     },
 }
 
 impl Change {
     /// A row that RocksDB gets at once.
-    pub(super) fn put(family: Family, key: Bytes, value: Bytes) -> Self {
+    pub(super) fn put(family: Family, key: Key, value: Bytes) -> Self {
         Self::Put {
             family,
             key,
@@ -48,13 +51,19 @@ impl Change {
 
     /// Octets of memory.
     pub(super) fn cost(&self) -> usize {
-        OVERHEAD
-            + match self {
-                Self::Put { value, .. } => value.len(),
-                Self::Body { payload, .. } => payload.len(),
-                Self::Delete { .. } | Self::DeleteRange { .. } => 0,
-            }
+        match self {
+            Self::Put { value: octets, .. }
+            | Self::Body {
+                payload: octets, ..
+            } => cost(octets),
+            Self::Delete { .. } | Self::DeleteRange { .. } => OVERHEAD,
+        }
     }
+}
+
+/// Octets of memory that a row with this value takes.
+pub(super) fn cost(value: &Bytes) -> usize {
+    OVERHEAD + value.len()
 }
 
 /// Where a family stands in [`FAMILIES`]. The WAL names it so.

@@ -6,7 +6,10 @@ use super::{
     overlay::Location,
     wal::{Extent, Wal},
 };
-use crate::{error::StoreError, layout::BODY};
+use crate::{
+    error::StoreError,
+    layout::{BODY, Key},
+};
 use bytes::Bytes;
 use std::sync::MutexGuard;
 
@@ -103,12 +106,12 @@ fn move_bodies(database: &Database, seam: u64) -> Result<usize, StoreError> {
 }
 
 /// A body that was deleted meanwhile is left out: RocksDB may have its deletion already.
-fn store(database: &Database, mut read: Vec<(Bytes, Location, Bytes)>) -> Result<(), StoreError> {
+fn store(database: &Database, mut read: Vec<(Key, Location, Bytes)>) -> Result<(), StoreError> {
     database.with_wal(|wal| {
         let state = database.state();
         read.retain(|(key, location, _)| state.overlay.layer(BODY).has_at(key, location));
         drop(state);
-        let put = |(key, _, record): &(Bytes, Location, Bytes)| {
+        let put = |(key, _, record): &(Key, Location, Bytes)| {
             Change::put(BODY, key.clone(), record.clone())
         };
         let changes: Vec<Change> = read.iter().map(put).collect();

@@ -3,15 +3,18 @@
 //! Most entries of a log and most records of a message are deleted within a second. RocksDB then
 //! gets neither the row nor its deletion. Only synced changes count here: a deletion that a crash
 //! may still undo must not cost the row.
-use super::change::{Change, OVERHEAD};
-use crate::{engine::Family, layout::BODY};
+use super::change::{Change, cost, number_of};
+use crate::{
+    engine::Family,
+    layout::{BODY, FAMILIES, Key},
+};
 use bytes::Bytes;
-use std::collections::HashMap;
+use foldhash::HashMap;
 
 /// RocksDB has no record under these keys.
 #[derive(Debug, Default)]
 pub(super) struct Held {
-    rows: HashMap<(Family, Bytes), Bytes>,
+    rows: [HashMap<Key, Bytes>; FAMILIES.len()],
     /// What they take in memory, about.
     octets: usize,
     /// A position of the WAL. No row is from before it.
@@ -32,7 +35,7 @@ impl Held {
                 if *transient {
                     self.since.get_or_insert(position);
                     self.octets += cost(value);
-                    self.rows.insert((family, key.clone()), value.clone());
+                    self.rows[number_of(family)].insert(key.clone(), value.clone());
                 }
                 !transient
             }
@@ -42,8 +45,8 @@ impl Held {
             }
             Change::Delete { family, key } => !self.remove(family, key),
             Change::DeleteRange { family, from, to } => {
-                let within = |of: &Family, key: &Bytes| of == family && from <= key && key < to;
-                let gone = self.rows.extract_if(|(of, key), _| within(of, key));
+                let rows = &mut self.rows[number_of(family)];
+                let gone = rows.extract_if(|key, _| from <= key && key < to);
                 self.octets -= gone.map(|(_, value)| cost(&value)).sum::<usize>();
                 true
             }
@@ -51,8 +54,8 @@ impl Held {
     }
 
     /// Whether it was held.
-    fn remove(&mut self, family: Family, key: &Bytes) -> bool {
-        let gone = self.rows.remove(&(family, key.clone()));
+    fn remove(&mut self, family: Family, key: &[u8]) -> bool {
+        let gone = self.rows[number_of(family)].remove(key);
         self.octets -= gone.as_ref().map_or(0, cost);
         gone.is_some()
     }
@@ -67,14 +70,14 @@ impl Held {
 
     /// Gives up all rows, in the order of their keys: RocksDB takes them fastest so.
     pub(super) fn release(&mut self) -> Vec<Change> {
-        let mut rows: Vec<_> = self.rows.drain().collect();
-        rows.sort_unstable();
         (self.octets, self.since) = (0, None);
-        let put = |((family, key), value)| Change::put(family, key, value);
-        rows.into_iter().map(put).collect()
+        let mut changes = Vec::new();
+        for (family, rows) in FAMILIES.into_iter().zip(&mut self.rows) {
+            let mut rows: Vec<_> = rows.drain().collect();
+            rows.sort_unstable();
+            let put = |(key, value)| Change::put(family, key, value);
+            changes.extend(rows.into_iter().map(put));
+        }
+        changes
     }
-}
-
-fn cost(value: &Bytes) -> usize {
-    OVERHEAD + value.len()
 }

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     engine::Family,
     error::StoreError,
-    layout::{BODY, FAMILIES, frame, frame_with},
+    layout::{BODY, FAMILIES, Key, frame, frame_with},
 };
 use bytes::Bytes;
 use std::{
@@ -74,9 +74,9 @@ struct Slot {
 /// The overlay of one family.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Layer {
-    slots: BTreeMap<Bytes, Slot>,
+    slots: BTreeMap<Key, Slot>,
     /// Deleted ranges that RocksDB does not know of yet, oldest first. A slot in one is newer.
-    deleted: VecDeque<(Bytes, Bytes)>,
+    deleted: VecDeque<(Key, Key)>,
 }
 
 impl Layer {
@@ -87,8 +87,8 @@ impl Layer {
     }
 
     /// The end of a deleted range that has this key.
-    pub(super) fn deleted_until(&self, key: &[u8]) -> Option<&Bytes> {
-        let has = |(from, to): &&(Bytes, Bytes)| **from <= *key && *key < **to;
+    pub(super) fn deleted_until(&self, key: &[u8]) -> Option<&Key> {
+        let has = |(from, to): &&(Key, Key)| **from <= *key && *key < **to;
         self.deleted.iter().find(has).map(|(_, to)| to)
     }
 
@@ -97,13 +97,13 @@ impl Layer {
         &self,
         from: &[u8],
         to: &[u8],
-    ) -> impl DoubleEndedIterator<Item = (&Bytes, &Value)> {
+    ) -> impl DoubleEndedIterator<Item = (&Key, &Value)> {
         let bounds = (Included(from), Excluded(to.max(from)));
         let slots = self.slots.range::<[u8], _>(bounds);
         slots.map(|(key, slot)| (key, &slot.value))
     }
 
-    fn locations(&self) -> impl Iterator<Item = (&Bytes, &Location)> {
+    fn locations(&self) -> impl Iterator<Item = (&Key, &Location)> {
         self.slots.iter().filter_map(|(key, s)| match &s.value {
             Value::Logged(location, _) => Some((key, location)),
             _ => None,
@@ -111,7 +111,7 @@ impl Layer {
     }
 
     /// The bodies that stand before a position of the WAL, in its order.
-    pub(super) fn logged_before(&self, position: u64) -> Vec<(Bytes, Location)> {
+    pub(super) fn logged_before(&self, position: u64) -> Vec<(Key, Location)> {
         let old = self
             .locations()
             .filter(|(_, location)| location.position < position);
@@ -134,7 +134,7 @@ impl Layer {
     }
 
     /// Leaves a key to RocksDB, unless a change after this one set it.
-    fn forget(&mut self, change: u64, key: &Bytes) {
+    fn forget(&mut self, change: u64, key: &Key) {
         if let Entry::Occupied(slot) = self.slots.entry(key.clone())
             && slot.get().change <= change
         {
@@ -159,7 +159,7 @@ pub(super) struct Overlay {
     added: u64,
     settled: u64,
     /// The last bodies, oldest first: change, key and cost. Replication and delivery read them.
-    cached: VecDeque<(u64, Bytes, usize)>,
+    cached: VecDeque<(u64, Key, usize)>,
     cached_octets: usize,
 }
 

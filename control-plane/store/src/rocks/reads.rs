@@ -11,7 +11,7 @@ use super::{
 use crate::{
     engine::{Family, OwnedRow, Range, Reads, Row},
     error::StoreError,
-    layout::{BODY, unframe},
+    layout::{BODY, Key, unframe},
 };
 use bytes::Bytes;
 use std::sync::Arc;
@@ -101,14 +101,14 @@ impl<V: View> Reads for V {
             if stored.is_none() {
                 rows.status()?;
             }
-            let is_next = |(key, _): &(&Bytes, _)| stored.is_none_or(|(at, _)| ***key <= *at);
+            let is_next = |(key, _): &(&Key, _)| stored.is_none_or(|(at, _)| ***key <= *at);
             if let Some((key, value)) = overlaid.next_if(is_next) {
                 if let Some(record) = value.record()?
                     && !row(key, &record)?
                 {
                     return Ok(());
                 }
-                if stored.is_some_and(|(hidden, _)| *key == hidden) {
+                if stored.is_some_and(|(hidden, _)| **key == *hidden) {
                     rows.next();
                 }
                 continue;

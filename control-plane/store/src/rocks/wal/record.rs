@@ -10,7 +10,7 @@
 //!
 //! The list has length and checksum of each body. Numbers are big-endian.
 use crate::{
-    layout::{BODY, FAMILIES, Fields, checksum, put_bytes},
+    layout::{BODY, FAMILIES, Fields, Key, checksum, put_bytes},
     rocks::change::{Change, number_of},
 };
 use bytes::Bytes;
@@ -95,7 +95,7 @@ pub(super) fn decode(octets: &Bytes, position: u64) -> Option<Decoded> {
     while !list.is_empty() {
         let kind = list.u8().ok()?;
         let family = *FAMILIES.get(usize::from(list.u8().ok()?))?;
-        let (key, value) = (list.bytes().ok()?, list.bytes().ok()?);
+        let (key, value) = (Key::from_slice(&list.bytes().ok()?), list.bytes().ok()?);
         changes.push(match kind {
             PUT => Change::put(family, key, value),
             LOGGED_BODY => {
@@ -105,17 +105,16 @@ pub(super) fn decode(octets: &Bytes, position: u64) -> Option<Decoded> {
                 end = end.checked_add(usize::try_from(length).ok()?)?;
                 (checksum(octets.get(begin..end)?) == crc).then_some(())?;
                 Change::Body {
-                    // It is kept, and would keep the whole file in memory.
-                    key: Bytes::copy_from_slice(&key),
+                    key,
                     payload: octets.slice(begin..end),
                     crc,
                 }
             }
             DELETE => Change::Delete { family, key },
-            DELETE_RANGE if key < value => Change::DeleteRange {
+            DELETE_RANGE if *key < *value => Change::DeleteRange {
                 family,
                 from: key,
-                to: value,
+                to: Key::from_slice(&value),
             },
             _ => return None,
         });
@@ -137,7 +136,7 @@ mod tests {
     const POSITION: u64 = 8192;
 
     fn changes() -> Vec<Change> {
-        let (key, value) = (Bytes::from("key"), Bytes::from("value"));
+        let (key, value) = (Key::from_slice(b"key"), Bytes::from("value"));
         vec![
             Change::put(SM, key.clone(), value.clone()),
             Change::Body {
@@ -152,7 +151,7 @@ mod tests {
             Change::DeleteRange {
                 family: BODY,
                 from: key,
-                to: value,
+                to: Key::from_slice(&value),
             },
         ]
     }
