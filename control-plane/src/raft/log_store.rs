@@ -2,8 +2,8 @@
 //!
 //! `append` writes synchronously (entries are readable when it returns) and hands its callback to
 //! the store's one syncer thread; the vote takes the same way and is awaited (pitfalls P1 to P3).
-//! Reads and writes of the log take microseconds and run on the worker's thread: moving them to
-//! another thread cost more CPU than all of them together. A stalled write moves (`node.rs`).
+//! Reads, writes and short purges take microseconds and run on the worker's thread: moving them to
+//! another thread costs more CPU than all of them together. A stalled write moves (`node.rs`).
 use super::{
     codec,
     types::{Entry, LogId, TypeConfig, Vote},
@@ -177,6 +177,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        blocking::in_place(|| self.store.purge(codec::position(&upto))).map_err(io_error)
+        let upto = codec::position(&upto);
+        if self.store.try_purge(upto).map_err(io_error)? {
+            return Ok(());
+        }
+        blocking::in_place(|| self.store.purge(upto)).map_err(io_error)
     }
 }

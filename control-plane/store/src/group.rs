@@ -325,7 +325,27 @@ impl GroupStore {
     /// (P12), in batches that each leave a consistent log (P10).
     pub fn purge(&self, upto: LogPosition) -> Result<(), StoreError> {
         let _guard = self.shared.bodies.lock().expect("no panic while held");
+        self.purge_after(self.purged()?, upto)
+    }
+
+    /// The same, but only if that takes one batch and waits for no other work. Says whether it did.
+    pub fn try_purge(&self, upto: LogPosition) -> Result<bool, StoreError> {
+        let Ok(_guard) = self.shared.bodies.try_lock() else {
+            return Ok(false);
+        };
         let purged = self.purged()?;
+        if upto.index >= purged.map_or(0, |p| p.index + 1) + PURGE_BATCH {
+            return Ok(false);
+        }
+        self.purge_after(purged, upto).map(|()| true)
+    }
+
+    /// The caller holds the lock of the bodies.
+    fn purge_after(
+        &self,
+        purged: Option<LogPosition>,
+        upto: LogPosition,
+    ) -> Result<(), StoreError> {
         if purged.is_some_and(|p| p >= upto) {
             return Ok(());
         }

@@ -4,15 +4,23 @@
 //! each time is a system call.
 use bytes::{Buf, BytesMut};
 use std::{
+    cell::Cell,
     io::{self, IoSlice},
+    mem,
     pin::Pin,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
 /// Octets of one read.
 const AHEAD: usize = 64 << 10;
+
+thread_local! {
+    /// The empty buffer that the last read left. jemalloc trims a thread's cache after every 64 KiB
+    /// that the thread takes (`gc_incr_bytes` in its `src/tcache.c`), so a new one is not cheap.
+    static SPARE: Cell<BytesMut> = Cell::default();
+}
 
 /// Unlike `BufReader` it has a buffer only while something is in it: idle connections cost nothing.
 #[derive(Debug)]
@@ -36,18 +44,19 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let Self { stream, unread } = self.get_mut();
+        let mut read = Poll::Ready(Ok(()));
         if unread.is_empty() {
-            let mut fresh = BytesMut::with_capacity(AHEAD);
-            ready!(poll_read_buf(Pin::new(stream), cx, &mut fresh))?;
-            *unread = fresh;
+            *unread = SPARE.take();
+            unread.reserve(AHEAD);
+            read = poll_read_buf(Pin::new(stream), cx, unread).map_ok(drop);
         }
         let octets = unread.len().min(out.remaining());
         out.put_slice(&unread[..octets]);
         unread.advance(octets);
         if unread.is_empty() {
-            *unread = BytesMut::new();
+            SPARE.set(mem::take(unread));
         }
-        Poll::Ready(Ok(()))
+        read
     }
 }
 

@@ -184,6 +184,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn without_a_collector_no_span_is_made_and_events_are_logged() {
+        init("test", "1", &TelemetryConfig::default()).unwrap();
+        assert!(tracing::info_span!("message").is_disabled());
+        assert!(tracing::event_enabled!(tracing::Level::INFO));
+        assert!(!tracing::event_enabled!(tracing::Level::DEBUG));
+    }
+
+    #[test]
     fn what_no_process_would_start_with_names_its_field() {
         let said = |log_filter: &str, otlp_endpoint: &str| {
             let config = TelemetryConfig {

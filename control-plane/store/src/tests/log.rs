@@ -74,6 +74,24 @@ fn p10_truncate_and_purge_leave_a_log_without_holes() {
 }
 
 #[test]
+fn a_purge_that_would_take_long_is_left_to_a_caller_that_may_wait() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(dir.path());
+    let g = s.group(GroupId(1));
+    append(&g, (1..=1200).map(|i| entry(i, b"")).collect());
+    let purged = || g.log_state().unwrap().purged;
+    assert!(!g.try_purge(at(1100)).unwrap(), "more than one batch");
+    let other_work = g.shared.bodies.lock().unwrap();
+    assert!(!g.try_purge(at(100)).unwrap());
+    drop(other_work);
+    assert_eq!(purged(), None);
+    for index in [100, 1100] {
+        assert!(g.try_purge(at(index)).unwrap());
+        assert_eq!(purged(), Some(at(index)));
+    }
+}
+
+#[test]
 fn p18_reads_are_bounded_by_octets_but_never_empty() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(dir.path());
