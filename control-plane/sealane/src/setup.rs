@@ -328,8 +328,14 @@ pub(crate) async fn run(
 /// What has to be there before the files.
 async fn prepare(site: &Site) -> anyhow::Result<()> {
     if site.acts() {
-        if !services::any_answers().await {
-            services::ports_are_free()?;
+        if !services::any_answers().await
+            && let Err(taken) = services::ports_are_free()
+        {
+            // A relay of an earlier setup that is starting has its ports before it answers.
+            let earlier = Path::new(CA).exists();
+            if !earlier || !services::any_answers_within(STARTING).await {
+                return Err(taken);
+            }
         }
         services::add_accounts()?;
         files::volume(Path::new(plan::DATA))?;

@@ -213,11 +213,7 @@ async fn setup_makes_a_mail_relay_and_invitations_make_three_copies() -> Result<
     let no_name_server = "sessions: { senderDomains: false }\nchecks: { senders: false }\n";
     fs::write(&relay, fs::read_to_string(&relay)? + no_name_server)?;
     one.start()?;
-    // While the relay starts, it has its ports and does not answer yet: setup then refuses.
-    let reply = wait::until("a second setup", GROWTH, || async {
-        one.sealane(&settings)
-    })
-    .await?;
+    let reply = one.sealane(&settings)?;
     ensure!(reply["running"] == true, "{reply}");
     let states = Machine::states(&reply);
     ensure!(
