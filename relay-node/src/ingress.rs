@@ -14,6 +14,7 @@
 //!                               ├ certified       requests for certified delivery
 //!                               ├ relay_trace     says what we know of the message, signed
 //!                               ├ intake          body: budget, chunks, hash, hops
+//!                               │  └ shard_choice    another shard, if the first takes no mail
 //!                               └ SubmitClient    durable, or not, or unknown
 //! ```
 //!
@@ -47,6 +48,7 @@ mod received;
 mod recipients;
 mod refusals;
 mod relay_trace;
+mod shard_choice;
 mod stream;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]

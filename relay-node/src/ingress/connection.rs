@@ -18,6 +18,7 @@ use super::{
     received::Received,
     refusals::Refusals,
     relay_trace::TraceField,
+    shard_choice::choose_id,
     stream::Stream,
     timing::{self, Timing},
     transaction::{Peer, Transaction},
@@ -532,7 +533,7 @@ impl Connection {
             return Err(Failed { reply, why });
         };
         let context = &self.context;
-        let id = intake::choose_id(&context.submit);
+        let id = choose_id(&context.submit);
         let one = t
             .only_recipient()
             .filter(|mailbox| mailbox.is_plain() && !mailbox.is_international())

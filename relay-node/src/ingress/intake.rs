@@ -16,6 +16,7 @@ use super::{
     long_lines::LongLines,
     received::Header,
     relay_trace::TraceField,
+    shard_choice::{SETTLE, ShardSearch},
 };
 use crate::{
     budget::{BodyBudget, Paid},
@@ -27,13 +28,11 @@ use bytes::{Buf, Bytes, BytesMut};
 use sealane_client::{Content, Submission, SubmitClient, SubmitError, Upload, UploadError};
 use sealane_mail_checks::Finding;
 use sealane_smtp::{Durable, server::BodyOutcome};
-use sealane_types::{
-    CHUNK_SIZE, MessageId, NodeId, Reply, ShardId, TraceContext, message_id_field, sanitize,
-};
+use sealane_types::{CHUNK_SIZE, MessageId, Reply, TraceContext, message_id_field, sanitize};
 use sealane_wire::v1;
 use sha2::{Digest, Sha256};
-use std::{collections::BTreeSet, mem, ops::Range, time::Duration};
-use tokio::time::{Instant, sleep};
+use std::{mem, ops::Range, time::Duration};
+use tokio::time::Instant;
 
 /// Octets of the first buffer of a body, and of every further piece's.
 const FIRST: usize = 16 << 10;
@@ -45,8 +44,6 @@ pub(super) const READ: usize = 64 << 10;
 const IMPATIENCE: Duration = Duration::from_millis(100);
 /// A piece that did not need more memory for this long is sent off as it is.
 const SLOW: Duration = Duration::from_secs(5);
-/// A first proposal after this would leave no time to settle it.
-const SETTLE: Duration = Duration::from_secs(6);
 /// Received fields that a message may bring (RFC 5321 section 6.3: at least 100).
 const HOPS: u32 = 100;
 
@@ -102,8 +99,6 @@ pub(super) struct Intake {
     sent: Collected,
     digest: Sha256,
     failed: Option<Failed>,
-    /// Nodes that had no space for this message.
-    full: BTreeSet<NodeId>,
     /// Nothing of the peer's message is behind our header yet.
     fresh: bool,
     /// Judges the content before it goes on.
@@ -122,15 +117,6 @@ fn kept_check(finding: &Finding) -> v1::MailCheck {
         about: plain(finding.about()),
         reason: plain(&finding.reason),
     }
-}
-
-/// An id on a shard with a leader; on any shard if there is none: it is replaced when one comes up.
-pub(super) fn choose_id(submit: &SubmitClient) -> MessageId {
-    let shard = submit
-        .choose_shard()
-        .or_else(|| ShardId::new(1))
-        .expect("1 is a shard number");
-    submit.new_id(shard)
 }
 
 fn no_space() -> Failed {
@@ -199,7 +185,6 @@ impl Intake {
             upload: None,
             digest: Sha256::new(),
             failed: None,
-            full: BTreeSet::new(),
             fresh: true,
             gate: None,
             trace_field: None,
@@ -462,7 +447,7 @@ impl Intake {
                 .map_err(|e| upload_failed(self.id, &e));
         }
         // The first piece decides the shard: until it is durable the id may change.
-        let mut pause = Duration::from_millis(20);
+        let mut search = ShardSearch::new(deadline);
         loop {
             let mut upload = self.submit.begin_upload(self.id, self.trace.clone());
             match upload.push(piece.clone(), (), deadline).await {
@@ -473,52 +458,21 @@ impl Intake {
                     return Ok(());
                 }
                 Err(UploadError::NotProposed(_)) => {
-                    if !self.move_on(deadline, &mut pause).await {
-                        return Err(no_queue_for(&self.submit.shortage()));
-                    }
-                    piece = self.renamed(&piece);
+                    let other = search.after_no_leader(&self.submit, self.id).await;
+                    self.id = other.ok_or_else(|| self.unavailable())?;
                 }
                 Err(UploadError::StorageFull(node)) => {
-                    if !self.step_aside(node, deadline) {
-                        return Err(no_space());
-                    }
-                    piece = self.renamed(&piece);
+                    let other = search.after_no_space(&self.submit, self.id, node);
+                    self.id = other.ok_or_else(no_space)?;
                 }
                 Err(e) => return Err(upload_failed(self.id, &e)),
             }
+            piece = self.renamed(&piece);
         }
     }
 
-    /// Takes another shard and id after a proposal that was none; false when there is no time left.
-    async fn move_on(&mut self, deadline: Instant, pause: &mut Duration) -> bool {
-        sleep(*pause).await;
-        *pause = (*pause * 2).min(Duration::from_millis(500));
-        let until = deadline.checked_sub(SETTLE).unwrap_or(deadline);
-        if Instant::now() >= until {
-            return false;
-        }
-        let Some(shard) = self.submit.led_shard(until).await else {
-            return false;
-        };
-        tracing::debug!(from = %self.id, shard = %shard, "shard without leader: another one is taken");
-        self.id = self.submit.new_id(shard);
-        true
-    }
-
-    /// Takes a shard of another leader and another id after `node` had no space, which is certain:
-    /// nothing was proposed. False if every leader said so, or there is no time left.
-    fn step_aside(&mut self, node: NodeId, deadline: Instant) -> bool {
-        self.full.insert(node);
-        let until = deadline.checked_sub(SETTLE).unwrap_or(deadline);
-        if Instant::now() >= until {
-            return false;
-        }
-        let Some(shard) = self.submit.shard_besides(&self.full) else {
-            return false;
-        };
-        tracing::debug!(from = %self.id, %node, shard = %shard, "node without space: another shard is taken");
-        self.id = self.submit.new_id(shard);
-        true
+    fn unavailable(&self) -> Failed {
+        no_queue_for(&self.submit.shortage())
     }
 
     /// After the final dot: durable, refused, or unknown.
@@ -575,7 +529,7 @@ impl Intake {
         self.settle_header(true);
         self.settle_trace(true);
         let deadline = Instant::now() + self.enqueue_timeout;
-        let mut submission = Submission {
+        let submission = Submission {
             id: self.id,
             envelope,
             entry: v1::EntryRecord {
@@ -593,33 +547,52 @@ impl Intake {
             lease: false,
         };
         let last = tight(mem::take(&mut self.buffer));
-        if let Some(upload) = &mut self.upload {
-            self.digest.update(&last);
-            self.sent.push(&last);
-            let content = upload.finish(last).await;
-            submission.content = content.map_err(|e| upload_failed(self.id, &e))?;
-            submission.sha256 = self.digest.clone().finalize().into();
-            submission.lease = self.sent.is_whole() && self.handover.wanted(&submission);
-            let settled = if deadline.saturating_duration_since(Instant::now()) < SETTLE {
-                Err(SubmitError::Transient("too late to be settled".into()))
-            } else {
-                self.submit.submit(submission.clone(), deadline).await
-            };
-            self.withdraw_pieces(&settled);
-            if let Ok(durable) = &settled {
-                self.handover.accepted(&submission, durable, &mut self.sent);
-            }
-            return self.outcome(settled);
+        match self.upload.take() {
+            Some(upload) => self.submit_rest(submission, upload, last, deadline).await,
+            None => self.submit_whole(submission, last, deadline).await,
         }
+    }
+
+    /// Submits a message whose other pieces went ahead. So its shard is settled.
+    async fn submit_rest(
+        &mut self,
+        mut submission: Submission,
+        mut upload: Upload,
+        last: Bytes,
+        deadline: Instant,
+    ) -> Result<BodyOutcome, Failed> {
+        self.digest.update(&last);
+        self.sent.push(&last);
+        let content = upload.finish(last).await;
+        submission.content = content.map_err(|e| upload_failed(self.id, &e))?;
+        submission.sha256 = self.digest.clone().finalize().into();
+        submission.lease = self.sent.is_whole() && self.handover.wanted(&submission);
+        let settled = if deadline.saturating_duration_since(Instant::now()) < SETTLE {
+            Err(SubmitError::Transient("too late to be settled".into()))
+        } else {
+            self.submit.submit(submission.clone(), deadline).await
+        };
+        self.withdraw_pieces(&settled);
+        if let Ok(durable) = &settled {
+            self.handover.accepted(&submission, durable, &mut self.sent);
+        }
+        self.outcome(settled)
+    }
+
+    /// Submits a message of which nothing has left yet, to any shard that takes it.
+    async fn submit_whole(
+        &mut self,
+        mut submission: Submission,
+        last: Bytes,
+        deadline: Instant,
+    ) -> Result<BodyOutcome, Failed> {
         let (mut first, rest) = match &self.first {
             Some((first, _)) => (first.clone(), last),
             None => (last, Bytes::new()),
         };
         submission.lease = self.handover.wanted(&submission);
-        let mut pause = Duration::from_millis(20);
+        let mut search = ShardSearch::new(deadline);
         loop {
-            submission.id = self.id;
-            submission.entry.relay_trace = self.relay_trace();
             let digest = Sha256::new_with_prefix(&first).chain_update(&rest);
             submission.sha256 = digest.finalize().into();
             submission.content = Content::at_once(first.clone(), rest.clone());
@@ -629,16 +602,12 @@ impl Intake {
             }
             match settled {
                 Err(SubmitError::NotProposed(_)) => {
-                    if !self.move_on(deadline, &mut pause).await {
-                        return Err(no_queue_for(&self.submit.shortage()));
-                    }
-                    first = self.renamed(&first);
+                    let other = search.after_no_leader(&self.submit, self.id).await;
+                    self.id = other.ok_or_else(|| self.unavailable())?;
                 }
                 Err(SubmitError::StorageFull(node)) => {
-                    if !self.step_aside(node, deadline) {
-                        return Err(no_space());
-                    }
-                    first = self.renamed(&first);
+                    let other = search.after_no_space(&self.submit, self.id, node);
+                    self.id = other.ok_or_else(no_space)?;
                 }
                 settled => {
                     if let Ok(durable) = &settled {
@@ -649,6 +618,9 @@ impl Intake {
                     return self.outcome(settled);
                 }
             }
+            first = self.renamed(&first);
+            submission.id = self.id;
+            submission.entry.relay_trace = self.relay_trace();
         }
     }
 
@@ -674,7 +646,7 @@ impl Intake {
             }
             Err(e @ (SubmitError::NotProposed(_) | SubmitError::Transient(_))) => {
                 tracing::debug!(message.id = %self.id, error = %e, "not enqueued");
-                Err(no_queue_for(&self.submit.shortage()))
+                Err(self.unavailable())
             }
         }
     }
@@ -720,6 +692,7 @@ fn upload_failed(id: MessageId, e: &UploadError) -> Failed {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sealane_types::ShardId;
 
     #[test]
     fn a_new_id_is_written_over_the_old_one() {

@@ -53,6 +53,21 @@ async fn mail_goes_to_a_leader_that_has_space_before_452_is_said() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_travels_with_its_envelope_asks_for_its_lease_there() {
+    let relay = Relay::start(Kind::Durable).await;
+    let mut client = relay.mx().await;
+    // This relay keeps only 1 MiB of a body whose pieces go ahead.
+    for (octets, lease) in [(100, true), (3 << 19, true), (3 << 20, false)] {
+        let (code, text) = client
+            .mail("x@client.example", "bob@served.example", &body(octets))
+            .await;
+        assert_eq!(code, 250, "{text}");
+        let (enqueue, _) = relay.kept.lock().unwrap().pop().unwrap();
+        assert_eq!(enqueue.lease, lease, "{octets} octets");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn where_every_leader_is_out_of_space_it_is_452_at_once() {
     let relay = Relay::with(vec![(Kind::StorageFull, 1..=4), (Kind::StorageFull, 5..=8)]).await;
     let mut client = relay.mx().await;
