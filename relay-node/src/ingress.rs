@@ -14,6 +14,7 @@
 //!                               ├ certified       requests for certified delivery
 //!                               ├ relay_trace     says what we know of the message, signed
 //!                               ├ intake          body: budget, chunks, hash, hops
+//!                               │  ├ submitting      to the queue, in pieces or whole
 //!                               │  └ shard_choice    another shard, if the first takes no mail
 //!                               └ SubmitClient    durable, or not, or unknown
 //! ```

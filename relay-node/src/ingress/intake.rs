@@ -6,6 +6,8 @@
 //! more within a moment sends off what it has as a shorter piece, so that connections which all
 //! hold half a piece never wait for each other. So does who is slow: 16 KiB is all that a
 //! connection can keep for long.
+mod submitting;
+
 use super::{
     content_rules::Gate,
     gatekeeper,
@@ -16,7 +18,6 @@ use super::{
     long_lines::LongLines,
     received::Header,
     relay_trace::TraceField,
-    shard_choice::{SETTLE, ShardSearch},
 };
 use crate::{
     budget::{BodyBudget, Paid},
@@ -25,9 +26,9 @@ use crate::{
     metrics::Refusal,
 };
 use bytes::{Buf, Bytes, BytesMut};
-use sealane_client::{Content, Submission, SubmitClient, SubmitError, Upload, UploadError};
+use sealane_client::{Content, Submission, SubmitClient, Upload};
 use sealane_mail_checks::Finding;
-use sealane_smtp::{Durable, server::BodyOutcome};
+use sealane_smtp::server::BodyOutcome;
 use sealane_types::{CHUNK_SIZE, MessageId, Reply, TraceContext, message_id_field, sanitize};
 use sealane_wire::v1;
 use sha2::{Digest, Sha256};
@@ -122,22 +123,6 @@ fn kept_check(finding: &Finding) -> v1::MailCheck {
 fn no_space() -> Failed {
     let gatekeeper::Refused { reply, why } = gatekeeper::no_space();
     Failed { reply, why }
-}
-
-fn no_queue() -> Failed {
-    no_queue_for("")
-}
-
-/// `shortage`: what the cluster lacks, if that is why.
-fn no_queue_for(shortage: &str) -> Failed {
-    let mut text = "Mail queue not available, try again later".to_owned();
-    if !shortage.is_empty() {
-        text = format!("{text}: {shortage}");
-    }
-    Failed {
-        reply: Reply::new(451, (4, 3, 0), &text),
-        why: Refusal::Queue,
-    }
 }
 
 impl Intake {
@@ -411,15 +396,6 @@ impl Intake {
         self.trace_field.as_ref().and_then(TraceField::kept)
     }
 
-    /// The first piece, with the id that the message has now.
-    fn renamed(&mut self, piece: &Bytes) -> Bytes {
-        let renamed = rename(piece, self.id_at, self.id);
-        match &mut self.trace_field {
-            Some(field) => field.rename(renamed, self.id),
-            None => renamed,
-        }
-    }
-
     /// What its Message-ID field says, whoever wrote it.
     fn message_id(&self) -> String {
         if self.added.is_empty() {
@@ -427,52 +403,6 @@ impl Intake {
         } else {
             self.added.clone()
         }
-    }
-
-    async fn send_piece(
-        &mut self,
-        mut piece: Bytes,
-        paid: Option<Paid>,
-        deadline: Instant,
-    ) -> Result<(), Failed> {
-        if piece.is_empty() {
-            return Ok(());
-        }
-        if let Some(upload) = &mut self.upload {
-            self.digest.update(&piece);
-            self.sent.push(&piece);
-            return upload
-                .push(piece, paid, deadline)
-                .await
-                .map_err(|e| upload_failed(self.id, &e));
-        }
-        // The first piece decides the shard: until it is durable the id may change.
-        let mut search = ShardSearch::new(deadline);
-        loop {
-            let mut upload = self.submit.begin_upload(self.id, self.trace.clone());
-            match upload.push(piece.clone(), (), deadline).await {
-                Ok(()) => {
-                    self.digest.update(&piece);
-                    self.sent.push(&piece);
-                    self.upload = Some(upload);
-                    return Ok(());
-                }
-                Err(UploadError::NotProposed(_)) => {
-                    let other = search.after_no_leader(&self.submit, self.id).await;
-                    self.id = other.ok_or_else(|| self.unavailable())?;
-                }
-                Err(UploadError::StorageFull(node)) => {
-                    let other = search.after_no_space(&self.submit, self.id, node);
-                    self.id = other.ok_or_else(no_space)?;
-                }
-                Err(e) => return Err(upload_failed(self.id, &e)),
-            }
-            piece = self.renamed(&piece);
-        }
-    }
-
-    fn unavailable(&self) -> Failed {
-        no_queue_for(&self.submit.shortage())
     }
 
     /// After the final dot: durable, refused, or unknown.
@@ -552,104 +482,6 @@ impl Intake {
             None => self.submit_whole(submission, last, deadline).await,
         }
     }
-
-    /// Submits a message whose other pieces went ahead. So its shard is settled.
-    async fn submit_rest(
-        &mut self,
-        mut submission: Submission,
-        mut upload: Upload,
-        last: Bytes,
-        deadline: Instant,
-    ) -> Result<BodyOutcome, Failed> {
-        self.digest.update(&last);
-        self.sent.push(&last);
-        let content = upload.finish(last).await;
-        submission.content = content.map_err(|e| upload_failed(self.id, &e))?;
-        submission.sha256 = self.digest.clone().finalize().into();
-        submission.lease = self.sent.is_whole() && self.handover.wanted(&submission);
-        let settled = if deadline.saturating_duration_since(Instant::now()) < SETTLE {
-            Err(SubmitError::Transient("too late to be settled".into()))
-        } else {
-            self.submit.submit(submission.clone(), deadline).await
-        };
-        self.withdraw_pieces(&settled);
-        if let Ok(durable) = &settled {
-            self.handover.accepted(&submission, durable, &mut self.sent);
-        }
-        self.outcome(settled)
-    }
-
-    /// Submits a message of which nothing has left yet, to any shard that takes it.
-    async fn submit_whole(
-        &mut self,
-        mut submission: Submission,
-        last: Bytes,
-        deadline: Instant,
-    ) -> Result<BodyOutcome, Failed> {
-        let (mut first, rest) = match &self.first {
-            Some((first, _)) => (first.clone(), last),
-            None => (last, Bytes::new()),
-        };
-        submission.lease = self.handover.wanted(&submission);
-        let mut search = ShardSearch::new(deadline);
-        loop {
-            let digest = Sha256::new_with_prefix(&first).chain_update(&rest);
-            submission.sha256 = digest.finalize().into();
-            submission.content = Content::at_once(first.clone(), rest.clone());
-            let settled = self.submit.submit(submission.clone(), deadline).await;
-            if !rest.is_empty() {
-                self.withdraw_pieces(&settled);
-            }
-            match settled {
-                Err(SubmitError::NotProposed(_)) => {
-                    let other = search.after_no_leader(&self.submit, self.id).await;
-                    self.id = other.ok_or_else(|| self.unavailable())?;
-                }
-                Err(SubmitError::StorageFull(node)) => {
-                    let other = search.after_no_space(&self.submit, self.id, node);
-                    self.id = other.ok_or_else(no_space)?;
-                }
-                settled => {
-                    if let Ok(durable) = &settled {
-                        self.sent.push(&first);
-                        self.sent.push(&rest);
-                        self.handover.accepted(&submission, durable, &mut self.sent);
-                    }
-                    return self.outcome(settled);
-                }
-            }
-            first = self.renamed(&first);
-            submission.id = self.id;
-            submission.entry.relay_trace = self.relay_trace();
-        }
-    }
-
-    /// The pieces of a message that was refused would stay on the volumes for an hour.
-    fn withdraw_pieces(&self, settled: &Result<sealane_client::Durable, SubmitError>) {
-        if !matches!(settled, Ok(_) | Err(SubmitError::Unknown)) {
-            self.submit.withdraw(self.id);
-        }
-    }
-
-    fn outcome(
-        &self,
-        settled: Result<sealane_client::Durable, SubmitError>,
-    ) -> Result<BodyOutcome, Failed> {
-        match settled {
-            Ok(durable) => Ok(BodyOutcome::Durable(Durable::acknowledged(durable.id()))),
-            Err(SubmitError::Unknown) => Ok(BodyOutcome::Unknown),
-            Err(SubmitError::StorageFull(_)) => Err(no_space()),
-            Err(e @ SubmitError::Rejected(_)) => {
-                // Our mistake, not the client's: it keeps the message.
-                tracing::error!(message.id = %self.id, error = %e, "the queue rejects a message");
-                Err(no_queue())
-            }
-            Err(e @ (SubmitError::NotProposed(_) | SubmitError::Transient(_))) => {
-                tracing::debug!(message.id = %self.id, error = %e, "not enqueued");
-                Err(self.unavailable())
-            }
-        }
-    }
 }
 
 /// Takes `place` out of the front of `buffer`: what stands before it moves up.
@@ -668,39 +500,9 @@ fn tight(buffer: BytesMut) -> Bytes {
     }
 }
 
-/// The same octets with another id in our header.
-fn rename(body: &Bytes, at: usize, id: MessageId) -> Bytes {
-    let mut octets = BytesMut::from(&body[..]);
-    let id = id.to_string();
-    if let Some(place) = octets.get_mut(at..at + id.len()) {
-        place.copy_from_slice(id.as_bytes());
-    }
-    octets.freeze()
-}
-
-fn upload_failed(id: MessageId, e: &UploadError) -> Failed {
-    match e {
-        UploadError::StorageFull(_) => no_space(),
-        UploadError::Rejected(_) => {
-            tracing::error!(message.id = %id, error = %e, "the queue rejects a piece of a message");
-            no_queue()
-        }
-        UploadError::NotProposed(_) | UploadError::Transient(_) => no_queue(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sealane_types::ShardId;
-
-    #[test]
-    fn a_new_id_is_written_over_the_old_one() {
-        let id = |n| MessageId::new(ShardId::new(n).expect("in range"), 5, [9; 9]);
-        let text = format!("id {};\r\nbody", id(1));
-        let renamed = rename(&Bytes::from(text), 3, id(2));
-        assert_eq!(renamed, format!("id {};\r\nbody", id(2)));
-    }
 
     #[test]
     fn a_small_message_does_not_keep_the_buffer_that_it_came_in() {
