@@ -123,7 +123,11 @@ impl Segments {
         let length = request.encoded_len();
         let prefix = u32::try_from(length).expect("pieces and entries are far below 4 GiB");
         let long = request.has_long_body();
-        self.open.reserve(PREFIX + if long { 0 } else { length });
+        let needed = PREFIX + if long { 0 } else { length };
+        if self.open.capacity() - self.open.len() < needed {
+            // Room for a whole segment: a buffer that doubles is copied each time.
+            self.open.reserve(LONG + needed);
+        }
         self.open.put_u8(0);
         self.open.put_u32(prefix);
         if long {

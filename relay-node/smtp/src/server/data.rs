@@ -82,6 +82,8 @@ pub(super) struct Scanned {
     pub(super) consumed: usize,
     /// Message octets found, with CRLF line ends; only to be counted once there is a fault.
     pub(super) content: Bytes,
+    /// The first fault of the message so far.
+    pub(super) fault: Option<Fault>,
     /// The end, if it was found.
     pub(super) end: Option<End>,
 }
@@ -206,6 +208,7 @@ impl DataScanner {
         Scanned {
             consumed: i,
             content: out.freeze(),
+            fault: self.fault,
             end,
         }
     }

@@ -199,7 +199,15 @@ impl ServerSession {
 
     /// Octets from the peer. They are kept while an answer is awaited; the driver should not read
     /// on then.
-    pub fn input(&mut self, octets: &[u8]) {
+    pub fn input(&mut self, mut octets: &[u8]) {
+        // Content is scanned where it stands: only what follows it is copied.
+        if let State::Data(scanner) = &mut self.state
+            && self.input.is_empty()
+        {
+            let scanned = scanner.scan(octets);
+            octets = &octets[scanned.consumed..];
+            self.data(scanned);
+        }
         if !matches!(self.state, State::Closed) {
             self.input.extend_from_slice(octets);
             self.advance();
@@ -392,9 +400,8 @@ impl ServerSession {
                         return;
                     }
                     let scanned = scanner.scan(&self.input);
-                    let fault = scanner.fault;
                     self.input.advance(scanned.consumed);
-                    self.data(scanned.content, fault, scanned.end);
+                    self.data(scanned);
                 }
                 State::Chunk(chunk) => {
                     if chunk.left > 0 && self.input.is_empty() {

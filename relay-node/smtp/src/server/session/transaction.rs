@@ -4,7 +4,7 @@ use crate::{
     server::{
         Action, BodyOutcome, Verdict,
         chunk::ChunkScanner,
-        data::{DataScanner, End, Fault},
+        data::{DataScanner, End, Fault, Scanned},
         line_end::LineEnd,
     },
     syntax::{self, Brackets},
@@ -196,9 +196,9 @@ impl ServerSession {
         self.reset();
     }
 
-    pub(super) fn data(&mut self, content: Bytes, fault: Option<Fault>, end: Option<End>) {
-        let refusal = self.content(content, fault);
-        let Some(end) = end else { return };
+    pub(super) fn data(&mut self, scanned: Scanned) {
+        let refusal = self.content(scanned.content, scanned.fault);
+        let Some(end) = scanned.end else { return };
         self.end_content(refusal.as_ref());
         if end == End::Doubtful {
             // The peer may wait for the reply, or still be inside of its message: nothing behind it
