@@ -11,7 +11,7 @@ use super::{
     gatekeeper,
     header_filter::HeaderFilter,
     inspection::Inspection,
-    intake::{self, Ended, Failed, Intake},
+    intake::{Ended, Failed, Intake},
     login::Login,
     pace::Pace,
     protection::Protection,
@@ -38,7 +38,7 @@ use sealane_smtp::server::{
 use sealane_types::{Reply, TlsFacts};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader, copy_buf, sink},
     net::TcpStream,
     time::{Instant, timeout},
 };
@@ -46,7 +46,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-/// Octets of one read of commands.
+/// Octets of one read of commands. A TLS record has no more (RFC 8446 section 5.1).
 const COMMANDS: usize = 16 << 10;
 /// For the TLS close, and for the peer to close too.
 const FAREWELL: Duration = Duration::from_secs(1);
@@ -68,7 +68,6 @@ pub(super) struct Connection {
     stopping: bool,
     /// Replies that were not written yet.
     out: BytesMut,
-    input: Vec<u8>,
     transaction: Option<Transaction>,
     refusals: Refusals,
     login: Login,
@@ -113,7 +112,6 @@ impl Connection {
             stop,
             stopping: false,
             out: BytesMut::new(),
-            input: vec![0; COMMANDS],
             transaction: None,
             refusals: Refusals::default(),
             login: Login::default(),
@@ -148,7 +146,7 @@ impl Connection {
         } else {
             let first = self.first_event(&tcp).await?;
             self.session.handle(first);
-            Stream::Plain(tcp)
+            Stream::Plain(BufReader::with_capacity(COMMANDS, tcp))
         };
         loop {
             while let Some(action) = self.session.poll_action() {
@@ -182,16 +180,10 @@ impl Connection {
             None => (COMMANDS, None),
         };
         let wait = patience.map_or(deadline, |p| p.min(deadline));
-        // A long body is read in long pieces, everything else in short ones.
-        if room > self.input.len() {
-            self.input
-                .resize(room.next_multiple_of(COMMANDS).min(intake::READ), 0);
-        }
-        let room = room.min(self.input.len());
         let started = Instant::now();
         let read = tokio::select! {
             biased;
-            read = timeout(wait, stream.read(&mut self.input[..room])) => read,
+            read = timeout(wait, stream.fill_buf()) => read,
             () = self.stop.cancelled(), if !self.stopping => {
                 self.stopping = true;
                 self.session.handle(Event::Shutdown);
@@ -199,8 +191,8 @@ impl Connection {
             }
         };
         let octets = match read {
-            Ok(Ok(0)) => return Err(Over::Closed),
-            Ok(Ok(n)) => n,
+            Ok(Ok([])) => return Err(Over::Closed),
+            Ok(Ok(came)) => &came[..came.len().min(room)],
             Ok(Err(e)) => return Err(e.into()),
             Err(_) if wait < deadline => {
                 if data {
@@ -222,7 +214,7 @@ impl Connection {
         if data {
             self.progress.0 = Instant::now();
             let rate = self.context.limits.minimum_rate;
-            if !self.pace.came(octets, started.elapsed(), rate) {
+            if !self.pace.came(octets.len(), started.elapsed(), rate) {
                 self.context
                     .metrics
                     .refused(self.listener.as_str(), Refusal::Timeout);
@@ -230,7 +222,9 @@ impl Connection {
                 return Ok(());
             }
         }
-        self.session.input(&self.input[..octets]);
+        self.session.input(octets);
+        let taken = octets.len();
+        stream.consume(taken);
         Ok(())
     }
 
@@ -268,8 +262,7 @@ impl Connection {
         // and the last reply could be lost.
         let _ = timeout(FAREWELL, async {
             stream.shutdown().await?;
-            while stream.read(&mut self.input).await? > 0 {}
-            io::Result::Ok(())
+            copy_buf(stream, &mut sink()).await
         })
         .await;
         Err(Over::Closed)
@@ -279,10 +272,10 @@ impl Connection {
 
     async fn start_tls(&mut self, mut stream: Stream) -> Result<Stream, Over> {
         self.flush(&mut stream).await?;
-        let Stream::Plain(tcp) = stream else {
+        let Stream::Plain(plain) = stream else {
             return Err(Over::Closed);
         };
-        let (stream, facts) = self.handshake(tcp).await?;
+        let (stream, facts) = self.handshake(plain.into_inner()).await?;
         self.progress.0 = Instant::now();
         self.session.handle(Event::TlsEstablished(facts));
         self.recognise(&stream);

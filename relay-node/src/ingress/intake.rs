@@ -39,8 +39,6 @@ use tokio::time::Instant;
 const FIRST: usize = 16 << 10;
 /// Read when less room is left than this.
 const LITTLE: usize = 4 << 10;
-/// Most octets that one read may bring.
-pub(super) const READ: usize = 64 << 10;
 /// A half-full piece is sent off when no more memory is to be had within this.
 const IMPATIENCE: Duration = Duration::from_millis(100);
 /// A piece that did not need more memory for this long is sent off as it is.
@@ -193,7 +191,7 @@ impl Intake {
     /// How many octets may be read from the peer now; waits for memory.
     pub(super) async fn room(&mut self) -> usize {
         if self.failed.is_some() {
-            return READ;
+            return FIRST;
         }
         if self.capacity.saturating_sub(self.buffer.len()) < LITTLE && self.capacity < CHUNK_SIZE {
             self.grow().await;
@@ -201,9 +199,9 @@ impl Intake {
         let left = self.capacity.saturating_sub(self.buffer.len());
         // A full piece leaves when the next octet comes.
         if left == 0 || self.failed.is_some() {
-            READ
+            FIRST
         } else {
-            left.min(READ)
+            left
         }
     }
 

@@ -1,4 +1,7 @@
 //! A connection before and after STARTTLS.
+//!
+//! With TLS the session reads each record where rustls decrypted it. So such a connection has no
+//! read buffer of its own.
 use sealane_runtime::read_ahead::ReadAhead;
 use std::{
     io,
@@ -6,14 +9,14 @@ use std::{
     task::{Context, Poll},
 };
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf},
     net::TcpStream,
 };
 use tokio_rustls::server::TlsStream;
 
 #[derive(Debug)]
 pub(super) enum Stream {
-    Plain(TcpStream),
+    Plain(BufReader<TcpStream>),
     Tls(Box<TlsStream<ReadAhead<TcpStream>>>),
 }
 
@@ -26,6 +29,21 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Stream::Plain(s) => Pin::new(s).poll_read(cx, buf),
             Stream::Tls(s) => Pin::new(s).poll_read(cx, buf),
+        }
+    }
+}
+
+impl AsyncBufRead for Stream {
+    fn poll_fill_buf(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<&[u8]>> {
+        match self.get_mut() {
+            Stream::Plain(s) => Pin::new(s).poll_fill_buf(cx),
+            Stream::Tls(s) => Pin::new(s).poll_fill_buf(cx),
+        }
+    }
+    fn consume(self: Pin<&mut Self>, octets: usize) {
+        match self.get_mut() {
+            Stream::Plain(s) => Pin::new(s).consume(octets),
+            Stream::Tls(s) => Pin::new(s).consume(octets),
         }
     }
 }
