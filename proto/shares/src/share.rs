@@ -92,7 +92,7 @@ impl Share {
 
     /// Nothing is under way, nothing is open, and the dealer knows that nothing is held.
     pub fn is_gone(&self) -> bool {
-        self.busy == 0 && self.open == 0 && self.places == 0 && self.told == 0
+        self.is_unused() && self.places == 0 && self.told == 0
     }
 
     /// Less is held than the dealer was told: others may have it.
@@ -104,17 +104,31 @@ impl Share {
         self.allowed(now_ms).max(self.open)
     }
 
+    /// Whether the holder needs more places than it has, with so many attempts that wait.
+    pub fn binds(&self, waiting: u32, now_ms: u64) -> bool {
+        self.short || self.needs(waiting, now_ms) > self.allowed(now_ms)
+    }
+
+    fn needs(&self, waiting: u32, now_ms: u64) -> u32 {
+        let attempts = self.busy.saturating_add(waiting);
+        attempts.max(self.left_of_burst(now_ms))
+    }
+
+    /// No attempt is under way, and no connection is open.
+    pub fn is_unused(&self) -> bool {
+        self.busy == 0 && self.open == 0
+    }
+
     /// What to ask. Who needs nothing and has nothing open gives everything back, and may begin
     /// nothing before the next answer. `wanted` are the tokens that would be spent now.
     pub fn need(&mut self, waiting: u32, wanted: PerKind, now_ms: u64) -> Need {
-        let needs = self.busy.saturating_add(waiting);
-        if needs == 0 && self.open == 0 {
+        if waiting == 0 && self.is_unused() {
             self.places = 0;
             self.burst = (0, now_ms);
         }
         Need {
             holds: self.holds(now_ms),
-            needs: needs.max(self.left_of_burst(now_ms)),
+            needs: self.needs(waiting, now_ms),
             open: self.open,
             tokens: PerKind {
                 connections: lacking(wanted.connections, &mut self.connections, now_ms),

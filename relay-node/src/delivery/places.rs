@@ -51,6 +51,25 @@ impl Entry {
     fn waiting(&self) -> u32 {
         u32::try_from(self.queue.len()).unwrap_or(u32::MAX)
     }
+
+    fn wants_tokens(&self) -> bool {
+        self.wanted != PerKind::default()
+    }
+
+    /// See [`Scope::Urgent`].
+    fn is_urgent(&self, now: u64) -> bool {
+        let lacks = self.wants_tokens() || self.share.binds(self.waiting(), now);
+        lacks || self.share.is_unused() || self.share.holds_less_than_told(now)
+    }
+}
+
+/// The destinations that a question names. The dealer leaves the others as they are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// Every destination, which renews all shares.
+    All,
+    /// Destinations where the relay lacks a place or a token, or has places to give back.
+    Urgent,
 }
 
 /// What was asked of the dealer; its answer goes to [`Places::answered`].
@@ -135,11 +154,13 @@ impl Places {
         self.0.ask.notified().await;
     }
 
-    /// Everything that is held or missing.
-    pub(crate) fn question(&self) -> Question {
+    /// What is held or missing at these destinations.
+    pub(crate) fn question(&self, scope: Scope) -> Question {
         let now = self.0.now_ms();
         let mut table = self.0.lock();
-        let needs = table.iter_mut().map(|(name, entry)| {
+        let entries = table.iter_mut();
+        let named = entries.filter(|(_, entry)| scope == Scope::All || entry.is_urgent(now));
+        let needs = named.map(|(name, entry)| {
             entry.queue.retain(|waiter| !waiter.is_closed());
             let need = entry.share.need(entry.waiting(), entry.wanted, now);
             (Arc::clone(name), need)
@@ -153,7 +174,7 @@ impl Places {
         let asked = millis(dealt.asked.saturating_duration_since(self.0.zero));
         let valid = millis(dealt.valid);
         let mut undone = Vec::new();
-        let (mut wanting, mut again, mut held) = (false, false, 0u32);
+        let (mut wanting, mut again) = (false, false);
         let mut table = self.0.lock();
         for ((name, need), share) in question.0.iter().zip(&dealt.shares) {
             let Some(entry) = table.get_mut(name) else {
@@ -163,8 +184,7 @@ impl Places {
             self.0.serve(name, entry, now, &mut undone);
             entry.changed.notify_waiters();
             let allowed = entry.share.allowed(now);
-            held = held.saturating_add(allowed);
-            let for_tokens = entry.wanted != PerKind::default();
+            let for_tokens = entry.wants_tokens();
             let for_places = !entry.queue.is_empty() || entry.share.is_short();
             wanting |= for_tokens || for_places && allowed < entry.limit;
             again |= entry.share.holds_less_than_told(now);
@@ -172,6 +192,8 @@ impl Places {
                 table.remove(name);
             }
         }
+        let allowed = table.values().map(|entry| entry.share.allowed(now));
+        let held = allowed.fold(0, u32::saturating_add);
         drop(table);
         self.0.metrics.places(held);
         if again {

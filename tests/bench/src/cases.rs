@@ -171,6 +171,13 @@ pub(crate) fn all() -> Vec<Case> {
             ..SUBMITTED
         },
         Case {
+            name: "16k-scattered-slow",
+            messages: 20_000,
+            scattered: true,
+            slow_host: true,
+            ..SUBMITTED
+        },
+        Case {
             name: "16k-signed",
             rules: Rules::Dkim,
             ..SUBMITTED

@@ -34,9 +34,17 @@ impl Table {
         }
     }
 
-    /// One question of a relay, answered; true if something is missing.
+    /// One question of a relay between its renewals, answered; true if something is missing.
     fn round(&mut self, places: &Places, relay: &str) -> bool {
-        let question = places.question();
+        self.answer(places, relay, Scope::Urgent)
+    }
+
+    fn renew(&mut self, places: &Places, relay: &str) {
+        self.answer(places, relay, Scope::All);
+    }
+
+    fn answer(&mut self, places: &Places, relay: &str, scope: Scope) -> bool {
+        let question = places.question(scope);
         let asked = Instant::now();
         self.sequence += 1;
         let asks = question.0.iter().map(|(destination, need)| Ask {
@@ -104,7 +112,7 @@ async fn without_a_dealer_nothing_begins_and_what_runs_may_finish() {
     let turn = first_turn(&places, &mut table, "r", &limits).await;
     let _place = turn.open().unwrap();
     table.valid = Duration::ZERO;
-    table.round(&places, "r");
+    table.renew(&places, "r");
     assert!(places.enter(A, &limits).now_or_never().is_none());
     assert!(turn.open().is_none());
     assert!(places.exceeds(A), "it is to be closed when it is idle");
@@ -123,7 +131,7 @@ async fn a_place_goes_to_another_relay_once_its_connection_is_closed() {
     let mut waits = Box::pin(two.enter(A, &limits));
     assert!(waits.as_mut().now_or_never().is_none());
     assert!(table.round(&two, "two"), "ask again soon");
-    table.round(&one, "one");
+    table.renew(&one, "one");
     assert_eq!(one.excess().len(), 1, "its idle connection is in the way");
     table.round(&two, "two");
     assert!(waits.as_mut().now_or_never().is_none());
@@ -179,6 +187,38 @@ async fn a_new_connection_spends_a_token_that_was_asked_for() {
     drop(wants);
     assert!(!table.round(&places, "r"));
     table.ms += 1_000;
-    table.round(&places, "r");
+    table.renew(&places, "r");
     assert!(!turn.spend(Kind::Connection), "nobody asked for one");
+}
+
+#[tokio::test]
+async fn between_renewals_the_dealer_hears_only_of_shares_that_bind_or_come_back() {
+    const B: &str = "b.example";
+    let (places, mut table, limits) = (relay(), Table::of(1, None), limits(1));
+    let named = |scope| {
+        let needs = places.question(scope).needs().into_iter();
+        needs.map(|need| need.destination).collect::<Vec<_>>()
+    };
+    let turn = first_turn(&places, &mut table, "r", &limits).await;
+    let _idle = turn.open().unwrap();
+    drop(turn);
+    let mut waits = Box::pin(places.enter(B, &limits));
+    assert!(waits.as_mut().now_or_never().is_none());
+    assert_eq!(named(Scope::Urgent), [B]);
+    table.round(&places, "r");
+    let turn = waits.now_or_never().expect("its turn");
+    assert!(named(Scope::Urgent).is_empty());
+    drop(turn);
+    assert_eq!(named(Scope::Urgent), [B], "its place comes back");
+    table.round(&places, "r");
+    assert_eq!(named(Scope::All), [A]);
+
+    let other = relay();
+    let mut waits = Box::pin(other.enter(A, &limits));
+    assert!(waits.as_mut().now_or_never().is_none());
+    table.round(&other, "other");
+    assert!(
+        waits.now_or_never().is_none(),
+        "an unnamed place stays held"
+    );
 }

@@ -2,7 +2,8 @@
 use crate::{
     delivery::{
         Body, BodyError, ControlPlane, Courier, DeliveryMetrics, DeliveryOptions, Lease,
-        LeaseClock, LeaseKey, LeasedRecipient, RecipientOutcome, Renewal, Report, places::Places,
+        LeaseClock, LeaseKey, LeasedRecipient, RecipientOutcome, Renewal, Report,
+        places::{Places, Scope},
         pool::Pool,
     },
     resolve::{Resolver, ResolverOptions},
@@ -236,7 +237,7 @@ async fn deal(places: Places, pool: Arc<Pool>, limit: Limit) {
     let zero = Instant::now();
     for sequence in 1.. {
         let _ = tokio::time::timeout(Duration::from_secs(1), places.asked()).await;
-        let question = places.question();
+        let question = places.question(Scope::All);
         let needs = question.needs();
         let asks = needs.iter().map(|n| Ask {
             destination: &n.destination,
