@@ -17,8 +17,9 @@ use std::{collections::VecDeque, mem, task::Poll};
 use tonic::{Status, body::Body};
 use tower::util::MapRequest;
 
-/// Octets that are worth a frame, and so a system call, of their own.
-const LONG: usize = 64 << 10;
+/// Octets that are worth a frame of their own. h2 writes each such frame by itself (`poll_ready` in
+/// its `codec/framed_write.rs`), and each write wakes the peer. A shorter body is cheaper to copy.
+const LONG: usize = 256 << 10;
 /// A flag, then the length in four octets: `Length-Prefixed-Message` in gRPC's `PROTOCOL-HTTP2.md`.
 const PREFIX: usize = 5;
 
