@@ -66,7 +66,7 @@ pub(crate) fn encode(kind: Kind, payload: &[u8]) -> Option<Vec<u8>> {
     out.push(kind as u8);
     out.extend_from_slice(&length.to_be_bytes());
     out.extend_from_slice(payload);
-    let crc = crc32c::crc32c(&out);
+    let crc = crc_fast::crc32_iscsi(&out);
     out.extend_from_slice(&crc.to_be_bytes());
     Some(out)
 }
@@ -90,7 +90,7 @@ pub(crate) fn read(input: &mut impl Read, at: u64) -> Result<Option<Frame>, Back
         return Err(damaged(at, "it ends within a frame"));
     }
     let (framed, crc) = raw.split_at(HEAD + payload);
-    if crc != crc32c::crc32c(framed).to_be_bytes() {
+    if crc != crc_fast::crc32_iscsi(framed).to_be_bytes() {
         return Err(damaged(at, "checksum does not match"));
     }
     let kind = Kind::of(kind).ok_or_else(|| damaged(at, format!("a frame of kind {kind}")))?;

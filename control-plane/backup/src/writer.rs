@@ -101,7 +101,7 @@ impl<W: Write> Writer<W> {
         *count += number;
         digest.update(&payload);
         self.frame(Kind::Records, &payload)?;
-        Ok(crc32c::crc32c(&payload))
+        Ok(crc_fast::crc32_iscsi(&payload))
     }
 
     /// Ends the open group, if number and digest of its records are those that its leader sent.

@@ -9,6 +9,7 @@
 //!
 //! Beside the marks it has what is known of the database's own list of files ([`Manifest`]).
 use crate::{
+    crc::{crc32c, crc32c_append},
     error::{OnFatal, StoreError},
     files::{Files, How, VolumeFile},
     layout::Fields,
@@ -261,7 +262,7 @@ impl HighWater {
                 .to_be_bytes(),
         );
         slot.extend_from_slice(&payload);
-        slot.extend_from_slice(&crc32c::crc32c(&slot).to_be_bytes());
+        slot.extend_from_slice(&crc32c(&slot).to_be_bytes());
         {
             // Held while it is written: a sync must not begin half-way and vouch for all of it.
             let mut slots = lock(&self.slots);
@@ -330,7 +331,7 @@ fn read_slot(file: &dyn VolumeFile, at: u64) -> Option<Content> {
     let mut body = vec![0; usize::try_from(len).ok()? + 4];
     read_exact(file, &mut body, at + 16)?;
     let crc = body.split_off(body.len() - 4);
-    let computed = crc32c::crc32c_append(crc32c::crc32c(&head), &body);
+    let computed = crc32c_append(crc32c(&head), &body);
     (crc == computed.to_be_bytes()).then_some(())?;
     let mut marks = BTreeMap::new();
     let rows = body.chunks_exact(ROW);

@@ -12,7 +12,10 @@
 //! CRC-32C (little-endian) of both.
 //!
 //! `rocks/wal/record.rs` has the format of the write-ahead log, and `condition.rs` the versions.
-use crate::error::StoreError;
+use crate::{
+    crc::{crc32c, crc32c_append},
+    error::StoreError,
+};
 use bytes::Bytes;
 use sealane_types::GroupId;
 use smallvec::SmallVec;
@@ -88,14 +91,14 @@ pub(crate) fn frame(payload: &[&[u8]]) -> Vec<u8> {
     let mut out = Vec::with_capacity(1 + len + CRC);
     out.push(VERSION);
     payload.iter().for_each(|p| out.extend_from_slice(p));
-    let crc = crc32c::crc32c(&out);
+    let crc = crc32c(&out);
     out.extend_from_slice(&crc.to_le_bytes());
     out
 }
 
 /// The checksum that [`frame`] gives a payload.
 pub(crate) fn checksum(payload: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&[VERSION]), payload)
+    crc32c_append(crc32c(&[VERSION]), payload)
 }
 
 /// A frame with a known checksum, around `length` octets that `fill` brings.
@@ -124,7 +127,7 @@ pub(crate) fn unframe(
         return Err(corrupt(format!("{} octets", value.len())));
     };
     let (framed, crc) = value.split_at(body);
-    let computed = crc32c::crc32c(framed);
+    let computed = crc32c(framed);
     if crc != computed.to_le_bytes() {
         return Err(corrupt("checksum does not match".into()));
     }

@@ -46,6 +46,7 @@
 mod ballast;
 mod condition;
 mod core;
+mod crc;
 mod descriptors;
 pub mod engine;
 mod error;

@@ -5,6 +5,7 @@
 //! from is deleted already. So the high-water mark remembers how long the list was on the disk,
 //! with its checksum: so much of it must be there.
 use crate::{
+    crc::crc32c_append,
     error::StoreError,
     files::{Files, How, VolumeFile},
     layout::Fields,
@@ -98,7 +99,7 @@ impl Manifest {
             if n == 0 {
                 break;
             }
-            self.crc = crc32c::crc32c_append(self.crc, &piece[..n]);
+            self.crc = crc32c_append(self.crc, &piece[..n]);
             self.length += n as u64;
         }
         Ok(self)

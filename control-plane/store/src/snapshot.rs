@@ -9,6 +9,7 @@
 mod kept;
 
 use crate::{
+    crc::crc32c,
     engine::Range,
     error::StoreError,
     files::{Cursor, Files, How, VolumeFile},
@@ -71,7 +72,7 @@ pub enum Export {
 
 /// CRC-32C over the encoded records.
 pub(crate) fn checksum(records: &[SnapshotRecord]) -> u32 {
-    crc32c::crc32c(&encode(records))
+    crc32c(&encode(records))
 }
 
 pub(crate) fn encode(records: &[SnapshotRecord]) -> Vec<u8> {
@@ -131,7 +132,7 @@ impl GroupStore {
                 size = 0;
                 let encoded = encode(&full);
                 digest.update(&encoded);
-                sink(Export::Batch(full, crc32c::crc32c(&encoded)))?;
+                sink(Export::Batch(full, crc32c(&encoded)))?;
             }
             Ok(())
         };
@@ -364,7 +365,7 @@ fn read_batch(file: &mut impl Read) -> Result<Option<Vec<SnapshotRecord>>, Store
         usize::try_from(u32::from_be_bytes([len[0], len[1], len[2], len[3]])).unwrap_or(usize::MAX);
     let mut bytes = Vec::new();
     file.take(len as u64).read_to_end(&mut bytes)?;
-    if bytes.len() != len || crc != crc32c::crc32c(&bytes).to_be_bytes() {
+    if bytes.len() != len || crc != crc32c(&bytes).to_be_bytes() {
         return Err(damaged("batch checksum does not match"));
     }
     let mut f = crate::layout::Fields::new("snapshot", bytes.into());

@@ -10,6 +10,7 @@
 //!
 //! The list has length and checksum of each body. Numbers are big-endian.
 use crate::{
+    crc::{crc32c, crc32c_append},
     layout::{BODY, FAMILIES, Fields, Key, checksum, put_bytes},
     rocks::change::{Change, number_of},
 };
@@ -36,7 +37,7 @@ pub(super) struct Decoded {
 }
 
 fn crc(position: u64, octets: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&position.to_be_bytes()), octets)
+    crc32c_append(crc32c(&position.to_be_bytes()), octets)
 }
 
 fn length(octets: usize) -> [u8; 4] {
@@ -178,7 +179,7 @@ mod tests {
             b"\x03\x01\0\0\0\x03key\0\0\0\0\x04\x02\0\0\0\x03key\0\0\0\x05value",
         ];
         let checked = [b"\0\0\0\x46".as_slice(), &list.concat()].concat();
-        let crc = crc32c::crc32c(&[b"\0\0\0\0\0\0\x20\0".as_slice(), &checked].concat());
+        let crc = crc32c(&[b"\0\0\0\0\0\0\x20\0".as_slice(), &checked].concat());
         let whole = [&crc.to_be_bytes(), checked.as_slice(), b"mail\0"].concat();
         assert_eq!(record()[..whole.len()], whole);
     }
