@@ -7,6 +7,7 @@ use serde::Deserialize;
 /// They decide. What they link reaches no network and no database.
 const PURE: &[&str] = &[
     "sealane-types",
+    "sealane-message",
     "sealane-mutants",
     "sealane-records",
     "sealane-yaml",

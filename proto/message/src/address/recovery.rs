@@ -1,0 +1,97 @@
+//! What can still be learnt from a field that is [`Unreadable`](super::Unreadable).
+use super::Mailbox;
+use super::lexer::{Lexer, Token};
+use super::parser::is_label_char;
+use std::mem;
+
+/// Returns whatever follows an `@` and looks like a domain, also in comments and quoted strings,
+/// without dots around it. No reading of `value` has an address in another domain, unless comments
+/// or white space split that domain; [`recover`] finds those.
+pub fn mentioned_domains(value: &str) -> impl Iterator<Item = &str> {
+    let domains = value.split('@').skip(1).filter_map(|rest| {
+        let mut words = rest.trim_start().split(|c| c != '.' && !is_label_char(c));
+        Some(words.next()?.trim_matches('.'))
+    });
+    domains.filter(|domain| !domain.is_empty())
+}
+
+/// Returns the addresses that the author of `value` most likely meant, where a program has pasted a
+/// display name into it without quoting: `Ada :-( <ada@a.example>`.
+///
+/// This is a guess, and other programs guess differently. It must never be the reason to trust a
+/// message. Time and memory are linear in `value`.
+pub fn recover(value: &str) -> Vec<Mailbox> {
+    let mut recovery = Recovery::default();
+    let mut tokens = Lexer::new(value);
+    while let Some(token) = tokens.next() {
+        match token {
+            // A quote or parenthesis that never closes and hides an address was part of a name.
+            Token::Unclosed(rest) if rest.contains('<') => tokens = Lexer::without_pairs(rest),
+            Token::Unclosed(_) | Token::Special(')') => {}
+            Token::Gap => recovery.text.push(GAP),
+            // What stood before it is a display name, the name of a group, or a route.
+            Token::Special('<' | ':') => recovery.text.clear(),
+            Token::Special('>') => {
+                let text = mem::take(&mut recovery.text);
+                recovery.angle = mailbox(&text).or(recovery.angle.take());
+            }
+            Token::Special(',' | ';') => recovery.end_item(),
+            Token::Special(special) => recovery.text.push(special),
+            Token::Atom(text) | Token::Quoted(text) | Token::Literal(text) => {
+                recovery.text.push_str(text);
+            }
+        }
+    }
+    recovery.end_item();
+    recovery.mailboxes
+}
+
+/// Stands for white space and comments in [`Recovery::text`].
+const GAP: char = '\n';
+
+#[derive(Default)]
+struct Recovery {
+    mailboxes: Vec<Mailbox>,
+    /// The current item since its last delimiter.
+    text: String,
+    /// The address in angle brackets, once they are closed.
+    angle: Option<Mailbox>,
+    /// Trailing entries of `mailboxes` that may yet turn out to be parts of a display name.
+    doubtful: usize,
+}
+
+impl Recovery {
+    /// Items without an address are parts of a display name with an unquoted comma. So is
+    /// `Sales @ Firm` before an address in angle brackets.
+    fn end_item(&mut self) {
+        let text = mem::take(&mut self.text);
+        if let Some(mailbox) = self.angle.take() {
+            let certain = self.mailboxes.len() - mem::take(&mut self.doubtful);
+            self.mailboxes.truncate(certain);
+            self.mailboxes.push(mailbox);
+        } else if let Some(mailbox) = mailbox(&text) {
+            // Outside ASCII there are other dots (UTS 46).
+            let is_one_label = mailbox.domain.is_ascii() && !mailbox.domain.contains('.');
+            self.doubtful = if is_one_label { self.doubtful + 1 } else { 0 };
+            self.mailboxes.push(mailbox);
+        }
+    }
+}
+
+/// The address in `text`. Its domain ends at a gap that no dot bridges (RFC 5322 section 4.4),
+/// because a name may follow it.
+fn mailbox(text: &str) -> Option<Mailbox> {
+    let (local, rest) = text.rsplit_once('@')?;
+    let local = local.replace(GAP, "");
+    let mut domain = String::new();
+    for word in rest.split(GAP).filter(|word| !word.is_empty()) {
+        if !domain.is_empty() && !domain.ends_with('.') && !word.starts_with('.') {
+            break;
+        }
+        domain.push_str(word);
+    }
+    if domain.ends_with('.') {
+        domain.pop();
+    }
+    (!local.is_empty()).then_some(Mailbox { local, domain })
+}
