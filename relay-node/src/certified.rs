@@ -1,7 +1,7 @@
 //! Certified delivery, between the queue and the next hop.
 //!
 //! ```text
-//!  a message that asks for it ─► offer ──mail──► recipient, or its relay: `stand_in`
+//!  a message that asks for it ─► offer ──mail──► recipient, or its relay: `acceptance`
 //!        │ waits in the queue                            │
 //!        ▼                                               │
 //!  delivered once accepted ◄── control plane ◄── answer ◄┘ mail
@@ -9,6 +9,7 @@
 //!
 //! Offers and answers are ordinary mail. So they pass every server, and wait in the queue when
 //! something fails.
+mod acceptance;
 mod answers;
 mod certifier;
 mod keys;
@@ -18,6 +19,7 @@ mod store;
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
+pub(crate) use acceptance::Acceptance;
 pub(crate) use certifier::{Certifier, Context};
 
 /// Octets of the longest message that can be certified: its offer has to pass other servers.

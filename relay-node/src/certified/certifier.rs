@@ -1,7 +1,7 @@
 //! What certified delivery does with a lease, before and after the next hop.
 use super::{
-    MOST_OCTETS, keys,
-    letters::{self, Cover, machine},
+    MOST_OCTETS,
+    letters::{self, Cover},
     store::Cluster,
 };
 use crate::delivery::{
@@ -34,7 +34,7 @@ const AT_ONCE: [Duration; 4] = [
     Duration::from_secs(2),
     Duration::from_secs(3),
 ];
-/// Messages that are sealed at the same time: each is in memory several times.
+/// Messages that are sealed or checked at the same time: each is in memory several times.
 const SEALED: usize = 2;
 
 /// What it needs.
@@ -53,7 +53,7 @@ pub(crate) struct Context {
 pub(crate) struct Certifier {
     pub(super) context: Context,
     pub(super) store: Cluster,
-    turns: Semaphore,
+    pub(super) turns: Semaphore,
 }
 
 impl std::fmt::Debug for Certifier {
@@ -275,79 +275,6 @@ impl Certifier {
             ..
         } = &self.context;
         Box::pin(letters::send(submit, (name, hostname), cover, letter)).await
-    }
-
-    /// A next hop took an offer: its recipient has it. If the domain accepts for its users, it does
-    /// so now.
-    pub(crate) async fn after<C: ControlPlane>(
-        &self,
-        control: &C,
-        lease: &Lease,
-        outcomes: &[RecipientOutcome],
-        policy: Option<&PolicySnapshot>,
-    ) {
-        let is_taken = outcomes.iter().any(|o| o.kind == OutcomeKind::Delivered);
-        let wanted = lease.certified == CertifiedMail::Offer && is_taken;
-        if wanted
-            && let Some(policy) = policy
-            && policy.accepts_certified(&lease.destination)
-            && let Err(e) = self.stand_in(control, lease, policy).await
-        {
-            tracing::warn!(message_id = %lease.key.id, error = %format!("{e:#}"), "no certified message accepted for a domain");
-        }
-    }
-
-    async fn stand_in<C: ControlPlane>(
-        &self,
-        control: &C,
-        lease: &Lease,
-        policy: &PolicySnapshot,
-    ) -> anyhow::Result<()> {
-        let mail = read(control, lease, 2 * MOST_OCTETS).await?;
-        let (note, sealed) = Letter::read(&mail).context("the mail brings no offer")?;
-        let offer = offer_of(&note).context("the offer cannot be read")?;
-        let is_named = |r: &LeasedRecipient| {
-            let alias = r.orcpt.strip_prefix("rfc822;").unwrap_or_default();
-            let names = [r.mailbox.to_string(), alias.to_owned()];
-            names
-                .iter()
-                .any(|name| name.eq_ignore_ascii_case(&offer.to))
-        };
-        ensure!(
-            lease.recipients.iter().any(is_named),
-            "the offer is for somebody else"
-        );
-        ensure!(
-            sha256(&sealed) == offer.sealed,
-            "the sealed message was changed"
-        );
-        let domain = lease.destination.as_str();
-        let answer = keys::accept(policy, domain, offer.id());
-        let answer = answer.with_context(|| format!("{domain} has no DKIM key that is in use"))?;
-        let cover = Cover {
-            tx: &offer.tx,
-            kind: CertifiedMail::Answer,
-            from: machine(&self.context.hostname),
-            reverse_path: "",
-            to: &offer.from,
-            subject: format!("Certified message accepted for {}", offer.to),
-            require_tls: lease.require_tls,
-        };
-        let letter = Letter {
-            text: format!(
-                "{domain} accepts your certified message for {}.\n",
-                offer.to
-            ),
-            files: vec![(super::answers::DOMAIN, answer.into_bytes())],
-            ..Default::default()
-        };
-        self.send(cover, letter).await?;
-        tracing::info!(
-            tx = offer.tx,
-            to = offer.to,
-            "certified message accepted for a domain"
-        );
-        Ok(())
     }
 }
 

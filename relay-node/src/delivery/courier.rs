@@ -1,5 +1,6 @@
 //! One attempt from lease to report: its turn → resolve → decide → place → connect → converse →
 //! report.
+mod acceptance;
 mod counts;
 mod form;
 mod opening;
@@ -175,12 +176,17 @@ impl<C: ControlPlane> Courier<C> {
         let span = account::span(&lease);
         telemetry::set_parent(&span, &lease.trace);
         async {
+            let mut renewals = pin!(self.keep(&lease, &clock));
             let outcomes = tokio::select! {
-                outcomes = self.attempt(&lease, &clock) => outcomes,
-                ended = self.keep(&lease, &clock) => Err(ended),
+                outcomes = self.attempt_with_acceptance(&lease, &clock) => outcomes,
+                ended = &mut renewals => Err(ended),
             };
             match outcomes {
-                Ok(recipients) => self.tell(&lease, recipients).await,
+                Ok((recipients, None)) => self.tell(&lease, recipients).await,
+                Ok((recipients, Some(acceptance))) => {
+                    let held = (&lease, &clock);
+                    Box::pin(self.accept_and_tell(held, renewals, recipients, &acceptance)).await;
+                }
                 Err(Ended::NotStarted) => {
                     Span::current().record("outcome", "given back");
                     self.metrics.gave_back();
@@ -207,18 +213,19 @@ impl<C: ControlPlane> Courier<C> {
     }
 
     /// Counts and reports outcomes.
-    async fn tell(&self, lease: &Lease, mut recipients: Vec<RecipientOutcome>) {
+    async fn tell(&self, lease: &Lease, recipients: Vec<RecipientOutcome>) {
+        self.control.report(self.account(lease, recipients)).await;
+    }
+
+    /// Counts and logs outcomes, and returns their report.
+    fn account(&self, lease: &Lease, mut recipients: Vec<RecipientOutcome>) -> Report {
         if let Some(policy) = &*self.policy.borrow() {
             login::explain(&mut recipients, policy, lease.destination.as_str());
         }
         remade::note(lease, &mut recipients);
         account::settle(lease, &recipients, &self.metrics);
-        if let Some(certifier) = self.certified.as_ref().filter(|_| lease.is_certified()) {
-            let policy = self.policy.borrow().clone();
-            Box::pin(certifier.after(&self.control, lease, &recipients, policy.as_deref())).await;
-        }
         let key = lease.key;
-        self.control.report(Report { key, recipients }).await;
+        Report { key, recipients }
     }
 
     /// Renews the lease for ever, or until it is lost before the final dot.
@@ -240,20 +247,23 @@ impl<C: ControlPlane> Courier<C> {
         }
     }
 
-    pub(super) async fn attempt(
-        &self,
-        lease: &Lease,
-        clock: &LeaseClock,
-    ) -> Result<Vec<RecipientOutcome>, Ended> {
+    /// The policy in force. Waits for the first one.
+    async fn current_policy(&self) -> Result<Arc<PolicySnapshot>, Ended> {
         let mut policies = self.policy.clone();
         let policy = tokio::select! {
             biased;
             () = self.stopping.cancelled() => return Err(Ended::NotStarted),
             first = policies.wait_for(Option::is_some) => first.ok().and_then(|p| p.clone()),
         };
-        let Some(policy) = policy else {
-            return Err(Ended::NotStarted);
-        };
+        policy.ok_or(Ended::NotStarted)
+    }
+
+    pub(super) async fn attempt(
+        &self,
+        lease: &Lease,
+        clock: &LeaseClock,
+    ) -> Result<Vec<RecipientOutcome>, Ended> {
+        let policy = self.current_policy().await?;
         let mut part = None;
         if let Some(certifier) = self.certified.as_ref().filter(|_| lease.is_certified()) {
             let sorted = Box::pin(certifier.before(&self.control, lease, &policy)).await;
