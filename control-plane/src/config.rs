@@ -34,6 +34,10 @@ pub struct ControlPlaneConfig {
     /// How long a relay may hold a message without renewing (fenced afterwards).
     #[serde(default = "default_lease")]
     pub lease: ConfigSpan,
+    /// A message is held once this many relays in a row have died while they had its lease. 0:
+    /// never. Default 2.
+    #[serde(default = "default_hold_after_relay_deaths")]
+    pub hold_after_relay_deaths: u32,
     /// Logs and traces.
     #[serde(default)]
     pub telemetry: TelemetryConfig,
@@ -150,6 +154,9 @@ impl Default for RaftConfig {
 
 fn default_lease() -> ConfigSpan {
     ConfigSpan(Duration::from_secs(60))
+}
+fn default_hold_after_relay_deaths() -> u32 {
+    2
 }
 fn default_shards() -> u32 {
     8

@@ -24,6 +24,7 @@ use crate::{awake, policy, wait};
 
 mod builder;
 mod disks;
+mod held;
 mod logs;
 mod namespaces;
 mod status;

@@ -1,6 +1,7 @@
 //! One destination: who waits for it, and whether it may go on.
 use crate::{backoff::Backoff, lanes::Lanes, names::Name};
 use sealane_shares::Tokens;
+use sealane_types::MessageId;
 
 /// What this node may do at a destination at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +23,10 @@ pub trait Limits {
     fn suits(&self, _relay: &str, _destination: &str, _sender: &str) -> bool {
         true
     }
+
+    /// Notes that `Scheduler::next` assigned a message of this sender to a relay. [`Self::suits`]
+    /// may answer differently for the next message of the same call.
+    fn assigned(&self, _relay: &str, _sender: &str, _id: MessageId) {}
 }
 
 impl<F: Fn(&str) -> Limit> Limits for F {

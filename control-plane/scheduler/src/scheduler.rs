@@ -383,6 +383,7 @@ impl Scheduler {
         let relay = relays.choose(item.prefer, d.last_worker, d.refuses(), |relay| {
             suits(relay, item.sender)
         })?;
+        limits.assigned(relays.names.text(relay), senders.text(item.sender), item.id);
         self.served_by(name, relay);
         self.relays.spend(relay);
         let work = WorkItem {

@@ -1,6 +1,7 @@
 //! `sealane doctor`: what is wrong with a mail system, and the way out.
 mod certificates;
 mod cluster;
+mod held;
 mod names;
 mod processes;
 

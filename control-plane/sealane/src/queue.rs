@@ -6,6 +6,8 @@ pub(crate) mod nodes;
 mod show;
 mod summary;
 
+pub(crate) use list::find;
+
 use crate::{Connection, Output};
 use clap::{Args, Subcommand};
 use sealane_wire::v1::{

@@ -11,7 +11,10 @@ use crate::{
 use sealane_evidence::witness::Witness;
 use sealane_runtime::{clock::Clock, identity::Identity};
 use sealane_store::Store;
-use std::sync::{Arc, atomic::AtomicBool};
+use std::{
+    num::NonZeroU32,
+    sync::{Arc, atomic::AtomicBool},
+};
 use tokio::sync::{mpsc, watch};
 
 /// Whatever a part may need to do its work.
@@ -54,6 +57,7 @@ impl Mail {
             policy.clone(),
             metrics.clone(),
             common.config.lease.0,
+            NonZeroU32::new(common.config.hold_after_relay_deaths),
         );
         Self {
             claims: LeaderClaims::new(),

@@ -8,7 +8,7 @@ mod returns;
 pub(crate) use reports::Outcomes;
 
 use super::{
-    dispatch::{Dispatch, Events},
+    dispatch::{Dispatch, Events, StreamEnd},
     hello,
 };
 use crate::raft::Groups;
@@ -165,6 +165,7 @@ impl DeliverStreams {
                     Op::Release(v1::ReleaseOp {
                         leases,
                         expired: false,
+                        holder_died: false,
                     }),
                     Bytes::new(),
                 )
@@ -188,21 +189,26 @@ impl Session {
         let groups = self.streams.groups.clone();
         let removed = groups.until_removed();
         tokio::pin!(removed);
-        loop {
+        let end = loop {
             let next = tokio::select! {
-                () = &mut removed => break,
+                () = &mut removed => break StreamEnd::Closed,
                 next = frames.message() => next,
             };
-            let Ok(Some(v1::DeliverRequest {
-                frame: Some(frame),
-                sent_ms,
-            })) = next
-            else {
-                break;
-            };
-            self.take(frame, sent_ms).await;
-        }
-        tracing::info!(relay = %self.relay, "delivery stream closed");
+            match next {
+                Ok(Some(v1::DeliverRequest {
+                    frame: Some(frame),
+                    sent_ms,
+                })) => self.take(frame, sent_ms).await,
+                // After a keepalive timeout the server closes the connection with NO_ERROR, so a
+                // network cut ends here and not in the next arm.
+                Ok(_) => break StreamEnd::Closed,
+                Err(_) => break StreamEnd::Broken,
+            }
+        };
+        tracing::info!(relay = %self.relay, ?end, "delivery stream closed");
+        self.streams
+            .dispatch
+            .stream_ended(&self.relay, self.number, end);
         self.streams.dispatch.left(&self.relay, self.number);
     }
 
@@ -211,6 +217,7 @@ impl Session {
         let dispatch = &self.streams.dispatch;
         match frame {
             Frame::Hello(hello) => {
+                dispatch.learn_incarnation(&self.relay, self.number, &hello);
                 if let Some(v1::EgressAddresses { addresses }) = hello.egress {
                     dispatch.learn_addresses(&self.relay, self.number, addresses);
                 }

@@ -14,14 +14,19 @@
 mod addresses;
 mod build;
 mod grant;
+mod incarnations;
 mod index;
 pub(crate) mod reasons;
 mod rules;
 mod stalls;
 mod supply;
+mod suspects;
+mod take_back;
 mod watchdog;
 mod watched;
 mod words;
+
+pub(crate) use incarnations::StreamEnd;
 
 use crate::{
     metrics::Metrics,
@@ -29,8 +34,8 @@ use crate::{
     raft::{EffectBatch, Groups, Missed},
 };
 use addresses::Addresses;
-use bytes::Bytes;
 use grant::Grant;
+use incarnations::Incarnations;
 use index::{Index, Moment, Relay, RelayInfo};
 use rand::Rng;
 use rules::Holds;
@@ -38,8 +43,9 @@ use sealane_runtime::clock::Now;
 use sealane_scheduler::{Limits as _, Outcome, retry_at};
 use sealane_state::{Effect, queries};
 use sealane_types::{GroupId, MessageId};
-use sealane_wire::v1::{self, command::Op, recipient_record::State, reply::Origin};
+use sealane_wire::v1::{self, recipient_record::State, reply::Origin};
 use std::{
+    num::NonZeroU32,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -76,6 +82,9 @@ struct Shared {
     policy: PolicyView,
     metrics: Arc<Metrics>,
     lease: Duration,
+    /// Relay deaths after which a message is held; `None`: they are not counted.
+    max_deaths: Option<NonZeroU32>,
+    incarnations: Mutex<Incarnations>,
     index: Mutex<Index>,
     holds: Mutex<Arc<Holds>>,
     addresses: Mutex<Arc<Addresses>>,
@@ -125,12 +134,15 @@ impl Dispatch {
         policy: PolicyView,
         metrics: Arc<Metrics>,
         lease: Duration,
+        max_deaths: Option<NonZeroU32>,
     ) -> Self {
         Self(Arc::new(Shared {
             groups,
             policy,
             metrics,
             lease,
+            max_deaths,
+            incarnations: Mutex::default(),
             index: Mutex::default(),
             holds: Mutex::default(),
             addresses: Mutex::default(),
@@ -400,20 +412,7 @@ impl Dispatch {
             };
             self.0.metrics.lease_expired(leases.len() as u64);
             tracing::info!(shard = %group.id(), leases = leases.len(), "taking back leases of a silent relay");
-            let ids: Vec<MessageId> = leases.iter().map(|l| l.id).collect();
-            let leases = leases.iter().map(index::Over::reference).collect();
-            let dispatch = self.clone();
-            tokio::spawn(async move {
-                let op = Op::Release(v1::ReleaseOp {
-                    leases,
-                    expired: true,
-                });
-                if let Err(e) = group.propose(op, Bytes::new()).await {
-                    tracing::debug!(error = %e, "expired leases not released, will retry");
-                }
-                // One that was prolonged meanwhile was not taken back: its new end is read.
-                dispatch.reread(group.id(), ids);
-            });
+            tokio::spawn(self.clone().take_back(group, leases));
         }
         for id in messages {
             let (expire, dispatch) = (expire.clone(), self.clone());

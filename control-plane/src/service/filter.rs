@@ -20,6 +20,8 @@ pub(super) struct Filter {
     from: String,
     to: String,
     message_id: String,
+    /// A part of the reason for which the message is held.
+    hold: String,
     /// Made then, or before.
     pub(super) until_ms: Option<u64>,
     reason: Option<Reason>,
@@ -43,7 +45,7 @@ impl Filter {
         id.truncate(id.floor_char_boundary(MESSAGE_ID));
         let [destination, from, to] =
             [&r.destination, &r.from, &r.to].map(|text| text.to_ascii_lowercase());
-        let texts = [&destination, &from, &to, &id].into_iter();
+        let texts = [&destination, &from, &to, &id, &r.hold].into_iter();
         let texts = texts.filter(|text| !matches!(text.as_str(), "" | "<>"));
         Self {
             texts: texts.filter_map(|text| search(text)).collect(),
@@ -51,13 +53,20 @@ impl Filter {
             from,
             to,
             message_id: id,
+            hold: r.hold.clone(),
             until_ms: (r.older_than_ms > 0).then(|| now_ms.saturating_sub(r.older_than_ms)),
             reason: Some(r.reason()).filter(|r| *r != Reason::Unspecified),
         }
     }
 
     pub(super) fn takes_all(&self) -> bool {
-        let texts = [&self.destination, &self.from, &self.to, &self.message_id];
+        let texts = [
+            &self.destination,
+            &self.from,
+            &self.to,
+            &self.message_id,
+            &self.hold,
+        ];
         texts.into_iter().all(String::is_empty) && self.reason.is_none()
     }
 
@@ -85,6 +94,7 @@ impl Filter {
             part => from.to_ascii_lowercase().contains(part),
         };
         from_fits
+            && m.record.hold.contains(&self.hold)
             && (self.message_id.is_empty()
                 || entry.is_some_and(|e| e.message_id == self.message_id))
     }
@@ -138,6 +148,7 @@ mod tests {
                     message_id: "1@client".into(),
                     ..Default::default()
                 }),
+                hold: "under repair".into(),
                 ..Default::default()
             },
             recipients: (0..to.len())
@@ -183,6 +194,8 @@ mod tests {
         }));
         assert!(request(&|r| r.message_id = " <1@client> ".into()));
         assert!(!request(&|r| r.message_id = "1@clien".into()));
+        assert!(request(&|r| r.hold = "repair".into()));
+        assert!(!request(&|r| r.hold = "died".into()));
         assert!(request(&|r| r.reason = Reason::Paused.into()));
         assert!(!request(&|r| r.reason = Reason::Held.into()));
     }

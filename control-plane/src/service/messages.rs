@@ -406,6 +406,7 @@ fn queued(m: &StoredMessage, why: &mut Explainer<'_>) -> v1::QueuedMessage {
             lease_holder: r.holder.clone(),
             epoch: r.epoch,
             silent_relays: r.lost_holders,
+            dead_relays: r.dead_holders,
             reason,
             reason_kind: kind.into(),
             expires_at_ms,

@@ -99,6 +99,7 @@ static RESTORED: Known = known(5, &[(3, &MESSAGE), (4, &RECIPIENT_STATE)]);
 static RESTORE: Known = known(5, &[(2, &TWO), (3, &TWO), (4, &RESTORED), (5, &ONE)]);
 static LEASE: Known = known(3, &[(3, &TWO)]);
 static RENEW: Known = known(3, &[(3, &THREE)]);
+// Without `holder_died`: relay deaths are counted once all members know level 2.
 static RELEASE: Known = known(2, &[(1, &THREE)]);
 
 // Nodes.

@@ -249,6 +249,7 @@ fn only_the_current_epoch_counts() {
                 until_ms: 0,
             }],
             expired: true,
+            holder_died: false,
         }),
         0,
     );
@@ -494,7 +495,7 @@ proptest! {
                 }
                 Do::Release(n, stale) => {
                     let l = v1::LeaseRef { id: raw(*n), epoch: epoch(n) + if *stale { 5_000_000 } else { 0 }, until_ms: 0 };
-                    (Op::Release(v1::ReleaseOp { leases: vec![l], expired: true }), 0)
+                    (Op::Release(v1::ReleaseOp { leases: vec![l], expired: true, holder_died: false }), 0)
                 }
             };
             let at = epoch(match &s { Do::Enqueue(n, _) | Do::Abort(n) | Do::Lease(n, _) | Do::Report(n, ..) | Do::Release(n, _) => n });

@@ -129,7 +129,8 @@ impl DeliverClient {
     }
 
     /// No new leases from now on: credits are not given back any more, and streams that open later
-    /// get none. Leases on their way may still come out of [`Self::lease`].
+    /// get none. Leases on their way may still come out of [`Self::lease`]. The nodes are told
+    /// that this is an orderly stop, so they do not take the end of the process for a death.
     pub fn pause(&self) {
         self.table.pause();
     }

@@ -17,6 +17,10 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/sealane.v1.rs"));
 }
 
+/// The text that the reason of every hold after relay deaths contains. It is stored with the
+/// message, and `sealane doctor` searches for it, so it cannot change.
+pub const RELAY_DEATH_HOLD: &str = "died while delivering it";
+
 impl std::fmt::Debug for v1::RouteLogin {
     /// Without the password: requests and documents are printed in errors and logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

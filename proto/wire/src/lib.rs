@@ -21,4 +21,4 @@ pub mod v1 {
     tonic::include_proto!("sealane.v1");
 }
 
-pub use sealane_records::{DESCRIPTORS, FieldError, domain_of, message_id};
+pub use sealane_records::{DESCRIPTORS, FieldError, RELAY_DEATH_HOLD, domain_of, message_id};

@@ -1,8 +1,21 @@
-//! The operator's part: a policy whose retries are as fast as the simulation.
+//! The operator's part: a policy whose retries are as fast as the simulation, and the release of
+//! mail that was held because relays died.
 use crate::node;
 use sealane_runtime::{grpc, identity::Identity};
-use sealane_wire::v1::{self, policy_client::PolicyClient};
-use std::time::Duration;
+use sealane_wire::{
+    RELAY_DEATH_HOLD,
+    v1::{
+        self, admin_client::AdminClient, change_messages_request::Action,
+        policy_client::PolicyClient,
+    },
+};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+/// Between two searches for held mail, and the timeout of one.
+const SEARCH: Duration = Duration::from_secs(5);
 
 /// Tries until the policy is in force.
 pub(crate) async fn run(identity: Identity, nodes: usize) {
@@ -33,5 +46,43 @@ pub(crate) async fn run(identity: Identity, nodes: usize) {
             crate::note!("the policy is in force");
             return;
         }
+    }
+}
+
+/// Asks the nodes in turn to release what is held after relay deaths, whenever the clients are not
+/// `busy`. Relays are killed at random, so some messages are on two of them by chance. Mail that is
+/// held for any other reason stays, and breaks I8.
+pub(crate) async fn release_held(identity: Identity, nodes: usize, busy: &AtomicBool) {
+    for n in (0..nodes).cycle() {
+        tokio::time::sleep(SEARCH).await;
+        if !busy.load(Ordering::Relaxed) {
+            // After a failure the next node is asked.
+            let _ = tokio::time::timeout(SEARCH, release_at(n, &identity)).await;
+        }
+    }
+}
+
+async fn release_at(n: usize, identity: &Identity) -> anyhow::Result<()> {
+    let mut client = AdminClient::new(grpc::channel(&node::address(n), identity)?);
+    let mut request = v1::ListQueueRequest {
+        hold: RELAY_DEATH_HOLD.to_owned(),
+        ..Default::default()
+    };
+    loop {
+        let page = client.list_queue(request.clone()).await?.into_inner();
+        let ids: Vec<String> = page.messages.into_iter().map(|m| m.id).collect();
+        if !ids.is_empty() {
+            crate::note!("the operator releases {ids:?}");
+            let release = v1::ChangeMessagesRequest {
+                ids,
+                action: Action::Release.into(),
+                ..Default::default()
+            };
+            client.change_messages(release).await?;
+        }
+        if page.next_page_token.is_empty() {
+            return Ok(());
+        }
+        request.page_token = page.next_page_token;
     }
 }

@@ -160,10 +160,12 @@ impl Simulation<'_> {
         }
         let (admin, _) = pki.issue(Role::Admin, "admin")?;
         let nodes = plan.nodes;
+        let busy = outside.busy.clone();
         sim.host("admin", move || {
-            let admin = admin.clone();
+            let (admin, busy) = (admin.clone(), busy.clone());
             async move {
-                crate::admin::run(admin, nodes).await;
+                crate::admin::run(admin.clone(), nodes).await;
+                crate::admin::release_held(admin, nodes, &busy).await;
                 Ok(())
             }
         });

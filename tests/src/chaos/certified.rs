@@ -93,12 +93,12 @@ pub async fn run(plan: &Plan) -> Result<()> {
         cluster.ready(&name, RECOVERY).await?;
     }
     traffic.end_of_offers().await;
-    wait::until("every certified message at its end", DRAIN, || async {
+    let drained = wait::until("every certified message at its end", DRAIN, || async {
         let left = waiting(&cluster).await?;
         ensure!(left == 0, "{left} messages wait");
         Ok(())
-    })
-    .await?;
+    });
+    cluster.releasing_held(drained).await?;
     let offered = traffic.stop().await;
     let deliveries = deliveries(&cluster).await?;
     // Readers see the log up to its last signed head, which is some seconds old.

@@ -77,11 +77,13 @@ impl Traffic {
         // Who is refused is patient: where nothing is accepted any more, this would never end.
         let _in_time = tokio::time::timeout(limit, self.small.stop()).await;
         let _in_time = tokio::time::timeout(limit, self.large.stop()).await;
-        quantities.verdict = self.ledger.settle(cluster.sink.store(), limit).await?;
+        let settled = self.ledger.settle(cluster.sink.store(), limit);
+        quantities.verdict = cluster.releasing_held(settled).await?;
         // What is delivered twice comes after what is delivered once.
         tokio::time::sleep(LATE).await;
         quantities.verdict = self.ledger.judge(cluster.sink.store())?;
-        quantities.close(&cluster, self.terms, limit).await?;
+        let closed = quantities.close(&cluster, self.terms, limit);
+        cluster.releasing_held(closed).await?;
         quantities.seconds = self.began.elapsed().as_secs_f32();
         quantities.stops = awake::stops(self.began);
         // What was in the air on both relay nodes when a fault struck may be given out again, and

@@ -91,9 +91,8 @@ async fn random_faults_lose_nothing() -> Result<()> {
     tokio::time::sleep(Duration::from_secs(1)).await;
     small.stop().await;
     large.stop().await;
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(120))
-        .await?;
+    let settled = ledger.settle(cluster.sink.store(), Duration::from_secs(120));
+    let verdict = cluster.releasing_held(settled).await?;
     println!("faults={FAULTS} {verdict}");
     verdict.holds()?;
     ensure!(

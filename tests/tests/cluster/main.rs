@@ -27,6 +27,7 @@ mod plaintext_capture;
 mod powerloss;
 mod powerloss_calibration;
 mod powerloss_lies;
+mod relay_deaths;
 mod rolling_restart;
 mod telemetry;
 mod tour;

@@ -1,5 +1,5 @@
 //! The cluster as its nodes tell it.
-use super::{Finding, fail, ok, warn};
+use super::{Finding, fail, held, ok, warn};
 use crate::{
     Connection,
     show::{self, now_ms, placed},
@@ -31,6 +31,7 @@ pub(super) async fn examine(connection: &Connection) -> (Vec<Finding>, Option<v1
     if let Ok(reply) = nodes.await {
         all.push(relays(&reply.nodes));
     }
+    all.extend(held::examine(connection).await);
     let policy = connection.first(|c| async move {
         PolicyClient::new(c)
             .max_decoding_message_size(MAX_ANSWER)

@@ -88,7 +88,7 @@ impl From<Wait> for Reason {
 
 /// The oldest messages of the whole queue that `wanted` takes, and how many wait in all. Every
 /// shard is asked for as many: which of them has the oldest is known afterwards.
-pub(super) async fn find(
+pub(crate) async fn find(
     connection: &Connection,
     filter: v1::ListQueueRequest,
     limit: usize,
@@ -154,6 +154,7 @@ pub(super) fn message_json(m: &v1::QueuedMessage) -> Value {
         "recipients": m.recipients.iter().map(|r| json!({
             "mailbox": r.mailbox, "state": r.state, "attempts": r.attempts, "dueAt": date(r.due_at_ms),
             "leaseHolder": r.lease_holder, "epoch": r.epoch, "silentRelays": r.silent_relays,
+            "deadRelays": r.dead_relays,
             "reason": r.reason, "reasonKind": word(r.reason_kind()), "expiresAt": date(r.expires_at_ms),
             "lastReply": r.last_reply.as_ref().map(|l| json!({
                 "code": l.code, "enhanced": l.enhanced, "text": l.text, "remote": l.remote,

@@ -140,6 +140,9 @@ fn page(reply: &v1::ShowMessageReply) -> String {
         if r.silent_relays > 0 {
             last += &format!("\n{} relay nodes went silent since", r.silent_relays);
         }
+        if r.dead_relays > 0 {
+            last += &format!("\n{} relay nodes died with its lease", r.dead_relays);
+        }
         recipients.add_row([
             r.mailbox.clone(),
             r.state.clone(),

@@ -207,6 +207,7 @@ impl Grant {
             let op = Op::Release(v1::ReleaseOp {
                 leases: unsent,
                 expired: false,
+                holder_died: false,
             });
             let _ = self.group.propose(op, Bytes::new()).await;
         }

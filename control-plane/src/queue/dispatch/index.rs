@@ -3,7 +3,11 @@
 //! All its times are those of the steady clock. What is stored is of the wall clocks of leaders,
 //! and is turned into them where a message is read ([`Moment`]): how long it still has to wait, how
 //! long its lease may still be held. A wall clock that is set afterwards moves nothing.
-use super::{Events, expires_at, words::said};
+use super::{
+    Events, expires_at,
+    suspects::{self, Isolation},
+    words::said,
+};
 use crate::raft::EffectBatch;
 use bytes::Bytes;
 use sealane_mutants::mutant;
@@ -153,6 +157,7 @@ pub(super) struct Index {
     /// Begun so far.
     builds: u64,
     relays: HashMap<String, Relay>,
+    isolation: Isolation,
 }
 
 /// In front of a sender that is a domain: no submitter's name has it.
@@ -172,6 +177,7 @@ fn sender(m: &StoredMessage) -> String {
 
 /// The submitter that a sender is; "": it is none.
 pub(super) fn submitter(sender: &str) -> &str {
+    let sender = suspects::unmarked(sender);
     if sender.starts_with(DOMAIN) {
         return "";
     }
@@ -452,7 +458,7 @@ impl Index {
         let priority = envelope.map_or(0, |e| e.priority);
         let first = m.recipients.iter().all(|r| r.attempts == 0);
         let entry = m.record.entry.as_ref();
-        let sender = sender(m);
+        let sender = suspects::marked(sender(m), m);
         let whole = NewItem {
             id: m.id,
             destination: "",
@@ -586,7 +592,13 @@ impl Index {
 
     pub(super) fn assign(&mut self, now_ms: u64, max: usize, limits: &impl Limits) -> Vec<Batch> {
         let mut out = Vec::new();
-        for a in self.scheduler.next(now_ms, max, limits) {
+        let shards = &self.shards;
+        self.isolation.expire(now_ms, |id| {
+            let shard = shards.get(&id.shard().group());
+            shard.is_some_and(|s| s.pending.contains(&id) || s.leases.contains_key(&id))
+        });
+        let limits = self.isolation.limits(limits, now_ms);
+        for a in self.scheduler.next(now_ms, max, &limits) {
             let Some(relay) = self.relays.get(&a.worker) else {
                 continue;
             };

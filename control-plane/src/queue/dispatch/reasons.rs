@@ -11,6 +11,7 @@ use sealane_runtime::clock::Now;
 use sealane_scheduler::{Limits as _, Signature, Standing, Tally};
 use sealane_state::queries::StoredMessage;
 use sealane_types::{GroupId, MessageId, sanitize};
+use sealane_wire::RELAY_DEATH_HOLD;
 use sealane_wire::v1::{self, queued_recipient::Reason, recipient_record::State};
 use std::collections::HashMap;
 
@@ -27,6 +28,9 @@ fn held_by(m: &v1::MessageRecord) -> String {
     let by_rule = m.entry.as_ref().is_some_and(|e| e.hold == m.hold);
     if by_rule && !m.hold.is_empty() {
         return format!("held by {}", m.hold);
+    }
+    if m.hold.contains(RELAY_DEATH_HOLD) {
+        return format!("held because {}", m.hold);
     }
     with("held by an operator".to_owned(), Some(&m.hold))
 }
@@ -286,7 +290,7 @@ impl Dispatch {
         } else if tally.held == most {
             (
                 Reason::Held,
-                "held by an operator or a content rule".to_owned(),
+                "held by an operator or a content rule, or after relay nodes died".to_owned(),
             )
         } else {
             (Reason::Delivering, "being delivered".to_owned())

@@ -221,6 +221,7 @@ impl Dispatch {
                     let op = Op::Release(v1::ReleaseOp {
                         leases: vec![lease],
                         expired: true,
+                        holder_died: false,
                     });
                     if let Err(e) = g.propose(op, Bytes::new()).await {
                         tracing::debug!(error = %e, "lease not taken back, will retry");

@@ -82,6 +82,7 @@ pub(crate) fn hold<T: WriteTables>(
         recipients_of(s, id, m, |r| {
             if reason.is_empty() {
                 r.lost_holders = 0;
+                r.dead_holders = 0;
             }
             if r.state() == from {
                 r.set_state(to);

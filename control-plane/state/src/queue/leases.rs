@@ -13,7 +13,7 @@ use sealane_records::v1::{self, command_reply::Result as Answer, recipient_recor
 const LOST_HOLDERS: u32 = 5;
 /// How long, in milliseconds; at most the pause that its destination has after so many attempts. It
 /// is not held: relays also go silent because of their machines, and nobody may be there who would
-/// let it go.
+/// let it go. Only relays that died lead to a hold, which the leader proposes.
 const SUSPECT_MS: u64 = 3_600_000;
 
 /// Nobody else is at it.
@@ -154,6 +154,7 @@ pub(crate) fn release<T: WriteTables>(
         let mut due = now;
         if o.expired {
             r.lost_holders = r.lost_holders.saturating_add(1);
+            r.dead_holders = r.dead_holders.saturating_add(u32::from(o.holder_died));
             if r.lost_holders >= LOST_HOLDERS {
                 due = now.saturating_add(SUSPECT_MS);
                 // What its destination said last is worth more to the sender.

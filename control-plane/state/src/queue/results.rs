@@ -170,6 +170,7 @@ fn record_result(
     }
     // Its holder spoke.
     r.lost_holders = 0;
+    r.dead_holders = 0;
     r.last_reply = result.reply;
     r.last_tls = result.tls;
     r.holder.clear();

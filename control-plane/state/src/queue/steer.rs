@@ -114,6 +114,7 @@ fn change(action: Action, r: &mut v1::RecipientRecord, (now, due): (u64, u64)) {
             r.set_state(State::Waiting);
             r.due_ms = due;
             r.lost_holders = 0;
+            r.dead_holders = 0;
         }
         (Action::Retry, State::Waiting) => {
             r.due_ms = r.due_ms.min(now);

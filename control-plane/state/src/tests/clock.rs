@@ -102,6 +102,7 @@ fn what_comes_after_a_clock_was_ahead_is_due_by_the_clock_that_is_right() {
                 until_ms: 0,
             }],
             expired: true,
+            holder_died: false,
         }),
         0,
     );

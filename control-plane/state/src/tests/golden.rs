@@ -89,6 +89,7 @@ fn records_are_encoded_as_ever() {
         last_tls: Some(tls),
         lost_holders: 2,
         last_attempt_ms: 0,
+        dead_holders: 0,
     };
     check(&record, RECIPIENT);
     let record = v1::RecipientRecord {

@@ -60,7 +60,11 @@ fn release(n: u8, epoch: u64, expired: bool) -> Op {
         epoch,
         until_ms: 0,
     }];
-    Op::Release(v1::ReleaseOp { leases, expired })
+    Op::Release(v1::ReleaseOp {
+        leases,
+        expired,
+        holder_died: false,
+    })
 }
 
 fn first(log: &Log, n: u8) -> v1::RecipientRecord {
@@ -198,6 +202,65 @@ fn a_message_that_silences_relays_waits_before_the_next_one_gets_it() {
         (entry.actor.as_str(), entry.action.as_str()),
         ("someone", "release")
     );
+}
+
+/// Leases message 1, runs `meanwhile`, and takes the lease back from a relay that died.
+fn lose_to_death(log: &mut Log, meanwhile: Option<Op>) {
+    log.commit(lease(1, vec![0]), 0);
+    let Op::Release(mut op) = release(1, log.index, true) else {
+        panic!()
+    };
+    op.holder_died = true;
+    if let Some(meanwhile) = meanwhile {
+        log.commit(meanwhile, 0);
+    }
+    // The repetition must not count.
+    for _ in 0..2 {
+        log.commit(Op::Release(op.clone()), 0);
+    }
+}
+
+#[test]
+fn only_deaths_count_as_dead_holders_and_an_outcome_clears_them() {
+    let mut log = Log::default();
+    log.commit(enqueue(1, 1, 5, 0), 5);
+    lose_to_death(&mut log, None);
+    for expired in [true, false] {
+        log.commit(lease(1, vec![0]), 0);
+        log.commit(release(1, log.index, expired), 0);
+    }
+    let r = first(&log, 1);
+    assert_eq!((r.lost_holders, r.dead_holders), (2, 1));
+    log.commit(lease(1, vec![0]), 0);
+    log.commit(results(1, log.index, &[(0, Outcome::Deferred)], None), 0);
+    assert_eq!(first(&log, 1).dead_holders, 0);
+}
+
+#[test]
+fn releasing_a_message_that_was_held_after_deaths_clears_their_count() {
+    let hold = |reason: &str| {
+        Op::Hold(v1::HoldOp {
+            ids: vec![raw(1)],
+            reason: reason.into(),
+            ..Default::default()
+        })
+    };
+    let steer = Op::Steer(v1::SteerOp {
+        action: v1::steer_op::Action::Release.into(),
+        ids: vec![raw(1)],
+        ..Default::default()
+    });
+    for release in [hold(""), steer] {
+        let mut log = Log::default();
+        log.commit(enqueue(1, 1, 5, 0), 5);
+        lose_to_death(&mut log, None);
+        lose_to_death(&mut log, Some(hold("two deaths")));
+        let r = first(&log, 1);
+        assert_eq!((r.state(), r.dead_holders), (State::Held, 2));
+        log.commit(release, 0);
+        let r = first(&log, 1);
+        assert_eq!((r.state(), r.dead_holders), (State::Waiting, 0));
+    }
 }
 
 #[test]
@@ -353,6 +416,7 @@ fn a_lease_that_was_prolonged_is_not_taken_back_for_its_old_end() {
         Op::Release(v1::ReleaseOp {
             leases: vec![reference(until_ms)],
             expired: true,
+            holder_died: false,
         })
     };
     assert!(matches!(log.commit(take_back(before), 0), Answer::Counted(c) if c.effective == 0));

@@ -78,6 +78,18 @@ fn what_an_older_node_would_leave_out_is_left_out_for_all() {
 }
 
 #[test]
+fn the_lease_of_a_dead_relay_is_taken_back_during_an_upgrade_too() {
+    let release = |holder_died| {
+        Op::Release(v1::ReleaseOp {
+            leases: vec![v1::LeaseRef::default()],
+            expired: true,
+            holder_died,
+        })
+    };
+    assert_eq!(cut(release(true)), Ok(release(false)));
+}
+
+#[test]
 fn mail_that_needs_verified_tls_waits_for_the_upgrade() {
     let Op::Enqueue(mut op) = enqueue(1, 1, 5, 0) else {
         panic!()

@@ -44,6 +44,7 @@ const DNSSEC: &[&str] = &["auto", "require", "server", "ignore"];
 /// What control-plane takes beside [`super::CONTROL_OWNED`].
 pub(crate) const CONTROL: &[Field] = &[
     ("", "lease", Form::Span(5000, ANY)),
+    ("", "holdAfterRelayDeaths", Form::Number(0, COUNT)),
     ("", "inFlight", Form::Size(8 << 20)),
     ("", "diskReserve", Form::Size(0)),
     ("", "diskBallast", Form::Size(0)),

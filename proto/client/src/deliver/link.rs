@@ -81,6 +81,7 @@ impl Supervisor {
         let (frames, queued) = mpsc::channel(FRAMES);
         let hello = deliver_request::Frame::Hello(v1::DeliverHello {
             relay: self.relay.clone(),
+            incarnation: self.table.incarnation(),
             ..v1::DeliverHello::default()
         });
         frames

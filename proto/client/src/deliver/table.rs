@@ -56,7 +56,7 @@ pub(super) struct Link {
     pub(super) credit: u32,
     /// When a frame was sent last.
     pub(super) said: Instant,
-    /// It knows which addresses we have.
+    /// It knows which addresses we have, and whether we are stopping.
     pub(super) introduced: bool,
 }
 
@@ -68,6 +68,8 @@ struct Tables {
     generations: u64,
     held: HashMap<Key, Held>,
     renewals: HashMap<Key, Renewing>,
+    /// Random and not 0: tells this process from earlier ones with the same name.
+    incarnation: u64,
     paused: bool,
     /// Addresses of the policy that we can send from; `None`: not known yet.
     addresses: Option<Vec<String>>,
@@ -142,6 +144,7 @@ impl LeaseTable {
                 generations: 0,
                 held: HashMap::new(),
                 renewals: HashMap::new(),
+                incarnation: rand::random::<u64>().max(1),
                 paused: false,
                 addresses: None,
             }),
@@ -162,6 +165,11 @@ impl LeaseTable {
         for node in nodes {
             t.send(node, Frame::Credit(v1::Credit { leases: 0 }));
         }
+        t.introduce_again();
+    }
+
+    pub(super) fn incarnation(&self) -> u64 {
+        self.lock().incarnation
     }
 
     /// The stream's generation; `None` if another one to this node is alive.
@@ -201,13 +209,7 @@ impl LeaseTable {
     pub(super) fn have(&self, addresses: Vec<String>) {
         let mut t = self.lock();
         t.addresses = Some(addresses);
-        let nodes: Vec<NodeId> = t.links.keys().copied().collect();
-        for node in nodes {
-            if let Some(link) = t.links.get_mut(&node) {
-                link.introduced = false;
-            }
-            t.introduce(node);
-        }
+        t.introduce_again();
     }
 
     /// When it began; `None` for a lease that we hold already.
@@ -483,15 +485,29 @@ impl Tables {
         })
     }
 
-    /// Says which addresses we have, unless the node knows it. What does not fit into the stream
-    /// goes with the next look through.
+    /// Sends every node a new hello, because its content has changed.
+    fn introduce_again(&mut self) {
+        let nodes: Vec<NodeId> = self.links.keys().copied().collect();
+        for node in nodes {
+            if let Some(link) = self.links.get_mut(&node) {
+                link.introduced = false;
+            }
+            self.introduce(node);
+        }
+    }
+
+    /// Says which addresses we have and whether we are stopping, unless the node knows it. What
+    /// does not fit into the stream goes with the next look through.
     fn introduce(&mut self, node: NodeId) {
         let news = self.links.get(&node).is_some_and(|l| !l.introduced);
-        let Some(addresses) = self.addresses.clone().filter(|_| news) else {
+        if !news || (self.addresses.is_none() && !self.paused) {
             return;
-        };
+        }
+        let addresses = self.addresses.clone();
         let hello = v1::DeliverHello {
-            egress: Some(v1::EgressAddresses { addresses }),
+            egress: addresses.map(|addresses| v1::EgressAddresses { addresses }),
+            incarnation: self.incarnation,
+            stopping: self.paused,
             ..v1::DeliverHello::default()
         };
         if self.send(node, Frame::Hello(hello))

@@ -401,3 +401,75 @@ fn a_message_is_found_by_each_of_its_recipients_however_they_stand() {
     m.recipients.push(waiting(0));
     assert_eq!(standings(&m, "bobby@"), [Standing::Unknown]);
 }
+
+#[test]
+fn a_relay_gets_one_suspect_at_a_time_and_other_mail_is_not_delayed() {
+    let mut index = built();
+    for name in ["r1", "r2"] {
+        let relay = Relay {
+            session: 1,
+            events: tokio::sync::mpsc::channel(1).0,
+            since_ms: 0,
+            shows: None,
+        };
+        index.joined(name, relay);
+        index.credit(name, Some(1), 100);
+    }
+    // Messages 1 to 9 are suspects, 10 to 12 are not.
+    for n in 1..=12 {
+        let mut message = stored(v1::RecipientRecord {
+            state: State::Waiting.into(),
+            dead_holders: u32::from(n < 10),
+            ..Default::default()
+        });
+        let mut raw = [1; 16];
+        raw[15] = n;
+        message.id = MessageId::from_slice(&raw).expect("16 bytes of shard 1");
+        index.replace(message.id, Some(&message), &at(0, 0));
+    }
+    let limits = |_: &str| Limit {
+        leases: 100,
+        first: 100,
+        rated: false,
+    };
+    // The relays that get suspects, these suspects, and the number of other messages.
+    let assign = |index: &mut Index, now_ms| {
+        index.scheduler.limits_changed();
+        let (mut relays, mut suspects, mut others) = (Vec::new(), Vec::new(), 0);
+        for batch in index.assign(now_ms, 100, &limits) {
+            for item in batch.items {
+                if item.id.as_bytes()[15] < 10 {
+                    relays.push(batch.relay.clone());
+                    suspects.push(item.id);
+                } else {
+                    others += 1;
+                }
+            }
+        }
+        (relays.join(" "), suspects, others)
+    };
+    let (relays, suspects, others) = assign(&mut index, 0);
+    assert_eq!((relays.as_str(), others), ("r1 r2", 3));
+    assert_eq!(assign(&mut index, 1).0, "");
+    // The suspect of r1 is delivered.
+    index.settle(GroupId(1), &suspects[..1]);
+    index.replace(suspects[0], None, &at(0, 1_000));
+    assert_eq!(assign(&mut index, 1_000).0, "r1");
+    // That of r2 has a slow destination.
+    assert_eq!(assign(&mut index, 1_999).0, "");
+    assert_eq!(assign(&mut index, 2_000).0, "r2");
+}
+
+#[test]
+fn a_suspect_keeps_its_submitter() {
+    let suspect = stored(v1::RecipientRecord {
+        state: State::Waiting.into(),
+        dead_holders: 1,
+        ..Default::default()
+    });
+    assert_eq!(
+        submitter(&suspects::marked("shop".into(), &suspect)),
+        "shop"
+    );
+    assert_eq!(submitter(&suspects::marked(sender(&suspect), &suspect)), "");
+}

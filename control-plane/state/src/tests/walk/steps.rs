@@ -155,6 +155,7 @@ pub(super) fn op(s: &Do, model: &Model, dsn_id: &mut u8) -> (Op, usize) {
             Op::Release(v1::ReleaseOp {
                 leases: reference(*n, *stale),
                 expired: *expired,
+                holder_died: false,
             }),
             0,
         ),

@@ -229,6 +229,19 @@ async fn a_node_hears_which_addresses_we_have_before_it_has_credit_and_when_they
     assert_eq!(heard(), ["8"], "it knows them");
 }
 
+#[tokio::test]
+async fn a_node_is_told_of_an_orderly_stop_by_the_incarnation_that_stops() {
+    let (table, _, mut sent) = table(8);
+    table.have(Vec::new());
+    table.pause();
+    let hellos = said(&mut sent, |frame| match frame {
+        Frame::Hello(hello) => Some((hello.incarnation, hello.stopping)),
+        _ => None,
+    });
+    let incarnation = table.incarnation();
+    assert_eq!(hellos, [(incarnation, false), (incarnation, true)]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_lease_waits_while_too_many_outcomes_of_its_node_are_not_recorded() {
     use futures_util::FutureExt;

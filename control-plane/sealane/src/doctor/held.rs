@@ -1,0 +1,94 @@
+//! Messages that are held because relay nodes died while they delivered them.
+use super::{Finding, warn};
+use crate::{
+    Connection,
+    queue::{find, nodes::PATIENCE},
+};
+use sealane_wire::{
+    RELAY_DEATH_HOLD,
+    v1::{self, queued_recipient::Reason},
+};
+
+/// Messages that get a line of their own.
+const MAX_NAMED: usize = 20;
+const SUBJECT: &str = "held mail";
+const LIST: &str = "sealane queue list --reason held";
+
+/// Names the oldest of these messages. Returns nothing if there is none.
+pub(super) async fn examine(connection: &Connection) -> Vec<Finding> {
+    let filter = v1::ListQueueRequest {
+        reason: Reason::Held.into(),
+        hold: RELAY_DEATH_HOLD.to_owned(),
+        ..Default::default()
+    };
+    // Older nodes ignore `hold`.
+    let search = find(connection, filter, MAX_NAMED + 1, |m| reason(m).is_some());
+    // A node that does not answer has this timeout within the search.
+    let why = match tokio::time::timeout(2 * PATIENCE, search).await {
+        Ok(Ok(reply)) => return judge(&reply.messages),
+        Ok(Err(e)) => format!("{e:#}"),
+        Err(_) => "no answer".to_owned(),
+    };
+    vec![warn(SUBJECT, format!("not checked: {why}"), LIST)]
+}
+
+/// Why the message is held, if that is because of relay deaths.
+fn reason(message: &v1::QueuedMessage) -> Option<&str> {
+    let mut reasons = message.recipients.iter().map(|r| r.reason.as_str());
+    reasons.find(|reason| reason.contains(RELAY_DEATH_HOLD))
+}
+
+fn judge(messages: &[v1::QueuedMessage]) -> Vec<Finding> {
+    let mut held = messages.iter().filter_map(|m| Some((m, reason(m)?)));
+    let named = held.by_ref().take(MAX_NAMED).map(|(message, reason)| {
+        let (id, from) = (&message.id, &message.reverse_path);
+        let help = format!(
+            "it may crash relay nodes: read their logs. To send it again: sealane queue release {id}"
+        );
+        warn(SUBJECT, format!("{id} from <{from}> is {reason}"), help)
+    });
+    let mut findings: Vec<Finding> = named.collect();
+    if held.next().is_some() {
+        findings.push(warn(SUBJECT, "more are held for this reason", LIST));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DEATHS: &str = "held because 2 relay nodes died while delivering it (last: r2)";
+
+    fn message(id: &str, reason: &str) -> v1::QueuedMessage {
+        v1::QueuedMessage {
+            id: id.into(),
+            reverse_path: "ann@a.example".into(),
+            recipients: vec![v1::QueuedRecipient {
+                reason: reason.into(),
+                ..Default::default()
+            }],
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn a_message_is_named_only_if_relay_deaths_hold_it() {
+        let findings = judge(&[message("A", "held by an operator"), message("B", DEATHS)]);
+        assert_eq!(findings.len(), 1);
+        assert_eq!(
+            findings[0].text,
+            format!("B from <ann@a.example> is {DEATHS}")
+        );
+        assert!(findings[0].help.ends_with("sealane queue release B"));
+    }
+
+    #[test]
+    fn a_long_list_ends_with_the_command_that_shows_all() {
+        let many = vec![message("A", DEATHS); MAX_NAMED + 5];
+        assert_eq!(judge(&many[..MAX_NAMED]).len(), MAX_NAMED);
+        let findings = judge(&many);
+        assert_eq!(findings.len(), MAX_NAMED + 1);
+        assert_eq!(findings[MAX_NAMED].help, LIST);
+    }
+}

@@ -1,0 +1,103 @@
+//! A message under which two relay nodes die is held. An orderly stop is no death.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use sealane_tests::cluster::Cluster;
+use sealane_tests::load::{self, Kind};
+use sealane_tests::policy::{PASSWORD, SUBMITTER};
+use sealane_tests::sink::{Act, Rule, Stage};
+use sealane_tests::wait;
+use serde_json::Value;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Waits until the only recipient in the queue is in `state` after so many attempts. Returns the id
+/// of its message, and the recipient.
+async fn recipient(cluster: &Cluster, state: &str, attempts: u64) -> Result<(String, Value)> {
+    let what = format!("{state} after {attempts} attempts");
+    wait::until(&what, TIMEOUT, || async {
+        let list = cluster.admin_json(&["queue", "list"]).await?;
+        let message = &list["messages"][0];
+        let recipient = &message["recipients"][0];
+        let reached = recipient["state"] == state && recipient["attempts"] == attempts;
+        ensure!(reached, "{list}");
+        let id = message["id"].as_str().context("id")?;
+        Ok((id.to_owned(), recipient.clone()))
+    })
+    .await
+}
+
+/// The relay node that makes this attempt, after so many deaths.
+async fn holder(cluster: &Cluster, attempt: u64, deaths: u64) -> Result<String> {
+    let (_, recipient) = recipient(cluster, "leased", attempt).await?;
+    ensure!(recipient["deadRelays"] == deaths, "{recipient}");
+    let holder = recipient["leaseHolder"].as_str().context("leaseHolder")?;
+    // The relay node has the lease for certain once it talks to the sink.
+    wait::until("a connection to the sink", TIMEOUT, || async {
+        let connections = cluster.sink.traffic().connections().len();
+        ensure!(connections as u64 >= attempt, "{connections} so far");
+        Ok(())
+    })
+    .await?;
+    Ok(holder.to_owned())
+}
+
+async fn doctor(cluster: &Cluster) -> Result<String> {
+    let report = cluster.admin_json(&["doctor", "--no-dns"]).await?;
+    Ok(report.to_string())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_is_held_after_two_relay_deaths_until_it_is_released() -> Result<()> {
+    let builder = Cluster::builder().control_planes(1).relays(2);
+    let builder = builder.settings(|settings| "1s".clone_into(&mut settings.drain));
+    let mut cluster = builder.start().await?;
+    cluster.sink.script().add(Rule {
+        stage: Stage::Rcpt,
+        containing: String::new(),
+        act: Act::Delay(Duration::from_secs(600)),
+        times: None,
+    });
+    let target = cluster.targets(Kind::Submission)[0];
+    let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
+    let to = ["you@remote.example".to_owned()];
+    let content = b"Subject: suspect\r\n\r\ntext\r\n";
+    let reply = client
+        .transaction("me@client.example", &to, content)
+        .await?;
+    ensure!(reply.code == 250, "{reply}");
+    client.quit().await;
+
+    // The drain timeout cuts the attempt off, and its lease expires.
+    let stopped = holder(&cluster, 1, 0).await?;
+    cluster.terminate(&stopped, TIMEOUT).await?;
+    cluster.start(&stopped)?;
+    // One dead relay node comes back as a new process, the other does not come back.
+    let first = holder(&cluster, 2, 0).await?;
+    cluster.kill(&first)?;
+    cluster.start(&first)?;
+    let second = holder(&cluster, 3, 1).await?;
+    cluster.kill(&second)?;
+
+    let (id, held) = recipient(&cluster, "held", 3).await?;
+    let reason = format!("held because 2 relay nodes died while delivering it (last: {second})");
+    ensure!(held["reason"] == reason.as_str(), "{held}");
+    let report = doctor(&cluster).await?;
+    ensure!(report.contains(&id) && report.contains(&reason), "{report}");
+
+    cluster.admin_json(&["queue", "release", &id]).await?;
+    let third = holder(&cluster, 4, 0).await?;
+    let report = doctor(&cluster).await?;
+    ensure!(!report.contains("held mail"), "{report}");
+
+    // The count began anew, so one more death does not hold it.
+    cluster.sink.script().clear();
+    cluster.kill(&third)?;
+    cluster.start(&third)?;
+    cluster.start(&second)?;
+    cluster.drained(TIMEOUT).await?;
+    let delivered = cluster.sink.store().count()?;
+    ensure!(delivered == 1, "delivered {delivered} times");
+    cluster.pass()
+}
