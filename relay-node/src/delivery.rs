@@ -6,6 +6,7 @@
 //!                                     │ place     this relay's share of the destination [places.rs]
 //!                                     │ decide    what TLS must prove (sealane_tls_policy)
 //!                                     │ remake    sign, encrypt, decrypt for a domain  [remade.rs]
+//!                                     │ trace     the signed field over what is sent [trace.rs]
 //!                                     │ connect   TCP, STARTTLS, handshake, judge  [connect.rs]
 //!                                     │ converse  MAIL RCPT DATA, final dot        [converse.rs]
 //!                                     ▼ report    one outcome per recipient        [report.rs]
@@ -50,6 +51,7 @@ mod signing;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod trace;
 mod warm_up;
 mod wishes;
 

@@ -66,6 +66,11 @@ impl Protector {
         Self { trace_key, ..self }
     }
 
+    /// Returns the key that signs traces; `None` until the control plane has sent it.
+    pub(crate) fn trace_key(&self) -> &watch::Receiver<Option<Arc<SigningKey>>> {
+        &self.trace_key
+    }
+
     /// The message with a trace that is true of what it has become.
     pub(crate) fn traced(&self, id: MessageId, message: Vec<u8>) -> Vec<u8> {
         let key = self.trace_key.borrow().clone();

@@ -26,8 +26,8 @@ pub(crate) enum TraceCommand {
     /// Say which servers a saved message passed, and what of it is proven. Asks nobody.
     ///
     /// Exit status: 0 if all hops of the keys in KEYS are verified; 1 if one of them is broken, or
-    /// the proof; 2 if there is none; 3 if fewer cosigned than --cosigned asks for; 64 if a file
-    /// cannot be read.
+    /// the proof; 2 if there is none; 3 if fewer cosigned than --cosigned asks for; 4 if only a
+    /// part of the message is signed; 64 if a file cannot be read.
     ///
     /// Example: sealane trace verify letter.eml --keys KEYS
     Verify(check::VerifyArgs),

@@ -1,210 +1,24 @@
 //! The header field `Relay-Trace`: what a relay says of the message that it took in, signed.
+pub use crate::cover::{Covered, Reach};
+
 use crate::{Hash, SigningKey, hex, plain, record, sha256};
 use data_encoding::{BASE64, HEXLOWER};
-use memchr::{memchr, memmem};
 use sealane_records::v1;
-use std::{borrow::Cow, fmt, sync::Arc};
+use std::{borrow::Cow, sync::Arc};
 
 /// Its name.
 pub const NAME: &str = "Relay-Trace";
 
-/// Fields of the way, which later relays only add to at the top.
-const WAY: [&str; 2] = ["received", "relay-trace"];
-/// Fields that a reader sees, or that decide what the body means.
-const CONTENT: [&str; 13] = [
-    "from",
-    "sender",
-    "reply-to",
-    "to",
-    "cc",
-    "subject",
-    "date",
-    "message-id",
-    "in-reply-to",
-    "references",
-    "mime-version",
-    "content-type",
-    "content-transfer-encoding",
-];
-
-/// How much of the message a field covers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reach {
-    /// All of it.
-    All,
-    /// The header, and so many octets of the body: the rest came after the field had left.
-    First(u64),
-    /// Nothing: the field had left before the header ended.
-    Nothing,
-}
-
-impl fmt::Display for Reach {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Reach::All => f.write_str("all"),
-            Reach::First(octets) => octets.fmt(f),
-            Reach::Nothing => f.write_str("none"),
-        }
-    }
-}
-
-impl Reach {
-    /// What can be covered of a message that begins with `below`; `whole`: nothing follows.
-    fn of(below: &[u8], whole: bool) -> Self {
-        match split(below) {
-            _ if whole => Reach::All,
-            (_, Some(body)) => Reach::First(body.len() as u64),
-            (_, None) => Reach::Nothing,
-        }
-    }
-
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        match text {
-            "all" => Some(Reach::All),
-            "none" => Some(Reach::Nothing),
-            octets => octets.parse().ok().map(Reach::First),
-        }
-    }
-}
-
-/// Hashes of what stands below a field.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Covered {
-    reach: Reach,
-    pub(crate) way: Hash,
-    pub(crate) content: Hash,
-    pub(crate) body: Hash,
-}
-
-impl Covered {
-    /// As it is kept beside a message.
-    fn kept(trace: &v1::RelayTrace) -> Option<Self> {
-        let mut hashes = trace.hashes.chunks_exact(32).skip(1);
-        let mut hash = || hashes.next()?.try_into().ok();
-        Some(Self {
-            reach: Reach::parse(&trace.covers)?,
-            way: hash()?,
-            content: hash()?,
-            body: hash()?,
-        })
-    }
-
-    /// Of a message whose octets from here on begin with `below`.
-    pub fn new(below: &[u8], whole: bool) -> Self {
-        Self::within(below, Reach::of(below, whole))
-    }
-
-    /// What a field with this reach covers of a message.
-    pub(crate) fn within(below: &[u8], reach: Reach) -> Self {
-        let (header, body) = split(below);
-        let body = body.unwrap_or_default();
-        let (header, body) = match reach {
-            // Mail programs save empty lines at the end, or do not.
-            Reach::All => (header, without_last_line_ends(body)),
-            Reach::First(octets) => {
-                let octets = usize::try_from(octets).unwrap_or(usize::MAX);
-                (header, body.get(..octets).unwrap_or(body))
-            }
-            Reach::Nothing => Default::default(),
-        };
-        let fields = fields(header);
-        let hash = |names: &[&str]| {
-            let mut text = Vec::with_capacity(header.len());
-            for field in fields.iter().filter(|f| names.contains(&f.name.as_str())) {
-                field.canonical(&mut text);
-            }
-            sha256(&text)
-        };
-        Self {
-            reach,
-            way: hash(&WAY),
-            content: hash(&CONTENT),
-            body: sha256(body),
-        }
-    }
-}
-
-fn without_last_line_ends(body: &[u8]) -> &[u8] {
-    let end = body.iter().rposition(|b| !matches!(b, b'\r' | b'\n'));
-    body.get(..end.map_or(0, |n| n + 1)).unwrap_or_default()
-}
-
-/// The header, and the body if the empty line before it is there.
-pub(crate) fn split(message: &[u8]) -> (&[u8], Option<&[u8]>) {
-    if let Some(body) = message.strip_prefix(b"\r\n") {
-        return (b"", Some(body));
-    }
-    let end = memmem::find(message, b"\r\n\r\n");
-    match end.and_then(|end| message.split_at_checked(end + 2)) {
-        Some((header, body)) => (header, body.get(2..)),
-        None => (message, None),
-    }
-}
-
-/// One field of a header.
-#[derive(Debug)]
-pub(crate) struct Field<'a> {
-    /// In lower case.
-    pub(crate) name: String,
-    pub(crate) value: &'a [u8],
-    /// Where the next one begins.
-    pub(crate) end: usize,
-}
-
-impl Field<'_> {
-    /// Writes words with one space between them: whoever folds a line anew changes nothing (as RFC
-    /// 6376 section 3.4.2).
-    fn canonical(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(self.name.as_bytes());
-        let words = self.value.split(|b| b" \t\r\n".contains(b));
-        let mut between = b':';
-        for word in words.filter(|word| !word.is_empty()) {
-            out.push(between);
-            out.extend_from_slice(word);
-            between = b' ';
-        }
-        if between == b':' {
-            out.push(between);
-        }
-        out.push(b'\n');
-    }
-
-    /// The value without white space.
-    pub(crate) fn squeezed(&self) -> String {
-        squeeze(&String::from_utf8_lossy(self.value))
-    }
-}
-
-fn squeeze(value: &str) -> String {
-    let mut squeezed = value.to_owned();
+/// Returns a text without its white space.
+pub(crate) fn squeeze(text: &[u8]) -> String {
+    let mut squeezed = String::from_utf8_lossy(text).into_owned();
     squeezed.retain(|c| !matches!(c, ' ' | '\t' | '\r' | '\n'));
     squeezed
 }
 
-/// All fields, from the top. Lines that are none are passed over.
-pub(crate) fn fields(header: &[u8]) -> Vec<Field<'_>> {
-    let (mut fields, mut start) = (Vec::new(), 0);
-    while start < header.len() {
-        let mut end = start;
-        loop {
-            let rest = header.get(end..).unwrap_or_default();
-            end += memchr(b'\n', rest).map_or(rest.len(), |n| n + 1);
-            if !matches!(header.get(end), Some(b' ' | b'\t')) {
-                break;
-            }
-        }
-        let line = header.get(start..end).unwrap_or_default();
-        let colon = line.iter().position(|b| *b == b':');
-        if let Some((name, value)) = colon.and_then(|at| line.split_at_checked(at)) {
-            fields.push(Field {
-                name: String::from_utf8_lossy(name.trim_ascii()).to_ascii_lowercase(),
-                value: value.get(1..).unwrap_or_default(),
-                end,
-            });
-        }
-        start = end;
-    }
-    fields
+/// Signs a field that is written up to `s=`, and returns the value of that tag.
+pub(crate) fn signature(key: &SigningKey, field: &str) -> String {
+    BASE64.encode(&key.sign(format!("relay-trace:{}", value(field)).as_bytes()))
 }
 
 /// What is signed of a field's value, which has no white space: all before the signature, with the
@@ -244,6 +58,7 @@ impl Seal {
             way: [0; 32],
             content: [0; 32],
             body: [0; 32],
+            extra: Some([0; 32]),
         };
         let longest = BASE64.encode(&[0; 64]);
         self.unsigned(id, &[0; 32], &covered).len() + longest.len() + 2
@@ -252,19 +67,29 @@ impl Seal {
     /// The field, folded, with its line end, and what is kept of it. Always as long for the same
     /// `covered`.
     pub fn write(&self, id: &str, covered: &Covered) -> (String, v1::RelayTrace) {
-        let record = record::text(&self.key, id, &self.entry, &self.envelope);
-        let record = sha256(record.as_bytes());
+        let record = self.record_hash(id);
         let text = self.unsigned(id, &record, covered);
-        let signed = format!("relay-trace:{}", value(&text));
-        let signature = BASE64.encode(&self.key.sign(signed.as_bytes()));
-        let hashes = [record, covered.way, covered.content, covered.body];
-        let kept = v1::RelayTrace {
+        let field = format!("{text}{}\r\n", signature(&self.key, &text));
+        (field, self.trace(&record, covered))
+    }
+
+    /// Returns what is kept of a field, without signing it.
+    pub fn kept(&self, id: &str, covered: &Covered) -> v1::RelayTrace {
+        self.trace(&self.record_hash(id), covered)
+    }
+
+    fn record_hash(&self, id: &str) -> Hash {
+        sha256(record::text(&self.key, id, &self.entry, &self.envelope).as_bytes())
+    }
+
+    fn trace(&self, record: &Hash, covered: &Covered) -> v1::RelayTrace {
+        let hashes = [*record, covered.way, covered.content, covered.body];
+        v1::RelayTrace {
             key: self.key.public().number(),
             at_ms: self.entry.accepted_at_ms,
             hashes: hashes.concat().into(),
-            covers: covered.reach.to_string(),
-        };
-        (format!("{text}{signature}\r\n"), kept)
+            covers: covered.covers(),
+        }
     }
 
     /// The field alone.
@@ -274,21 +99,15 @@ impl Seal {
 
     fn unsigned(&self, id: &str, record: &Hash, c: &Covered) -> String {
         let [before, behind] = &self.parts;
-        let hashes = 4 * (64 + 8);
+        let hashes = 5 * (64 + 8);
         let mut text = String::with_capacity(before.len() + id.len() + behind.len() + hashes + 32);
         text += before;
         text += &word(id);
         text += behind;
         HEXLOWER.encode_append(record, &mut text);
-        text += ";\r\n\tc=";
-        text += &c.reach.to_string();
-        for (name, hash) in [("th", &c.way), ("hh", &c.content), ("bh", &c.body)] {
-            text += ";\r\n\t";
-            text += name;
-            text += "=";
-            HEXLOWER.encode_append(hash, &mut text);
-        }
-        text += ";\r\n\ts=";
+        text += ";\r\n\t";
+        c.write_tags(&mut text);
+        text += "s=";
         text
     }
 }
@@ -332,7 +151,8 @@ fn parts(key: &SigningKey, e: &v1::EntryRecord) -> [String; 2] {
 
 /// The value of a field without white space.
 fn value(field: &str) -> String {
-    squeeze(field.split_once(':').map_or("", |(_, value)| value))
+    let (_, value) = field.split_once(':').unwrap_or_default();
+    squeeze(value.as_bytes())
 }
 
 /// The value of the field that a message left with, without white space. `key` is the one that
@@ -344,7 +164,7 @@ pub fn again(
     envelope: &v1::Envelope,
 ) -> Option<String> {
     let kept = entry.relay_trace.as_ref()?;
-    let covered = Covered::kept(kept)?;
+    let covered = Covered::from_record(kept)?;
     let entry = v1::EntryRecord {
         accepted_at_ms: kept.at_ms,
         ..entry.clone()
@@ -367,7 +187,7 @@ mod tests {
             ..Default::default()
         };
         let seal = Seal::new(key.clone(), entry.clone(), v1::Envelope::default());
-        let covered = Covered::new(b"From: a\r\n\r\nx", false);
+        let covered = Covered::new(b"From: a\r\nBcc: b\r\n\r\nx", false);
         let (field, kept) = seal.write("0abc", &covered);
         // The rest of the message took a while.
         let entry = v1::EntryRecord {

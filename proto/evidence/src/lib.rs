@@ -3,6 +3,8 @@
 //! ```text
 //!  record   who brought a message, over which TLS, by which rule     text, whose hash is in the field
 //!  field    Relay-Trace: the short form, with what it covers         signed by the relay
+//!  cover    hashes of the message below the field, as it streams
+//!  reseal   the field as it is written at delivery                   signed by the relay
 //!  verify   reads both ends of a message's way                       the verifier
 //!  statement  what became of a message                               signed by the control plane
 //!  merkle   an append-only log, and proofs that something is in it   RFC 6962
@@ -19,6 +21,7 @@
 
 pub mod certified;
 pub mod checkpoint;
+mod cover;
 pub mod field;
 mod key;
 pub mod merkle;
@@ -30,8 +33,9 @@ pub mod statement;
 mod verify;
 pub mod witness;
 
+pub use cover::{Covered, Hasher};
 pub use key::{KeyError, Keys, PublicKey, SigningKey};
-pub use reseal::reseal;
+pub use reseal::{MAX_FIELD_GROWTH, StoredField, reseal};
 pub use verify::{Hop, Status, Verdict, verify};
 
 use aws_lc_rs::digest::{SHA256, digest};

@@ -87,11 +87,15 @@ pub fn entry(shard: u32, batch: u64, records: u64, root: &[u8]) -> String {
     format!("sealane-batch/v1\nshard: {shard}\nbatch: {batch}\nrecords: {records}\nroot: {root}\n")
 }
 
-/// What the log has of a trace field: its hashes, as octets. `said` knows the tags of the field.
-fn logged<'t>(said: impl Fn(&str) -> Option<&'t str>) -> Option<Vec<u8>> {
+/// Returns the leaf of a trace field in its batch. `said` knows the tags of the field.
+fn leaf<'t>(said: impl Fn(&str) -> Option<&'t str>) -> Option<Hash> {
     let hash = |name: &str| HEXLOWER.decode(said(name)?.as_bytes()).ok();
+    // The log has the hashes of a re-encoded message as it was accepted.
+    if let Some(leaf) = hash("leaf") {
+        return leaf.try_into().ok();
+    }
     let hashes = ["rec", "th", "hh", "bh"].into_iter().map(hash);
-    Some(hashes.collect::<Option<Vec<_>>>()?.concat())
+    Some(merkle::leaf(&hashes.collect::<Option<Vec<_>>>()?.concat()))
 }
 
 /// What a proof shows of a field's value without white space; `None`: it does not hold.
@@ -100,17 +104,16 @@ pub fn check(field: &str, p: &v1::TraceProof, keys: &Keys) -> Option<InLog> {
         let mut tags = field.split(';').filter_map(|tag| tag.split_once('='));
         tags.find(|(n, _)| *n == name).map(|(_, value)| value)
     };
-    climb(&logged(said)?, p, keys)
+    climb(leaf(said)?, p, keys)
 }
 
 /// The same of a hop whose field was checked.
 pub fn check_hop(hop: &Hop, p: &v1::TraceProof, keys: &Keys) -> Option<InLog> {
     let said = |name: &str| hop.says.get(name).map(String::as_str);
-    climb(&logged(said)?, p, keys)
+    climb(leaf(said)?, p, keys)
 }
 
-fn climb(logged: &[u8], p: &v1::TraceProof, keys: &Keys) -> Option<InLog> {
-    let leaf = merkle::leaf(logged);
+fn climb(leaf: Hash, p: &v1::TraceProof, keys: &Keys) -> Option<InLog> {
     let batch = merkle::climb(leaf, p.record, p.records, &hashes(&p.to_batch)?)?;
     let (text, _) = note::open(&p.checkpoint, keys)?;
     let head = Head::parse(text)?;
@@ -168,6 +171,8 @@ mod tests {
         let cosigned = shown.cosigned.iter().map(|c| (c.by.clone(), c.at));
         assert_eq!(cosigned.collect::<Vec<_>>(), [(node.public().id(), 77)]);
         assert_eq!(check(&field(1), &proof, &keys), None);
+        let re_encoded = format!("leaf={};{}", hex(&leaves[1]), field(7));
+        assert_eq!(check(&re_encoded, &proof, &keys), Some(shown.clone()));
         let written = serde_json::to_string(&File::new(&proof, &shown)).unwrap();
         let read: File = serde_json::from_str(&written).unwrap();
         assert_eq!(read.proof(), Some(proof.clone()));

@@ -1,48 +1,104 @@
-//! The signed field over content that a relay made of a message: signed or encrypted for its
-//! domain, for example.
+//! The trace field as it is written at delivery: over the end of a message that had not arrived
+//! when the field was stored, or over content that the relay has re-encoded, signed or encrypted.
 use crate::{
-    SigningKey,
-    field::{Covered, NAME, fields, signed, split},
+    Covered, Hash, SigningKey,
+    field::{NAME, signature, squeeze},
     hex,
 };
-use data_encoding::BASE64;
+use memchr::memmem;
+use sealane_message::Fields;
+use std::ops::Range;
 
-/// What of the field says how the message came in. It stays.
-const KEPT: [&str; 7] = ["t", "id", "in", "tls", "who", "rule", "rec"];
+/// Bytes by which [`StoredField::resign`] may lengthen a field: `xh`, `leaf` and a key's name.
+pub const MAX_FIELD_GROWTH: usize = 512;
+/// Bytes of the last tag, `s=` and a signature in Base64, with the line end.
+const SIGNATURE_TAG: usize = 2 + 88 + 2;
 
-/// The message with its field for `id` signed anew over what is below. `None`: it has no such field
-/// at its top.
-pub fn reseal(key: &SigningKey, id: &str, message: &[u8]) -> Option<Vec<u8>> {
-    let (header, _) = split(message);
-    let all = fields(header);
-    let at = all
-        .iter()
-        .position(|f| f.name == NAME.to_ascii_lowercase())?;
-    let field = &all[at];
-    let start = at.checked_sub(1).map_or(0, |before| all[before].end);
-    let value = field.squeezed();
-    signed(&value)?;
-    let tags: Vec<(&str, &str)> = value.split(';').filter_map(|t| t.split_once('=')).collect();
-    // Nobody else could know the id when the message came in.
-    tags.contains(&("id", id)).then_some(())?;
-    let below = message.get(field.end..)?;
-    let covered = Covered::new(below, true);
-    let mut text = format!("{NAME}: v=1; k={};\r\n\t", key.public().id());
-    for name in KEPT {
-        let (_, value) = tags.iter().find(|(tag, _)| *tag == name)?;
-        text.push_str(&format!("{name}={value};\r\n\t"));
+/// The topmost trace field of a message in the queue.
+#[derive(Debug, Clone, Copy)]
+pub struct StoredField<'a> {
+    offset: usize,
+    raw: &'a [u8],
+}
+
+impl<'a> StoredField<'a> {
+    /// Finds the field in the first bytes of a message.
+    pub fn find(start: &'a [u8]) -> Option<Self> {
+        let mut offset = 0;
+        for field in Fields::new(start) {
+            let raw = field.raw();
+            if field.is(NAME) {
+                // A field that `start` cuts short does not end in the padding of its signature.
+                return raw.ends_with(b"==\r\n").then_some(Self { offset, raw });
+            }
+            offset += raw.len();
+        }
+        None
     }
-    text.push_str(&format!(
-        "c=all;\r\n\tth={};\r\n\thh={};\r\n\tbh={};\r\n\ts=",
-        hex(&covered.way),
-        hex(&covered.content),
-        hex(&covered.body)
-    ));
-    let (_, plain) = text.split_once(':')?;
-    let plain: String = plain.split([' ', '\t', '\r', '\n']).collect();
-    let signature = BASE64.encode(&key.sign(format!("relay-trace:{plain}").as_bytes()));
-    let above = message.get(..start)?;
-    Some([above, text.as_bytes(), signature.as_bytes(), b"\r\n", below].concat())
+
+    /// Returns its position in the message.
+    pub fn range(&self) -> Range<usize> {
+        self.offset..self.offset + self.raw.len()
+    }
+
+    /// Whether it was written after the whole message had arrived.
+    pub fn is_whole(&self) -> bool {
+        memmem::find(self.raw, b"c=all;").is_some()
+    }
+
+    /// Returns the field with the same facts about the message's entry, signed over `covered`. It
+    /// is padded to the length of the stored one. `None`: that one is not of the message `id`.
+    ///
+    /// `leaf` is the message's leaf in the log, if that does not follow from `covered`.
+    pub fn resign(
+        &self,
+        key: &SigningKey,
+        id: &str,
+        covered: &Covered,
+        leaf: Option<&Hash>,
+    ) -> Option<String> {
+        let stored = squeeze(self.raw);
+        let tag = |name: &str| {
+            let mut tags = stored.split(';').filter_map(|tag| tag.split_once('='));
+            tags.find(|(n, _)| *n == name).map(|(_, value)| value)
+        };
+        // Nobody else could know the id when the message came in.
+        if tag("id")? != id {
+            return None;
+        }
+        let entry = format!(
+            "{NAME}: v=1; k={}; t={};\r\n\tid={id}; in={}; tls={};\r\n\twho={}; rule={};\r\n\trec={};",
+            key.public().id(),
+            tag("t")?,
+            tag("in")?,
+            tag("tls")?,
+            tag("who")?,
+            tag("rule")?,
+            tag("rec")?,
+        );
+        let mut hashes = String::new();
+        covered.write_tags(&mut hashes);
+        if let Some(leaf) = leaf {
+            hashes = format!("{hashes}leaf={};\r\n\t", hex(leaf));
+        }
+        // There is no folding before `c`, which makes up for a stored value shorter than "all".
+        let length = entry.len() + hashes.len() + SIGNATURE_TAG;
+        let padding = " ".repeat(self.raw.len().saturating_sub(length).max(1));
+        let text = format!("{entry}{padding}{hashes}s=");
+        Some(format!("{text}{}\r\n", signature(key, &text)))
+    }
+}
+
+/// Returns the message with its field for `id` signed anew over what is below. `None`: it has no
+/// such field at its top.
+///
+/// The field gets no `leaf`, with which anybody could test guesses at encrypted content.
+pub fn reseal(key: &SigningKey, id: &str, message: &[u8]) -> Option<Vec<u8>> {
+    let stored = StoredField::find(message)?;
+    let Range { start, end } = stored.range();
+    let (above, below) = (message.get(..start)?, message.get(end..)?);
+    let field = stored.resign(key, id, &Covered::new(below, true), None)?;
+    Some([above, field.as_bytes(), below].concat())
 }
 
 #[cfg(test)]
@@ -53,25 +109,54 @@ mod tests {
     use sealane_records::v1;
     use std::sync::Arc;
 
-    #[test]
-    fn content_that_was_made_anew_is_signed_anew_and_the_way_in_stays() {
-        let key = Arc::new(SigningKey::new("a", &[1; 32]).unwrap());
+    fn key() -> Arc<SigningKey> {
+        Arc::new(SigningKey::new("a", &[1; 32]).unwrap())
+    }
+
+    fn seal() -> Seal {
         let entry = v1::EntryRecord {
             submitter: "ann".into(),
             listener: "mx".into(),
             ..Default::default()
         };
-        let seal = Seal::new(key.clone(), entry, v1::Envelope::default());
+        Seal::new(key(), entry, v1::Envelope::default())
+    }
+
+    fn status(message: &[u8]) -> Status {
+        verify(message, &Keys::from(key().public().clone())).status()
+    }
+
+    #[test]
+    fn content_that_was_made_anew_is_signed_anew_and_the_way_in_stays() {
         let below = "From: a\r\n\r\nplain\r\n";
-        let field = seal.field("0abc", &Covered::new(below.as_bytes(), true));
+        let field = seal().field("0abc", &Covered::new(below.as_bytes(), true));
         let made = format!("Received: x\r\n{field}From: a\r\n\r\nsecret\r\n");
-        let keys = || Keys::from(key.public().clone());
-        assert_eq!(verify(made.as_bytes(), &keys()).status(), Status::Broken);
-        let again = reseal(&key, "0abc", made.as_bytes()).unwrap();
+        assert_eq!(status(made.as_bytes()), Status::Broken);
+        let again = reseal(&key(), "0abc", made.as_bytes()).unwrap();
         let text = String::from_utf8(again.clone()).unwrap();
-        assert_eq!(verify(&again, &keys()).status(), Status::Verified, "{text}");
-        assert!(text.starts_with("Received: x\r\nRelay-Trace: v=1;") && text.contains("\tin=mx;"));
-        assert!(reseal(&key, "0abd", made.as_bytes()).is_none(), "another's");
-        assert!(reseal(&key, "0abc", below.as_bytes()).is_none());
+        assert_eq!(status(&again), Status::Verified, "{text}");
+        assert!(text.starts_with("Received: x\r\nRelay-Trace: v=1;") && text.contains(" in=mx;"));
+        assert!(reseal(&key(), "0abd", made.as_bytes()).is_none());
+        assert!(reseal(&key(), "0abc", below.as_bytes()).is_none());
+    }
+
+    #[test]
+    fn a_provisional_field_is_completed_in_the_same_length_wherever_it_was_written() {
+        for below in [
+            "From: a\r\n\r\nsome lines\r\nof text\r\n",
+            "Bcc: a\r\n\r\nx",
+        ] {
+            for arrived in 0..=below.len() {
+                let begun = Covered::new(&below.as_bytes()[..arrived], false);
+                let stored = seal().field("0abc", &begun) + below;
+                let stored = stored.as_bytes();
+                assert!(!StoredField::find(stored).unwrap().is_whole());
+                assert_eq!(status(stored), Status::Partial, "{arrived}");
+                let completed = reseal(&key(), "0abc", stored).unwrap();
+                assert_eq!(completed.len(), stored.len(), "{arrived}");
+                assert!(StoredField::find(&completed).unwrap().is_whole());
+                assert_eq!(status(&completed), Status::Verified, "{arrived}");
+            }
+        }
     }
 }

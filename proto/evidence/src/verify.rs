@@ -1,17 +1,26 @@
 //! Reads the way of a message out of its header, and says what of it is proven.
 use crate::{
-    Hash, Keys,
-    field::{self, Covered, Reach},
-    hex,
+    Hash, Keys, PublicKey,
+    cover::{Covered, Reach, is_displayed},
+    field, hex, sha256,
 };
 use data_encoding::BASE64;
+use memchr::memchr_iter;
+use sealane_message::{Field, Fields};
+use sealane_mutants::mutant;
 use std::collections::BTreeMap;
+
+/// Fields of trusted keys that are checked at most. Each takes a pass over the message, and relays
+/// refuse mail with more hops.
+const MAX_SIGNED_HOPS: usize = 100;
 
 /// What is known of a hop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
-    /// The relay signed this, and nothing below was changed since.
+    /// The relay signed this, and all that a reader sees of the message.
     Verified,
+    /// The relay signed this, but not all that a reader sees: the rest may be anybody's.
+    Partial,
     /// Somebody wrote it. It may be true.
     Claimed,
     /// It carries the name of a key that is trusted, and it is not what the relay signed, or not of
@@ -24,6 +33,7 @@ impl Status {
     pub fn word(self) -> &'static str {
         match self {
             Status::Verified => "verified",
+            Status::Partial => "partial",
             Status::Claimed => "claimed",
             Status::Broken => "broken",
         }
@@ -53,48 +63,66 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Verified: all hops whose keys are trusted are. Broken: one of them is. Claimed: there is
-    /// none.
+    /// Returns the worst status of the hops whose keys are trusted, or `Claimed` if there is none.
     pub fn status(&self) -> Status {
-        let some = |status| self.hops.iter().any(|hop| hop.status == status);
-        if some(Status::Broken) {
-            Status::Broken
-        } else if some(Status::Verified) {
-            Status::Verified
-        } else {
-            Status::Claimed
-        }
+        let worst_first = [Status::Broken, Status::Partial, Status::Verified];
+        let occurs = |status: &Status| self.hops.iter().any(|hop| hop.status == *status);
+        let worst = worst_first.into_iter().find(occurs);
+        worst.unwrap_or(Status::Claimed)
     }
 }
 
 /// Checks a message, whose lines end in CRLF. Asks nobody.
 pub fn verify(message: &[u8], keys: &Keys) -> Verdict {
-    let (header, _) = field::split(message);
     let mut hops: Vec<Hop> = Vec::new();
     let mut behind_received = false;
-    for field in field::fields(header) {
-        match field.name.as_str() {
-            "received" => hops.push(Hop {
+    let mut signed_hops = 0;
+    // Why no signature from here on can vouch for what a reader sees.
+    let mut objection = None;
+    let mut fields = Fields::new(message);
+    while let Some(field) = fields.next() {
+        objection = objection.or_else(|| objection_to(&field));
+        if field.is("Received") {
+            hops.push(Hop {
                 status: Status::Claimed,
                 why: "nobody signed it".to_owned(),
                 signer: String::new(),
                 says: BTreeMap::new(),
-                received: words(field.value),
-            }),
-            "relay-trace" => {
-                let below = message.get(field.end..).unwrap_or_default();
-                let mut hop = check(&field.squeezed(), below, keys);
-                // A relay writes it under its own Received field.
-                if behind_received && let Some(received) = hops.pop() {
-                    hop.received = received.received;
-                }
-                hops.push(hop);
+                received: words(field.value()),
+            });
+        } else if field.is(field::NAME) {
+            let value = field::squeeze(field.value());
+            let mut hop = check(&value, fields.rest(), objection.as_deref(), keys);
+            signed_hops += usize::from(hop.status != Status::Claimed);
+            if signed_hops == MAX_SIGNED_HOPS {
+                objection = Some(format!("{MAX_SIGNED_HOPS} signed hops stand above it"));
             }
-            _ => {}
+            // A relay writes it under its own Received field.
+            if behind_received && let Some(received) = hops.pop() {
+                hop.received = received.received;
+            }
+            hops.push(hop);
         }
-        behind_received = field.name == "received";
+        behind_received = field.is("Received");
     }
     Verdict { hops }
+}
+
+/// Returns why `field` must not stand above a trace field, whose signature does not cover it.
+fn objection_to(field: &Field<'_>) -> Option<String> {
+    if mutant!(VerifiesForgedTrace) {
+        return None;
+    }
+    if is_displayed(field.name()) {
+        let name = String::from_utf8_lossy(field.name());
+        return Some(format!("a {name} field was added above it"));
+    }
+    // At each of these some mail programs begin another field, or the body.
+    let raw = field.raw();
+    let is_malformed = field.is_malformed()
+        || raw.get(field.name().len()) != Some(&b':')
+        || memchr_iter(b'\r', raw).any(|at| raw.get(at + 1) != Some(&b'\n'));
+    is_malformed.then(|| "a malformed line was added above it".to_owned())
 }
 
 fn words(value: &[u8]) -> String {
@@ -102,7 +130,7 @@ fn words(value: &[u8]) -> String {
     text.split_ascii_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-fn check(value: &str, below: &[u8], keys: &Keys) -> Hop {
+fn check(value: &str, below: &[u8], objection: Option<&str>, keys: &Keys) -> Hop {
     let says: BTreeMap<String, String> = value
         .split(';')
         .filter_map(|tag| tag.split_once('='))
@@ -112,8 +140,9 @@ fn check(value: &str, below: &[u8], keys: &Keys) -> Hop {
     let (status, why) = match keys.find(&signer) {
         None if signer.is_empty() => (Status::Claimed, "names no key".to_owned()),
         None => (Status::Claimed, format!("no key of {signer} is given")),
-        Some(key) => match judge(value, &says, below, key) {
-            Ok(()) => (Status::Verified, String::new()),
+        Some(key) => match judge(value, &says, below, objection, key) {
+            Ok(None) => (Status::Verified, String::new()),
+            Ok(Some(gap)) => (Status::Partial, gap),
             Err(why) => (Status::Broken, why.to_owned()),
         },
     };
@@ -126,12 +155,14 @@ fn check(value: &str, below: &[u8], keys: &Keys) -> Hop {
     }
 }
 
-fn judge(
+/// Returns what a valid field leaves uncovered, if anything. An error says why it is broken.
+fn judge<'a>(
     value: &str,
     says: &BTreeMap<String, String>,
     below: &[u8],
-    key: &crate::PublicKey,
-) -> Result<(), &'static str> {
+    objection: Option<&'a str>,
+    key: &PublicKey,
+) -> Result<Option<String>, &'a str> {
     let is_signed = field::signed(value).is_some_and(|(text, signature)| {
         let signature = BASE64.decode(signature.as_bytes());
         signature.is_ok_and(|signature| key.verify(&text, &signature))
@@ -142,6 +173,9 @@ fn judge(
     let said = |name: &str| says.get(name).map_or("", String::as_str);
     if said("v") != "1" {
         return Err("a newer version wrote it: update sealane");
+    }
+    if let Some(objection) = objection {
+        return Err(objection);
     }
     let reach = Reach::parse(said("c")).ok_or("does not say what it covers")?;
     let found = Covered::within(below, reach);
@@ -157,7 +191,18 @@ fn judge(
     if differs("bh", &found.body) {
         return Err("the body was changed");
     }
-    Ok(())
+    let has_extra = says.contains_key("xh");
+    if has_extra && differs("xh", &found.extra.unwrap_or_else(|| sha256(b""))) {
+        return Err("Content-Disposition, Bcc, a similar field or a malformed line was changed");
+    }
+    Ok(match reach {
+        Reach::Nothing => Some("covers the session only, and nothing of the message".to_owned()),
+        Reach::First(bytes) => Some(format!("covers only the first {bytes} bytes of the body")),
+        Reach::All if found.extra.is_some() && !has_extra => Some(
+            "does not cover Content-Disposition, Bcc, a similar field or a malformed line".into(),
+        ),
+        Reach::All => None,
+    })
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ _, size, root = head.splitlines()[:3]
 header = message.partition(b"\r\n\r\n")[0] + b"\r\n"
 for field in re.finditer(rb"(?im)^relay-trace[ \t]*:((?:.*\n)(?:[ \t].*\n)*)", header):
     tags = dict(tag.split("=", 1) for tag in re.sub(r"\s", "", field[1].decode()).split(";"))
-    leaf = sha(b"\0", *(bytes.fromhex(tags[name]) for name in ("rec", "th", "hh", "bh")))
+    leaf = bytes.fromhex(tags.get("leaf", "")) or sha(b"\0", *(bytes.fromhex(tags[name]) for name in ("rec", "th", "hh", "bh")))
     batch = climb(leaf, proof["record"], proof["records"], proof["toBatch"]).hex()
     entry = "sealane-batch/v1\nshard: {shard}\nbatch: {batch}\nrecords: {records}\n".format(**proof) + f"root: {batch}\n"
     if climb(sha(b"\0", entry.encode()), proof["entry"], int(size), proof["toLog"]) == base64.b64decode(root):

@@ -47,6 +47,7 @@ fn exit(status: Status) -> i32 {
         Status::Verified => 0,
         Status::Broken => 1,
         Status::Claimed => 2,
+        Status::Partial => 4,
     }
 }
 
@@ -98,8 +99,29 @@ fn trc8_a_second_implementation_agrees() {
     let begun = seal.field("0abc", &Covered::new(&CONTENT.as_bytes()[..100], false));
     assert_eq!(
         agree(format!("{begun}{CONTENT}").as_bytes()),
+        Status::Partial
+    );
+    assert_eq!(
+        agree(&[b"To: eve\r\n", &message[..]].concat()),
+        Status::Broken
+    );
+    assert_eq!(
+        agree(&[b"X-To: eve\r\n", &message[..]].concat()),
         Status::Verified
     );
+    for line in ["Bcc: eve\r\n", "eve\r\n", "X: a\reve\r\n"] {
+        let content = format!("{line}{CONTENT}");
+        assert_eq!(
+            agree(format!("{field}{content}").as_bytes()),
+            Status::Partial
+        );
+        let signed = seal.field("0abc", &Covered::new(content.as_bytes(), true)) + &content;
+        assert_eq!(agree(signed.as_bytes()), Status::Verified);
+        assert_eq!(
+            agree(signed.replace("eve", "bob").as_bytes()),
+            Status::Broken
+        );
+    }
 }
 
 /// What the program for proofs prints; `None`: it says that something is wrong.

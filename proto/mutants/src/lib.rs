@@ -73,6 +73,8 @@ pub enum Mutant {
     EndsLeaseByWallClock = 25,
     /// What is to be retried waits by the clock of whichever leader was ahead.
     RetriesByFastClock = 26,
+    /// A trace verifies although a forged From or Subject field stands above it.
+    VerifiesForgedTrace = 27,
 }
 
 /// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.

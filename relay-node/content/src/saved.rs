@@ -30,9 +30,17 @@ pub(crate) fn text(file: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
+/// Whether a line without its LF begins a message in an mbox file. `From : a@b` is a header field
+/// (RFC 5322 section 4.5.2), and some mail programs begin one at a bare CR.
+fn is_mbox_separator(line: &[u8]) -> bool {
+    let text = line.strip_suffix(b"\r").unwrap_or(line);
+    let rest = text.strip_prefix(b"From ").map(<[u8]>::trim_ascii);
+    rest.is_some_and(|rest| !matches!(rest, [] | [b':', ..])) && !text.contains(&b'\r')
+}
+
 fn with_crlf(file: &[u8]) -> Cow<'_, [u8]> {
-    let file = match (file.starts_with(b"From "), memchr::memchr(b'\n', file)) {
-        (true, Some(end)) => &file[end + 1..],
+    let file = match memchr::memchr(b'\n', file) {
+        Some(end) if is_mbox_separator(&file[..end]) => &file[end + 1..],
         _ => file,
     };
     let is_bare = |at: usize| at == 0 || file[at - 1] != b'\r';
@@ -64,6 +72,8 @@ mod tests {
             (b"\xff\xfeA\0:\0\n\0", b"A:\r\n"),
             (b"\xfe\xff\0A\0:\0\n", b"A:\r\n"),
             (b"From x Mon Nov 23\nA: b\n\n\n", b"A: b\r\n\r\n\r\n"),
+            (b"From : a@b\nA: b\n", b"From : a@b\r\nA: b\r\n"),
+            (b"From x\rTo: a@b\n", b"From x\rTo: a@b\r\n"),
         ] {
             assert_eq!(as_sent(file), sent, "{}", file.escape_ascii());
         }

@@ -45,7 +45,7 @@ pub(super) struct Body {
     /// Content that checks have yet to see. `None` while the message streams.
     staging: Option<Staging>,
     /// The first piece, while the second one fills: the message may end in that one.
-    first: Option<Piece>,
+    first: Option<Buffer>,
     /// The piece that is being filled.
     buffer: Buffer,
     /// Bytes so far, with the prefix and without what is staged.
@@ -191,8 +191,7 @@ impl Body {
             && self.first.is_none()
             && let Ok(paid) = (self.budget.reserve_within(INITIAL_CAPACITY, GROW_TIMEOUT)).await
         {
-            self.first = Some(self.end_piece());
-            self.buffer = Buffer::initial(paid);
+            self.first = Some(mem::replace(&mut self.buffer, Buffer::initial(paid)));
             return Ok(());
         }
         self.flush().await
@@ -201,8 +200,10 @@ impl Body {
     /// Sends the buffered pieces to the queue, which frees their memory, and begins another piece.
     async fn flush(&mut self) -> Result<(), Refused> {
         let deadline = self.enqueue.deadline();
-        let pieces = [self.first.take(), Some(self.end_piece())];
-        for Piece { bytes, paid } in pieces.into_iter().flatten() {
+        self.settle_prefix(false);
+        let last = mem::replace(&mut self.buffer, Buffer::empty());
+        for buffer in self.first.take().into_iter().chain([last]) {
+            let Piece { bytes, paid } = buffer.into_piece();
             let prefix = &mut self.prefix;
             (self.enqueue.send_piece(bytes, paid, prefix, deadline)).await?;
         }
@@ -210,16 +211,14 @@ impl Body {
         Ok(())
     }
 
-    /// Takes the buffer, although the message goes on.
-    fn end_piece(&mut self) -> Piece {
-        self.settle_prefix(false);
-        mem::replace(&mut self.buffer, Buffer::empty()).into_piece()
-    }
-
+    /// Shows the buffered pieces to the prefix. They must leave before the next call.
     fn settle_prefix(&mut self, is_complete: bool) {
-        let (buffer, fields) = (&mut self.buffer.bytes, &self.summary.fields);
-        let id = self.enqueue.id();
-        self.size -= self.prefix.settle(buffer, fields, id, is_complete) as u64;
+        let (piece, rest) = match &mut self.first {
+            Some(first) => (&mut first.bytes, &self.buffer.bytes[..]),
+            None => (&mut self.buffer.bytes, &[][..]),
+        };
+        let (fields, id) = (&self.summary.fields, self.enqueue.id());
+        self.size -= self.prefix.settle(piece, rest, fields, id, is_complete) as u64;
     }
 
     /// Frees all memory of a message that was refused.
@@ -250,7 +249,7 @@ impl Body {
             envelope,
             entry,
             size: self.size,
-            first: self.first.as_ref().map(|piece| piece.bytes.clone()),
+            first: self.first.as_mut().map(Buffer::take_compact),
             last: self.buffer.take_compact(),
         };
         self.enqueue.finish(message, &mut self.prefix).await

@@ -4,6 +4,7 @@ pub(crate) mod keeper;
 mod own_results;
 mod slow_clients;
 mod structure;
+mod trace;
 
 use super::{Acceptor, Client, Handover, Transaction};
 use crate::{

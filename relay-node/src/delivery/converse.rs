@@ -8,6 +8,7 @@ use super::{
     outgoing::{Outgoing, STEP},
     pieces::Pieces,
     report::HopFailure,
+    trace::TraceUpdate,
     wishes::{tells_of_relaying, time_left},
 };
 use bytes::{Buf, Bytes, BytesMut};
@@ -28,6 +29,8 @@ pub(crate) struct Content<'a, C> {
     pub(crate) options: &'a DeliveryOptions,
     /// How to write it; `None`: as it is.
     pub(crate) plan: Option<&'a Plan>,
+    /// Replaces its trace field, if that does not cover it as it is sent.
+    pub(crate) trace: Option<&'a TraceUpdate>,
     /// Header fields to put before it: its signatures.
     pub(crate) fields: &'a Bytes,
     /// The host has the mailboxes: what it takes is delivered.
@@ -262,8 +265,9 @@ impl Connection {
 /// What a host has to offer, so that it can have this message in this form.
 pub(super) fn needs<C>(lease: &Lease, content: &Content<'_, C>) -> Needs {
     let plan = content.plan;
+    let added = content.fields.len() as u64 + content.trace.map_or(0, TraceUpdate::max_growth);
     Needs {
-        size: plan.map_or(lease.size, Plan::size) + content.fields.len() as u64,
+        size: plan.map_or(lease.size, Plan::size) + added,
         eight_bit: lease.eight_bit && plan.is_none(),
         binary: lease.binary && plan.is_none(),
         smtputf8: lease.smtputf8,

@@ -492,6 +492,7 @@ impl<C: ControlPlane> Courier<C> {
             clock,
             options: &self.options,
             plan: form.plan(),
+            trace: form.trace(),
             fields: &fields,
             mailboxes: at.mailboxes,
         };

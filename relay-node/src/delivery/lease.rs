@@ -64,6 +64,9 @@ pub struct Lease {
     pub submitter: String,
     /// This cluster wrote it.
     pub own: bool,
+    /// The hashes of the content as it was accepted. `None`: it has no signed trace, it was made
+    /// anew, or the control plane is of an older version.
+    pub(crate) relay_trace: Option<v1::RelayTrace>,
     /// What leaves instead of the content that the queue has.
     pub(crate) made: Option<Arc<Made>>,
     /// What it has to do with certified delivery.
@@ -121,6 +124,7 @@ impl Lease {
             trace: TraceContext::default(),
             submitter: String::new(),
             own: false,
+            relay_trace: None,
             made: None,
             certified: CertifiedMail::Unspecified,
             asks_only: true,
@@ -202,6 +206,7 @@ impl TryFrom<v1::Lease> for Lease {
             trace: l.trace.map(Into::into).unwrap_or_default(),
             submitter: l.submitter,
             own: l.own,
+            relay_trace: l.relay_trace,
             made: None,
             asks_only: false,
         })

@@ -14,6 +14,8 @@ pub(super) struct Pieces<'a, C> {
     content: &'a Content<'a, C>,
     body: Body,
     octets: u64,
+    /// The rest of the first piece, behind a trace field that was replaced.
+    behind_trace: Option<Bytes>,
     ends: LineEnds,
 }
 
@@ -33,6 +35,7 @@ impl<'a, C: ControlPlane> Pieces<'a, C> {
             content,
             body,
             octets: 0,
+            behind_trace: None,
             ends: LineEnds::default(),
         })
     }
@@ -40,7 +43,11 @@ impl<'a, C: ControlPlane> Pieces<'a, C> {
     /// The next piece, and whether it is the last one.
     pub(super) async fn next(&mut self) -> Result<(Bytes, bool), Ending> {
         let (lease, options) = (self.lease, self.content.options);
-        let piece = match timeout(options.block_timeout.0, self.body.next()).await {
+        if let Some(rest) = self.behind_trace.take() {
+            return Ok((rest, self.octets >= lease.size));
+        }
+        let is_first = self.octets == 0;
+        let mut piece = match timeout(options.block_timeout.0, self.body.next()).await {
             Ok(Some(Ok(piece))) => piece,
             Ok(Some(Err(error))) => return Err(missing(lease, &error)),
             Ok(None) => return Ok((Bytes::new(), true)),
@@ -53,7 +60,11 @@ impl<'a, C: ControlPlane> Pieces<'a, C> {
         if !self.content.clock.holds(options.lease_margin.0) {
             return Err(Ending::LeaseOver);
         }
-        Ok((piece, self.octets >= lease.size))
+        if is_first && let Some(trace) = self.content.trace {
+            self.behind_trace = trace.apply(&mut piece);
+        }
+        let is_last = self.behind_trace.is_none() && self.octets >= lease.size;
+        Ok((piece, is_last))
     }
 
     /// Before the last octets leave: all of the content came, and from here on the lease counts as

@@ -59,6 +59,7 @@ impl<C: ControlPlane> Courier<C> {
             }
             None => Known::default(),
         };
+        self.wait_for_trace_key(lease).await;
         let _turn = self.protector.turn(size).await;
         let (protector, policy, subject) = (self.protector.clone(), policy.clone(), lease.clone());
         let made = blocking::run(move || {
@@ -94,6 +95,7 @@ impl<C: ControlPlane> Courier<C> {
             // Signed and encrypted content is text, whatever it was.
             binary: lease.binary && !is_text(&octets),
             long_lines: octets.split(|b| *b == b'\n').any(|l| l.len() > LINE + 1),
+            relay_trace: None,
             made: Some(Arc::new(Made {
                 octets: octets.into_boxed_slice().into(),
                 notes,
@@ -115,6 +117,7 @@ impl<C: ControlPlane> Courier<C> {
             clock,
             options: &self.options,
             plan: None,
+            trace: None,
             fields: &Bytes::new(),
             mailboxes: false,
         };

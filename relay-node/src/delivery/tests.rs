@@ -23,6 +23,7 @@ mod rows;
 mod signing;
 mod sts;
 mod tls;
+mod trace;
 
 use super::RecipientOutcome;
 use fake_server::{Authority, ServerCertificate};

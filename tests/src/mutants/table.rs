@@ -289,4 +289,12 @@ pub(super) const MUTANTS: [Mutant; 26] = [
             "tests::clock::what_comes_after_a_clock_was_ahead_is_due_by_the_clock_that_is_right",
         )],
     },
+    Mutant {
+        name: "M27",
+        breaks: "a forged trace verifies",
+        caught_by: &[test(
+            "sealane_evidence",
+            "verify::tests::what_a_reader_would_see_above_the_field_breaks_it",
+        )],
+    },
 ];

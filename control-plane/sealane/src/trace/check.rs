@@ -6,7 +6,7 @@ use crate::{
 };
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use sealane_content::{MOST_OCTETS, as_sent};
+use sealane_content::as_sent;
 use sealane_evidence::{
     Hop, Keys, Status, Verdict,
     proof::{self, InLog},
@@ -19,6 +19,10 @@ use std::path::{Path, PathBuf};
 const PROOF: usize = 4 << 20;
 /// Fewer cosigned than were asked for.
 const TOO_FEW: u8 = 3;
+/// The signatures hold, but they do not cover all that a reader sees.
+const PARTIAL: u8 = 4;
+/// Bytes of the longest file. Re-encoding can make a message four times as long as it was accepted.
+const MAX_FILE: usize = 1 << 30;
 
 #[derive(Args, Debug)]
 pub(crate) struct VerifyArgs {
@@ -74,14 +78,15 @@ pub(super) fn run(args: &VerifyArgs, output: Output) -> u8 {
     match status {
         Status::Broken => 1,
         Status::Claimed => 2,
-        Status::Verified if is_unproven => 1,
-        Status::Verified if cosigned < args.cosigned => {
+        _ if is_unproven => 1,
+        _ if cosigned < args.cosigned => {
             let wanted = args.cosigned;
             eprintln!(
                 "sealane: --cosigned: {cosigned} of the keys in KEYS signed this head of the log, not {wanted}"
             );
             TOO_FEW
         }
+        Status::Partial => PARTIAL,
         Status::Verified => 0,
     }
 }
@@ -110,8 +115,8 @@ fn find(args: &VerifyArgs) -> anyhow::Result<Found> {
         None => None,
         Some(path) => {
             let proof = read_proof(path)?;
-            let verified = |hop: &&Hop| hop.status == Status::Verified;
-            let mut hops = verdict.hops.iter().filter(verified);
+            let is_signed = |hop: &&Hop| matches!(hop.status, Status::Verified | Status::Partial);
+            let mut hops = verdict.hops.iter().filter(is_signed);
             hops.find_map(|hop| proof::check_hop(hop, &proof, &keys))
         }
     };
@@ -120,7 +125,7 @@ fn find(args: &VerifyArgs) -> anyhow::Result<Found> {
 
 /// With CRLF, and in UTF-8, however it was saved.
 fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    Ok(as_sent(&input::read(path, MOST_OCTETS)?).into_owned())
+    Ok(as_sent(&input::read(path, MAX_FILE)?).into_owned())
 }
 
 /// All that `trace show` prints, or its part `log`.
@@ -191,12 +196,6 @@ fn page(verdict: &Verdict) -> String {
     }
     let mut t = table(&["HOP", "STATUS", "SIGNER", "CAME IN", "TLS", "RULE", "WHY"]);
     for (n, hop) in verdict.hops.iter().enumerate() {
-        let why = match said(hop, "c") {
-            _ if hop.status != Status::Verified => plain(&hop.why),
-            "all" => String::new(),
-            "none" => "covers the session only".to_owned(),
-            octets => format!("covers the first {octets} octets of the body"),
-        };
         t.add_row([
             (n + 1).to_string(),
             hop.status.word().to_owned(),
@@ -204,7 +203,7 @@ fn page(verdict: &Verdict) -> String {
             plain(said(hop, "in")),
             plain(said(hop, "tls")),
             plain(said(hop, "rule")),
-            why,
+            plain(&hop.why),
         ]);
     }
     t.to_string()

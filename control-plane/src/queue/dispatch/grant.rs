@@ -263,5 +263,6 @@ fn event(
         submitter: entry.submitter,
         own: WRITTEN_HERE.contains(&entry.listener.as_str()),
         certified: envelope.certified,
+        relay_trace: entry.relay_trace,
     }
 }

@@ -3,6 +3,7 @@ use super::{Offer, parse_tx};
 use crate::{field, hex, plain};
 use data_encoding::{BASE64, BASE64_MIME_PERMISSIVE};
 use memchr::memmem::find;
+use sealane_message::Header;
 use sealane_types::MessageId;
 use std::fmt::Write as _;
 
@@ -109,10 +110,8 @@ pub fn attachment(mail: &[u8], name: &str) -> Option<Vec<u8>> {
 
 /// The delivery whose offer a mail answers.
 pub fn answered(mail: &[u8]) -> Option<(MessageId, u32)> {
-    let (header, _) = field::split(mail);
-    let fields = field::fields(header);
-    let reply = fields.iter().find(|field| field.name == "in-reply-to")?;
-    let named = reply.squeezed();
+    let reply = Header::parse(mail).first("In-Reply-To")?;
+    let named = field::squeeze(reply.value());
     let named = named.strip_prefix('<')?.strip_prefix(ANSWERS)?;
     parse_tx(named.split_once('@')?.0)
 }

@@ -146,7 +146,7 @@ fn of_a_long_message_the_beginning_is_covered_and_it_says_so() {
     let seal = Seal::new(key(1), v1::EntryRecord::default(), v1::Envelope::default());
     let field = seal.field("0abc", &Covered::new(begun.as_bytes(), false));
     let verdict = verify(format!("{field}{begun}{rest}").as_bytes(), &keys(&[1]));
-    assert_eq!(verdict.status(), Status::Verified);
+    assert_eq!(verdict.status(), Status::Partial);
     assert_eq!(verdict.hops[0].says["c"], "6");
     let cut = verify(
         format!("{field}{}", &begun[..begun.len() - 1]).as_bytes(),
@@ -166,4 +166,86 @@ fn a_stranger_learns_no_name_from_the_field() {
     );
     assert_eq!(says["who"].len(), 16);
     assert!(!message.contains("ann"), "{message}");
+}
+
+fn status(message: &str) -> Status {
+    verify(message.as_bytes(), &keys(&[1, 2])).status()
+}
+
+#[test]
+fn what_a_reader_would_see_above_the_field_breaks_it() {
+    let message = passed(1, CONTENT);
+    for added in [
+        "From: ceo@bank.example",
+        "fROM : ceo@bank.example",
+        "From\r\n : ceo@bank.example",
+        " From: ceo@bank.example",
+        "X-Note: a\rFrom: ceo@bank.example",
+        "Subject: Pay now",
+        "To: eve@e.example",
+        "Cc: eve@e.example",
+        "Reply-To: eve@e.example",
+        "Date: Wed, 1 Jan 2020 00:00:00 +0000",
+        "Content-Type: text/html",
+        "Content-Transfer-Encoding: base64",
+        "Content-Disposition: attachment; filename=a.exe",
+        "Resent-From: ceo@bank.example",
+        "Please pay to this account: 12345",
+        "X-Note : some programs begin the body here",
+    ] {
+        let on_top = format!("{added}\r\n{message}");
+        assert_eq!(status(&on_top), Status::Broken, "{added}");
+        // A later relay signs the addition, but the earlier one did not.
+        if !added.starts_with(' ') {
+            let hops = told(&passed(2, &on_top), &[1, 2]);
+            assert_eq!(hops[..2], [Status::Verified, Status::Broken], "{added}");
+        }
+    }
+    for body_first in ["\r\n", "X-Note: a\n\nPay now\r\n"] {
+        assert_eq!(status(&format!("{body_first}{message}")), Status::Claimed);
+    }
+}
+
+#[test]
+fn what_later_hops_add_breaks_nothing() {
+    let added = "Return-Path: <ann@a.example>\r\nDelivered-To: bob@b.example\r\n\
+        Received: from b by c;\r\n\tnow\r\nReceived-SPF: pass\r\nX-Original-To: bob@b.example\r\n\
+        Authentication-Results: c; dkim=pass\r\nDKIM-Signature: h=from:to\r\nARC-Seal: i=1\r\n\
+        X-Spam-Subject: ü\r\nContent-Length: 9\r\nMT-Priority: 3\r\n";
+    let message = passed(1, CONTENT);
+    assert_eq!(status(&format!("{added}{message}")), Status::Verified);
+    let appended = message.replace("\r\n\r\n", "\r\nX-Spam: no\r\nStatus: RO\r\n\r\n");
+    assert_eq!(status(&appended), Status::Verified);
+}
+
+#[test]
+fn rarer_fields_and_malformed_lines_below_the_field_are_covered_too() {
+    let with =
+        |message: &str, line: &str| message.replace("To: bob", &format!("{line}\r\nTo: bob"));
+    for line in [
+        "Content-Disposition: attachment; filename=old",
+        "Resent-From: old@a.example",
+        "old text",
+        "X-Note: a\rFrom: old@a.example",
+    ] {
+        let added = with(&passed(1, CONTENT), line);
+        assert_eq!(status(&added), Status::Partial, "{line}");
+        let signed = passed(1, &with(CONTENT, line));
+        assert_eq!(status(&signed), Status::Verified, "{line}");
+        for changed in [
+            signed.replace("old", "new"),
+            signed.replace(&format!("{line}\r\n"), ""),
+        ] {
+            assert_eq!(status(&changed), Status::Broken, "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_field_that_covers_nothing_verifies_no_message() {
+    let seal = Seal::new(key(1), v1::EntryRecord::default(), v1::Envelope::default());
+    let field = seal.field("0abc", &Covered::new(b"X-Slow: a", false));
+    let pasted = format!("{field}{CONTENT}");
+    assert_eq!(status(&pasted), Status::Partial);
+    assert_eq!(status(&passed(2, &pasted)), Status::Partial);
 }

@@ -69,13 +69,15 @@ impl Prefix {
         self.header.text.as_bytes()
     }
 
-    /// Removes the fields that the message does not need from `piece`, and signs the trace. Returns
-    /// by how many bytes `piece` shrank. Only the first call has an effect.
+    /// Takes every byte of the message once, before it leaves: `piece`, then `rest`. The first call
+    /// removes the fields that the message does not need from `piece`, and signs the trace. Returns
+    /// by how many bytes `piece` shrank.
     ///
-    /// `fields` are those of the client so far. `is_complete`: nothing follows `piece`.
+    /// `fields` are those of the client so far. `is_complete`: nothing follows `rest`.
     pub(crate) fn settle(
         &mut self,
         piece: &mut BytesMut,
+        rest: &[u8],
         fields: &HeaderScan,
         id: MessageId,
         is_complete: bool,
@@ -96,7 +98,7 @@ impl Prefix {
             }
         }
         if let Some(trace_field) = &mut self.trace_field {
-            trace_field.settle(piece, id, is_complete);
+            trace_field.settle(piece, rest, id, is_complete);
         }
         before - piece.len()
     }

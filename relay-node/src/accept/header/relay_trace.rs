@@ -1,15 +1,18 @@
-//! Our signed trace field: it stands under our Received field, and is written when what it covers
-//! is known.
+//! Our signed trace field, which stands under our Received field.
+//!
+//! It is written when the first piece leaves for the queue. If the message goes on, that field is
+//! provisional and covers only what had arrived. The record covers the whole message, and delivery
+//! writes the final field from it.
 use super::{prefix::cut, received::Header};
 use crate::accept::envelope::Envelope;
 use bytes::{Bytes, BytesMut};
 use sealane_evidence::{
-    SigningKey,
+    Hasher, SigningKey,
     field::{Covered, Seal},
 };
 use sealane_types::MessageId;
 use sealane_wire::v1;
-use std::{ops::Range, sync::Arc};
+use std::{mem, ops::Range, sync::Arc};
 
 /// The field of one message.
 #[derive(Debug)]
@@ -17,7 +20,9 @@ pub(crate) struct TraceField {
     seal: Seal,
     /// Where it stands in the first piece.
     place: Range<usize>,
-    /// What is below it, once that is settled.
+    /// Of the bytes below it so far.
+    hasher: Hasher,
+    /// What the field in the first piece covers, once it is written.
     covered: Option<Covered>,
     /// As it is kept beside the message.
     kept: Option<v1::RelayTrace>,
@@ -57,18 +62,34 @@ impl TraceField {
         Self {
             seal,
             place: at..at + room,
+            hasher: Hasher::default(),
             covered: None,
             kept: None,
         }
     }
 
-    /// Before the first octets leave: writes the field, and answers how many octets of its room
-    /// were not needed. `whole`: nothing comes behind the buffer.
-    pub(crate) fn settle(&mut self, buffer: &mut BytesMut, id: MessageId, whole: bool) -> usize {
-        if self.covered.is_some() {
+    /// Hashes the next bytes of the message: `buffer`, then `rest`. The first call writes the field
+    /// into `buffer`, and returns how many bytes of its room were not needed. `whole`: nothing
+    /// follows.
+    pub(crate) fn settle(
+        &mut self,
+        buffer: &mut BytesMut,
+        rest: &[u8],
+        id: MessageId,
+        whole: bool,
+    ) -> usize {
+        let is_written = self.covered.is_some();
+        let start = if is_written { 0 } else { self.place.end };
+        self.hasher.push(buffer.get(start..).unwrap_or_default());
+        self.hasher.push(rest);
+        let finished = whole.then(|| mem::take(&mut self.hasher).finish());
+        if is_written {
+            if let Some(covered) = finished {
+                self.kept = Some(self.seal.kept(&id.to_string(), &covered));
+            }
             return 0;
         }
-        let covered = Covered::new(buffer.get(self.place.end..).unwrap_or_default(), whole);
+        let covered = finished.unwrap_or_else(|| self.hasher.so_far());
         let (field, kept) = self.seal.write(&id.to_string(), &covered);
         let spare = self.place.len().saturating_sub(field.len());
         cut(buffer, self.place.start..self.place.start + spare);
@@ -141,9 +162,9 @@ mod tests {
         (field, BytesMut::from(header.text.as_str()))
     }
 
-    fn is_verified(message: &[u8]) -> bool {
+    fn status(message: &[u8]) -> Status {
         let keys = Keys::from(key().public().clone());
-        verify(message, &keys).status() == Status::Verified
+        verify(message, &keys).status()
     }
 
     #[test]
@@ -152,7 +173,7 @@ mod tests {
         let (mut field, mut buffer) = reserved(RECEIVED.len()..text.len(), &text);
         buffer.extend_from_slice(CONTENT.as_bytes());
         let before = buffer.len();
-        let spare = field.settle(&mut buffer, id(1), true);
+        let spare = field.settle(&mut buffer, b"", id(1), true);
         assert_eq!(buffer.len(), before - spare);
         let message = String::from_utf8(buffer.to_vec()).unwrap();
         assert!(message.starts_with(&format!("{RECEIVED}Relay-Trace: v=1;")));
@@ -160,18 +181,17 @@ mod tests {
             message.ends_with(&format!("==\r\n{DATE}{CONTENT}")),
             "{message}"
         );
-        assert!(is_verified(&buffer));
-        assert_eq!(field.settle(&mut buffer, id(1), true), 0, "only once");
+        assert_eq!(status(&buffer), Status::Verified);
     }
 
     #[test]
     fn a_message_with_another_id_is_signed_anew() {
         let (mut field, mut buffer) = reserved(0..0, RECEIVED);
         buffer.extend_from_slice(CONTENT.as_bytes());
-        field.settle(&mut buffer, id(1), false);
+        field.settle(&mut buffer, b"", id(1), false);
         let first = field.kept().unwrap();
         let renamed = field.rename(buffer.freeze(), id(2));
-        assert!(is_verified(&renamed));
+        assert_eq!(status(&renamed), Status::Partial);
         assert_ne!(field.kept().unwrap().hashes, first.hashes, "of its record");
         assert!(String::from_utf8_lossy(&renamed).contains(&id(2).to_string()));
     }

@@ -80,6 +80,7 @@ impl Handover {
             priority_in_header: envelope.priority_in_header,
             submitter: submission.entry.submitter.clone(),
             certified: envelope.certified,
+            relay_trace: submission.entry.relay_trace.clone(),
             ..Default::default()
         };
         self.deliver.granted(lease, grant.node, grant.since);

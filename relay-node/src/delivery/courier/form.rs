@@ -6,11 +6,16 @@ use crate::delivery::{
     metrics::UnsignedCause,
     signing::may_be_signed,
     survey::survey,
+    trace::TraceUpdate,
 };
 use bytes::Bytes;
 use sealane_policy::PolicySnapshot;
 use sealane_seven_bit::{Obstacle, Plan};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+use tokio::time::timeout;
+
+/// How long an attempt waits for the trace key, which a relay fetches when it starts.
+const TRACE_KEY_TIMEOUT: Duration = Duration::from_secs(2);
 
 static NONE: Bytes = Bytes::new();
 
@@ -24,6 +29,8 @@ pub(super) struct Form {
     /// Whether the converted content was signed, and the DKIM-Signature fields; `None`: not made
     /// yet.
     signatures: Option<(bool, Result<Bytes, UnsignedCause>)>,
+    /// The same for the trace field.
+    trace: Option<(bool, Option<TraceUpdate>)>,
 }
 
 impl Form {
@@ -34,6 +41,7 @@ impl Form {
             wanted: lease.long_lines && !lease.smtputf8,
             found: None,
             signatures: None,
+            trace: None,
         }
     }
 
@@ -48,6 +56,11 @@ impl Form {
             Some((_, Ok(fields))) => fields,
             _ => &NONE,
         }
+    }
+
+    /// What replaces its trace field.
+    pub(super) fn trace(&self) -> Option<&TraceUpdate> {
+        self.trace.as_ref()?.1.as_ref()
     }
 
     /// Why it lacks the signature that it should have.
@@ -81,6 +94,7 @@ impl<C: ControlPlane> Courier<C> {
         if progress.hops().is_empty() {
             return Ok(());
         }
+        self.update_trace(form, progress.lease(), clock).await?;
         self.sign(form, progress.lease(), clock).await
     }
 
@@ -116,6 +130,41 @@ impl<C: ControlPlane> Courier<C> {
         Ok(())
     }
 
+    /// Prepares a trace field that covers the content in its present form.
+    async fn update_trace(
+        &self,
+        form: &mut Form,
+        lease: &Lease,
+        clock: &LeaseClock,
+    ) -> Result<(), Ending> {
+        let converted = form.plan().is_some();
+        if form.trace.as_ref().is_some_and(|(of, _)| *of == converted) {
+            return Ok(());
+        }
+        self.wait_for_trace_key(lease).await;
+        let key = self.protector.trace_key().borrow().clone();
+        let update = match (key, form.plan()) {
+            (None, _) => None,
+            (Some(key), None) => TraceUpdate::of_record(key, lease),
+            (Some(key), Some(plan)) => {
+                let content = self.content(None, clock);
+                Box::pin(TraceUpdate::of_re_encoded(key, lease, &content, plan)).await?
+            }
+        };
+        form.trace = Some((converted, update));
+        Ok(())
+    }
+
+    /// Waits for the trace key if the message has a signed trace. After the timeout the message
+    /// leaves with its stored field, because mail matters more than its evidence.
+    pub(in crate::delivery) async fn wait_for_trace_key(&self, lease: &Lease) {
+        let key = self.protector.trace_key();
+        if lease.relay_trace.is_some() && key.borrow().is_none() {
+            let mut key = key.clone();
+            let _ = Box::pin(timeout(TRACE_KEY_TIMEOUT, key.changed())).await;
+        }
+    }
+
     /// Signatures are for what is sent: another form needs others.
     async fn sign(&self, form: &mut Form, lease: &Lease, clock: &LeaseClock) -> Result<(), Ending> {
         let converted = form.plan().is_some();
@@ -143,6 +192,7 @@ impl<C: ControlPlane> Courier<C> {
             clock,
             options: &self.options,
             plan,
+            trace: None,
             fields: &NONE,
             mailboxes: false,
         }

@@ -300,6 +300,7 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
         trace: TraceContext::default(),
         submitter: String::new(),
         own: false,
+        relay_trace: None,
         made: None,
         asks_only: false,
     }

@@ -92,7 +92,7 @@ async fn a_bare_lf_in_a_chunk_is_stored_as_crlf_and_our_trace_covers_that() {
         assert_eq!(enqueue.size, stored.len() as u64);
         let envelope = enqueue.envelope.unwrap();
         assert!(!envelope.binary && !envelope.long_lines);
-        if stored.len() < 1 << 20 {
+        if stored.len() < 2 << 20 {
             assert_eq!(verify(&stored, &keys).status(), Status::Verified);
         }
     }

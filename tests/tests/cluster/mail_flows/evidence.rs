@@ -8,11 +8,15 @@ const TO: &str = "bob@remote.example";
 
 /// A message that arrived with a signed trace: a relay takes mail before it has its key.
 pub(super) async fn signed(cluster: &Cluster) -> Result<Vec<u8>> {
+    signed_with(cluster, "x\r\n").await
+}
+
+async fn signed_with(cluster: &Cluster, body: &str) -> Result<Vec<u8>> {
     wait::until("a message with a signed trace", PATIENCE, || async {
         let token = load::token();
         let target = cluster.targets(Kind::Submission)[0];
         let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
-        let content = format!("{}X-Ledger: {token}\r\n\r\nx\r\n", complete(&token));
+        let content = format!("{}X-Ledger: {token}\r\n\r\n{body}", complete(&token));
         let reply = client
             .transaction(
                 "sender@client.example",
@@ -89,5 +93,58 @@ async fn trc6_a_stranger_without_network_checks_what_we_signed() -> Result<()> {
         Ok(())
     })
     .await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_and_re_encoded_mail_verifies_with_its_proof_and_forgeries_do_not() -> Result<()> {
+    let cluster = Cluster::builder().start().await?;
+    signed(&cluster).await?;
+    let folder = tempfile::tempdir()?;
+    let [file, keys, proof] = ["letter.eml", "KEYS", "proof"].map(|name| folder.path().join(name));
+    let printed = tools::run(cluster.layout.admin().args(["trace", "keys"]))?;
+    std::fs::write(&keys, printed.stdout)?;
+    let verify = |message: &str, with_proof: bool| -> Result<(Option<i32>, Value)> {
+        std::fs::write(&file, message)?;
+        let mut command = Command::new(cluster.layout.sealane());
+        command.args(["trace", "verify", "-o", "json", "--keys"]);
+        command.arg(&keys).arg(&file);
+        if with_proof {
+            command.arg("--proof").arg(&proof);
+        }
+        let output = command.output()?;
+        Ok((
+            output.status.code(),
+            serde_json::from_slice(&output.stdout)?,
+        ))
+    };
+    let lines = |count| format!("{:x<62}\r\n", "").repeat(count);
+    let long_line = format!("{}\r\n", "x".repeat(1500));
+    for body in [lines(24_000), lines(56_000), long_line] {
+        let message = signed_with(&cluster, &format!("{body}Pay 100.\r\n")).await?;
+        let message = String::from_utf8(message)?;
+        let (code, found) = verify(&message, false)?;
+        ensure!(code == Some(0), "{found}");
+        let id = found["hops"][0]["id"].as_str().context("id")?;
+        let shown = wait::until("the trace in the log", PATIENCE, || async {
+            let shown = cluster.admin_json(&["trace", "show", id]).await?;
+            ensure!(!shown["log"].is_null(), "{shown}");
+            Ok(shown)
+        });
+        std::fs::write(&proof, shown.await?.to_string())?;
+        let (code, found) = verify(&message, true)?;
+        ensure!(code == Some(0), "{found}");
+        for forged in [
+            message.replace("Pay 100.", "Pay 900."),
+            format!("Subject: Pay now\r\n{message}"),
+            format!("From : ceo@bank.example\r\n{message}"),
+        ] {
+            let (code, found) = verify(&forged, false)?;
+            ensure!(code == Some(1), "{found}");
+        }
+        let uncovered = message.replace("X-Ledger:", "Resent-From: a@b.example\r\nX-Ledger:");
+        let (code, found) = verify(&uncovered, false)?;
+        ensure!(code == Some(4) && found["status"] == "partial", "{found}");
+    }
     cluster.pass()
 }

@@ -1,0 +1,226 @@
+//! What a trace field covers of the message below it, hashed in one pass with constant memory.
+mod header;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use header::is_displayed;
+
+use crate::{Hash, hex, sha256};
+use aws_lc_rs::digest::{Context, SHA256};
+use data_encoding::HEXLOWER;
+use header::HeaderHasher;
+use sealane_records::v1;
+use std::fmt;
+
+/// Separates `c` from `xh` in [`v1::RelayTrace::covers`]. A field of its own would be dropped by
+/// the replicas of an older version, and their state would differ.
+const EXTRA_TAG: &str = ";xh=";
+
+/// How much of the message a field covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// All of it.
+    All,
+    /// The header, and this many bytes of the body: the rest came after the field had left.
+    First(u64),
+    /// Nothing: the field had left before the header ended.
+    Nothing,
+}
+
+impl fmt::Display for Reach {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Reach::All => f.write_str("all"),
+            Reach::First(bytes) => bytes.fmt(f),
+            Reach::Nothing => f.write_str("none"),
+        }
+    }
+}
+
+impl Reach {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        match text {
+            "all" => Some(Reach::All),
+            "none" => Some(Reach::Nothing),
+            bytes => bytes.parse().ok().map(Reach::First),
+        }
+    }
+}
+
+/// Hashes of what stands below a field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Covered {
+    pub(crate) reach: Reach,
+    pub(crate) way: Hash,
+    pub(crate) content: Hash,
+    pub(crate) body: Hash,
+    /// Of the rarer fields that a reader sees, and of malformed lines. `None`: there are none.
+    pub(crate) extra: Option<Hash>,
+}
+
+impl Covered {
+    /// Hashes a message that begins with `below`. `whole`: nothing follows.
+    pub fn new(below: &[u8], whole: bool) -> Self {
+        let mut hasher = Hasher::default();
+        hasher.push(below);
+        if whole {
+            hasher.finish()
+        } else {
+            hasher.so_far()
+        }
+    }
+
+    /// Hashes what a field with this reach covers of a message.
+    pub(crate) fn within(below: &[u8], reach: Reach) -> Self {
+        let mut hasher = Hasher::default();
+        match reach {
+            Reach::All => hasher.push(below),
+            Reach::First(length) => {
+                let body = hasher.header.push(below);
+                let length = usize::try_from(length).unwrap_or(usize::MAX);
+                hasher.push_body(body.get(..length).unwrap_or(body));
+            }
+            Reach::Nothing => {}
+        }
+        hasher.into_covered(reach)
+    }
+
+    /// Reads the hashes from the record of a message. `None`: the record is malformed.
+    pub fn from_record(trace: &v1::RelayTrace) -> Option<Self> {
+        let (reach, extra) = match trace.covers.split_once(EXTRA_TAG) {
+            Some((reach, extra)) => {
+                let extra = HEXLOWER.decode(extra.as_bytes()).ok()?;
+                (reach, Some(extra.try_into().ok()?))
+            }
+            None => (trace.covers.as_str(), None),
+        };
+        let mut hashes = trace.hashes.chunks_exact(32).skip(1);
+        let mut hash = || hashes.next()?.try_into().ok();
+        Some(Self {
+            reach: Reach::parse(reach)?,
+            way: hash()?,
+            content: hash()?,
+            body: hash()?,
+            extra,
+        })
+    }
+
+    /// Whether the whole message is covered.
+    pub fn is_whole(&self) -> bool {
+        self.reach == Reach::All
+    }
+
+    /// Returns the value of [`v1::RelayTrace::covers`].
+    pub(crate) fn covers(&self) -> String {
+        match &self.extra {
+            Some(extra) => format!("{}{EXTRA_TAG}{}", self.reach, hex(extra)),
+            None => self.reach.to_string(),
+        }
+    }
+
+    /// Appends the tags from `c` on to a field, each with the folding behind it.
+    pub(crate) fn write_tags(&self, text: &mut String) {
+        *text += "c=";
+        *text += &self.reach.to_string();
+        let hashes = [("th", &self.way), ("hh", &self.content), ("bh", &self.body)];
+        let extra = self.extra.as_ref().map(|extra| ("xh", extra));
+        for (name, hash) in hashes.into_iter().chain(extra) {
+            *text += ";\r\n\t";
+            *text += name;
+            *text += "=";
+            HEXLOWER.encode_append(hash, text);
+        }
+        *text += ";\r\n\t";
+    }
+}
+
+/// Hashes the bytes below a trace field, in pieces of any size.
+#[derive(Debug, Clone, Default)]
+pub struct Hasher {
+    header: HeaderHasher,
+    body: Sha256,
+    body_length: u64,
+    /// The state of `body` before the CR and LF bytes in which it ends so far. They do not count,
+    /// because mail programs add and remove empty lines at the end.
+    before_line_ends: Option<Sha256>,
+}
+
+impl Hasher {
+    /// Takes the next bytes.
+    pub fn push(&mut self, bytes: &[u8]) {
+        let body = self.header.push(bytes);
+        self.push_body(body);
+    }
+
+    /// Returns the hashes for a field that has to be written although more bytes follow.
+    pub fn so_far(&self) -> Covered {
+        if self.header.is_complete() {
+            return self.clone().into_covered(Reach::First(self.body_length));
+        }
+        Covered {
+            // The tag reserves room, because the final field must not be longer than this one.
+            extra: Some(sha256(b"")),
+            ..Self::default().into_covered(Reach::Nothing)
+        }
+    }
+
+    /// Returns the hashes of the whole message.
+    pub fn finish(self) -> Covered {
+        self.into_covered(Reach::All)
+    }
+
+    fn push_body(&mut self, bytes: &[u8]) {
+        self.body_length += bytes.len() as u64;
+        let last = bytes.iter().rposition(|b| !matches!(b, b'\r' | b'\n'));
+        let (text, line_ends) = bytes.split_at(last.map_or(0, |at| at + 1));
+        if !text.is_empty() {
+            self.body.update(text);
+            self.before_line_ends = None;
+        }
+        if !line_ends.is_empty() {
+            let body = &mut self.body;
+            self.before_line_ends.get_or_insert_with(|| body.clone());
+            body.update(line_ends);
+        }
+    }
+
+    fn into_covered(self, reach: Reach) -> Covered {
+        let trimmed = self.before_line_ends.filter(|_| reach == Reach::All);
+        let (way, content, extra) = self.header.finish();
+        Covered {
+            reach,
+            way,
+            content,
+            body: trimmed.unwrap_or(self.body).finish(),
+            extra,
+        }
+    }
+}
+
+/// SHA-256 of a stream.
+#[derive(Clone)]
+struct Sha256(Context);
+
+impl Sha256 {
+    fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    fn finish(self) -> Hash {
+        let mut hash = [0; 32];
+        hash.copy_from_slice(self.0.finish().as_ref());
+        hash
+    }
+}
+
+impl Default for Sha256 {
+    fn default() -> Self {
+        Self(Context::new(&SHA256))
+    }
+}
+
+impl fmt::Debug for Sha256 {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Sha256")
+    }
+}

@@ -1,0 +1,295 @@
+//! The canonical form of a header: `th`, `hh` and `xh` of docs/evidence.md.
+//!
+//! Saved evidence fixes this form for every input, so it cannot follow the reader of
+//! `sealane-message`, which names malformed fields differently and also ends a header at bare LFs.
+//! Whatever the two could disagree about is malformed, and goes into `xh` byte for byte.
+use super::Sha256;
+use crate::{Hash, sha256};
+use std::mem;
+
+/// Fields of the way, which later relays only add to at the top.
+const WAY: [&str; 2] = ["received", "relay-trace"];
+/// Fields that a reader sees, or that decide what the body means.
+const CONTENT: [&str; 13] = [
+    "from",
+    "sender",
+    "reply-to",
+    "to",
+    "cc",
+    "subject",
+    "date",
+    "message-id",
+    "in-reply-to",
+    "references",
+    "mime-version",
+    "content-type",
+    "content-transfer-encoding",
+];
+/// Rarer fields of that kind. They have their own hash, so that older verifiers still agree on `hh`.
+const EXTRA: [&str; 15] = [
+    "author",
+    "bcc",
+    "content-base",
+    "content-description",
+    "content-disposition",
+    "content-location",
+    "disposition-notification-to",
+    "mail-followup-to",
+    "mail-reply-to",
+    "resent-bcc",
+    "resent-cc",
+    "resent-date",
+    "resent-from",
+    "resent-sender",
+    "resent-to",
+];
+/// Bytes of a well-formed field name at most: those of a line (RFC 5322 section 2.1.1).
+const MAX_NAME: usize = 998;
+/// Bytes of canonical text that are collected for one update of its hash.
+const BLOCK: usize = 4 << 10;
+
+/// Whether a field of this name changes what a reader sees of a message.
+pub(crate) fn is_displayed(name: &[u8]) -> bool {
+    let name = name.to_ascii_lowercase();
+    match Group::of(&name) {
+        Some(group) => group != Group::Way,
+        // Delivery agents add Content-Length.
+        None => name.starts_with(b"content-") && name != b"content-length",
+    }
+}
+
+/// The hash into which a field goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Group {
+    Way,
+    Content,
+    Extra,
+}
+
+impl Group {
+    /// `name` is in lower case.
+    fn of(name: &[u8]) -> Option<Self> {
+        let groups: [(Self, &[&str]); 3] = [
+            (Self::Way, &WAY),
+            (Self::Content, &CONTENT),
+            (Self::Extra, &EXTRA),
+        ];
+        let has_name = |names: &[&str]| names.iter().any(|n| n.as_bytes() == name);
+        let found = groups.into_iter().find(|(_, names)| has_name(names));
+        found.map(|(group, _)| group)
+    }
+}
+
+/// Hashes a header that arrives in pieces of any size.
+#[derive(Debug, Clone)]
+pub(super) struct HeaderHasher {
+    /// The last four bytes. The header ends with the first CRLF CRLF.
+    recent: u32,
+    canonical: Canonical,
+    syntax: Syntax,
+}
+
+impl Default for HeaderHasher {
+    fn default() -> Self {
+        Self {
+            // The line end of the trace field.
+            recent: u32::from_be_bytes(*b"\0\0\r\n"),
+            canonical: Canonical::default(),
+            syntax: Syntax::default(),
+        }
+    }
+}
+
+impl HeaderHasher {
+    /// Takes the next bytes, and returns those of them that belong to the body.
+    pub(super) fn push<'a>(&mut self, mut bytes: &'a [u8]) -> &'a [u8] {
+        while !self.is_complete()
+            && let Some((&byte, rest)) = bytes.split_first()
+        {
+            if self.recent & 0xff == u32::from(b'\n') && !matches!(byte, b' ' | b'\t') {
+                self.canonical.end_field();
+            }
+            self.canonical.push(byte);
+            self.syntax.push(byte);
+            self.recent = (self.recent << 8) | u32::from(byte);
+            bytes = rest;
+        }
+        bytes
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.recent == u32::from_be_bytes(*b"\r\n\r\n")
+    }
+
+    /// Returns `th`, `hh` and, if there is anything for it to cover, `xh`.
+    pub(super) fn finish(mut self) -> (Hash, Hash, Option<Hash>) {
+        self.canonical.end_field();
+        let [way, content, mut extra] = self.canonical.texts;
+        if let Some(malformed) = self.syntax.finish() {
+            extra.extend(&malformed);
+        }
+        let extra = (!extra.is_empty()).then(|| extra.finish());
+        (way.finish(), content.finish(), extra)
+    }
+}
+
+/// Writes each field as its name and its words with one space between them, so that folding changes
+/// nothing (as RFC 6376 section 3.4.2).
+#[derive(Debug, Clone, Default)]
+struct Canonical {
+    part: FieldPart,
+    /// Of the current field, in lower case.
+    name: Vec<u8>,
+    /// Whether white space came since the last byte of the name or of a word.
+    after_space: bool,
+    /// One for each [`Group`].
+    texts: [Text; 3],
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+enum FieldPart {
+    #[default]
+    Name,
+    BeforeWords(Group),
+    Words(Group),
+    /// The rest of a field that is not covered.
+    Ignored,
+}
+
+impl Canonical {
+    fn push(&mut self, byte: u8) {
+        match self.part {
+            FieldPart::Ignored => {}
+            FieldPart::Name => self.push_name(byte),
+            _ if matches!(byte, b' ' | b'\t' | b'\r' | b'\n') => self.after_space = true,
+            FieldPart::BeforeWords(group) => {
+                self.part = FieldPart::Words(group);
+                self.after_space = false;
+                self.text(group).push(byte);
+            }
+            FieldPart::Words(group) => {
+                if mem::take(&mut self.after_space) {
+                    self.text(group).push(b' ');
+                }
+                self.text(group).push(byte);
+            }
+        }
+    }
+
+    fn push_name(&mut self, byte: u8) {
+        if byte == b':' {
+            self.part = FieldPart::Ignored;
+            if let Some(group) = Group::of(&self.name) {
+                let text = &mut self.texts[group as usize];
+                text.extend(&self.name);
+                text.push(b':');
+                self.part = FieldPart::BeforeWords(group);
+            }
+        } else if byte.is_ascii_whitespace() {
+            self.after_space = !self.name.is_empty();
+        } else if self.after_space || self.name.len() == MAX_NAME {
+            self.part = FieldPart::Ignored;
+        } else {
+            self.name.push(byte.to_ascii_lowercase());
+        }
+    }
+
+    fn end_field(&mut self) {
+        if let FieldPart::BeforeWords(group) | FieldPart::Words(group) = mem::take(&mut self.part) {
+            self.text(group).push(b'\n');
+        }
+        self.name.clear();
+        self.after_space = false;
+    }
+
+    fn text(&mut self, group: Group) -> &mut Text {
+        &mut self.texts[group as usize]
+    }
+}
+
+/// Finds the first line that is not part of a field, or the first bare CR or LF. Some mail programs
+/// begin a new field or the body there, so the rest of the header is hashed as it is.
+#[derive(Debug, Clone, Default)]
+struct Syntax {
+    position: LinePosition,
+    /// The bytes that are not yet known to be well-formed: a name, or a CR.
+    undecided: Vec<u8>,
+    malformed: Text,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum LinePosition {
+    #[default]
+    LineStart,
+    Name,
+    Value,
+    AfterCr,
+    Malformed,
+}
+
+impl Syntax {
+    fn push(&mut self, byte: u8) {
+        use LinePosition::{AfterCr, LineStart, Malformed, Name, Value};
+        self.position = match (self.position, byte) {
+            (Malformed, _) => return self.malformed.push(byte),
+            (LineStart | Value, b'\r') => AfterCr,
+            (AfterCr, b'\n') => LineStart,
+            (Value, b'\n') | (LineStart, b':') => Malformed,
+            (Value, _) => return,
+            (LineStart, b' ' | b'\t') | (Name, b':') => Value,
+            (LineStart | Name, b'!'..=b'~') if self.undecided.len() < MAX_NAME => Name,
+            _ => Malformed,
+        };
+        match self.position {
+            LineStart | Value => self.undecided.clear(),
+            Name | AfterCr => self.undecided.push(byte),
+            Malformed => {
+                self.malformed.extend(&mem::take(&mut self.undecided));
+                self.malformed.push(byte);
+            }
+        }
+    }
+
+    /// Returns the hash of the malformed rest, if there is one.
+    fn finish(mut self) -> Option<Hash> {
+        self.malformed.extend(&self.undecided);
+        (!self.malformed.is_empty()).then(|| self.malformed.finish())
+    }
+}
+
+/// A text that is hashed in blocks while it is written byte by byte.
+#[derive(Debug, Clone, Default)]
+struct Text {
+    block: Vec<u8>,
+    earlier: Option<Sha256>,
+}
+
+impl Text {
+    fn push(&mut self, byte: u8) {
+        if self.block.len() == BLOCK {
+            self.earlier.get_or_insert_default().update(&self.block);
+            self.block.clear();
+        } else if self.block.capacity() == 0 {
+            self.block.reserve(BLOCK / 8);
+        }
+        self.block.push(byte);
+    }
+
+    fn extend(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.push(*byte);
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.block.is_empty()
+    }
+
+    fn finish(self) -> Hash {
+        let Some(mut hash) = self.earlier else {
+            return sha256(&self.block);
+        };
+        hash.update(&self.block);
+        hash.finish()
+    }
+}
