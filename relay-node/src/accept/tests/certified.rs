@@ -35,3 +35,24 @@ async fn certified_mail_above_10_mib_is_552_behind_a_protection_document() {
     );
     assert_eq!(fixture.kept.lock().unwrap().len(), 1);
 }
+
+#[tokio::test]
+async fn certified_mail_that_an_edit_takes_above_10_mib_is_552() {
+    let fixture = Fixture::start(vec![tagging_rule()]).await;
+    // The relay adds Date and Message-ID, so that the size at the checks is the stored size.
+    let send = async |body: String| {
+        let mut transaction = fixture.data(submitter(), "bob@elsewhere.example").await;
+        let header = "From: alice@served.example\r\nCertified-Delivery: request\r\n\r\n";
+        write(&mut transaction, format!("{header}{body}\r\n")).await;
+        finish(transaction).await
+    };
+    assert_eq!(send(String::new()).await, 250);
+    let empty = fixture.kept.lock().unwrap().pop().unwrap().1;
+    assert!(String::from_utf8_lossy(&empty).contains("Authentication-Results: relay.example"));
+
+    // Without that field, a message of one byte too many is well below the limit.
+    let room = usize::try_from(MAX_SIZE).unwrap() - empty.len();
+    let body = |bytes: usize| lines(bytes) + &"x".repeat(bytes % 64);
+    assert_eq!(send(body(room + 1)).await, 552);
+    assert_eq!(send(body(room)).await, 250);
+}
