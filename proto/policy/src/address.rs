@@ -31,8 +31,18 @@ impl CanonicalAddress {
         local_parts.map(|local| format!("{local}@{}", self.domain))
     }
 
+    /// Returns the address as text, without its extensions.
+    pub fn base(&self) -> String {
+        self.names().last().unwrap_or_default()
+    }
+
+    /// Returns the domain, which is empty for bare `postmaster`.
+    pub(crate) fn domain(&self) -> &str {
+        &self.domain
+    }
+
     /// Returns the whole address as text, extensions included.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         format!("{}@{}", self.local_parts[0], self.domain)
     }
 }

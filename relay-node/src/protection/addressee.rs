@@ -38,6 +38,20 @@ impl Addressee {
         std::iter::once(self.mailbox.to_string()).chain(canonical)
     }
 
+    /// Returns the addresses under which the mailbox's domain may have published a key, the best
+    /// first. DNS tells letter case apart (RFC 7929 section 3), so the client's is tried too.
+    pub(super) fn lookup_addresses(&self) -> Vec<Mailbox> {
+        let local_part = self.mailbox.local_part_unquoted();
+        let unquoted = self.mailbox.domain().map(|d| format!("{local_part}@{d}"));
+        let canonical = self.addresses.last().into_iter();
+        let names = canonical.flat_map(|address| [address.text(), address.base()]);
+        let others = unquoted.into_iter().chain(names);
+        let mut all = vec![self.mailbox.clone()];
+        all.extend(others.filter_map(|name| Mailbox::parse(&name).ok()));
+        all.dedup();
+        all
+    }
+
     /// Fills in what the policy and these Protection documents say of each recipient.
     pub(super) fn apply_rules(
         all: &mut [Self],

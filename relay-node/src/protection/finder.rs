@@ -88,7 +88,7 @@ impl Found {
     }
 
     /// The first of each kind that is valid now.
-    pub(super) fn valid(&self, name: &str, now: u64) -> (Option<Certificate>, Option<Key>) {
+    fn valid(&self, name: &str, now: u64) -> (Option<Certificate>, Option<Key>) {
         let mut certificates = self.certificates.iter();
         let certificate = certificates.find_map(|c| Some(c.find(name, now)?.to_vec()));
         let key = self.keys.iter().find_map(|k| k.find(name, now));
@@ -121,6 +121,36 @@ impl Known {
     /// `None`: nobody looked.
     pub(super) fn of(&self, mailbox: &Mailbox) -> Option<&Answer> {
         self.0.get(&mailbox.to_string())
+    }
+
+    /// Returns the valid keys of the first of `addresses` that has any. If none has, a look-up that
+    /// failed is the error.
+    pub(super) fn first_valid(
+        &self,
+        addresses: &[Mailbox],
+        now: u64,
+    ) -> Result<(Option<Certificate>, Option<Key>), &str> {
+        let mut outcome = Ok((None, None));
+        for address in addresses {
+            match self.of(address) {
+                Some(Ok(found)) => match found.valid(&address.to_string(), now) {
+                    (None, None) => {}
+                    keys => return Ok(keys),
+                },
+                Some(Err(why)) => outcome = Err(why.as_str()),
+                None => {}
+            }
+        }
+        outcome
+    }
+
+    /// Answers the look-ups that were made, as a directory would that has only `key` of `owner`.
+    #[cfg(test)]
+    pub(super) fn with_published(mut self, owner: &Mailbox, key: &[u8]) -> Self {
+        if let Some(answer) = self.0.get_mut(&owner.to_string()) {
+            *answer = Ok(Arc::new(Found::on_web(owner, Some(key.to_vec()))));
+        }
+        self
     }
 
     /// The look-up for this mailbox failed.

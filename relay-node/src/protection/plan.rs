@@ -206,7 +206,7 @@ impl Letter {
         };
         let unknown = self.recipients.iter().filter(wanted);
         let unknown = unknown.filter(|r| !is_given(r));
-        unknown.map(|r| r.mailbox.clone()).collect()
+        unknown.flat_map(Addressee::lookup_addresses).collect()
     }
 
     pub(super) fn plan(
@@ -292,7 +292,6 @@ impl Letter {
         };
         let (mut certificates, mut openpgp) = (Vec::new(), Vec::new());
         for recipient in &self.recipients {
-            let name = recipient.mailbox.to_string();
             let given = Source::Policy;
             let mut certificate = recipient
                 .key_names()
@@ -301,9 +300,9 @@ impl Letter {
                 .key_names()
                 .find_map(|name| Some((keys.keyring.find(&name, now)?, given)));
             if certificate.is_none() && key.is_none() {
-                match known.of(&recipient.mailbox) {
-                    Some(Ok(found)) => (certificate, key) = found.valid(&name, now),
-                    Some(Err(why)) => {
+                match known.first_valid(&recipient.lookup_addresses(), now) {
+                    Ok(found) => (certificate, key) = found,
+                    Err(why) => {
                         return without(
                             false,
                             format!(
@@ -312,7 +311,6 @@ impl Letter {
                             ),
                         );
                     }
-                    None => {}
                 }
             }
             if certificate.is_none() && key.is_none() {

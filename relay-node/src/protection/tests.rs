@@ -215,3 +215,31 @@ fn a_given_key_is_found_for_every_spelling_of_its_mailbox() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_published_key_is_found_for_every_spelling_of_its_mailbox() {
+    let from = ReversePath::parse("ann@shop.example").unwrap();
+    let owner = Mailbox::parse(CLERK).unwrap();
+    for (to, has_delimiter, is_found) in [
+        (CLERK, false, true),
+        ("\"clerk\"@law.example", false, true),
+        ("Clerk@LAW.example.", false, true),
+        ("\"Clerk+x y\"@law.example", true, true),
+        ("clerk+x+y@law.example", true, true),
+        // In another's domain, this may be somebody else.
+        ("clerk+x@law.example", false, false),
+        ("clerks@law.example", true, false),
+    ] {
+        let mut documents = "encrypt: {prefer: '*'}".to_owned();
+        if has_delimiter {
+            documents += "\n---\nkind: Domain\nname: law.example\nrecipientDelimiter: '+'";
+        }
+        let (policy, protector) = (policy(&documents, ""), Protector::alone("relay.example"));
+        let recipient = Addressee::new(Mailbox::parse(to).unwrap(), "");
+        let letters = [Letter::new(&policy, (&from, "shop"), vec![recipient]).unwrap()];
+        let known = protector.look_up(&policy, &letters, true).await;
+        let known = known.with_published(&owner, CLERKS_KEY.as_bytes());
+        let plan = protector.plan(&policy, &letters[0], (&Facts::of(PLAIN), &known), NOW);
+        assert_eq!(plan.unwrap().encryption.is_some(), is_found, "{to}");
+    }
+}
