@@ -7,6 +7,7 @@
 //! A rule that accepts ends the list and nothing else: who may reach which recipient is decided
 //! before.
 mod check;
+mod comparisons;
 mod condition;
 mod cost;
 mod findings;
@@ -15,6 +16,7 @@ mod postponed;
 mod reach;
 mod rule;
 mod shadow;
+mod values;
 mod yaml;
 
 pub(crate) use check::check;
@@ -26,7 +28,7 @@ pub(crate) use shadow::hints;
 pub(crate) use yaml::YamlAccess;
 
 use crate::{Door, PolicySnapshot, ShownCertificate};
-use reach::{Exempt, Reach};
+use reach::{Addresses, Exempt, Reach};
 use sealane_types::{Mailbox, Reply, ReversePath};
 use std::{cell::LazyCell, net::IpAddr, time::Duration};
 
@@ -78,6 +80,17 @@ pub struct Ruling {
     pub decision: Decision,
 }
 
+impl Ruling {
+    /// Whether this ruling delays a recipient that `other` accepts sooner.
+    fn is_slower_than(&self, other: &Self) -> bool {
+        match (&self.decision, &other.decision) {
+            (Decision::Slow(own), Decision::Slow(other)) => own > other,
+            (Decision::Slow(_), Decision::Accept) => true,
+            _ => false,
+        }
+    }
+}
+
 /// What to do with a recipient.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
@@ -112,23 +125,38 @@ impl PolicySnapshot {
     /// Rules that ask for checks of the message are passed over, and are given back.
     pub fn access(&self, facts: &Facts<'_>, known: &Findings) -> (Access, Postponed) {
         let mut postponed = Postponed::default();
-        (self.first_rule(facts, known, &mut postponed), postponed)
+        let mut slowest = None;
+        let access = self.first_rule(facts, known, &mut postponed, &mut slowest);
+        let access = match (access, slowest) {
+            (Access::Open, Some(slow)) => Access::Ruled(slow),
+            (Access::Ruled(ruling), Some(slow)) if slow.is_slower_than(&ruling) => {
+                Access::Ruled(slow)
+            }
+            (access, _) => access,
+        };
+        (access, postponed)
     }
 
-    fn first_rule(&self, facts: &Facts<'_>, known: &Findings, postponed: &mut Postponed) -> Access {
+    /// `slowest` becomes the ruling with the longest delay for an address behind an alias.
+    fn first_rule(
+        &self,
+        facts: &Facts<'_>,
+        known: &Findings,
+        postponed: &mut Postponed,
+        slowest: &mut Option<Ruling>,
+    ) -> Access {
         // A rule that takes mail might have fitted.
         let mut in_doubt = false;
         let mut exempt = Exempt::default();
-        let addresses = LazyCell::new(|| {
-            let from = facts.from.mailbox().map(|from| self.canonical(from));
-            (from, self.addresses_behind(facts.to))
+        let addresses = LazyCell::new(|| Addresses {
+            from: facts.from.mailbox().map(|from| self.canonical(from)),
+            to: self.addresses_behind(facts.to),
         });
         for (place, rule) in self.access_rules().iter().enumerate() {
-            let (from, to) = &*addresses;
-            if !rule.may_fit(facts, from.as_ref()) || rule.spares(facts) {
+            if !rule.may_fit(facts, addresses.from.as_ref()) || rule.spares(facts) {
                 continue;
             }
-            let reach = Reach::of(rule, to);
+            let reach = Reach::of(rule, &addresses.to);
             if exempt.covers(&reach) {
                 continue;
             }
@@ -139,19 +167,39 @@ impl PolicySnapshot {
             }
             let unclear = rule.lookups().iter().any(|l| known.is_unclear(l));
             if rule.needs_message() && rule.fields_fit(known) {
-                postponed.add((place, rule), reach, (facts, known), (unclear, in_doubt));
+                postponed.add(
+                    (place, rule),
+                    (reach, &addresses),
+                    (facts, known),
+                    (unclear, in_doubt),
+                );
                 continue;
             }
-            match rule.fits(facts, known) {
-                Ok(true) if !exempt.decides(rule, &reach) => {}
-                Ok(true) if limit::is_limit(rule.said()) => {
-                    if let Some(access) = limited(rule, facts, known) {
-                        return access;
-                    }
-                }
-                Ok(true) => return Access::Ruled(rule.ruling(unclear || in_doubt)),
-                Ok(false) => in_doubt |= unclear && !rule.refuses(),
+            let reach = match rule.narrow(reach, (facts, known), &addresses) {
+                Ok(reach) => reach,
                 Err(why) => return Access::Ruled(rule.undecided(&why)),
+            };
+            if exempt.covers(&reach) {
+                in_doubt |= unclear && !rule.refuses();
+                continue;
+            }
+            let ruling = if limit::is_limit(rule.said()) {
+                let question = limit::question(rule, facts, &addresses, &reach);
+                match question.and_then(|question| limited(rule, &question, known)) {
+                    Some(Access::Ruled(ruling)) => ruling,
+                    Some(needs) => return needs,
+                    None => continue,
+                }
+            } else {
+                rule.ruling(unclear || in_doubt)
+            };
+            match ruling.decision {
+                Decision::Refuse(_) => return Access::Ruled(ruling),
+                _ if exempt.decides(rule, &reach) => return Access::Ruled(ruling),
+                Decision::Slow(_) if slowest.as_ref().is_none_or(|s| ruling.is_slower_than(s)) => {
+                    *slowest = Some(ruling);
+                }
+                _ => {}
             }
         }
         self.domain_check(facts, known, in_doubt)
@@ -196,14 +244,13 @@ impl PolicySnapshot {
 }
 
 /// What a rule says that needs the memory of the cluster; `None`: the next one is asked.
-fn limited(rule: &Rule, facts: &Facts<'_>, known: &Findings) -> Option<Access> {
-    let question = limit::question(rule, facts)?;
-    let lookups = known.lacks(std::slice::from_ref(&question));
+fn limited(rule: &Rule, question: &Lookup, known: &Findings) -> Option<Access> {
+    let lookups = known.lacks(std::slice::from_ref(question));
     if !lookups.is_empty() {
         let rule = rule.key().to_owned();
         return Some(Access::Needs { rule, lookups });
     }
-    if known.is_unclear(&question) {
+    if known.is_unclear(question) {
         let text = format!(
             "Cannot be counted now, try again later (rule {})",
             rule.key()
@@ -211,7 +258,7 @@ fn limited(rule: &Rule, facts: &Facts<'_>, known: &Findings) -> Option<Access> {
         return Some(refuse(rule.key(), 451, (4, 3, 0), &text));
     }
     // Somebody who only wants to know the rules has not asked.
-    let wait = known.first(&question).parse().unwrap_or(0);
+    let wait = known.first(question).parse().unwrap_or(0);
     (wait > 0).then(|| Access::Ruled(limit::ruling(rule, wait)))
 }
 

@@ -2,7 +2,12 @@
 //!
 //! Their cost is known before they run: what is taken of the language repeats nothing but the items
 //! of a list.
-use super::{Facts, Findings, Lookup, cost};
+use super::{
+    Facts, Findings,
+    comparisons::Comparisons,
+    cost,
+    values::{value, variables},
+};
 use crate::Door;
 use cel::{Context, Env, Value, common::ast::Expr, parser::Expression};
 use sealane_types::{Mailbox, ReversePath};
@@ -26,7 +31,7 @@ const PATTERN_STEPS: u64 = 500;
 /// Octets of a compiled pattern.
 const PATTERN_SIZE: usize = 1 << 16;
 /// Names of a certificate that conditions see.
-const MOST_NAMES: usize = 100;
+pub(super) const MOST_NAMES: usize = 100;
 
 /// What a condition can read.
 const FACTS: [&str; 15] = [
@@ -53,13 +58,11 @@ const FUNCTIONS: [&str; 5] = ["size", "contains", "startsWith", "endsWith", "mat
 
 static LANGUAGE: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
-/// What a condition reads at RCPT, by name.
-pub(super) type Values = Vec<(&'static str, Value)>;
-
 /// A condition that was checked.
 pub(super) struct Condition {
     expression: Expression,
     reads: BTreeSet<&'static str>,
+    comparisons: Comparisons,
     /// Why it costs too much. It then fails without being evaluated.
     excess: Option<String>,
 }
@@ -98,7 +101,7 @@ impl Condition {
             ));
         }
         let parser = LANGUAGE.parser().max_recursion_depth(4 * DEEPEST);
-        let expression = parser.parse(text).map_err(|e| {
+        let mut expression = parser.parse(text).map_err(|e| {
             let first = e.errors.first().map(|e| e.msg.clone());
             first.unwrap_or_else(|| "is no condition".to_owned())
         })?;
@@ -117,6 +120,7 @@ impl Condition {
             None
         };
         let condition = Self {
+            comparisons: Comparisons::mark(&mut expression.expr),
             expression,
             reads: survey.reads,
             excess,
@@ -148,7 +152,11 @@ impl Condition {
                 submitter: None,
                 checks_domains: false,
             };
-            self.holds(&facts, &Findings::default())?;
+            let known = Findings::default();
+            let values = self.facts().map(|name| (name, value(name, &facts, &known)));
+            let (from, to) = (from.to_string(), to.to_string());
+            let compared = variables((&from, &to), (&from, &to));
+            self.holds(values.chain(compared), &[])?;
         }
         Ok(())
     }
@@ -163,21 +171,20 @@ impl Condition {
         RESULTS.iter().any(|name| self.reads(name))
     }
 
-    pub(super) fn values(&self, facts: &Facts<'_>, known: &Findings) -> Values {
-        let names = self.reads.iter().filter(|name| !RESULTS.contains(name));
-        names
-            .map(|name| (*name, value(name, facts, known)))
-            .collect()
+    /// Returns the names of what it reads at RCPT.
+    pub(super) fn facts(&self) -> impl Iterator<Item = &'static str> {
+        let names = self.reads.iter().copied();
+        names.filter(|name| !RESULTS.contains(name))
     }
 
-    pub(super) fn holds(&self, facts: &Facts<'_>, known: &Findings) -> Result<bool, String> {
-        self.holds_for(&self.values(facts, known), &[])
+    pub(super) fn comparisons(&self) -> Comparisons {
+        self.comparisons
     }
 
-    /// A check that `results` lacks has found "none".
-    pub(super) fn holds_for(
+    /// Evaluates it once. A check that `results` lacks has found "none".
+    pub(super) fn holds(
         &self,
-        values: &Values,
+        values: impl Iterator<Item = (&'static str, Value)>,
         results: &[(&str, &str)],
     ) -> Result<bool, String> {
         if let Some(why) = &self.excess {
@@ -185,7 +192,7 @@ impl Condition {
         }
         let mut context = Context::with_env(LANGUAGE.clone());
         for (name, value) in values {
-            context.add_variable_from_value(*name, value.clone());
+            context.add_variable_from_value(name, value);
         }
         for name in RESULTS.into_iter().filter(|name| self.reads(name)) {
             let found = results.iter().find(|(check, _)| *check == name);
@@ -197,32 +204,6 @@ impl Condition {
             Err(e) => Err(e.to_string()),
         }
     }
-}
-
-/// Texts are in lower case, so that nobody has to think of that.
-fn value(name: &str, facts: &Facts<'_>, known: &Findings) -> Value {
-    let address = |mailbox| crate::CanonicalAddress::without_extensions(mailbox).text();
-    let text = match name {
-        "client" => facts.client.map(|a| a.to_canonical().to_string()),
-        "clientName" => Some(known.first(&Lookup::ClientName).to_owned()),
-        "helo" => Some(facts.helo.to_owned()),
-        "from" => facts.from.mailbox().map(address),
-        "to" => Some(address(facts.to)),
-        "fromDomain" => Some(known.first(&Lookup::FromDomain).to_owned()),
-        "listener" => Some(match facts.door {
-            Door::Mx => "mx".to_owned(),
-            Door::Submission => "submission".to_owned(),
-        }),
-        "submitter" => facts.submitter.map(str::to_owned),
-        "tls" => facts.tls.strip_prefix("TLSv").map(str::to_owned),
-        "certificateNames" => {
-            let names = facts.certificate.map_or(&[][..], |c| &c.names);
-            let names = names.iter().take(MOST_NAMES).map(|n| n.to_lowercase());
-            return names.collect::<Vec<String>>().into();
-        }
-        _ => facts.certificate.map(|c| c.key.clone()),
-    };
-    text.unwrap_or_default().to_lowercase().into()
 }
 
 /// Brackets inside of each other, without regard to quotes.

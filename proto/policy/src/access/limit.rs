@@ -1,8 +1,12 @@
 //! Rules that need the memory of the cluster: rates and greylisting.
-use super::{Decision, Facts, Lookup, Ruling, rule::Rule};
-use crate::yaml::ms;
+use super::{
+    Decision, Facts, Lookup, Ruling,
+    reach::{Addresses, Reach},
+    rule::Rule,
+};
+use crate::{CanonicalAddress, yaml::ms};
 use sealane_records::v1::{AccessRule, access_rule::Decision as Then, rate::Per};
-use sealane_types::{Mailbox, Reply};
+use sealane_types::Reply;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Mail that is counted together, and how much of it may come.
@@ -46,18 +50,18 @@ fn host(client: IpAddr) -> IpAddr {
     }
 }
 
-fn domain(mailbox: &Mailbox) -> String {
-    let domain = mailbox.domain().map(|d| d.as_str().to_lowercase());
-    domain.unwrap_or_default()
-}
-
-fn by(per: Per, facts: &Facts<'_>) -> Option<String> {
+fn by(
+    per: Per,
+    facts: &Facts<'_>,
+    from: Option<&CanonicalAddress>,
+    to: &CanonicalAddress,
+) -> Option<String> {
     match per {
         Per::Client => facts.client.map(|c| host(c).to_string()),
         Per::Network => facts.client.map(|c| network(c).to_string()),
         Per::Submitter => facts.submitter.map(str::to_owned),
-        Per::FromDomain => facts.from.mailbox().map(domain),
-        Per::ToDomain => Some(domain(facts.to)),
+        Per::FromDomain => from.map(|from| from.domain().to_owned()),
+        Per::ToDomain => Some(to.domain().to_owned()),
     }
 }
 
@@ -90,26 +94,33 @@ pub(super) fn is_limit(said: &AccessRule) -> bool {
 
 /// What to ask the cluster about mail that fits. `None`: the rule is not about it, because it lacks
 /// what is counted by.
-pub(super) fn question(rule: &Rule, facts: &Facts<'_>) -> Option<Lookup> {
+pub(super) fn question(
+    rule: &Rule,
+    facts: &Facts<'_>,
+    addresses: &Addresses,
+    reach: &Reach,
+) -> Option<Lookup> {
     let said = rule.said();
+    let (from, to) = (addresses.from.as_ref(), addresses.reached(reach)?);
     let Some(rate) = &said.rate else {
         let network = network(facts.client?);
-        let from = facts.from.mailbox();
+        let sender = from.map(CanonicalAddress::base).unwrap_or_default();
         return Some(Lookup::Newcomer(Newcomer {
-            sender: format!("{network} {}", from.map(domain).unwrap_or_default()),
-            message: format!("{network} {} {}", facts.from, facts.to).to_lowercase(),
+            sender: format!("{network} {}", from.map_or("", CanonicalAddress::domain)),
+            message: format!("{network} {sender} {}", to.base()),
             delay_ms: said.delay_ms,
         }));
     };
     let mut together = rule.key().to_owned();
     for per in rate.per() {
         together.push(' ');
-        together.push_str(&by(per, facts)?);
+        together.push_str(&by(per, facts, from, to)?);
     }
-    let unit = rate.recipients.then(|| facts.to.to_string().to_lowercase());
+    // Each extension of a mailbox gets a copy of its own, so each counts.
+    let unit = addresses.to.first().filter(|_| rate.recipients);
     Some(Lookup::Tally(Tally {
         together,
-        unit: unit.unwrap_or_default(),
+        unit: unit.map(CanonicalAddress::text).unwrap_or_default(),
         most: rate.most,
         per_ms: rate.per_ms,
     }))

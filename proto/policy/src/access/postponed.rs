@@ -2,9 +2,9 @@
 //! when the message is here.
 use super::{
     Findings, Ruling,
-    condition::Values,
-    reach::{Exempt, Reach},
+    reach::{Addresses, Exempt, Reach},
     rule::Rule,
+    values::Values,
 };
 use crate::{Facts, PolicySnapshot};
 
@@ -34,14 +34,14 @@ impl Postponed {
     pub(super) fn add(
         &mut self,
         (place, rule): (usize, &Rule),
-        reach: Reach,
+        (reach, addresses): (Reach, &Addresses),
         (facts, known): (&Facts<'_>, &Findings),
         (unclear, in_doubt): (bool, bool),
     ) {
         self.0.extend(rule.condition().map(|condition| Waiting {
             place,
             reach,
-            values: condition.values(facts, known),
+            values: Values::new((rule, condition), (facts, known), addresses),
             unclear,
             in_doubt,
         }));
@@ -68,10 +68,10 @@ impl Postponed {
             let failed =
                 |(name, result): &(&str, &str)| *result == UNCLEAR && condition.reads(name);
             let unclear = one.unclear || results.iter().any(failed);
-            match condition.holds_for(&one.values, results) {
-                Ok(true) if !exempt.decides(rule, &one.reach) => {}
-                Ok(true) => return Some(rule.ruling(unclear || in_doubt || one.in_doubt)),
-                Ok(false) => in_doubt |= unclear && !rule.refuses(),
+            match one.values.narrow((rule, condition), &one.reach, results) {
+                Ok(reach) if exempt.covers(&reach) => in_doubt |= unclear && !rule.refuses(),
+                Ok(reach) if !exempt.decides(rule, &reach) => {}
+                Ok(_) => return Some(rule.ruling(unclear || in_doubt || one.in_doubt)),
                 Err(why) => return Some(rule.undecided(&why)),
             }
         }

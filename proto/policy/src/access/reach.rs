@@ -1,13 +1,32 @@
 //! Through which address a rule is about a recipient.
 //!
 //! A rule that refuses applies behind an alias too, or the alias would lead around it. A rule that
-//! accepts one address behind an alias exempts only that address from later rules, because the alias
-//! may have other members.
+//! accepts or slows one address behind an alias exempts only that address from later rules, because
+//! the alias may have other members.
 use super::rule::Rule;
 use crate::CanonicalAddress;
 use std::collections::BTreeSet;
 
-/// The addresses that a rule's `to` matches.
+/// The addresses of one RCPT command, as rules compare them.
+#[derive(Debug)]
+pub(super) struct Addresses {
+    /// `None` for the null reverse-path.
+    pub(super) from: Option<CanonicalAddress>,
+    /// The address that the client named, and then those behind it.
+    pub(super) to: Vec<CanonicalAddress>,
+}
+
+impl Addresses {
+    /// Returns the first address through which a rule with this reach applies.
+    pub(super) fn reached(&self, reach: &Reach) -> Option<&CanonicalAddress> {
+        match reach {
+            Reach::Named => self.to.first(),
+            Reach::Behind(positions) => self.to.get(*positions.first()?),
+        }
+    }
+}
+
+/// The addresses that a rule matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Reach {
     /// The address that the client named.
@@ -17,6 +36,9 @@ pub(super) enum Reach {
 }
 
 impl Reach {
+    /// The reach of a rule that does not apply.
+    pub(super) const NONE: Self = Self::Behind(Vec::new());
+
     /// `addresses` begins with the one that the client named.
     pub(super) fn of(rule: &Rule, addresses: &[CanonicalAddress]) -> Self {
         let patterns = rule.recipients();
@@ -42,10 +64,7 @@ impl Exempt {
     pub(super) fn decides(&mut self, rule: &Rule, reach: &Reach) -> bool {
         match reach {
             Reach::Behind(positions) if !rule.refuses() => {
-                // Mail within a rate goes on to the next rule.
-                if rule.said().rate.is_none() {
-                    self.0.extend(positions);
-                }
+                self.0.extend(positions);
                 false
             }
             _ => true,

@@ -1,5 +1,11 @@
 //! One rule, ready to be asked.
-use super::{Decision, Facts, Findings, Lookup, Ruling, condition::Condition, is_postmaster};
+use super::{
+    Decision, Facts, Findings, Lookup, Ruling,
+    condition::Condition,
+    is_postmaster,
+    reach::{Addresses, Reach},
+    values::Values,
+};
 use crate::{
     Door,
     address::{AddressPatterns, CanonicalAddress},
@@ -94,6 +100,10 @@ impl Rule {
         self.condition().is_some_and(Condition::needs_message)
     }
 
+    pub(super) fn accepts(&self) -> bool {
+        self.said.then() == access_rule::Decision::Accept
+    }
+
     pub(super) fn refuses(&self) -> bool {
         use access_rule::Decision::{Greylist, Reject, Tempfail};
         matches!(self.said.then(), Reject | Tempfail | Greylist)
@@ -155,15 +165,24 @@ impl Rule {
                 || (is_postmaster(facts.to) && !names_postmaster()))
     }
 
-    /// Whether the rest fits too, once everything is looked up.
-    pub(super) fn fits(&self, facts: &Facts<'_>, known: &Findings) -> Result<bool, String> {
-        if !self.fields_fit(known) {
-            return Ok(false);
+    /// Returns the part of `reach` for which the rest fits too, once everything is looked up.
+    pub(super) fn narrow(
+        &self,
+        reach: Reach,
+        (facts, known): (&Facts<'_>, &Findings),
+        addresses: &Addresses,
+    ) -> Result<Reach, String> {
+        match self.condition() {
+            _ if !self.fields_fit(known) => Ok(Reach::NONE),
+            None => Ok(reach),
+            Some(condition) => {
+                let values = Values::new((self, condition), (facts, known), addresses);
+                values.narrow((self, condition), &reach, &[])
+            }
         }
-        self.condition().map_or(Ok(true), |c| c.holds(facts, known))
     }
 
-    /// The same without its condition.
+    /// Whether the fields fit that need a look-up.
     pub(super) fn fields_fit(&self, known: &Findings) -> bool {
         let said = &self.said;
         let hosts = known.all(&Lookup::ClientName);
