@@ -85,6 +85,7 @@ policies: []
 #        name: app
 #        passwordVerifierSecretRef: { name: submitters, key: app }
 #        senders: ["@example.org"]
+#        from: strict
 
 monitoring:
   # A PodMonitor for the operator. Those of a RelayCluster: spec.monitoring.podMonitor.

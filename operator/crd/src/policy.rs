@@ -81,7 +81,7 @@ pub struct ClusterRef {
     pub name: String,
 }
 
-/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access: order, rules. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key.
+/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access: order, rules. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.password)")

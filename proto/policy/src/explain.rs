@@ -13,6 +13,8 @@ use std::{borrow::Cow, fmt, net::IpAddr};
 pub struct Question {
     /// MAIL FROM.
     pub from: ReversePath,
+    /// The address in the From field, if it is known.
+    pub author: Option<Mailbox>,
     /// RCPT TO.
     pub to: Mailbox,
     /// Address of the client.
@@ -65,6 +67,8 @@ pub struct Explanation {
     pub rule: Option<String>,
     /// What DNS might change, because Access rules ask it.
     pub not_asked: Vec<String>,
+    /// The Content documents that the message has to meet, as "Content/name".
+    pub content_rules: Vec<String>,
     /// Who gets it, and how.
     pub deliveries: Vec<Delivery>,
 }
@@ -148,6 +152,7 @@ pub fn explain(policy: &PolicySnapshot, question: &Question) -> Explanation {
         because: None,
         rule: None,
         not_asked: Vec::new(),
+        content_rules: Vec::new(),
         deliveries: Vec::new(),
     };
     let refused = |out: Explanation, reply: &Reply, by, because| Explanation {
@@ -198,6 +203,18 @@ pub fn explain(policy: &PolicySnapshot, question: &Question) -> Explanation {
                 }
                 out.rule = Some(ruling.rule);
             }
+            if let Some(name) = submitter.filter(|name| policy.checks_authors(name)) {
+                let by = source(format!("Submitter/{name}"), "from");
+                let author = question.author.as_ref();
+                match author.map(|author| policy.admit_author(name, "From", author)) {
+                    None => out.not_asked.push(format!("the From field, for {by}")),
+                    Some(Err(reply)) => return refused(out, &reply, by, None),
+                    Some(Ok(())) => {}
+                }
+            }
+            let rules = policy.content_rules(&question.from, &taken.named);
+            let rules = rules.map(|rule| format!("Content/{}", rule.document().name));
+            out.content_rules = rules.collect();
             let ways = taken.mailboxes.iter().map(|mailbox| {
                 let alias = (*mailbox != taken.named).then(|| domain_of(&taken.named));
                 policy.way(mailbox, alias.map(|key| source(key, "aliases")))
@@ -293,6 +310,7 @@ kind: Submitter
 name: app
 password: p
 senders: ['@example.org']
+from: strict
 ---
 kind: Submitter
 name: printers
@@ -315,6 +333,7 @@ limits: { connections: 5 }
         let policy = PolicySnapshot::new(1, documents).unwrap();
         let mut question = Question {
             from: ReversePath::parse(from).unwrap(),
+            author: None,
             to: Mailbox::parse(to).unwrap(),
             client: None,
             client_name: None,
@@ -375,6 +394,24 @@ limits: { connections: 5 }
     }
 
     #[test]
+    fn the_author_of_a_strict_submitter_is_judged_if_it_is_given() {
+        let ask = |author: &str| {
+            ask("a@example.org", "x@b.example", |q| {
+                q.user = Some("app".to_owned());
+                q.author = Mailbox::parse(author).ok();
+            })
+        };
+        let unknown = ask("").not_asked;
+        assert_eq!(unknown, ["the From field, for Submitter/app: from"]);
+        let own = ask("b@example.org");
+        assert!(own.refused.is_none() && own.not_asked.is_empty(), "{own}");
+        let foreign = ask("ceo@bank.example");
+        assert_eq!(foreign.decided_by.to_string(), "Submitter/app: from");
+        let reply = "550 5.7.1 Not allowed to send as ceo@bank.example in the From field";
+        assert_eq!(foreign.refused.as_deref(), Some(reply));
+    }
+
+    #[test]
     fn the_access_rule_that_decides_is_named_and_what_only_dns_knows() {
         let rules = "\
 kind: Domain
@@ -393,6 +430,7 @@ rules:
         let ask = |name: Option<&str>| {
             let question = Question {
                 from: ReversePath::parse("eve@a.example").unwrap(),
+                author: None,
                 to: Mailbox::parse("ann@example.org").unwrap(),
                 client: "192.0.2.1".parse().ok(),
                 client_name: name.map(str::to_owned),

@@ -30,6 +30,7 @@ mod protection;
 mod route;
 mod schema;
 mod scram;
+mod senders;
 mod served;
 mod size;
 mod snapshot;

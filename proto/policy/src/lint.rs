@@ -1,5 +1,5 @@
 //! What is valid and probably not meant.
-use crate::{access, document_key, logins::route, snapshot::PolicySnapshot};
+use crate::{access, document_key, logins::route, senders, snapshot::PolicySnapshot};
 use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
 use sealane_types::Mailbox;
 
@@ -37,13 +37,19 @@ fn about(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
             }
             Some(d.name.as_str())
         }
-        Some(Kind::Submitter(s))
-            if !s.networks.is_empty() && s.senders.iter().any(|s| s == "*") =>
-        {
-            out.push(
-                "senders: everybody in these networks can send as anybody: name the addresses"
-                    .to_owned(),
-            );
+        Some(Kind::Submitter(s)) if s.senders.iter().any(|s| s == "*") => {
+            if !s.networks.is_empty() {
+                out.push(
+                    "senders: everybody in these networks can send as anybody: name the addresses"
+                        .to_owned(),
+                );
+            }
+            if senders::is_strict(s) {
+                out.push(
+                    "from: strict allows every author, because senders has \"*\": name the addresses"
+                        .to_owned(),
+                );
+            }
             None
         }
         Some(Kind::Destination(d)) => Some(d.name.trim_start_matches('.')),

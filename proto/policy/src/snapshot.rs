@@ -11,10 +11,11 @@ use crate::{
     neighbours::Neighbours,
     protection::ProtectionRule,
     scram::{ScramVerifier, Secret},
+    senders::Senders,
     served::{Served, Unwanted, local_part},
 };
 use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
-use sealane_types::{DomainName, Mailbox, ReversePath};
+use sealane_types::{DomainName, Mailbox};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -26,6 +27,8 @@ pub struct PolicySnapshot {
     revision: u64,
     domains: BTreeMap<String, Served>,
     submitters: BTreeMap<String, v1::SubmitterDocument>,
+    /// By the name of their submitter.
+    senders: BTreeMap<String, Senders>,
     neighbours: Neighbours,
     credentials: Credentials,
     /// Everybody who has a password has a verifier for SCRAM too.
@@ -98,6 +101,8 @@ impl PolicySnapshot {
         // In the order of names, so that every relay finds the same one for a network that two
         // have.
         for submitter in out.submitters.values() {
+            let senders = Senders::new(submitter);
+            out.senders.insert(submitter.name.clone(), senders);
             out.credentials.add(submitter);
             for network in &submitter.networks {
                 out.neighbours.add(network, &submitter.name);
@@ -235,19 +240,9 @@ impl PolicySnapshot {
         self.neighbours.find(address)
     }
 
-    /// Whether the submitter may use this reverse-path. Everyone may use the null one (RFC 6409
-    /// section 3.2).
-    pub fn may_send_as(&self, name: &str, path: &ReversePath) -> bool {
-        let Some(s) = self.submitters.get(name) else {
-            return false;
-        };
-        let Some(m) = path.mailbox() else { return true };
-        let text = m.to_string();
-        let domain = m.domain().map_or("", DomainName::as_str);
-        s.senders.iter().any(|p| match p.strip_prefix('@') {
-            Some(d) => d.eq_ignore_ascii_case(domain),
-            None => p == "*" || p.eq_ignore_ascii_case(&text),
-        })
+    /// The addresses that a submitter may send as.
+    pub(crate) fn senders(&self, name: &str) -> Option<&Senders> {
+        self.senders.get(name)
     }
 
     /// What content has to carry, by name.
@@ -274,7 +269,7 @@ impl PolicySnapshot {
         submitter.is_some_and(|s| {
             s.senders.iter().any(|sender| {
                 let of = sender.rsplit_once('@').map_or("", |(_, domain)| domain);
-                sender == "*" || of.eq_ignore_ascii_case(domain)
+                sender == "*" || of.trim_end_matches('.').eq_ignore_ascii_case(domain)
             })
         })
     }
@@ -455,6 +450,7 @@ impl PolicySnapshot {
 mod tests {
     use super::*;
     use crate::parse_yaml;
+    use sealane_types::ReversePath;
 
     fn snapshot(yaml: &str) -> PolicySnapshot {
         let documents = parse_yaml(yaml, "t", &mut || [9; 16])

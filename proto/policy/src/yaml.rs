@@ -13,6 +13,7 @@ use crate::{
     password,
     protection::YamlProtection,
     route::YamlRoute,
+    senders,
     words::{Word, Words},
 };
 use schemars::JsonSchema;
@@ -165,6 +166,9 @@ pub(crate) struct YamlSubmitter {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tokens: Option<Words>,
     senders: Words,
+    /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    from: Option<Word>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     egress: Option<Box<YamlEgress>>,
 }
@@ -443,6 +447,7 @@ impl Yaml {
                 certificates: shown,
                 tokens,
                 senders,
+                from,
                 egress,
             }) => {
                 let [networks, shown, token_subjects] = [networks, shown, tokens]
@@ -468,6 +473,7 @@ impl Yaml {
                     password_verifier,
                     scram_verifier,
                     senders: each("senders", senders, stored_mailbox)?,
+                    author_check: senders::stored(from)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),
                     token_subjects,

@@ -81,7 +81,7 @@ fn the_schema_knows_every_kind_and_field() {
         ("kind: Domain\nname: a.example\ncolour: red\n", false),
         ("kind: Domain\nname: a.example\nsenders: ['*']\n", false),
         (
-            "kind: Submitter\nname: a\npassword: p\nsenders: '*'\n",
+            "kind: Submitter\nname: a\npassword: p\nsenders: '*'\nfrom: strict\n",
             true,
         ),
         ("kind: Server\nname: a\n", false),

@@ -130,6 +130,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
         f.debug_struct("SubmitterDocument")
             .field("name", &self.name)
             .field("senders", &self.senders)
+            .field("author_check", &self.author_check)
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)
             .field("token_subjects", &self.token_subjects)

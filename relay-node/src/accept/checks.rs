@@ -4,6 +4,7 @@
 //! ends the step. To add a check, implement [`Check`] in a file of its own, give it a line in the
 //! list, and a row in ARCHITECTURE.md. What it shares between messages belongs in the `Acceptor`.
 mod access;
+mod authors;
 mod callout;
 mod certified;
 mod check;
@@ -120,6 +121,7 @@ ordered_checks! {
     callout: callout::Callout,
     first_line: first_line::FirstLine,
     hops: hops::Hops,
+    authors: authors::Authors,
     certified: certified::Certified,
     mail_auth: mail_auth::MailAuth,
     postponed_access: access::PostponedRules,

@@ -1,4 +1,5 @@
 //! Transactions without a transport. The queue is a mock that only reports mail as durable.
+mod authors;
 mod certified;
 pub(crate) mod keeper;
 mod own_results;

@@ -13,6 +13,9 @@ pub(crate) struct ExplainArgs {
     /// Sender, as in MAIL FROM; "" is a report.
     #[arg(long, value_parser = sender)]
     from: ReversePath,
+    /// Address in the From field, for a submitter with `from: strict`.
+    #[arg(long, value_parser = recipient)]
+    header_from: Option<Mailbox>,
     /// Recipient, as in RCPT TO.
     #[arg(long, value_parser = recipient)]
     to: Mailbox,
@@ -106,6 +109,7 @@ pub(super) async fn run(
     let snapshot = PolicySnapshot::new(set.revision, set.documents).context("the policy")?;
     let question = Question {
         from: args.from,
+        author: args.header_from,
         to: args.to,
         client: args.client,
         client_name: args.client_name,

@@ -234,7 +234,8 @@ impl FirstPolicy {
         }
         let senders: Vec<String> = self.domains.iter().map(|d| format!("@{d}")).collect();
         text += &format!(
-            "kind: Submitter\nname: {}\n{PASSWORD}{}\nsenders: {}\n",
+            "kind: Submitter\nname: {}\n{PASSWORD}{}\nsenders: {}\n\
+             # The From field has to be one of these addresses too.\nfrom: strict\n",
             quoted(&self.submitter),
             quoted(password),
             list(&senders)
@@ -324,7 +325,11 @@ mod tests {
             let text = policy.text("s3cret \"with\" quotes: #");
             let documents =
                 sealane_policy::parse_yaml(text.as_bytes(), "policy.yaml", &mut || [7; 16]);
-            assert_eq!(documents.unwrap().len(), 3, "{text}");
+            let documents = documents.unwrap();
+            assert_eq!(documents.len(), 3, "{text}");
+            let documents = documents.iter().map(|d| d.wire().clone());
+            let snapshot = sealane_policy::PolicySnapshot::new(1, documents).unwrap();
+            assert!(snapshot.checks_authors("app"));
             assert_eq!(password(&text).unwrap(), "s3cret \"with\" quotes: #");
         }
     }

@@ -224,6 +224,16 @@ fn a_submitter_with_networks_needs_no_password() {
     assert!(why.contains("Submitter \"app\": networks: "), "{why}");
 }
 
+#[test]
+fn from_strict_reaches_the_cluster() {
+    let mut app = document(DocumentKind::Submitter, "app", json!({ "from": "strict" }));
+    app.senders = Some(vec!["@a.example".to_owned()]);
+    app.networks = Some(vec!["10.0.8.0/24".to_owned()]);
+    let m = merge(&[policy("p", 0, vec![app])], &Verifiers::new());
+    let yaml = sealane_policy::to_yaml(m.documents.as_ref().unwrap());
+    assert!(yaml.contains("from: strict"), "{yaml}");
+}
+
 /// A Destination whose next hop wants a login, and the Secret that has its password.
 fn with_login() -> (PolicyDocument, (String, String)) {
     let login = PolicyLogin {

@@ -1,6 +1,9 @@
 //! Every kind of rule with every spelling of an address.
 use super::*;
-use crate::{Access, Decision, Door, Encryption, Facts, Findings, Postponed, parse_yaml};
+use crate::{
+    Access, Decision, Door, Encryption, Facts, Findings, Lookup, Postponed, Question, Ruling,
+    explain, parse_yaml,
+};
 use sealane_types::ReversePath;
 
 const DOMAIN: &str = "kind: Domain
@@ -14,6 +17,9 @@ aliases:
   postmaster: [board@bücher.example]
 ";
 
+const BOARD: &str = "board@xn--bcher-kva.example";
+const OTHER: &str = "x@other.example";
+
 /// Ways to write a pattern for the mailbox `board`.
 const PATTERNS: [&str; 4] = [
     "board@bücher.example",
@@ -23,7 +29,7 @@ const PATTERNS: [&str; 4] = [
 ];
 
 /// Ways to write that mailbox.
-const SPELLINGS: [&str; 9] = [
+const SPELLINGS: [&str; 10] = [
     "board@bücher.example",
     "BOARD@BÜCHER.example",
     "board@xn--bcher-kva.example",
@@ -32,6 +38,7 @@ const SPELLINGS: [&str; 9] = [
     "\"b\\oard\"@bücher.example",
     "board+x@bücher.example",
     "board+x+y@bücher.example",
+    "board+1+2+3+4+5+6@bücher.example",
     "\"Board+x y\"@bücher.example",
 ];
 
@@ -66,10 +73,15 @@ fn access_rules(rules: &[&str]) -> PolicySnapshot {
     ))
 }
 
-fn access(policy: &PolicySnapshot, from: &str, to: &str) -> (Access, Postponed) {
+fn access_with(
+    policy: &PolicySnapshot,
+    from: &str,
+    to: &str,
+    known: &Findings,
+) -> (Access, Postponed) {
     let facts = Facts {
         door: Door::Mx,
-        client: None,
+        client: "192.0.2.1".parse().ok(),
         helo: "client.example",
         tls: "TLSv1.3",
         certificate: None,
@@ -78,7 +90,34 @@ fn access(policy: &PolicySnapshot, from: &str, to: &str) -> (Access, Postponed) 
         submitter: None,
         checks_domains: false,
     };
-    policy.access(&facts, &Findings::default())
+    policy.access(&facts, known)
+}
+
+fn access(policy: &PolicySnapshot, from: &str, to: &str) -> (Access, Postponed) {
+    access_with(policy, from, to, &Findings::default())
+}
+
+/// Returns the delay in seconds, if every rate is exceeded.
+fn delay(policy: &PolicySnapshot, to: &str) -> Option<u64> {
+    let mut known = Findings::default();
+    if let Some(question) = question(policy, OTHER, to) {
+        known.add(question, Some(vec!["1".to_owned()]));
+    }
+    match access_with(policy, OTHER, to, &known).0 {
+        Access::Ruled(Ruling {
+            decision: Decision::Slow(delay),
+            ..
+        }) => Some(delay.as_secs()),
+        _ => None,
+    }
+}
+
+/// Returns what a rate or greylisting asks the cluster.
+fn question(policy: &PolicySnapshot, from: &str, to: &str) -> Option<Lookup> {
+    match access(policy, from, to).0 {
+        Access::Needs { mut lookups, .. } => lookups.pop(),
+        _ => None,
+    }
 }
 
 fn is_refused(policy: &PolicySnapshot, from: &str, to: &str) -> bool {
@@ -86,56 +125,152 @@ fn is_refused(policy: &PolicySnapshot, from: &str, to: &str) -> bool {
     matches!(access, Access::Ruled(ruling) if matches!(ruling.decision, Decision::Refuse(_)))
 }
 
+/// Asks `policy explain`, which asks what a relay does.
 fn has_content_rule(policy: &PolicySnapshot, from: &str, to: &str) -> bool {
-    let (from, to) = (ReversePath::parse(from), Mailbox::parse(to));
-    let (from, to) = (from.unwrap(), to.unwrap());
-    policy.content_rules(&from, &to).next().is_some()
+    let question = Question {
+        from: ReversePath::parse(from).unwrap(),
+        author: None,
+        to: Mailbox::parse(to).unwrap(),
+        client: None,
+        client_name: None,
+        helo: String::new(),
+        user: None,
+        door: None,
+    };
+    let rules = policy.content_rules(&question.from, &question.to).count();
+    let answer = explain(policy, &question).to_string();
+    let is_named = answer.contains("content    has to meet Content/c");
+    assert_eq!(is_named, rules == 1, "{answer}");
+    is_named
+}
+
+/// Whether the rule of a policy applies to an address.
+type Applies = fn(&PolicySnapshot, &str) -> bool;
+
+const REFUSED_TO: Applies = |policy, to| is_refused(policy, OTHER, to);
+const REFUSED_FROM: Applies = |policy, from| is_refused(policy, from, OTHER);
+const SLOWED: Applies = |policy, to| delay(policy, to).is_some();
+/// The address shares its count, or its greylist entry, with the mailbox.
+const COUNTED_TO: Applies =
+    |policy, to| question(policy, OTHER, to) == Some(question(policy, OTHER, BOARD).unwrap());
+const COUNTED_FROM: Applies =
+    |policy, from| question(policy, from, OTHER) == Some(question(policy, BOARD, OTHER).unwrap());
+
+/// Every kind of rule: a document or a list of Access rules, whether aliases lead to it, and how to
+/// ask. `$P` stands for a pattern, and `$A` for the mailbox as conditions write it.
+const KINDS: &[(&str, bool, Applies)] = &[
+    ("{name: r, to: $P, then: reject}", true, REFUSED_TO),
+    ("{name: r, from: $P, then: reject}", false, REFUSED_FROM),
+    ("{name: r, to: $P, then: slow}", true, SLOWED),
+    ("{name: r, to: $P, rate: 1/1h, then: slow}", true, SLOWED),
+    (
+        "{name: r, to: $P, rate: 1/1h, per: toDomain, then: tempfail}",
+        true,
+        COUNTED_TO,
+    ),
+    (
+        "{name: r, from: $P, rate: 1/1h, per: fromDomain, then: tempfail}",
+        false,
+        COUNTED_FROM,
+    ),
+    ("{name: r, to: $P, then: greylist}", true, COUNTED_TO),
+    ("{name: r, from: $P, then: greylist}", false, COUNTED_FROM),
+    (
+        r#"{name: r, if: "to == $A", then: reject}"#,
+        true,
+        REFUSED_TO,
+    ),
+    (
+        r#"{name: r, if: "to in [$A] && from != $A", then: reject}"#,
+        true,
+        REFUSED_TO,
+    ),
+    (
+        r#"{name: r, if: "[$A].exists(a, to.startsWith(a))", then: reject}"#,
+        true,
+        REFUSED_TO,
+    ),
+    (r#"{name: r, if: "!(to != $A)", then: slow}"#, true, SLOWED),
+    (
+        r#"{name: r, if: "$A == from", then: reject}"#,
+        false,
+        REFUSED_FROM,
+    ),
+    (
+        r#"{name: r, if: "to != $A", then: accept}, {name: s, then: reject}"#,
+        true,
+        REFUSED_TO,
+    ),
+    (
+        r#"{name: r, if: "from != $A", then: accept}, {name: s, then: reject}"#,
+        false,
+        REFUSED_FROM,
+    ),
+    (
+        r#"{name: r, if: "to == $A", then: accept}, {name: s, to: $P, then: reject}, {name: t, then: slow}"#,
+        false,
+        |policy, to| !REFUSED_TO(policy, to) && !SLOWED(policy, to),
+    ),
+    (
+        r#"{name: r, if: "to == $A && spf != 'pass'", then: reject}"#,
+        true,
+        |policy, to| access(policy, OTHER, to).1.ruling(policy, &[]).is_some(),
+    ),
+    (
+        "kind: Content\nname: c\nto: $P\nencrypted: smime\n---\nkind: Domain\nname: bucher.example\n\
+         ---\nkind: Domain\nname: a.bücher.example",
+        true,
+        |policy, to| has_content_rule(policy, OTHER, to),
+    ),
+    (
+        "kind: Content\nname: c\nfrom: $P\nencrypted: smime",
+        false,
+        |policy, from| has_content_rule(policy, from, "ann@bücher.example"),
+    ),
+    (
+        "kind: Protection\nname: law.example\nencrypt: {require: $P}",
+        true,
+        |policy, to| encryption(policy, to) == Encryption::Required,
+    ),
+    (
+        "kind: Protection\nname: law.example\nencrypt: {prefer: $P}",
+        true,
+        |policy, to| encryption(policy, to) == Encryption::Preferred,
+    ),
+    (
+        "kind: Submitter\nname: s\ntokens: s\nsenders: $P",
+        false,
+        |policy, from| policy.may_send_as("s", &ReversePath::parse(from).unwrap()),
+    ),
+    (
+        "kind: Submitter\nname: s\ntokens: s\nsenders: $P\nfrom: strict",
+        false,
+        |policy, author| {
+            policy
+                .admit_author("s", "From", &Mailbox::parse(author).unwrap())
+                .is_ok()
+        },
+    ),
+];
+
+fn encryption(policy: &PolicySnapshot, to: &str) -> Encryption {
+    let rule = policy.protection(&DomainName::parse("law.example").unwrap());
+    let to = policy.addresses_behind(&Mailbox::parse(to).unwrap());
+    rule.unwrap().encryption(&to)
 }
 
 #[test]
 fn every_kind_of_rule_applies_to_every_spelling_of_its_address() {
-    const OTHER: &str = "x@other.example";
-    type Applies = fn(&PolicySnapshot, &str) -> bool;
-    // A document with `P` for the pattern, whether it is about recipients, and its question.
-    let kinds: [(&str, bool, Applies); 5] = [
-        (
-            "kind: Access\nname: a\nrules: [{name: r, to: P, then: reject}]",
-            true,
-            |policy, to| is_refused(policy, OTHER, to),
-        ),
-        (
-            "kind: Access\nname: a\nrules: [{name: r, from: P, then: reject}]",
-            false,
-            |policy, from| is_refused(policy, from, OTHER),
-        ),
-        (
-            "kind: Content\nname: c\nto: P\nencrypted: smime",
-            true,
-            |policy, to| has_content_rule(policy, OTHER, to),
-        ),
-        (
-            "kind: Content\nname: c\nfrom: P\nencrypted: smime",
-            false,
-            |policy, from| has_content_rule(policy, from, OTHER),
-        ),
-        (
-            "kind: Protection\nname: law.example\nencrypt: {require: P}",
-            true,
-            |policy, to| {
-                let rule = policy.protection(&DomainName::parse("law.example").unwrap());
-                let to = policy.addresses_behind(&Mailbox::parse(to).unwrap());
-                rule.unwrap().encryption(&to) == Encryption::Required
-            },
-        ),
-    ];
-    for (document, is_about_recipients, applies) in kinds {
+    for (document, covers_aliases, applies) in KINDS {
         for pattern in PATTERNS {
-            let document = document.replace(": P,", &format!(": '{pattern}',"));
-            let document = document.replace(": P\n", &format!(": '{pattern}'\n"));
-            let document = document.replace(": P}", &format!(": '{pattern}'}}"));
+            let mut document = document.replace("$P", &format!("'{pattern}'"));
+            document = document.replace("$A", &format!("'{BOARD}'"));
+            if document.starts_with('{') {
+                document = format!("kind: Access\nname: a\nrules: [{document}]");
+            }
             let policy = policy(&document);
             let cases = (SPELLINGS.map(|a| (a, true)).into_iter())
-                .chain(ALIASES.map(|a| (a, is_about_recipients)))
+                .chain(ALIASES.map(|a| (a, *covers_aliases)))
                 .chain(OTHERS.map(|a| (a, false)));
             for (address, expected) in cases {
                 assert_eq!(
@@ -206,4 +341,58 @@ fn a_condition_sees_addresses_without_quotes() {
         "\"X\"@a.example",
         "\"Board\"@bücher.example"
     ));
+}
+
+#[test]
+fn other_names_do_not_turn_a_condition_against_what_it_lets_through() {
+    for (condition, from, to) in [
+        // The members of the alias have other names.
+        (
+            "!to.startsWith('directors@')",
+            OTHER,
+            "directors@bücher.example",
+        ),
+        (
+            "to.contains('@xn--') && !to.startsWith('top@')",
+            OTHER,
+            "top@bücher.example",
+        ),
+        // The exception is for the member.
+        (
+            "to.startsWith('b') && !to.startsWith('board@')",
+            OTHER,
+            "top@bücher.example",
+        ),
+        ("!to.contains('+')", OTHER, "board+x@bücher.example"),
+        ("size(to) < 28", OTHER, "directors@bücher.example"),
+        ("from == to", "ann@bücher.example", "all@bücher.example"),
+    ] {
+        let policy = access_rules(&[&format!("if: \"{condition}\", then: reject")]);
+        assert!(!is_refused(&policy, from, to), "{condition}");
+        let board = "bob@bücher.example";
+        assert!(is_refused(&policy, board, board), "{condition}");
+    }
+}
+
+#[test]
+fn the_longest_delay_behind_an_alias_counts_and_a_refusal_goes_first() {
+    let policy = access_rules(&[
+        "to: ann@bücher.example, then: slow, delay: 2s",
+        "to: board@bücher.example, from: '@bank.example', then: reject",
+        "to: board@bücher.example, then: slow, delay: 9s",
+        "to: top@bücher.example, then: slow, delay: 1s",
+        "then: accept",
+    ]);
+    for to in ["all@bücher.example", "top@bücher.example"] {
+        assert_eq!(delay(&policy, to), Some(9), "{to}");
+        assert!(is_refused(&policy, "x@bank.example", to), "{to}");
+    }
+}
+
+#[test]
+fn a_rate_counts_each_extension_as_a_recipient_but_no_other_spelling() {
+    let policy = access_rules(&["rate: 1/1h, count: recipients, then: tempfail"]);
+    let count = |to| question(&policy, OTHER, to).unwrap();
+    assert_eq!(count("\"B\\oard\"@BÜCHER.example."), count(BOARD));
+    assert_ne!(count("board+x@bücher.example"), count(BOARD));
 }

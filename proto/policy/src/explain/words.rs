@@ -28,6 +28,9 @@ impl fmt::Display for Explanation {
         if let Some(rule) = &self.rule {
             write!(f, "\nrule       {rule}")?;
         }
+        for rule in &self.content_rules {
+            write!(f, "\ncontent    has to meet {rule}")?;
+        }
         for what in &self.not_asked {
             write!(f, "\nnot asked  {what}")?;
         }

@@ -13,6 +13,7 @@ use crate::{
     password,
     protection::YamlProtection,
     route::YamlRoute,
+    senders,
     words::{Word, Words},
 };
 use sealane_records::v1::{self, document::Kind};
@@ -79,6 +80,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                     certificates: (!x.certificates.is_empty()).then(|| words(&x.certificates)),
                     tokens: (!x.token_subjects.is_empty()).then(|| words(&x.token_subjects)),
                     senders: words(&x.senders),
+                    from: senders::readable(x),
                     egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
                 }),
                 Kind::Destination(x) => Yaml::Destination(YamlDestination {

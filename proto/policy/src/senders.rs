@@ -1,0 +1,130 @@
+//! The addresses that a submitter may send as: in the envelope and, under `from: strict`, in the
+//! header.
+use crate::{
+    PolicySnapshot,
+    address::AddressPatterns,
+    content::{known, name_of},
+    words::Word,
+    yaml::Wrong,
+};
+use sealane_records::v1::{SubmitterDocument, submitter_document::AuthorCheck};
+use sealane_types::{Mailbox, Reply, ReversePath};
+
+const NAMES: [(&str, AuthorCheck); 2] =
+    [("any", AuthorCheck::Any), ("strict", AuthorCheck::Strict)];
+
+/// The fields `senders` and `from` of a Submitter document, ready for look-ups.
+#[derive(Debug, Clone)]
+pub(crate) struct Senders {
+    patterns: AddressPatterns,
+    is_strict: bool,
+}
+
+impl Senders {
+    pub(crate) fn new(document: &SubmitterDocument) -> Self {
+        Self {
+            patterns: AddressPatterns::new(&document.senders),
+            is_strict: is_strict(document),
+        }
+    }
+}
+
+/// A value of a newer version counts as strict, so that it never switches the check off.
+pub(crate) fn is_strict(document: &SubmitterDocument) -> bool {
+    document.author_check != i32::from(AuthorCheck::Any)
+}
+
+/// Reads the field `from`.
+pub(crate) fn stored(word: Option<Word>) -> Result<AuthorCheck, Wrong> {
+    word.map_or(Ok(AuthorCheck::Any), |word| known("from", &word.0, NAMES))
+}
+
+/// Writes the field `from`, unless it has its default.
+pub(crate) fn readable(document: &SubmitterDocument) -> Option<Word> {
+    is_strict(document).then(|| Word(name_of(AuthorCheck::Strict, NAMES)))
+}
+
+impl PolicySnapshot {
+    /// Whether the submitter may use this reverse-path. Everyone may use the null one (RFC 6409
+    /// section 3.2).
+    pub fn may_send_as(&self, submitter: &str, path: &ReversePath) -> bool {
+        match path.mailbox() {
+            Some(mailbox) => self.is_sender_of(submitter, mailbox),
+            None => self.senders(submitter).is_some(),
+        }
+    }
+
+    /// Whether the submitter has `from: strict`.
+    pub fn checks_authors(&self, submitter: &str) -> bool {
+        self.senders(submitter).is_some_and(|s| s.is_strict)
+    }
+
+    /// Decides whether the submitter may name `author` in the header field `field`, which is From
+    /// or Sender.
+    pub fn admit_author(
+        &self,
+        submitter: &str,
+        field: &str,
+        author: &Mailbox,
+    ) -> Result<(), Reply> {
+        if !self.checks_authors(submitter) || self.is_sender_of(submitter, author) {
+            return Ok(());
+        }
+        // The session may lack SMTPUTF8.
+        let author = if author.is_international() {
+            "this address".to_owned()
+        } else {
+            author.to_string()
+        };
+        let text = format!("Not allowed to send as {author} in the {field} field");
+        Err(Reply::new(550, (5, 7, 1), text))
+    }
+
+    fn is_sender_of(&self, submitter: &str, mailbox: &Mailbox) -> bool {
+        let senders = self.senders(submitter);
+        senders.is_some_and(|s| s.patterns.matches(&self.canonical(mailbox)))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use crate::{compare, hints, in_words, parse_with_passwords, to_yaml};
+    use sealane_records::v1;
+
+    const SUBMITTER: &str = "kind: Submitter\nname: a\nnetworks: 10.0.0.1\nsenders: a@a.example\n";
+
+    fn documents(more: &str) -> Vec<v1::Document> {
+        let yaml = format!("{SUBMITTER}{more}");
+        parse_with_passwords(&yaml, "f").unwrap().0
+    }
+
+    #[test]
+    fn from_strict_is_opt_in_and_is_written_back() {
+        let (default, strict) = (documents(""), documents("from: strict\n"));
+        assert_eq!(documents("from: any\n"), default);
+        assert!(!to_yaml(&default).contains("from:"));
+        let again = parse_with_passwords(to_yaml(&strict), "f").unwrap().0;
+        assert_eq!(again, strict);
+        let changes = compare(&default, &strict).changes;
+        let changes: Vec<_> = changes.iter().map(in_words).collect();
+        assert_eq!(changes, ["Submitter/a: from: (not set) → strict"]);
+    }
+
+    #[test]
+    fn a_wrong_word_is_refused_with_its_line_and_the_right_one() {
+        let yaml = format!("{SUBMITTER}from: strikt\n");
+        let error = parse_with_passwords(&yaml, "f").unwrap_err().to_string();
+        assert!(error.starts_with("f:5"), "{error}");
+        assert!(error.ends_with("write strict"), "{error}");
+    }
+
+    #[test]
+    fn lint_warns_if_strict_allows_every_author() {
+        assert!(hints(&documents("from: strict\n")).is_empty());
+        let yaml = "kind: Submitter\nname: a\ntokens: a\nsenders: '*'\nfrom: strict\n";
+        let hints = hints(&parse_with_passwords(yaml, "f").unwrap().0);
+        assert_eq!(hints.len(), 1);
+        assert!(hints[0].starts_with("Submitter/a: from: strict"));
+    }
+}
