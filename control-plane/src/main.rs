@@ -20,6 +20,7 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
+    sealane_runtime::panics::abort_unless_contained();
     let Arguments { config, name } = Arguments::parse();
     let rename = |c: &mut ControlPlaneConfig| c.rename(name);
     sealane_runtime::process::run("control-plane", &config, rename, node::run)

@@ -34,6 +34,7 @@ use cli::{Cli, Command};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    sealane_runtime::panics::abort_unless_contained();
     let done = match Cli::parse().command {
         Command::Crds => crds(),
         Command::Run(args) => start(*args),

@@ -9,12 +9,16 @@ use jiff::{Timestamp, fmt::rfc2822, tz::TimeZone};
 use sealane_client::{Content, Submission, SubmitClient};
 use sealane_content::answer_revocation_request;
 use sealane_policy::{ContentRule, PolicySnapshot};
-use sealane_runtime::{blocking, world};
+use sealane_runtime::{
+    blocking,
+    panics::{Scope, contain},
+    world,
+};
 use sealane_smtp::xtext;
 use sealane_types::{Mailbox, MessageId, TraceContext};
 use sealane_wire::v1;
 use sha2::{Digest, Sha256};
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     time::Instant,
@@ -121,7 +125,7 @@ pub(crate) async fn run(
                 answer_revocation_request(&request.message, &trust(request.rule.document()))?;
             Some((request, text))
         });
-        let Ok(Some((request, text))) = answered.await else {
+        let Ok(Ok(Some((request, text)))) = contain(Scope::Report, pin!(answered)).await else {
             tracing::info!(
                 rule,
                 sender,

@@ -34,6 +34,7 @@ mod egress;
 mod facts;
 mod lease;
 mod lease_clock;
+mod ledger;
 mod line_ends;
 mod login;
 mod metrics;

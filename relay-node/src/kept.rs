@@ -6,7 +6,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use sealane_types::MessageId;
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 use tokio::time::Instant;
@@ -72,7 +72,7 @@ impl KeptBodies {
     }
 
     fn lock(&self) -> MutexGuard<'_, Bodies> {
-        self.bodies.lock().expect("no panic while held")
+        self.bodies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Most octets of one body: it shall not drive all others out.

@@ -23,6 +23,7 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
+    sealane_runtime::panics::abort_unless_contained();
     let Arguments { config, name } = Arguments::parse();
     let rename = |c: &mut RelayNodeConfig| c.rename(name);
     sealane_runtime::process::run("relay-node", &config, rename, node::run)

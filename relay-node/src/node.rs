@@ -74,6 +74,7 @@ async fn serve(
     let mut registry = Registry::default();
     let metrics = IngressMetrics::register(&mut registry);
     let delivery_metrics = DeliveryMetrics::register(&mut registry);
+    sealane_runtime::panics::register(&mut registry);
     let figures = identity.figures().clone();
     figures.register(&mut registry);
     let tls = ingress::public_tls(&config.certificate, figures).context("certificate")?;

@@ -242,6 +242,7 @@ struct Wait {
 }
 
 fn main() -> ExitCode {
+    sealane_runtime::panics::abort_unless_contained();
     let cli = Cli::parse();
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()

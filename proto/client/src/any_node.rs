@@ -4,7 +4,7 @@ use anyhow::Context;
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -60,7 +60,7 @@ impl AnyNode {
     }
 
     fn line(&self, address: &str) -> anyhow::Result<Line> {
-        let mut lines = self.lines.lock().expect("no panic while held");
+        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(line) = lines.get(address) {
             return Ok(line.clone());
         }

@@ -1,5 +1,7 @@
 //! Work that may block: moved away from the runtime's workers where there are others, done in place
 //! where there is one thread only (a current-thread runtime: unit tests, simulation).
+use crate::panics;
+use std::panic::resume_unwind;
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::mpsc,
@@ -19,14 +21,18 @@ pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-/// Long work on a thread of its own.
+/// Long work on a thread of its own. If the caller is in a containment scope, so is the work, and
+/// its panic continues in the caller.
 pub async fn run<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
-    if threads() {
-        spawn_blocking(work).await
-    } else {
+    if !threads() {
         Ok(work())
+    } else if panics::is_contained() {
+        let result = spawn_blocking(|| panics::catch(work)).await?;
+        Ok(result.unwrap_or_else(|payload| resume_unwind(payload)))
+    } else {
+        spawn_blocking(work).await
     }
 }
 

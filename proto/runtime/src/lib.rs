@@ -11,6 +11,7 @@ pub mod grpc;
 pub mod http;
 pub mod identity;
 pub mod one_request;
+pub mod panics;
 pub mod pem;
 pub mod process;
 pub mod public_files;

@@ -9,6 +9,8 @@ mod callout;
 mod certified;
 mod check;
 mod content;
+#[cfg(test)]
+mod faulty;
 mod first_line;
 mod hooks;
 mod hops;
@@ -36,11 +38,11 @@ use sealane_types::MessageId;
 /// Defines [`Checks`] with one field per check, and its methods, which call the checks in the order
 /// of the fields. A list of trait objects would allocate a future for every call.
 macro_rules! ordered_checks {
-    ($($name:ident: $check:ty,)*) => {
+    ($($(#[$cfg:meta])? $name:ident: $check:ty,)*) => {
         /// The state of all checks for one message.
         #[derive(Debug, Default)]
         pub(super) struct Checks {
-            $($name: $check,)*
+            $($(#[$cfg])? $name: $check,)*
             /// The reasons for which checks want the message held.
             holds: Vec<String>,
         }
@@ -50,7 +52,7 @@ macro_rules! ordered_checks {
             pub(super) const NAMES: &[&str] = &[$(stringify!($name)),*];
 
             pub(super) async fn mail(&mut self, cx: Context<'_>) -> Result<(), Refused> {
-                $(self.$name.mail(cx).await?;)*
+                $($(#[$cfg])? { self.$name.mail(cx).await?; })*
                 Ok(())
             }
 
@@ -59,13 +61,15 @@ macro_rules! ordered_checks {
                 cx: Context<'_>,
                 recipient: &mut Recipient,
             ) -> Result<(), Refused> {
-                $(self.$name.rcpt(cx, recipient).await?;)*
+                $($(#[$cfg])? { self.$name.rcpt(cx, recipient).await?; })*
                 Ok(())
             }
 
             /// Returns the most that any check needs of the content.
             pub(super) fn data(&mut self, cx: Context<'_>, id: MessageId) -> Needs {
-                Needs::Envelope$(.max(self.$name.data(cx, id)))*
+                let mut needs = Needs::Envelope;
+                $($(#[$cfg])? { needs = needs.max(self.$name.data(cx, id)); })*
+                needs
             }
 
             pub(super) async fn stream(
@@ -73,7 +77,7 @@ macro_rules! ordered_checks {
                 cx: Context<'_>,
                 chunk: &Chunk<'_>,
             ) -> Result<(), Refused> {
-                $(self.$name.stream(cx, chunk).await?;)*
+                $($(#[$cfg])? { self.$name.stream(cx, chunk).await?; })*
                 Ok(())
             }
 
@@ -83,10 +87,10 @@ macro_rules! ordered_checks {
                 cx: Context<'_>,
                 staged: &mut Staged,
             ) -> Result<(), Refused> {
-                $(
+                $($(#[$cfg])? {
                     let verdict = self.$name.header(cx, &staged.bytes).await?;
                     self.apply(verdict, Some(&mut *staged))?;
-                )*
+                })*
                 Ok(())
             }
 
@@ -96,14 +100,14 @@ macro_rules! ordered_checks {
                 cx: Context<'_>,
                 message: &mut Message<'_>,
             ) -> Result<(), Refused> {
-                $(
+                $($(#[$cfg])? {
                     if let Some(staged) = &mut message.staged {
                         let verdict = self.$name.header(cx, &staged.bytes).await?;
                         self.apply(verdict, Some(staged))?;
                     }
                     let verdict = self.$name.finish(cx, message).await?;
                     self.apply(verdict, message.staged.as_mut())?;
-                )*
+                })*
                 message.entry.hold = self.holds.join("; ");
                 Ok(())
             }
@@ -131,6 +135,8 @@ ordered_checks! {
     content: content::ContentRules,
     results: results::ResultsField,
     certified_size: certified::CertifiedSize,
+    #[cfg(test)]
+    faulty: faulty::Faulty,
 }
 
 impl Checks {

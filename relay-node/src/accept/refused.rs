@@ -34,6 +34,12 @@ impl Refused {
         Self::new(Refusal::Resources, 451, (4, 3, 0), text)
     }
 
+    /// The work on the message panicked before it was submitted.
+    pub(super) fn internal_error() -> Self {
+        let text = "Internal error, try again later";
+        Self::new(Refusal::Resources, 451, (4, 3, 0), text)
+    }
+
     /// A recipient cannot share this transaction with the earlier ones.
     pub(super) fn send_separately(text: &str) -> Self {
         Self::new(Refusal::Recipient, 452, (4, 5, 3), text)

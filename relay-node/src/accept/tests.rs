@@ -3,6 +3,7 @@ mod authors;
 mod certified;
 pub(crate) mod keeper;
 mod own_results;
+mod panics;
 mod slow_clients;
 mod structure;
 mod trace;

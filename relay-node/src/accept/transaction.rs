@@ -10,12 +10,17 @@ use super::{
 };
 use crate::metrics::Refusal;
 use bytes::Bytes;
-use sealane_runtime::telemetry;
+use sealane_runtime::{
+    panics::{Panicked, Scope, contain},
+    telemetry,
+};
 use sealane_smtp::{MailParameters, RcptParameters, server::BodyOutcome};
 use sealane_types::{Mailbox, Reply, ReversePath};
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
+
+const SCOPE: Scope = Scope::Transaction;
 
 /// A mail transaction (RFC 5321 section 3.3).
 ///
@@ -23,6 +28,9 @@ use tracing::{Instrument, Span};
 /// [`data`](Self::data), [`write`](Self::write) for each part of the content, and
 /// [`finish`](Self::finish). Nothing is accepted before `finish`, so dropping a transaction resets
 /// it. The policy that was in force at `mail` decides to the end.
+///
+/// A panic in a check defers the whole transaction with 451. One during the submission leaves the
+/// outcome unknown, because the queue may have the message (INV-5).
 ///
 /// # Cancel safety
 /// After a cancelled call, the transaction must be ended without `finish`.
@@ -34,8 +42,11 @@ pub(crate) struct Transaction {
     checks: Checks,
     /// Present from `data` on.
     body: Option<Box<Body>>,
-    /// Why the content was refused while it arrived. The client learns it at `finish`.
+    /// Why the content was refused while it arrived, which the client learns at `finish`. After a
+    /// panic at `rcpt` or `data`, this answers all further steps.
     refused: Option<Refused>,
+    /// Further content is not even scanned: the scanner may be what panicked.
+    has_panicked: bool,
 }
 
 impl Transaction {
@@ -49,7 +60,7 @@ impl Transaction {
         let policy = acceptor.policy().ok_or_else(Refused::no_policy)?;
         let envelope = Envelope::new(policy, client, reverse_path, parameters);
         let mut checks = Checks::default();
-        checks.mail(Context::new(&acceptor, &envelope)).await?;
+        contained(pin!(checks.mail(Context::new(&acceptor, &envelope)))).await?;
         Ok(Self {
             acceptor,
             span: accounting::span(&envelope.client),
@@ -57,6 +68,7 @@ impl Transaction {
             checks,
             body: None,
             refused: None,
+            has_panicked: false,
         })
     }
 
@@ -67,6 +79,27 @@ impl Transaction {
     /// Adds a recipient, if the checks accept it. After a refusal the transaction goes on. This may
     /// wait for DNS, the cluster or a next hop, or because a rule slows the client down.
     pub(crate) async fn rcpt(
+        &mut self,
+        mailbox: Mailbox,
+        parameters: &RcptParameters,
+    ) -> Result<(), RecipientRefused> {
+        let refused = match self.refused.clone() {
+            Some(refused) => refused,
+            None => {
+                let added = contain(SCOPE, pin!(self.try_rcpt(mailbox, parameters))).await;
+                match added {
+                    Ok(added) => return added,
+                    Err(Panicked) => self.refuse_after_panic(),
+                }
+            }
+        };
+        Err(RecipientRefused {
+            refused,
+            rule: None,
+        })
+    }
+
+    async fn try_rcpt(
         &mut self,
         mailbox: Mailbox,
         parameters: &RcptParameters,
@@ -83,6 +116,14 @@ impl Transaction {
     /// Closes the envelope, and waits for the first memory for the content. `protocol` is the
     /// "with" clause of our Received field (RFC 3848).
     pub(crate) async fn data(&mut self, protocol: &str) -> Result<(), Refused> {
+        if let Some(refused) = &self.refused {
+            return Err(refused.clone());
+        }
+        let begun = contain(SCOPE, pin!(self.try_data(protocol))).await;
+        begun.unwrap_or_else(|Panicked| Err(self.refuse_after_panic()))
+    }
+
+    async fn try_data(&mut self, protocol: &str) -> Result<(), Refused> {
         let acceptor = &self.acceptor;
         let trace = telemetry::current_context(&self.span);
         let enqueue = Enqueue::new(acceptor.queue.clone(), trace);
@@ -112,8 +153,14 @@ impl Transaction {
     /// line ends, `received` is their original form. A refusal is reported by `finish`, and content
     /// that follows it is discarded.
     pub(crate) async fn write(&mut self, bytes: Bytes, received: Option<&[u8]>) {
-        if let Err(refused) = self.try_write(bytes, received).await {
-            self.refuse(refused);
+        if self.has_panicked {
+            return;
+        }
+        let written = contain(SCOPE, pin!(self.try_write(bytes, received))).await;
+        match written {
+            Ok(Ok(())) => {}
+            Ok(Err(refused)) => self.refuse(refused),
+            Err(Panicked) => drop(self.refuse_after_panic()),
         }
     }
 
@@ -149,7 +196,8 @@ impl Transaction {
 
     /// Frees the memory of a slow client for others.
     pub(crate) async fn release_memory(&mut self) {
-        if let Err(refused) = self.try_release().await {
+        let released = contained(pin!(self.try_release())).await;
+        if let Err(refused) = released {
             self.refuse(refused);
         }
     }
@@ -172,6 +220,13 @@ impl Transaction {
         if let Some(body) = &mut self.body {
             body.discard();
         }
+    }
+
+    /// Refuses the whole transaction, since a check may have recorded only half of what it found.
+    fn refuse_after_panic(&mut self) -> Refused {
+        self.has_panicked = true;
+        self.refuse(Refused::internal_error());
+        Refused::internal_error()
     }
 
     /// Runs the final checks and submits the message: it is durable, refused, or its fate is
@@ -214,7 +269,7 @@ impl Transaction {
             results: Default::default(),
         };
         let cx = Context::new(&self.acceptor, &self.envelope);
-        self.checks.finish(cx, &mut message).await?;
+        contained(pin!(self.checks.finish(cx, &mut message))).await?;
         let Message {
             staged,
             envelope,
@@ -223,7 +278,8 @@ impl Transaction {
         } = message;
         // The checks may hold memory of the budget, which the wait for the queue does not need.
         self.checks = Checks::default();
-        body.submit(staged, envelope, entry).await
+        let submitted = contain(SCOPE, pin!(body.submit(staged, envelope, entry))).await;
+        submitted.unwrap_or(Ok(Submitted::Unknown))
     }
 
     /// Returns the outcome for content that ends although it never began.
@@ -243,4 +299,10 @@ impl Transaction {
     pub(crate) fn interrupt(self) {
         accounting::log(&self.span, &self.envelope, "interrupted", None);
     }
+}
+
+/// Runs a step before the submission, and defers the message if it panics.
+async fn contained(step: impl Future<Output = Result<(), Refused>> + Unpin) -> Result<(), Refused> {
+    let result = contain(SCOPE, step).await;
+    result.unwrap_or_else(|Panicked| Err(Refused::internal_error()))
 }

@@ -9,7 +9,10 @@ use crate::config::LoginConfig;
 use rand::Rng;
 use rustls::pki_types::CertificateDer;
 use sealane_policy::{PolicySnapshot, ShownCertificate, hash_password, verify_password};
-use sealane_runtime::identity;
+use sealane_runtime::{
+    identity,
+    panics::{Panicked, Scope, contain_sync},
+};
 use sealane_smtp::server::{AuthOutcome, Secret};
 use sha2::{Digest, Sha256};
 use std::{
@@ -131,17 +134,20 @@ impl Authenticator {
             return AuthOutcome::Accepted(name);
         }
         let right = tokio::task::spawn_blocking(move || {
-            let right = verify_password(&verifier, &password.0);
+            let right = contain_sync(Scope::Connection, || {
+                verify_password(&verifier, &password.0)
+            });
             drop(place);
             right
         })
         .await;
         match right {
-            Ok(true) if known => {
+            Ok(Ok(true)) if known => {
                 self.remember(fingerprint);
                 AuthOutcome::Accepted(name)
             }
-            Ok(_) => AuthOutcome::Rejected,
+            Ok(Ok(_)) => AuthOutcome::Rejected,
+            Ok(Err(Panicked)) => AuthOutcome::Unavailable,
             Err(e) => {
                 tracing::error!(error = %e, "password verification failed to run");
                 AuthOutcome::Unavailable

@@ -1,7 +1,8 @@
 //! Asks the next hop of a domain whether it would take mail for a mailbox. That is an attempt like
 //! any other, with the same route, TLS, login and limits, which ends before the content: MAIL,
 //! RCPT, RSET.
-use super::{ControlPlane, Courier, Lease, LeaseClock, metrics::OutcomeKind};
+use super::{ControlPlane, Courier, Lease, LeaseClock, ledger::Ledger, metrics::OutcomeKind};
+use sealane_runtime::panics::{Scope, contain};
 use sealane_types::{Mailbox, Reply};
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -102,7 +103,12 @@ impl<C: ControlPlane> Courier<C> {
             return Answer::Unknown("it has no domain".to_owned());
         };
         let clock = LeaseClock::new(Instant::now(), LEASE);
-        let said = Box::pin(self.attempt(&question, &clock)).await;
+        let ledger = Ledger::default();
+        let attempt = Box::pin(self.attempt(&question, &clock, &ledger));
+        let said = match contain(Scope::Delivery, attempt).await {
+            Ok(said) => said,
+            Err(panicked) => return Answer::Unknown(panicked.to_string()),
+        };
         let Some(said) = said.ok().and_then(|mut said| said.pop()) else {
             return Answer::Unknown("no connection was free in time".to_owned());
         };

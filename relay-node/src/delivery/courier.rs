@@ -13,6 +13,7 @@ use super::{
     connection::Connection,
     converse::{Broken, Content, Ending, needs},
     dead_hosts::DeadHosts,
+    ledger::Ledger,
     login::{self, RefusedLogins},
     metrics::OutcomeKind,
     options::STALLED,
@@ -34,7 +35,10 @@ use crate::{
 use form::Form;
 use progress::Progress;
 use sealane_policy::{Destination, PolicySnapshot};
-use sealane_runtime::telemetry;
+use sealane_runtime::{
+    panics::{Scope, contain},
+    telemetry,
+};
 use sealane_shares::Kind;
 use sealane_tls_policy::DecidedBy;
 use sealane_types::sanitize;
@@ -166,7 +170,8 @@ impl<C: ControlPlane> Courier<C> {
     }
 
     /// Works on a lease until every recipient is reported, or the lease is lost. The lease is
-    /// renewed every third of its length meanwhile.
+    /// renewed every third of its length meanwhile. After a panic, the recipients that were not
+    /// delivered are deferred.
     ///
     /// # Cancel safety
     /// The connection is dropped without the final dot, or the outcome of the final dot is lost:
@@ -175,16 +180,17 @@ impl<C: ControlPlane> Courier<C> {
         self.metrics.attempt();
         let span = account::span(&lease);
         telemetry::set_parent(&span, &lease.trace);
-        async {
+        let ledger = Ledger::default();
+        let work = pin!(async {
             let mut renewals = pin!(self.keep(&lease, &clock));
             let outcomes = tokio::select! {
-                outcomes = self.attempt_with_acceptance(&lease, &clock) => outcomes,
+                outcomes = self.attempt_with_acceptance(&lease, &clock, &ledger) => outcomes,
                 ended = &mut renewals => Err(ended),
             };
             match outcomes {
-                Ok((recipients, None)) => self.tell(&lease, recipients).await,
+                Ok((recipients, None)) => self.tell(&lease, recipients, &ledger).await,
                 Ok((recipients, Some(acceptance))) => {
-                    let held = (&lease, &clock);
+                    let held = (&lease, &clock, &ledger);
                     Box::pin(self.accept_and_tell(held, renewals, recipients, &acceptance)).await;
                 }
                 Err(Ended::NotStarted) => {
@@ -207,14 +213,32 @@ impl<C: ControlPlane> Courier<C> {
                     self.control.give_back(lease.key, None).await;
                 }
             }
+        });
+        async {
+            if contain(Scope::Delivery, work).await.is_err() {
+                // If this panics too, the lease runs out.
+                let reporting = Box::pin(self.report_panic(&lease, &ledger));
+                let _ = contain(Scope::Delivery, reporting).await;
+            }
         }
         .instrument(span)
         .await;
     }
 
+    /// Reports the recipients that an attempt left open when it panicked.
+    async fn report_panic(&self, lease: &Lease, ledger: &Ledger) {
+        let (key, recipients) = (lease.key, ledger.outcomes_after_panic(lease));
+        if !recipients.is_empty() {
+            account::settle(lease, &recipients, &self.metrics);
+            self.control.report(Report { key, recipients }).await;
+        }
+    }
+
     /// Counts and reports outcomes.
-    async fn tell(&self, lease: &Lease, recipients: Vec<RecipientOutcome>) {
-        self.control.report(self.account(lease, recipients)).await;
+    async fn tell(&self, lease: &Lease, recipients: Vec<RecipientOutcome>, ledger: &Ledger) {
+        let report = self.account(lease, recipients);
+        ledger.note_reported(&report.recipients);
+        self.control.report(report).await;
     }
 
     /// Counts and logs outcomes, and returns their report.
@@ -262,6 +286,7 @@ impl<C: ControlPlane> Courier<C> {
         &self,
         lease: &Lease,
         clock: &LeaseClock,
+        ledger: &Ledger,
     ) -> Result<Vec<RecipientOutcome>, Ended> {
         let policy = self.current_policy().await?;
         let mut part = None;
@@ -271,7 +296,7 @@ impl<C: ControlPlane> Courier<C> {
                 return Ok(sorted.settled);
             }
             if !sorted.settled.is_empty() {
-                self.tell(lease, sorted.settled).await;
+                self.tell(lease, sorted.settled, ledger).await;
             }
             part = Some(Lease {
                 recipients: sorted.goes,
@@ -309,6 +334,7 @@ impl<C: ControlPlane> Courier<C> {
         };
         let mut at = At {
             turn: &turn,
+            ledger,
             destination: &destination,
             // Slow name servers take nothing of it.
             until: until + resolving.elapsed(),
@@ -413,7 +439,7 @@ impl<C: ControlPlane> Courier<C> {
                 Err(HopEnd::NoPlace) => return progress.end().ok_or(Ended::NotStarted),
             }
             if !settled.is_empty() {
-                self.tell(lease, settled).await;
+                self.tell(lease, settled, at.ledger).await;
             }
         }
         if doubted {
@@ -511,6 +537,7 @@ impl<C: ControlPlane> Courier<C> {
         };
         match ended {
             Ok(outcomes) => {
+                at.ledger.note_delivered(&outcomes);
                 self.keep_or_retire(at, key, connection);
                 if let Some(cause) = form.unsigned() {
                     account::unsigned(lease, cause, &outcomes, &self.metrics);

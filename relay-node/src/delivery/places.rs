@@ -13,7 +13,7 @@ use sealane_shares::{Grant, Kind, Need, PerKind, Share};
 use sealane_wire::v1;
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 use tokio::{
@@ -227,7 +227,7 @@ fn millis(d: Duration) -> u64 {
 
 impl Inner {
     fn lock(&self) -> MutexGuard<'_, HashMap<Arc<str>, Entry>> {
-        self.table.lock().expect("no panic while held")
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn now_ms(&self) -> u64 {

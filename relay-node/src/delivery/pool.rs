@@ -1,7 +1,11 @@
 //! Connections that wait for their next message.
 use super::{connection::Connection, places::Places};
 use crate::resolve::Hop;
-use std::{collections::HashMap, sync::Mutex, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
 use tokio::{sync::Notify, time::Instant};
 
 /// Which messages may share a connection: the same address by the same name, with TLS that was
@@ -51,7 +55,7 @@ impl Pool {
     /// The one that was used last, so that the others run out; one that has its place at this
     /// destination before one that would have to change it.
     fn take(&self, key: &PoolKey, destination: &str) -> Option<Connection> {
-        let mut idle = self.idle.lock().expect("no panic while held");
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let waiting = idle.get_mut(key)?;
         let own = waiting.iter().rposition(|(_, c)| c.is_at(destination));
         let any = || waiting.iter().rposition(|(_, c)| !c.is_for_one_domain());
@@ -72,12 +76,12 @@ impl Pool {
     /// longest.
     pub(crate) fn evict(&self, destination: &str) -> Option<Connection> {
         {
-            let mut retired = self.retired.lock().expect("no panic while held");
+            let mut retired = self.retired.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(n) = retired.iter().position(|c| c.is_at(destination)) {
                 return Some(retired.swap_remove(n));
             }
         }
-        let mut idle = self.idle.lock().expect("no panic while held");
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let oldest = |waiting: &[(Instant, Connection)]| {
             let own = waiting.iter().enumerate();
             let own = own.filter(|(_, (_, c))| c.is_at(destination));
@@ -103,7 +107,7 @@ impl Pool {
         let until = Instant::now() + self.hold;
         self.idle
             .lock()
-            .expect("no panic while held")
+            .unwrap_or_else(PoisonError::into_inner)
             .entry(key)
             .or_default()
             .push((until, connection));
@@ -113,7 +117,7 @@ impl Pool {
     pub(crate) fn retire(&self, connection: Connection) {
         self.retired
             .lock()
-            .expect("no panic while held")
+            .unwrap_or_else(PoisonError::into_inner)
             .push(connection);
         self.wake();
     }
@@ -122,8 +126,9 @@ impl Pool {
     /// more; the caller says QUIT on them.
     pub(crate) fn over(&self, places: &Places) -> Vec<Connection> {
         let now = Instant::now();
-        let mut out = std::mem::take(&mut *self.retired.lock().expect("no panic while held"));
-        let mut idle = self.idle.lock().expect("no panic while held");
+        let mut out =
+            std::mem::take(&mut *self.retired.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         idle.retain(|_, waiting| {
             out.extend(
                 waiting
@@ -142,8 +147,9 @@ impl Pool {
 
     /// Removes all of them; the caller says QUIT on them.
     pub(crate) fn drain(&self) -> Vec<Connection> {
-        let mut out = std::mem::take(&mut *self.retired.lock().expect("no panic while held"));
-        let idle = std::mem::take(&mut *self.idle.lock().expect("no panic while held"));
+        let mut out =
+            std::mem::take(&mut *self.retired.lock().unwrap_or_else(PoisonError::into_inner));
+        let idle = std::mem::take(&mut *self.idle.lock().unwrap_or_else(PoisonError::into_inner));
         out.extend(
             idle.into_values()
                 .flatten()

@@ -11,7 +11,7 @@ use sealane_types::{DomainName, TraceContext};
 use sealane_wire::v1;
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
 };
 use tokio::time::timeout;
@@ -45,7 +45,7 @@ impl Memory {
     }
 
     fn part(&self, destination: &DomainName) -> Arc<BodyBudget> {
-        let mut parts = self.parts.lock().expect("no panic while held");
+        let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(part) = parts.get(destination).and_then(Weak::upgrade) {
             return part;
         }

@@ -17,6 +17,7 @@ mod hosts;
 mod leases;
 mod login;
 mod old_certificate;
+mod panics;
 mod protection;
 mod replies;
 mod rows;

@@ -4,10 +4,12 @@ use crate::{
     auth::throttle::host,
     metrics::{IngressMetrics, Refusal},
 };
+use sealane_runtime::panics::{Scope, contain};
 use sealane_smtp::server::{Listener, ServerConfig};
 use std::{
     collections::HashMap,
     net::{IpAddr, SocketAddr},
+    pin::pin,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -67,7 +69,10 @@ pub(super) async fn serve(
         };
         let cut = cut.clone();
         connections.spawn(async move {
-            cut.run_until_cancelled(visit.take(tcp, peer)).await;
+            // After a panic the client gets no reply: its message may be in the queue (INV-5).
+            let visit = pin!(visit.take(tcp, peer));
+            cut.run_until_cancelled(contain(Scope::Connection, visit))
+                .await;
             drop(permit);
         });
     }

@@ -12,12 +12,16 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use sealane_client::{Content, Members, Submission, SubmitClient, SubmitError};
 use sealane_policy::{PolicySnapshot, in_use};
-use sealane_runtime::{blocking, world};
+use sealane_runtime::{
+    blocking,
+    panics::{Scope, contain},
+    world,
+};
 use sealane_tls_report::{Report, addresses, compressed, message, read, web_addresses};
 use sealane_types::{MessageId, TraceContext};
 use sealane_wire::v1;
 use sha2::{Digest, Sha256};
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -66,7 +70,7 @@ pub(crate) async fn run(
                 tracing::warn!(error = %format!("{error:#}"), "TLS sessions not counted");
             }
             if turn.is_multiple_of(ASK)
-                && let Err(error) = task.report().await
+                && let Ok(Err(error)) = contain(Scope::Report, Box::pin(task.report())).await
             {
                 tracing::warn!(error = %format!("{error:#}"), "TLS report not sent, another attempt follows");
             }
@@ -79,13 +83,14 @@ pub(crate) async fn run(
 /// Reads reports about our own domains.
 pub(crate) async fn keep(mut arrived: Arrived, store: &impl Store) {
     while let Some((domain, body)) = arrived.recv().await {
-        let mut reports = match blocking::run(move || read(&body)).await {
-            Ok(Ok(reports)) => reports,
-            Ok(Err(error)) => {
+        let reading = pin!(blocking::run(move || read(&body)));
+        let mut reports = match contain(Scope::Report, reading).await {
+            Ok(Ok(Ok(reports))) => reports,
+            Ok(Ok(Err(error))) => {
                 tracing::info!(domain, %error, "a message to the mailbox for TLS reports is none");
                 continue;
             }
-            Err(_) => continue,
+            Ok(Err(_)) | Err(_) => continue,
         };
         // A report that names no domain is about the one that it was sent to.
         for sessions in reports.iter_mut().filter_map(|r| r.sessions.as_mut()) {

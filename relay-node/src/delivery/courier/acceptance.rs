@@ -6,8 +6,11 @@
 use super::{Courier, Ended};
 use crate::{
     certified::Acceptance,
-    delivery::{ControlPlane, HopFailure, Lease, LeaseClock, OutcomeKind, RecipientOutcome},
+    delivery::{
+        ControlPlane, HopFailure, Lease, LeaseClock, OutcomeKind, RecipientOutcome, ledger::Ledger,
+    },
 };
+use sealane_runtime::panics::{Scope, contain};
 use std::{pin::pin, time::Duration};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -18,6 +21,7 @@ impl<C: ControlPlane> Courier<C> {
         &self,
         lease: &Lease,
         clock: &LeaseClock,
+        ledger: &Ledger,
     ) -> Result<(Vec<RecipientOutcome>, Option<Box<Acceptance>>), Ended> {
         let mut acceptance = None;
         if let Some(certifier) = self.certified.as_ref().filter(|_| lease.is_certified()) {
@@ -30,7 +34,7 @@ impl<C: ControlPlane> Courier<C> {
                 }
             }
         }
-        let outcomes = self.attempt(lease, clock).await?;
+        let outcomes = self.attempt(lease, clock, ledger).await?;
         let delivered = outcomes.iter().any(|o| o.kind == OutcomeKind::Delivered);
         Ok((outcomes, acceptance.filter(|_| delivered)))
     }
@@ -38,7 +42,7 @@ impl<C: ControlPlane> Courier<C> {
     /// Queues the acceptance and reports the outcomes. `renewals` keeps the lease meanwhile.
     pub(super) async fn accept_and_tell(
         &self,
-        (lease, clock): (&Lease, &LeaseClock),
+        (lease, clock, ledger): (&Lease, &LeaseClock, &Ledger),
         renewals: impl Future<Output = Ended>,
         recipients: Vec<RecipientOutcome>,
         acceptance: &Acceptance,
@@ -46,11 +50,17 @@ impl<C: ControlPlane> Courier<C> {
         let report = self.account(lease, recipients);
         let queue = async {
             if let Some(certifier) = &self.certified {
-                certifier.queue_acceptance(acceptance).await;
+                // The outcomes stand, whatever becomes of the acceptance.
+                let queueing = pin!(certifier.queue_acceptance(acceptance));
+                let _ = contain(Scope::Delivery, queueing).await;
             }
         };
         let urgent = report_is_urgent(clock, lease.length, renewals, &self.stopping);
-        queue_then_report(queue, urgent, async { self.control.report(report).await }).await;
+        let report = async {
+            ledger.note_reported(&report.recipients);
+            self.control.report(report).await;
+        };
+        queue_then_report(queue, urgent, report).await;
     }
 }
 

@@ -3,6 +3,7 @@ use super::Courier;
 use crate::delivery::{
     ControlPlane, Lease,
     connect::Requirements,
+    ledger::Ledger,
     places::{Place, Turn},
 };
 use futures_util::FutureExt;
@@ -42,6 +43,7 @@ pub(super) async fn beside<T>(
 /// Where an attempt is.
 pub(super) struct At<'a> {
     pub(super) turn: &'a Turn,
+    pub(super) ledger: &'a Ledger,
     pub(super) destination: &'a Destination,
     /// Its next step begins by then, or not at all.
     pub(super) until: Instant,
