@@ -1,12 +1,15 @@
 //! Work that may block: moved away from the runtime's workers where there are others, done in place
 //! where there is one thread only (a current-thread runtime: unit tests, simulation).
 use crate::panics;
-use std::panic::resume_unwind;
+use std::{future::poll_fn, panic::resume_unwind, pin::Pin};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::mpsc,
     task::{JoinError, JoinHandle, block_in_place, spawn_blocking},
 };
+
+/// Linear work on this many bytes costs about as much as moving a worker to another thread.
+pub const MAX_INLINE_BYTES: usize = 16 << 10;
 
 fn threads() -> bool {
     Handle::try_current().is_ok_and(|h| h.runtime_flavor() == RuntimeFlavor::MultiThread)
@@ -19,6 +22,23 @@ pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
     } else {
         work()
     }
+}
+
+/// Runs linear work on `bytes` of content [`in_place`], unless they are few.
+pub fn if_large<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    if bytes > MAX_INLINE_BYTES {
+        in_place(work)
+    } else {
+        work()
+    }
+}
+
+/// Polls a future [`in_place`]. This is for one that computes between its waits.
+///
+/// # Cancel safety
+/// That of `work`.
+pub async fn poll_in_place<F: Future + Unpin>(mut work: F) -> F::Output {
+    poll_fn(|cx| in_place(|| Pin::new(&mut work).poll(cx))).await
 }
 
 /// Long work on a thread of its own. If the caller is in a containment scope, so is the work, and
@@ -110,6 +130,27 @@ mod tests {
         }
         assert_eq!(got, [0, 1, 2, 3, 4]);
         assert!(task.await.unwrap().is_ok());
+    }
+
+    /// Blocks its thread until another task has run, which needs a free worker.
+    fn wait_for_another_task() {
+        let (done, is_done) = std::sync::mpsc::channel();
+        tokio::spawn(async move { done.send(()) });
+        let deadlock = std::time::Duration::from_secs(60);
+        is_done.recv_timeout(deadlock).unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_during_large_work_and_polls_in_place() {
+        let on_the_only_worker = tokio::spawn(async {
+            if_large(MAX_INLINE_BYTES + 1, wait_for_another_task);
+            poll_in_place(Box::pin(async {
+                tokio::task::yield_now().await;
+                wait_for_another_task();
+            }))
+            .await;
+        });
+        on_the_only_worker.await.unwrap();
     }
 
     #[tokio::test]

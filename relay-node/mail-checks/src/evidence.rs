@@ -66,6 +66,16 @@ impl Evidence {
         self.header.len()
     }
 
+    /// Whether the end of the header, at which it is parsed, is still to come.
+    pub fn is_in_header(&self) -> bool {
+        !self.is_whole
+    }
+
+    /// Whether the header has a DKIM or ARC signature that can be verified.
+    pub fn has_signatures(&self) -> bool {
+        !self.bodies.is_empty() || !self.hashes.is_empty()
+    }
+
     /// Only what a signature names is hashed. SHA-1 is not: RFC 8301 section 3.1.
     fn begin_body(&mut self) -> Result<(), TooLong> {
         limit_encoded_words(&mut self.header);

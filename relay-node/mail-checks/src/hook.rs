@@ -7,6 +7,7 @@ use crate::finding::{Facts, Finding};
 use bytes::Bytes;
 use client::{Client, Request};
 use rustls::ClientConfig;
+use sealane_runtime::blocking;
 use sealane_types::{Reply, sanitize};
 use std::{borrow::Cow, net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -183,13 +184,17 @@ impl Hook {
         }
         let request: Request = match self.settings.protocol {
             Protocol::Rspamd => rspamd::request(mail),
-            Protocol::Json => json::request(mail, self.settings.sent)?,
+            Protocol::Json => {
+                let content = mail.content.as_ref().filter(|_| self.needs_content());
+                let encode = || json::request(mail, self.settings.sent);
+                blocking::if_large(content.map_or(0, Bytes::len), encode)?
+            }
         };
         let body = self.client.post(request).await?;
-        match self.settings.protocol {
+        blocking::if_large(body.len(), || match self.settings.protocol {
             Protocol::Rspamd => rspamd::answer(&body),
             Protocol::Json => json::answer(&body),
-        }
+        })
     }
 
     fn finding(&self, result: &'static str, reason: &str) -> Finding {

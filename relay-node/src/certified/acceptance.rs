@@ -15,6 +15,7 @@ use sealane_evidence::{
     sha256,
 };
 use sealane_policy::PolicySnapshot;
+use sealane_runtime::blocking;
 use sealane_wire::v1::CertifiedMail;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -89,7 +90,8 @@ impl Certifier {
             Err(anyhow::anyhow!("the message is too long"))
         } else {
             let _turn = self.turns.acquire().await?;
-            Acceptance::new(&read(control, lease, MAX_OFFER).await?, lease, policy)
+            let mail = read(control, lease, MAX_OFFER).await?;
+            blocking::in_place(|| Acceptance::new(&mail, lease, policy))
         };
         let log = |e: &anyhow::Error| {
             let error = format!("{e:#}");

@@ -9,7 +9,7 @@ use sealane_evidence::certified::{
     DomainAnswer, Letter, Offer, answered, attachment, has_number, verb,
 };
 use sealane_policy::PolicySnapshot;
-use sealane_runtime::world;
+use sealane_runtime::{blocking, world};
 use sealane_wire::v1::{self, CertifiedMail, certified_record::State};
 
 /// The file that a domain's answer comes in.
@@ -42,7 +42,7 @@ impl Certifier {
             return Ok(false);
         }
         let mail = read(control, lease, LONGEST).await?;
-        let Some((id, recipient)) = answered(&mail) else {
+        let Some((id, recipient)) = blocking::if_large(mail.len(), || answered(&mail)) else {
             return Ok(false);
         };
         let message: bytes::Bytes = id.as_bytes().to_vec().into();
@@ -99,7 +99,7 @@ impl Certifier {
         offer: &Offer,
         policy: &PolicySnapshot,
     ) -> anyhow::Result<Said> {
-        if let Some(file) = attachment(mail, DOMAIN) {
+        if let Some(file) = blocking::if_large(mail.len(), || attachment(mail, DOMAIN)) {
             let text = String::from_utf8_lossy(&file).into_owned();
             let Some(answer) = DomainAnswer::parse(&text) else {
                 return Ok(Said::Nothing);
@@ -118,7 +118,8 @@ impl Certifier {
                 text,
             });
         }
-        Ok(of_person(mail, offer, policy, world::now_ms() / 1000))
+        let now = world::now_ms() / 1000;
+        Ok(blocking::in_place(|| of_person(mail, offer, policy, now)))
     }
 
     /// The sender hears that its message was taken, and gets what proves it.

@@ -17,6 +17,7 @@ use sealane_evidence::{
 };
 use sealane_next_hop::Resolver;
 use sealane_policy::PolicySnapshot;
+use sealane_runtime::blocking;
 use sealane_types::TraceContext;
 use sealane_wire::v1::{self, CertifiedMail, certified_record::State};
 use std::{sync::Arc, time::Duration};
@@ -222,7 +223,8 @@ impl Certifier {
         let id = lease.key.id;
         let tx = tx(id, recipient.number);
         let secret = Secret::of(&key, &tx);
-        let sealed = secret.seal(&message).context("too long to be sealed")?;
+        let sealed = blocking::if_large(message.len(), || secret.seal(&message));
+        let sealed = sealed.context("too long to be sealed")?;
         let sent = id.time_ms() / 1000;
         let lifetime = policy.retry(lease.destination.as_str()).lifetime_ms / 1000;
         // Some time is left to deliver it.
@@ -231,8 +233,8 @@ impl Certifier {
             from: lease.reverse_path.to_string(),
             to: recipient.mailbox.to_string(),
             sent,
-            content: secret.content(&message),
-            sealed: sha256(&sealed),
+            content: blocking::if_large(message.len(), || secret.content(&message)),
+            sealed: blocking::if_large(sealed.len(), || sha256(&sealed)),
             key: secret.commitment(),
             log: key.public().id(),
             answer_by,

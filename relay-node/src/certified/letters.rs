@@ -4,6 +4,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use sealane_client::{Submission, SubmitClient};
 use sealane_evidence::certified::{ANSWERS, Letter};
+use sealane_runtime::blocking;
 use sealane_types::TraceContext;
 use sealane_wire::v1::{self, CertifiedMail};
 use sha2::{Digest, Sha256};
@@ -66,7 +67,7 @@ pub(super) async fn send(
         fields: [fields, letter.fields].concat(),
         ..letter
     };
-    let body = Bytes::from(letter.write());
+    let body = Bytes::from(blocking::in_place(|| letter.write()));
     let until = Instant::now() + SUBMISSION;
     let submission = Submission {
         id,
@@ -91,7 +92,7 @@ pub(super) async fn send(
         },
         trace: TraceContext::default(),
         size: body.len() as u64,
-        sha256: Sha256::digest(&body).into(),
+        sha256: blocking::if_large(body.len(), || Sha256::digest(&body).into()),
         content: submit.upload(id, body, until).await?,
         lease: false,
     };

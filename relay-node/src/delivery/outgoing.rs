@@ -1,5 +1,6 @@
 //! Content on its way out: signed, in lines of 7 bits where that is wanted, then dot-stuffed.
 use bytes::{Bytes, BytesMut};
+use sealane_runtime::blocking;
 use sealane_seven_bit::{Converter, Plan};
 use sealane_smtp::client::DotStuffer;
 
@@ -34,7 +35,7 @@ impl Outgoing {
         let Some(converter) = &mut self.converter else {
             return self.stuffer.stuff(octets, out);
         };
-        converter.push(octets, &mut self.converted);
+        blocking::if_large(octets.len(), || converter.push(octets, &mut self.converted));
         self.stuffer.stuff(&self.converted, out);
         self.converted.clear();
     }

@@ -89,7 +89,7 @@ impl<C: ControlPlane> Courier<C> {
         // The next hop may be slow: it keeps no memory from others that is not needed.
         let paid = self.protector.instead(paid, octets.len());
         let paid = paid.ok_or(Ending::NoMemory)?;
-        Ok(Some(Lease {
+        Ok(Some(blocking::if_large(octets.len(), || Lease {
             size: octets.len() as u64,
             eight_bit: !octets.is_ascii(),
             // Signed and encrypted content is text, whatever it was.
@@ -102,7 +102,7 @@ impl<C: ControlPlane> Courier<C> {
                 _paid: paid,
             })),
             ..lease.clone()
-        }))
+        })))
     }
 
     /// The content as the queue has it; `None`: it is not encrypted, and nothing else matters.

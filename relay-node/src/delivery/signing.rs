@@ -8,7 +8,7 @@ use super::{
 use bytes::Bytes;
 use sealane_dkim::{Key, NoAuthor, Reader, Signer};
 use sealane_policy::{PolicySnapshot, in_use};
-use sealane_runtime::{pem, world};
+use sealane_runtime::{blocking, pem, world};
 use sealane_seven_bit::Converter;
 use sealane_types::{DomainName, Mailbox};
 use sealane_wire::v1;
@@ -96,7 +96,7 @@ impl Signing {
         // A message without a body may have no empty line that ends its header.
         let chosen = chosen.unwrap_or_else(|| choose(content.authors.clone()));
         Ok(chosen.and_then(|signers| match signers {
-            Some(signers) => signatures(lease, &signers, &content),
+            Some(signers) => blocking::in_place(|| signatures(lease, &signers, &content)),
             None => Ok(Bytes::new()),
         }))
     }

@@ -4,6 +4,7 @@ use super::{
     converse::{Content, Ending, fetch, missing, unavailable},
 };
 use futures_util::StreamExt;
+use sealane_runtime::blocking;
 use sealane_seven_bit::{Obstacle, Plan, Survey};
 use std::ops::ControlFlow;
 use tokio::time::timeout;
@@ -22,7 +23,7 @@ pub(super) async fn survey<C: ControlPlane>(
         ControlFlow::Continue(())
     })
     .await?;
-    Ok(survey.finish())
+    Ok(blocking::in_place(|| survey.finish()))
 }
 
 /// Shows the content piece by piece. False: it was not wanted to its end.
@@ -50,7 +51,7 @@ pub(super) async fn read<C: ControlPlane>(
             return Err(Ending::LeaseOver);
         }
         octets += piece.len() as u64;
-        if look(&piece).is_break() {
+        if blocking::if_large(piece.len(), || look(&piece)).is_break() {
             return Ok(false);
         }
     }

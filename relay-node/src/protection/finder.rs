@@ -3,6 +3,7 @@
 use crate::resolve::{PublishedKeys, Resolver, sts::WebClient};
 use futures_util::{StreamExt, stream};
 use sealane_content::{Keyring, RecipientKey, Recipients};
+use sealane_runtime::blocking;
 use sealane_types::Mailbox;
 use std::{
     collections::{BTreeMap, HashMap},
@@ -232,11 +233,13 @@ impl Finder {
     }
 
     async fn ask(resolver: &Resolver, web: &WebClient, mailbox: &Mailbox) -> Result<Found, String> {
-        let found = Found::in_dns(mailbox, resolver.keys_in_dns(mailbox).await?);
+        let published = resolver.keys_in_dns(mailbox).await?;
+        // Reading a key verifies its signatures.
+        let found = blocking::in_place(|| Found::in_dns(mailbox, published));
         if !found.is_empty() {
             return Ok(found);
         }
         let key = resolver.key_on_web(web, mailbox).await?;
-        Ok(Found::on_web(mailbox, key))
+        Ok(blocking::in_place(|| Found::on_web(mailbox, key)))
     }
 }

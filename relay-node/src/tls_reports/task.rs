@@ -225,7 +225,7 @@ impl<S: Store> Task<S> {
             id: &id.to_string(),
             submitter: &self.context.hostname,
         };
-        let body = Bytes::from(compressed(&report)?);
+        let body = Bytes::from(blocking::in_place(|| compressed(&report))?);
         let domain = &sessions.domain;
         for url in web_addresses(&sessions.rua) {
             match self.post_to(url, body.clone()).await {
@@ -256,7 +256,8 @@ impl<S: Store> Task<S> {
         sessions: &v1::TlsSessions,
     ) -> anyhow::Result<()> {
         let us = (&*self.context.name, &*self.context.hostname);
-        let Some(submission) = submission(id, day, sessions, us, world::now_ms())? else {
+        let written = blocking::in_place(|| submission(id, day, sessions, us, world::now_ms()));
+        let Some(submission) = written? else {
             tracing::info!(
                 domain = sessions.domain,
                 "no TLS report: the domain takes none by mail"

@@ -6,6 +6,7 @@ use crate::{
     metrics::Refusal,
 };
 use sealane_mail_checks::{Evidence, Session};
+use sealane_runtime::blocking;
 use sealane_types::MessageId;
 
 /// Bytes of a header that the verifier may keep without a reservation from the budget.
@@ -50,8 +51,13 @@ impl Check for MailAuth {
         let Some(evidence) = &mut self.evidence else {
             return Ok(());
         };
-        evidence
-            .push(chunk.received)
+        // The body is only hashed, one read at a time.
+        let parsed = if evidence.is_in_header() {
+            evidence.kept()
+        } else {
+            0
+        };
+        blocking::if_large(parsed, || evidence.push(chunk.received))
             .map_err(|e| Refused::new(Refusal::Size, 552, (5, 3, 4), &e.to_string()))?;
         let covered = FREE_BYTES + self.reserved;
         if evidence.kept() > covered {
@@ -83,7 +89,16 @@ impl Check for MailAuth {
             .first_recipient()
             .map(|to| envelope.policy.dmarc(to));
         let rule = rule.unwrap_or_default();
-        let report = Box::pin(checker.check(evidence, &session, &rule.sealers)).await;
+        // A header that never ends was not searched for signatures.
+        let is_costly = evidence.has_signatures()
+            || evidence.is_in_header()
+            || evidence.kept() > blocking::MAX_INLINE_BYTES;
+        let checking = Box::pin(checker.check(evidence, &session, &rule.sealers));
+        let report = if is_costly {
+            blocking::poll_in_place(checking).await
+        } else {
+            checking.await
+        };
         // Free the evidence now: later checks may wait for a long time.
         *self = Self::default();
         for (name, result) in report.facts.named() {

@@ -10,7 +10,7 @@ use sealane_runtime::blocking;
 use sealane_types::MessageId;
 
 /// A header of more bytes than this is not searched on the threads that serve sessions.
-const MAX_INLINE_HEADER: usize = 1 << 20;
+const MAX_INLINE_HEADER: usize = blocking::MAX_INLINE_BYTES;
 
 #[derive(Debug, Default)]
 pub(super) struct OwnResults;
