@@ -115,10 +115,9 @@ async fn serve(
     };
     let transport = TransportClient::new(members.clone());
     let policies = KeptPolicies::new(members.clone());
-    let sts = config.resolver.mta_sts.then(|| {
-        let web = WebClient::new(roots.clone(), guard, HTTPS);
-        Arc::new(StsPolicies::new(web, Arc::new(policies)))
-    });
+    let web = WebClient::new(roots.clone(), guard, HTTPS);
+    let sts = || Arc::new(StsPolicies::new(web.clone(), Arc::new(policies)));
+    let sts = config.resolver.mta_sts.then(sts);
     let resolver = Resolver::new(ResolverOptions {
         nameservers: config.resolver.nameservers.clone(),
         dnssec: config.resolver.dnssec,
@@ -138,7 +137,7 @@ async fn serve(
         submit: submit.clone(),
         policy: policy.clone(),
         resolver: resolver.clone(),
-        web: WebClient::new(roots.clone(), guard, HTTPS),
+        web: web.clone(),
         sessions: sessions.clone(),
     };
     let certified = Certifier::new(certified::Context {
@@ -176,10 +175,7 @@ async fn serve(
 
     let own = tls.clone();
     let kept = KeptBodies::new(config.body_budget.0 / 4);
-    let finder = Finder::new(
-        resolver.clone(),
-        WebClient::new(roots.clone(), guard, HTTPS),
-    );
+    let finder = Finder::new(resolver.clone(), web);
     let protector = Protector::new(config.hostname.clone(), finder, kept.clone());
     let protector = Arc::new(protector.signing(trace_key.clone()));
     let handover = Handover {

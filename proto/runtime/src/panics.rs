@@ -33,7 +33,7 @@ static PANICS: LazyLock<Family<[(&str, &str); 1], Counter>> = LazyLock::new(Fami
 /// The work that a contained panic fails, as the log and the metric name it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// A client's connection, outside of a transaction.
+    /// A client's connection outside of a transaction, or a connection to a web server.
     Connection,
     /// The acceptance of a message, with its checks.
     Transaction,

@@ -5,9 +5,8 @@ use http_body_util::Full;
 use hyper::{
     Request, StatusCode, Uri,
     body::Bytes,
-    header::{CONTENT_TYPE, HOST, USER_AGENT},
+    header::{CONTENT_TYPE, HOST},
 };
-use sealane_runtime::one_request;
 use std::{net::IpAddr, str::FromStr, time::Duration};
 use tokio::time::timeout;
 
@@ -92,15 +91,13 @@ impl WebClient {
         body: Bytes,
     ) -> Result<(), PostError> {
         let lost = |e: &dyn std::fmt::Display| FetchError::Connection(format!("{}: {e}", to.host));
-        let stream = self.open(&to.host, to.port, addresses).await?;
         let request = Request::post(&to.path)
             .header(HOST, to.authority())
-            .header(USER_AGENT, "sealane")
             .header(CONTENT_TYPE, kind)
             .body(Full::new(body))
             .map_err(|e| lost(&e))?;
-        let answer = one_request::ask(stream, request, ANSWER).await;
-        match answer.map_err(|e| lost(&e))?.status() {
+        let response = self.send(&to.host, to.port, addresses, request, ANSWER);
+        match response.await?.status() {
             status if status.is_success() => Ok(()),
             status => Err(PostError::Status(status)),
         }

@@ -1,19 +1,12 @@
-//! One request on one connection.
+//! The URL of a witness, and requests to it.
 use anyhow::Context;
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::{
-    Request, Uri,
-    header::{HOST, USER_AGENT},
-};
-use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
-use sealane_runtime::{identity::provider, one_request, world::Socket};
-use std::{net::IpAddr, sync::Arc, time::Duration};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    time::timeout,
-};
-use tokio_rustls::TlsConnector;
+use hyper::{Request, Uri, header::HOST};
+use rustls::RootCertStore;
+use sealane_runtime::https::{self, Route, Server};
+use std::{net::IpAddr, time::Duration};
+use tokio::time::timeout;
 
 /// Octets of an answer: a few signatures.
 const ANSWER: usize = 64 << 10;
@@ -26,7 +19,8 @@ pub(super) struct Client {
     port: u16,
     authority: String,
     path: String,
-    tls: Option<TlsConnector>,
+    route: Route<'static>,
+    https: https::Client,
 }
 
 impl Client {
@@ -38,17 +32,19 @@ impl Client {
         };
         let host = authority.host().trim_matches(['[', ']']).to_owned();
         let is_here = host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let (tls, port) = match scheme {
-            "https" => (Some(tls()?), 443),
-            "http" if is_here => (None, 80),
+        let (route, port) = match scheme {
+            "https" => (Route::Configured, 443),
+            "http" if is_here => (Route::ConfiguredPlain, 80),
             _ => return Err(format!("{url:?}: write https://host/path")),
         };
+        let roots = RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
         Ok(Self {
             host,
             port: authority.port_u16().unwrap_or(port),
             authority: authority.to_string(),
             path: uri.path().trim_end_matches('/').to_owned(),
-            tls,
+            route,
+            https: https::Client::with_roots(roots),
         })
     }
 
@@ -59,44 +55,27 @@ impl Client {
     }
 
     async fn ask(&self, path: &str, body: String) -> anyhow::Result<(u16, String)> {
-        let named = || self.authority.clone();
-        let authority = match self.host.contains(':') {
-            true => format!("[{}]:{}", self.host, self.port),
-            false => format!("{}:{}", self.host, self.port),
-        };
-        let socket = Socket::connect(&authority).await.with_context(named)?;
         let request = Request::post(format!("{}{path}", self.path))
             .header(HOST, &self.authority)
-            .header(USER_AGENT, "sealane")
             .body(Full::new(Bytes::from(body)))?;
-        let Some(tls) = &self.tls else {
-            return converse(socket, request).await.with_context(named);
+        let server = Server {
+            host: &self.host,
+            port: self.port,
+            route: self.route,
         };
-        let name = ServerName::try_from(self.host.clone())?;
-        let stream = tls.connect(name, socket).await.with_context(named)?;
-        converse(stream, request).await.with_context(named)
+        let named = || self.authority.clone();
+        let response = self
+            .https
+            .send(server, request, ANSWER)
+            .await
+            .with_context(named)?;
+        let status = response.status().as_u16();
+        let body = response
+            .into_body()
+            .map_err(anyhow::Error::msg)
+            .with_context(named)?;
+        Ok((status, String::from_utf8_lossy(&body).into_owned()))
     }
-}
-
-/// Vouched for by those whom browsers trust.
-fn tls() -> Result<TlsConnector, String> {
-    let roots = RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|e| e.to_string())?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(TlsConnector::from(Arc::new(config)))
-}
-
-async fn converse(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    request: Request<Full<Bytes>>,
-) -> anyhow::Result<(u16, String)> {
-    let answer = one_request::ask(stream, request, ANSWER).await?;
-    let status = answer.status().as_u16();
-    let body = answer.into_body().map_err(anyhow::Error::msg)?;
-    Ok((status, String::from_utf8_lossy(&body).into_owned()))
 }
 
 #[cfg(test)]
@@ -106,7 +85,11 @@ mod tests {
 
     #[test]
     fn a_witness_elsewhere_is_asked_with_tls() {
-        let client = |url| Client::new(url).map(|c| (c.host, c.port, c.path, c.tls.is_some()));
+        let client = |url| {
+            let c = Client::new(url)?;
+            let has_tls = matches!(c.route, Route::Configured);
+            Ok::<_, String>((c.host, c.port, c.path, has_tls))
+        };
         let found = client("https://w.example/a/").unwrap();
         assert_eq!(found, ("w.example".into(), 443, "/a".into(), true));
         let found = client("http://[::1]:8080").unwrap();

@@ -1,19 +1,14 @@
-//! One request on one connection.
+//! The URL of a hook, and requests to it.
 use super::HookError;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{
     Request as HttpRequest, StatusCode, Uri,
-    header::{HOST, HeaderName, HeaderValue, USER_AGENT},
+    header::{HOST, HeaderName, HeaderValue},
 };
-use rustls::{ClientConfig, pki_types::ServerName};
-use sealane_runtime::one_request;
+use rustls::ClientConfig;
+use sealane_runtime::https::{self, Route, Server};
 use std::{fmt::Display, net::IpAddr, sync::Arc};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-};
-use tokio_rustls::TlsConnector;
 
 /// Octets of an answer.
 const ANSWER: usize = 1 << 20;
@@ -40,7 +35,8 @@ pub(super) struct Client {
     port: u16,
     authority: String,
     path: String,
-    tls: Option<TlsConnector>,
+    route: Route<'static>,
+    https: https::Client,
 }
 
 impl std::fmt::Debug for Client {
@@ -70,10 +66,12 @@ impl Client {
             return Err("must not have a name or password in it".to_owned());
         }
         let host = authority.host().trim_matches(['[', ']']).to_owned();
-        let (tls, port) = match scheme {
-            "https" => (Some(TlsConnector::from(tls)), 443),
+        let (route, port) = match scheme {
+            "https" => (Route::Configured, 443),
             // INV-1: no mail crosses a wire in clear.
-            "http" if host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) => (None, 80),
+            "http" if host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) => {
+                (Route::ConfiguredPlain, 80)
+            }
             "http" => {
                 return Err(format!(
                     "{url:?}: mail would go there in clear: write https, or the address of this machine, 127.0.0.1"
@@ -86,34 +84,23 @@ impl Client {
             port: authority.port_u16().unwrap_or(port),
             authority: authority.to_string(),
             path: uri.path_and_query().map_or("/", |p| p.as_str()).to_owned(),
-            tls,
+            route,
+            https: https::Client::new(tls),
         })
     }
 
-    pub(super) async fn post(&self, request: Request) -> Result<Bytes, HookError> {
-        let tcp = TcpStream::connect((self.host.as_str(), self.port));
-        let tcp = tcp.await.map_err(lost)?;
-        let Some(tls) = &self.tls else {
-            return self.converse(tcp, request).await;
-        };
-        let name = ServerName::try_from(self.host.clone()).map_err(lost)?;
-        let stream = tls.connect(name, tcp).await.map_err(lost)?;
-        self.converse(stream, request).await
-    }
-
-    async fn converse(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        asked: Request,
-    ) -> Result<Bytes, HookError> {
-        let mut request = HttpRequest::post(&self.path)
-            .header(HOST, &self.authority)
-            .header(USER_AGENT, "sealane");
+    pub(super) async fn post(&self, asked: Request) -> Result<Bytes, HookError> {
+        let mut request = HttpRequest::post(&self.path).header(HOST, &self.authority);
         for (name, value) in asked.fields {
             request = request.header(name, value);
         }
         let request = request.body(Full::new(asked.body)).map_err(lost)?;
-        let answer = one_request::ask(stream, request, ANSWER).await;
+        let server = Server {
+            host: &self.host,
+            port: self.port,
+            route: self.route,
+        };
+        let answer = self.https.send(server, request, ANSWER).await;
         let (head, body) = answer.map_err(lost)?.into_parts();
         if head.status != StatusCode::OK {
             return Err(HookError::Status(head.status.as_u16()));

@@ -1,25 +1,21 @@
 //! One file over HTTPS, as policies are fetched (RFC 8461 section 3.3): a certificate for exactly
 //! this name, no redirects, little of it, soon.
 use super::{PolicyFault, StsPolicy};
-use crate::{AddressGuard, HopSource};
+use crate::AddressGuard;
 use http_body_util::Full;
 use hyper::{
-    Request, StatusCode,
+    Request, Response, StatusCode,
     body::Bytes,
-    header::{CONTENT_TYPE, HOST, USER_AGENT},
+    header::{CONTENT_TYPE, HOST},
 };
-use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs, pki_types::ServerName};
-use sealane_runtime::{one_request, world};
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
+use rustls::RootCertStore;
+use sealane_runtime::{
+    https::{self, Route, Server},
+    world,
 };
-use tokio::{net::TcpStream, time::timeout};
-use tokio_rustls::TlsConnector;
+use std::{net::IpAddr, time::Duration};
+use tokio::time::timeout;
 
-/// For one address to take the connection.
-const CONNECT: Duration = Duration::from_secs(5);
 /// For all of it. RFC 8461 section 3.3 suggests a minute; mail waits for it.
 const FETCH: Duration = Duration::from_secs(20);
 /// Octets of a policy.
@@ -54,37 +50,19 @@ pub enum FetchError {
     Policy(#[from] PolicyFault),
 }
 
-/// Fetches policies.
-#[derive(Clone)]
+/// Makes the requests to web servers that DNS or mail names. Clones share their connections.
+#[derive(Debug, Clone)]
 pub struct WebClient {
-    tls: TlsConnector,
+    https: https::Client,
     guard: AddressGuard,
     port: u16,
-}
-
-/// Inside TLS.
-type Secured = tokio_rustls::client::TlsStream<TcpStream>;
-
-impl std::fmt::Debug for WebClient {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("WebClient").finish_non_exhaustive()
-    }
 }
 
 impl WebClient {
     /// `roots` vouch for web servers, which listen at `port`.
     pub fn new(roots: RootCertStore, guard: AddressGuard, port: u16) -> Self {
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("the provider supports TLS 1.2 and 1.3")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Self {
-            tls: TlsConnector::from(Arc::new(config)),
-            guard,
-            port,
-        }
+        let https = https::Client::with_roots(roots);
+        Self { https, guard, port }
     }
 
     /// The policy of `domain`, whose web server has these addresses.
@@ -120,14 +98,12 @@ impl WebClient {
         wanted: Option<&str>,
     ) -> Result<Bytes, FetchError> {
         let lost = |e: &dyn std::fmt::Display| FetchError::Connection(format!("{host}: {e}"));
-        let stream = self.open(host, self.port, addresses).await?;
         let request = Request::get(path)
             .header(HOST, host)
-            .header(USER_AGENT, "sealane")
             .body(Full::default())
             .map_err(|e| lost(&e))?;
-        let answer = one_request::ask(stream, request, SIZE).await;
-        let (head, body) = answer.map_err(|e| lost(&e))?.into_parts();
+        let response = self.send(host, self.port, addresses, request, SIZE).await?;
+        let (head, body) = response.into_parts();
         if head.status != StatusCode::OK {
             return Err(FetchError::Status(head.status));
         }
@@ -140,37 +116,29 @@ impl WebClient {
         body.map_err(|_| FetchError::Body)
     }
 
-    /// A connection to a web server that proved its name.
-    pub(crate) async fn open(
+    /// Sends a request to one of the `addresses` that the guard permits.
+    pub(crate) async fn send(
         &self,
         host: &str,
         port: u16,
         addresses: &[IpAddr],
-    ) -> Result<Secured, FetchError> {
-        let lost = |e: &dyn std::fmt::Display| FetchError::Connection(format!("{host}: {e}"));
-        let stream = self.connect(host, port, addresses).await?;
-        let name = ServerName::try_from(host.to_owned()).map_err(|e| lost(&e))?;
-        let stream = self.tls.connect(name, stream).await;
-        stream.map_err(|e| FetchError::Certificate(format!("{host}: {e}")))
-    }
-
-    async fn connect(
-        &self,
-        host: &str,
-        port: u16,
-        addresses: &[IpAddr],
-    ) -> Result<TcpStream, FetchError> {
-        let mut last = FetchError::Address(host.to_owned());
-        let may = |ip: &&IpAddr| self.guard.permits(**ip, HopSource::Exchange);
-        for ip in addresses.iter().filter(may) {
-            let address = SocketAddr::new(*ip, port);
-            let why = match timeout(CONNECT, TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(e)) => e.to_string(),
-                Err(_) => "no connection within 5 s".to_owned(),
-            };
-            last = FetchError::Connection(format!("{host} [{ip}]: {why}"));
-        }
-        Err(last)
+        request: Request<Full<Bytes>>,
+        max_body: usize,
+    ) -> Result<Response<https::Body>, FetchError> {
+        let route = Route::Published {
+            addresses,
+            allow_private: self.guard.allow_private,
+        };
+        let server = Server { host, port, route };
+        let response = self.https.send(server, request, max_body).await;
+        response.map_err(|error| match error {
+            https::Error::NoAddress => FetchError::Address(host.to_owned()),
+            https::Error::Connect {
+                address: Some(ip),
+                cause,
+            } => FetchError::Connection(format!("{host} [{ip}]: {cause}")),
+            https::Error::Tls(cause) => FetchError::Certificate(format!("{host}: {cause}")),
+            other => FetchError::Connection(format!("{host}: {other}")),
+        })
     }
 }

@@ -1,0 +1,160 @@
+//! The HTTPS client of all programs: HTTP/1.1, no redirects, a limit on the response, a bounded
+//! pool, and the guard against private addresses.
+//!
+//! hyper-util has a pool too, but it knows connections by their URL alone and has no overall limit.
+//! Here a connection is reused only if the request would be allowed to open it.
+mod connection;
+mod pool;
+mod private;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
+
+pub use private::is_private;
+
+use bytes::Bytes;
+use connection::Connection;
+use http::{HeaderValue, Request, Response, header::USER_AGENT};
+use http_body_util::Full;
+use pool::Pool;
+use rustls::{ClientConfig, RootCertStore};
+use std::{fmt, io, net::IpAddr, sync::Arc};
+use tokio_rustls::TlsConnector;
+
+/// The web server that a request goes to.
+#[derive(Debug, Clone, Copy)]
+pub struct Server<'a> {
+    /// The name or address that its certificate has to bear, without brackets.
+    pub host: &'a str,
+    /// Its TCP port.
+    pub port: u16,
+    /// How it is reached.
+    pub route: Route<'a>,
+}
+
+/// Who named a server, which decides where it may be.
+#[derive(Debug, Clone, Copy)]
+pub enum Route<'a> {
+    /// The operator did. The system resolves the name, and any address will do.
+    Configured,
+    /// The same, without TLS. Such a connection is cheap to open, and is not pooled.
+    ConfiguredPlain,
+    /// DNS or a message did.
+    Published {
+        /// The addresses of the host, in the order to try them.
+        addresses: &'a [IpAddr],
+        /// Whether those for which [`is_private`] holds may be used.
+        allow_private: bool,
+    },
+}
+
+impl Route<'_> {
+    /// Returns the published addresses that the guard lets through.
+    fn permitted(self) -> impl Iterator<Item = IpAddr> {
+        let (addresses, allow_private) = match self {
+            Self::Published {
+                addresses,
+                allow_private,
+            } => (addresses, allow_private),
+            Self::Configured | Self::ConfiguredPlain => (&[][..], false),
+        };
+        let addresses = addresses.iter().copied();
+        addresses.filter(move |ip| allow_private || !is_private(*ip))
+    }
+}
+
+/// Why there is no response.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The server has no published address that may be used.
+    #[error("no address that is routable from here")]
+    NoAddress,
+    /// No TCP connection.
+    #[error("{cause}")]
+    Connect {
+        /// The last published address that was tried.
+        address: Option<IpAddr>,
+        /// Why it failed.
+        cause: io::Error,
+    },
+    /// The handshake failed, for example because the server did not prove its name.
+    #[error("{0}")]
+    Tls(io::Error),
+    /// The connection ended early, or the server does not speak HTTP.
+    #[error("{0}")]
+    Http(#[from] hyper::Error),
+}
+
+/// The body of a response, or why it is missing: it broke off, or was too long.
+pub type Body = Result<Bytes, String>;
+
+/// Sends requests. Clones share their pool.
+#[derive(Clone)]
+pub struct Client {
+    tls: TlsConnector,
+    pool: Arc<Pool>,
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    /// Returns a client with an empty pool.
+    pub fn new(tls: Arc<ClientConfig>) -> Self {
+        Self {
+            tls: TlsConnector::from(tls),
+            pool: Arc::default(),
+        }
+    }
+
+    /// Returns a client that trusts `roots`, and has no certificate of its own.
+    pub fn with_roots(roots: RootCertStore) -> Self {
+        let config = ClientConfig::builder_with_provider(crate::identity::provider())
+            .with_safe_default_protocol_versions()
+            .expect("the provider supports TLS 1.2 and 1.3")
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        Self::new(Arc::new(config))
+    }
+
+    /// Sends `request`, which has a path and a Host field, and reads up to `max_body` bytes of the
+    /// response. The caller sets the deadline.
+    ///
+    /// A server may close an idle connection at any moment. So a request that gets no response on
+    /// a pooled connection is sent once more on a new one, and has to be safe to repeat.
+    ///
+    /// # Cancel safety
+    /// The connection is closed.
+    pub async fn send(
+        &self,
+        server: Server<'_>,
+        mut request: Request<Full<Bytes>>,
+        max_body: usize,
+    ) -> Result<Response<Body>, Error> {
+        let agent = HeaderValue::from_static("sealane");
+        request.headers_mut().insert(USER_AGENT, agent);
+        if let Some(idle) = self.pool.take(server)
+            && let Ok(response) = self.exchange(idle, request.clone(), max_body).await
+        {
+            return Ok(response);
+        }
+        let connection = Box::pin(Connection::open(server, &self.tls)).await?;
+        self.exchange(connection, request, max_body).await
+    }
+
+    async fn exchange(
+        &self,
+        mut connection: Connection,
+        request: Request<Full<Bytes>>,
+        max_body: usize,
+    ) -> Result<Response<Body>, Error> {
+        let response = connection.send(request, max_body).await?;
+        if response.body().is_ok() && connection.is_reusable() {
+            self.pool.put(connection);
+        }
+        Ok(response)
+    }
+}
