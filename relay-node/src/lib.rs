@@ -14,6 +14,7 @@
 pub mod accept;
 mod auth;
 mod budget;
+mod cache;
 mod certified;
 pub mod config;
 mod crl_answers;

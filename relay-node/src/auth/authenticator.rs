@@ -5,7 +5,8 @@ use super::{
     throttle::Throttle,
     tokens::Tokens,
 };
-use crate::config::LoginConfig;
+use crate::{cache, config::LoginConfig};
+use moka::sync::Cache;
 use rand::Rng;
 use rustls::pki_types::CertificateDer;
 use sealane_policy::{PolicySnapshot, ShownCertificate, hash_password, verify_password};
@@ -15,18 +16,13 @@ use sealane_runtime::{
 };
 use sealane_smtp::server::{AuthOutcome, Secret};
 use sha2::{Digest, Sha256};
-use std::{
-    collections::HashSet,
-    net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::timeout};
 
 /// Wait for a place among them; then 454.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Credentials remembered.
-const REMEMBERED: usize = 4096;
+const REMEMBERED: u64 = 4096;
 
 /// Verifies submitters.
 #[derive(Debug)]
@@ -36,7 +32,7 @@ pub(crate) struct Authenticator {
     dummy: Arc<str>,
     /// Fingerprints of credentials that were right. The verifier is in them, and is always that of
     /// the policy in force: so nothing has to be forgotten when the policy changes.
-    verified: Mutex<HashSet<[u8; 32]>>,
+    verified: Cache<[u8; 32], ()>,
     key: [u8; 32],
     /// Who guesses waits longer and longer.
     pub(crate) throttle: Arc<Throttle>,
@@ -61,7 +57,7 @@ impl Authenticator {
                 std::thread::available_parallelism().map_or(1, |n| (n.get() / 2).max(1)),
             )),
             dummy: dummy.into(),
-            verified: Mutex::default(),
+            verified: cache::lru(REMEMBERED),
             key,
             throttle: Arc::default(),
             vouchers: issuers.map(|i| Vouchers::new(&i)).transpose()?,
@@ -123,14 +119,14 @@ impl Authenticator {
         let known = verifier.is_some();
         let verifier: Arc<str> = verifier.map_or_else(|| self.dummy.clone(), Arc::from);
         let fingerprint = self.fingerprint(&verifier, &name, &password);
-        if known && self.remembers(&fingerprint) {
+        if known && self.verified.get(&fingerprint).is_some() {
             return AuthOutcome::Accepted(name);
         }
         let Ok(Ok(place)) = timeout(PATIENCE, self.places.clone().acquire_owned()).await else {
             return AuthOutcome::Unavailable;
         };
         // Of a crowd that comes with one password, the first ones computed it meanwhile.
-        if known && self.remembers(&fingerprint) {
+        if known && self.verified.get(&fingerprint).is_some() {
             return AuthOutcome::Accepted(name);
         }
         let right = tokio::task::spawn_blocking(move || {
@@ -143,7 +139,7 @@ impl Authenticator {
         .await;
         match right {
             Ok(Ok(true)) if known => {
-                self.remember(fingerprint);
+                self.verified.insert(fingerprint, ());
                 AuthOutcome::Accepted(name)
             }
             Ok(Ok(_)) => AuthOutcome::Rejected,
@@ -170,19 +166,6 @@ impl Authenticator {
             .chain_update(inner)
             .finalize()
             .into()
-    }
-
-    fn remembers(&self, fingerprint: &[u8; 32]) -> bool {
-        let v = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
-        v.contains(fingerprint)
-    }
-
-    fn remember(&self, fingerprint: [u8; 32]) {
-        let mut v = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
-        if v.len() >= REMEMBERED {
-            v.clear();
-        }
-        v.insert(fingerprint);
     }
 }
 
@@ -288,7 +271,7 @@ mod tests {
         let busy = a.places.acquire_many(places).await.unwrap();
         let another = async {
             tokio::task::yield_now().await;
-            a.remember(fingerprint);
+            a.verified.insert(fingerprint, ());
             drop(busy);
         };
         let waiting = a.verify(Some(live), "alice".into(), secret);

@@ -1,14 +1,14 @@
 //! What relays share about clients: how much mail came, who is unknown, and who guesses passwords.
+use crate::cache;
 use bytes::Bytes;
+use moka::sync::Cache;
 use sealane_client::ThrottleClient;
 use sealane_policy::{Newcomer, Tally};
 use sealane_types::LONGEST_LOGIN_WAIT_MS;
 use sealane_wire::v1::{self, login_step::Step, throttle_question::About};
 use sha2::{Digest, Sha256};
 use std::{
-    collections::HashMap,
     net::{IpAddr, Ipv6Addr},
-    sync::{Mutex, PoisonError},
     time::Duration,
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -22,7 +22,7 @@ const UNCOUNTED: Duration = Duration::from_secs(4);
 /// Who logged in here is not asked about for so long.
 const TRUSTED: Duration = Duration::from_secs(24 * 3600);
 /// Of those.
-const MOST: usize = 16_384;
+const MOST: u64 = 16_384;
 
 /// Names and addresses are stored as short hashes: somebody may have typed a password for a name.
 fn key(kind: &str, text: &str) -> Bytes {
@@ -46,11 +46,20 @@ pub(crate) fn host(address: IpAddr) -> IpAddr {
 type Pair = (IpAddr, Bytes);
 
 /// Asks the cluster, if there is need to.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Throttle {
     cluster: Option<ThrottleClient>,
     /// The last login here was right. An owner costs the cluster nothing.
-    trusted: Mutex<HashMap<Pair, Instant>>,
+    trusted: Cache<Pair, Instant>,
+}
+
+impl Default for Throttle {
+    fn default() -> Self {
+        Self {
+            cluster: None,
+            trusted: cache::lru(MOST),
+        }
+    }
 }
 
 impl Throttle {
@@ -93,7 +102,7 @@ impl Throttle {
     /// The turn is lost.
     pub(crate) async fn turn(&self, from: IpAddr, name: &str) -> bool {
         let pair = (host(from), key("name", name));
-        let since = self.trusted().get(&pair).copied();
+        let since = self.trusted.get(&pair);
         if since.is_some_and(|since| since.elapsed() < TRUSTED) {
             return true;
         }
@@ -113,28 +122,20 @@ impl Throttle {
     pub(crate) fn judged(&self, from: IpAddr, name: &str, right: bool) {
         let pair = (host(from), key("name", name));
         let told = if right {
-            let mut trusted = self.trusted();
-            let since = trusted.get(&pair);
+            let since = self.trusted.get(&pair);
             if since.is_some_and(|since| since.elapsed() < TRUSTED) {
                 return;
             }
-            if trusted.len() >= MOST {
-                trusted.clear();
-            }
-            trusted.insert(pair.clone(), Instant::now());
+            self.trusted.insert(pair.clone(), Instant::now());
             Step::Succeeded
         } else {
-            self.trusted().remove(&pair);
+            self.trusted.invalidate(&pair);
             Step::Failed
         };
         if let Some(cluster) = &self.cluster {
             let about = Some(step(pair, told));
             cluster.tell(v1::ThrottleQuestion { about });
         }
-    }
-
-    fn trusted(&self) -> std::sync::MutexGuard<'_, HashMap<Pair, Instant>> {
-        self.trusted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,24 +5,28 @@ use super::{
     ControlPlane, Courier, Lease,
     egress::{of_policy, socket},
 };
-use crate::resolve::Egress;
+use crate::{cache, resolve::Egress};
+use moka::sync::Cache;
 use sealane_policy::{PolicySnapshot, day_limit, source_of};
 use sealane_runtime::world;
 use sealane_wire::v1;
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::sync::Arc;
 
 const DAY: u64 = 86_400_000;
 /// After this the control plane offers such mail again: the policy may be another one.
 const AGAIN_MS: u64 = 600_000;
 /// Addresses and domains that are remembered.
-const MOST: usize = 10_000;
+const MOST: u64 = 10_000;
 
 /// What the control plane refused: nobody has to ask for it again. Day, limit, address and domain.
-#[derive(Debug, Default)]
-pub(crate) struct WarmUps(Mutex<HashSet<(u32, u32, String, String)>>);
+#[derive(Debug)]
+pub(crate) struct WarmUps(Cache<(u32, u32, String, String), ()>);
+
+impl Default for WarmUps {
+    fn default() -> Self {
+        Self(cache::lru(MOST))
+    }
+}
 
 /// Whether connections can come from there. A proxy has its own address.
 fn is_here(egress: &v1::Egress) -> bool {
@@ -73,13 +77,8 @@ impl<C: ControlPlane> Courier<C> {
         };
         let address = source_of(egress).to_owned();
         let key = (day, most, address.clone(), domain.to_owned());
-        let refused = || {
-            self.warm_ups
-                .0
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
-        if refused().contains(&key) {
+        let refused = &self.warm_ups.0;
+        if refused.get(&key).is_some() {
             return false;
         }
         let asked = v1::CountWarmUpRequest {
@@ -91,11 +90,7 @@ impl<C: ControlPlane> Courier<C> {
         match self.control.count_warm_up(asked).await {
             Some(true) => true,
             Some(false) => {
-                let mut refused = refused();
-                if refused.len() >= MOST {
-                    refused.clear();
-                }
-                refused.insert(key);
+                refused.insert(key, ());
                 false
             }
             None => false,

@@ -1,16 +1,15 @@
 //! Finds keys of recipients that the policy does not have: in signed DNS first, then in the web key
 //! directory of their domain.
-use crate::resolve::{PublishedKeys, Resolver, sts::WebClient};
+use crate::{
+    cache,
+    resolve::{PublishedKeys, Resolver, sts::WebClient},
+};
 use futures_util::{StreamExt, stream};
+use moka::sync::Cache;
 use sealane_content::{Keyring, RecipientKey, Recipients};
 use sealane_runtime::blocking;
 use sealane_types::Mailbox;
-use std::{
-    collections::{BTreeMap, HashMap},
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 use tokio::{
     sync::Mutex as Turn,
     time::{Instant, timeout_at},
@@ -21,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(25);
 /// Those under way at once.
 const AT_ONCE: usize = 16;
 /// Mailboxes that are remembered.
-const MOST: usize = 10_000;
+const MOST: u64 = 10_000;
 /// A key is used so long without asking again, and so are the others: who asks tells whom mail goes
 /// to.
 const KEY: Duration = Duration::from_secs(3600);
@@ -165,18 +164,27 @@ impl Known {
 type Entry = Arc<Turn<Option<(Instant, Answer)>>>;
 
 /// Looks for keys, and remembers what it found.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Finder {
     /// `None`: nothing is looked up.
     way: Option<(Arc<Resolver>, WebClient)>,
-    entries: Mutex<HashMap<String, Entry>>,
+    entries: Cache<String, Entry>,
+}
+
+impl Default for Finder {
+    fn default() -> Self {
+        Self {
+            way: None,
+            entries: cache::lru(MOST),
+        }
+    }
 }
 
 impl Finder {
     pub(crate) fn new(resolver: Arc<Resolver>, web: WebClient) -> Self {
         Self {
             way: Some((resolver, web)),
-            entries: Mutex::default(),
+            ..Self::default()
         }
     }
 
@@ -191,28 +199,12 @@ impl Finder {
         Known(all.collect().await)
     }
 
-    fn entry(&self, name: String) -> Entry {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
-        if entries.len() >= MOST && !entries.contains_key(&name) {
-            let now = Instant::now();
-            let holds = |entry: &Entry| {
-                let known = entry.try_lock();
-                known.is_ok_and(|known| known.as_ref().is_some_and(|(end, _)| now < *end))
-            };
-            entries.retain(|_, entry| holds(entry));
-            if entries.len() >= MOST {
-                entries.clear();
-            }
-        }
-        entries.entry(name).or_default().clone()
-    }
-
     async fn one(&self, mailbox: &Mailbox) -> Answer {
         let Some((resolver, web)) = &self.way else {
             return Ok(Arc::default());
         };
         // Of several messages to somebody the first one looks, and the others hear what it found.
-        let entry = self.entry(mailbox.to_string());
+        let entry = self.entries.get_with(mailbox.to_string(), Entry::default);
         let mut known = entry.lock().await;
         if let Some((end, answer)) = &*known
             && Instant::now() < *end

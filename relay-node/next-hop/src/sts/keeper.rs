@@ -5,21 +5,16 @@ use crate::{
     dnssec::{Dns, Validate},
 };
 use futures_util::future::BoxFuture;
+use moka::{policy::EvictionPolicy, sync::Cache};
 use sealane_runtime::world;
-use std::{
-    collections::HashMap,
-    fmt::Debug,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{fmt::Debug, sync::Arc, time::Duration};
 use tokio::{
     sync::Mutex as Turn,
     time::{Instant, timeout},
 };
 
-/// Domains that are remembered. Then those that are over go, and if that is not enough, all that
-/// are not enforced.
-const DOMAINS: usize = 20_000;
+/// Domains in each of the two caches. The least recently used ones go first.
+const DOMAINS: u64 = 20_000;
 /// A policy whose fetch failed is fetched again after this (RFC 8461 section 3.3), and who keeps
 /// policies is asked again.
 const AGAIN: Duration = Duration::from_secs(300);
@@ -98,38 +93,30 @@ struct Known {
 pub struct StsPolicies {
     web: WebClient,
     keeps: Arc<dyn Keeps>,
-    domains: Mutex<HashMap<String, Arc<Turn<Known>>>>,
+    domains: Cache<String, Arc<Turn<Known>>>,
+    /// Those that enforce a policy, once more, so that mail to many other domains does not displace
+    /// them.
+    enforcing: Cache<String, Arc<Turn<Known>>>,
 }
 
 impl StsPolicies {
     /// Fetched with `web`, and kept by `keeps`.
     pub fn new(web: WebClient, keeps: Arc<dyn Keeps>) -> Self {
+        let cache = || {
+            let builder = Cache::builder().max_capacity(DOMAINS);
+            builder.eviction_policy(EvictionPolicy::lru()).build()
+        };
         Self {
             web,
             keeps,
-            domains: Mutex::default(),
+            domains: cache(),
+            enforcing: cache(),
         }
     }
 
     fn known(&self, domain: &str) -> Arc<Turn<Known>> {
-        let mut domains = self.domains.lock().expect("no panic while held");
-        if let Some(known) = domains.get(domain) {
-            return Arc::clone(known);
-        }
-        if domains.len() >= DOMAINS {
-            let now = world::now_ms();
-            let holds = |known: &Arc<Turn<Known>>| {
-                let known = known.try_lock();
-                let policy = known.as_ref().map(|k| k.policy.as_deref());
-                policy.is_ok_and(|p| p.is_some_and(|p| p.mode == Mode::Enforce && now < p.ends()))
-            };
-            domains.retain(|_, known| holds(known));
-        }
-        if domains.len() >= DOMAINS {
-            // The cluster keeps them.
-            domains.clear();
-        }
-        Arc::clone(domains.entry(domain.to_owned()).or_default())
+        let enforcing = self.enforcing.get(domain);
+        enforcing.unwrap_or_else(|| self.domains.get_with_by_ref(domain, Arc::default))
     }
 
     /// No host of the domain met the policy: the next attempt looks for a newer one.
@@ -140,9 +127,9 @@ impl StsPolicies {
     /// The policy that holds for a domain, lower case.
     pub(crate) async fn of(&self, dns: &Dns, domain: &str) -> (Option<Arc<StsPolicy>>, StsTrouble) {
         let came = Instant::now();
-        let known = self.known(domain);
+        let entry = self.known(domain);
         // Of several messages to one domain the first one looks, and the others hear what it found.
-        let mut known = known.lock().await;
+        let mut known = entry.lock().await;
         known.policy.take_if(|p| p.ends() <= world::now_ms());
         if known.policy.is_none() && known.ask.is_none_or(|at| at <= came) {
             self.ask(domain, &mut known).await;
@@ -155,6 +142,15 @@ impl StsPolicies {
             && known.retry.is_none_or(|at| at <= Instant::now())
         {
             fetch = self.fetch(dns, domain, &id, &mut known).await.err();
+        }
+        let enforces = known
+            .policy
+            .as_ref()
+            .is_some_and(|p| p.mode == Mode::Enforce);
+        match (enforces, self.enforcing.contains_key(domain)) {
+            (true, false) => self.enforcing.insert(domain.to_owned(), entry.clone()),
+            (false, true) => self.enforcing.invalidate(domain),
+            _ => {}
         }
         let unknown = known.unanswered;
         (known.policy.clone(), StsTrouble { unknown, fetch })

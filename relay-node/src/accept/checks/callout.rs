@@ -3,9 +3,11 @@
 use super::check::{Check, Context};
 use crate::{
     accept::{Refused, envelope::Recipient},
+    cache,
     delivery::{Answer, CallOuts},
     metrics::Refusal,
 };
+use moka::sync::Cache;
 use sealane_types::{EnhancedStatus, Mailbox, Reply, sanitize};
 use std::{
     collections::HashMap,
@@ -23,8 +25,10 @@ const REFUSED: Duration = Duration::from_secs(300);
 /// A next hop that did not answer is not asked again for so long: whoever waits for it holds a
 /// connection.
 const SILENT: Duration = Duration::from_secs(60);
-/// Mailboxes that are remembered.
-const MOST: usize = 50_000;
+/// Existing mailboxes that are remembered.
+const MAX_EXISTING: u64 = 50_000;
+/// Refused mailboxes that are remembered.
+const MAX_REFUSED: u64 = 10_000;
 /// Octets of the next hop's words.
 const WORDS: usize = 300;
 
@@ -50,12 +54,25 @@ struct Known {
 }
 
 /// What next hops said, to this relay.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Recipients {
     call_outs: Option<CallOuts>,
-    known: Mutex<HashMap<String, Known>>,
+    existing: Cache<String, Known>,
+    /// Any client can fill this cache, so it is separate: guesses displace no existing mailbox.
+    refused: Cache<String, Known>,
     /// Domains whose next hop did not answer, and when.
     silent: Mutex<HashMap<String, Instant>>,
+}
+
+impl Default for Recipients {
+    fn default() -> Self {
+        Self {
+            call_outs: None,
+            existing: cache::lru(MAX_EXISTING),
+            refused: cache::lru(MAX_REFUSED),
+            silent: Mutex::default(),
+        }
+    }
 }
 
 impl Recipients {
@@ -68,7 +85,8 @@ impl Recipients {
 
     /// Whether mail for it may be taken. `identity` is the same for all ways to write it.
     async fn check(&self, mailbox: &Mailbox, identity: String) -> Result<(), Refused> {
-        let known = self.known().get(&identity).cloned();
+        let known = self.refused.get(&identity);
+        let known = known.or_else(|| self.existing.get(&identity));
         let age = known.as_ref().map(|k| k.at.elapsed());
         let said = match (&known, age) {
             (Some(Known { said: None, .. }), Some(age)) if age < AGAIN => return Ok(()),
@@ -129,24 +147,17 @@ impl Recipients {
     }
 
     fn remember(&self, identity: String, said: Option<Reply>) {
-        let mut known = self.known();
-        if known.len() >= MOST && !known.contains_key(&identity) {
-            // Strangers choose what is refused.
-            known.retain(|_, k| k.said.is_none() && k.at.elapsed() < KEPT);
-            if known.len() >= MOST {
-                known.clear();
-            }
-        }
+        let (right, wrong) = match said {
+            None => (&self.existing, &self.refused),
+            Some(_) => (&self.refused, &self.existing),
+        };
+        wrong.invalidate(&identity);
         let at = Instant::now();
-        known.insert(identity, Known { said, at });
+        right.insert(identity, Known { said, at });
     }
 
     fn silent(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
         self.silent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn known(&self) -> MutexGuard<'_, HashMap<String, Known>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -182,6 +193,20 @@ mod tests {
             }
         });
         (Recipients::new(call_outs), say, counted)
+    }
+
+    #[test]
+    fn guessed_recipients_displace_only_the_oldest_guesses() {
+        let recipients = Recipients::default();
+        recipients.remember("bob".into(), None);
+        let no = Reply::new(550, (5, 1, 1), "no such user");
+        for guess in 0..MAX_REFUSED + 10 {
+            recipients.remember(guess.to_string(), Some(no.clone()));
+        }
+        recipients.refused.run_pending_tasks();
+        assert_eq!(recipients.refused.entry_count(), MAX_REFUSED);
+        assert!(recipients.refused.contains_key(&MAX_REFUSED.to_string()));
+        assert!(recipients.existing.contains_key("bob"));
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,7 +5,7 @@ use crate::{
 };
 use hickory_resolver::proto::rr::RecordType;
 use rustls::RootCertStore;
-use std::net::SocketAddr;
+use std::{collections::HashMap, net::SocketAddr, sync::Mutex};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
