@@ -7,9 +7,10 @@ use crate::{accept::Refused, metrics::Refusal};
 use bytes::Bytes;
 use sealane_message::{Field, Header, Limits, address};
 use sealane_policy::PolicySnapshot;
+use sealane_runtime::blocking;
 use sealane_types::{Mailbox, MessageId};
 
-/// No longer header is signed with DKIM either. It is read on the threads that serve sessions.
+/// No longer header is signed with DKIM either.
 const LIMITS: Limits = Limits {
     max_bytes: 256 << 10,
     ..Limits::DEFAULT
@@ -47,7 +48,8 @@ impl Check for Authors {
 
     async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
         if let Some(submitter) = submitter(cx).filter(|_| self.is_strict) {
-            check(&cx.envelope.policy, submitter, staged)?;
+            let policy = &cx.envelope.policy;
+            blocking::if_large(self.header_bytes, || check(policy, submitter, staged))?;
         }
         Ok(Verdict::Accept)
     }
