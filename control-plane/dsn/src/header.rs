@@ -1,5 +1,6 @@
 //! The part that names the message: its header, in 7 bits.
 use crate::{Report, line};
+use sealane_message::{Field, Fields};
 use std::{borrow::Cow, fmt::Write};
 
 /// The part has so many octets at most, so that a report fits one log entry.
@@ -38,28 +39,24 @@ pub(crate) fn part(out: &mut String, r: &Report<'_>) {
     }
 }
 
-/// The fields up to the blank line, with their continuation lines. A line without its end was cut
-/// off, and is none.
+/// The fields of the header, with CRLF line ends.
 fn fields(message: &[u8]) -> Vec<Vec<u8>> {
-    let all: Vec<&[u8]> = lines(message).take_while(|l| l.len() > 2).collect();
-    let goes_on = |_: &&[u8], next: &&[u8]| next.starts_with(b" ") || next.starts_with(b"\t");
-    all.chunk_by(goes_on).map(|field| field.concat()).collect()
+    let with_crlf = |field: Field<'_>| {
+        let pieces = lines(field.raw()).flat_map(|line| [line, b"\r\n"]);
+        pieces.collect::<Vec<_>>().concat()
+    };
+    Fields::new(message).map(with_crlf).collect()
 }
 
-/// Whole lines, with their ends.
-fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
-    std::iter::from_fn(move || {
-        let end = rest.windows(2).position(|w| w == b"\r\n")? + 2;
-        let (line, others) = rest.split_at(end);
-        rest = others;
-        Some(line)
-    })
+/// The lines of a field, without their ends. A line that has no end was cut off, and is left out.
+fn lines(field: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let lines = field.split_inclusive(|b| *b == b'\n');
+    lines.filter_map(|line| line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n")))
 }
 
 /// Whether a field can stand in a 7-bit part. No line may look like the end of the part.
 fn is_plain(field: &[u8]) -> bool {
-    lines(field).all(|line| {
-        let text = line.strip_suffix(b"\r\n").unwrap_or(line);
+    lines(field).all(|text| {
         text.len() <= LINE
             && !text.starts_with(b"--")
             && text.iter().all(|b| matches!(b, b' '..=b'~' | b'\t'))

@@ -2,6 +2,7 @@
 use super::admin::AdminRpc;
 use crate::raft::Group;
 use bytes::Bytes;
+use sealane_message::Scanner;
 use sealane_runtime::blocking::{self, Outlet};
 use sealane_state::queries;
 use sealane_types::{GroupId, MessageId};
@@ -83,17 +84,14 @@ fn send(
 /// belongs to it.
 struct Cut {
     part: Part,
-    in_header: bool,
-    /// Nothing is in this line so far.
-    line_is_empty: bool,
+    scanner: Scanner,
 }
 
 impl Cut {
     fn new(part: Part) -> Self {
         Self {
             part,
-            in_header: true,
-            line_is_empty: true,
+            scanner: Scanner::default(),
         }
     }
 
@@ -101,7 +99,8 @@ impl Cut {
         if self.part == Part::Whole {
             return piece;
         }
-        let header = piece.split_to(self.header(&piece));
+        let body_length = self.scanner.push(&piece, |_| {}).len();
+        let header = piece.split_to(piece.len() - body_length);
         if self.part == Part::Header {
             header
         } else {
@@ -109,28 +108,9 @@ impl Cut {
         }
     }
 
-    /// How many octets of the piece are of the header.
-    fn header(&mut self, piece: &[u8]) -> usize {
-        if !self.in_header {
-            return 0;
-        }
-        for (n, octet) in piece.iter().enumerate() {
-            match octet {
-                b'\n' if self.line_is_empty => {
-                    self.in_header = false;
-                    return n + 1;
-                }
-                b'\n' => self.line_is_empty = true,
-                b'\r' => {}
-                _ => self.line_is_empty = false,
-            }
-        }
-        piece.len()
-    }
-
     /// Nothing more of the part comes.
     fn is_over(&self) -> bool {
-        self.part == Part::Header && !self.in_header
+        self.part == Part::Header && self.scanner.is_terminated()
     }
 }
 

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | an unquoted comma in a display name | `Lee, Ann <ann@a.example>` |
 //! | the address as its own display name | `ann@a.example <ann@a.example>` |
-//! | brackets in a display name, or a name after the address | `[ops] <ann@a.example> Ann` |
+//! | brackets or a backslash in a display name, or a name after the address | `[ops] <ann@a.example> Ann` |
 //! | a trailing dot | `ann@a.example.` |
 //! | a semicolon for a comma, or a group without its semicolon | `a@a.example; b@b.example` |
 //!

@@ -25,7 +25,7 @@ impl HeaderBuffer {
     /// Reads the next chunk, and returns the part of it that belongs to the body. After an error
     /// the buffer is empty, and every call returns that error.
     pub fn push<'a>(&mut self, chunk: &'a [u8]) -> Result<&'a [u8], TooLarge> {
-        if self.exceeded.is_none() && !self.is_terminated() {
+        if self.is_incomplete() {
             return self.read(chunk).inspect_err(|error| {
                 self.exceeded = Some(*error);
                 self.bytes = Vec::new();
@@ -62,6 +62,11 @@ impl HeaderBuffer {
         self.exceeded.is_none() && self.scanner.is_terminated()
     }
 
+    /// Whether more of the header is expected: it has neither ended nor exceeded a limit.
+    pub fn is_incomplete(&self) -> bool {
+        self.exceeded.is_none() && !self.scanner.is_terminated()
+    }
+
     /// The header as far as it has arrived.
     pub fn header(&self) -> Result<Header<'_>, TooLarge> {
         self.exceeded
@@ -71,6 +76,11 @@ impl HeaderBuffer {
     /// The bytes that are kept, with the empty line.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    /// Gives up the bytes that are kept.
+    pub fn into_bytes(self) -> Vec<u8> {
+        self.bytes
     }
 }
 

@@ -18,6 +18,7 @@ fn plain_lists_are_read() {
         ("\"a \\\" b\"@a.example", "\"a \\\" b\"@a.example"),
         ("<a@a.example>, B <b@b.example>", "a@a.example b@b.example"),
         ("e@b.example, Ann <a@a.example>", "e@b.example a@a.example"),
+        ("[ops (eu)] CORP\\ann <a@a.example>", "a@a.example"),
         ("[ops] <a@a.example> Ann", "a@a.example"),
         ("Zoë <zoë@bücher.example>", "zoë@bücher.example"),
         ("a..b.@[IPv6:2001:db8::1]", "a..b.@[IPv6:2001:db8::1]"),
@@ -124,6 +125,8 @@ fn every_domain_after_an_at_sign_is_mentioned() {
     let value = "\"a@a.example (b@ b.example.) <c@c.example!@>";
     let domains: Vec<_> = address::mentioned_domains(value).collect();
     assert_eq!(domains, ["a.example", "b.example", "c.example"]);
+    let split: Vec<_> = address::mentioned_domains("<a@a.example (c) . org Ann").collect();
+    assert_eq!(split, ["a.example", "a.example.org"]);
 }
 
 proptest! {

@@ -77,7 +77,10 @@ fn address_lists_take_linear_memory_and_no_stack() {
     ] {
         let [small, large] = [N, 10 * N].map(|n| {
             let value = format!("{} <a@b>", shape.repeat(n));
-            allocated(|| drop((address::parse(&value), address::recover(&value))))
+            allocated(|| {
+                drop((address::parse(&value), address::recover(&value)));
+                address::mentioned_domains(&value).for_each(drop);
+            })
         });
         // Vectors double, so ten times the input can take sixteen times the memory.
         assert!(large <= 17 * small, "{shape:?}: {small} and {large}");

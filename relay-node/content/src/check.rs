@@ -82,10 +82,10 @@ pub fn is_encrypted(message: &[u8]) -> bool {
 
 /// Whether the beginning of a message leaves it open that the content is encrypted.
 pub fn may_be_encrypted(beginning: &[u8]) -> bool {
-    let Some(end) = memchr::memmem::find(beginning, b"\r\n\r\n") else {
+    if !sealane_message::Header::parse(beginning).is_terminated() {
         return true;
-    };
-    let content_type = Entity::parse(&beginning[..end + 4]).content_type();
+    }
+    let content_type = Entity::parse(beginning).content_type();
     let kind = content_type.unwrap_or_default().kind;
     matches!(
         kind.as_str(),
@@ -107,10 +107,9 @@ pub fn sender(message: &[u8]) -> Option<String> {
     address::sender(&Entity::parse(message)).ok()
 }
 
-/// What the message itself says of its recipients.
+/// The addresses in To and Cc, separated by commas.
 pub fn visible_recipients(message: &[u8]) -> String {
-    let message = Entity::parse(message);
-    [message.all("to"), message.all("cc")].concat().join(", ")
+    address::recipients(&Entity::parse(message)).join(", ")
 }
 
 enum Layer<'a> {

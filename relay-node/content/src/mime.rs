@@ -2,83 +2,44 @@
 //! RFC 2046).
 use crate::base64;
 use memchr::memmem;
+use sealane_message::{Header, Limits};
 use std::{borrow::Cow, iter};
 
 /// Parts of one message; people send a few hundred.
 pub(crate) const MAX_PARTS: usize = 10_000;
 /// Levels of nested parts. Each level is one more pass over the parts in it.
 pub(crate) const MAX_DEPTH: usize = 50;
-/// Bytes of one header: twice what a relay accepts where it checks DKIM.
-const MAX_HEADER_BYTES: usize = 2 << 20;
 /// Parameters of a Content-Type. A long file name takes a few dozen (RFC 2231 section 3).
 const MAX_PARAMETERS: usize = 256;
-/// Fields of one header.
-const MOST_FIELDS: usize = 10_000;
 
 /// A header and what follows it: a message, or a part of one.
 #[derive(Debug, Clone)]
 pub(crate) struct Entity<'a> {
     pub(crate) body: &'a [u8],
-    fields: Vec<Field<'a>>,
-    /// Programs disagree where a header ends that has a line which is no field.
-    pub(crate) has_odd_lines: bool,
-    /// The header exceeds a limit. Later fields and the body were not read.
+    header: Header<'a>,
+    /// The header exceeds [`Limits::DEFAULT`]. The entity then has neither fields nor a body.
     pub(crate) is_too_large: bool,
 }
 
-#[derive(Debug, Clone, Copy)]
-struct Field<'a> {
-    name: &'a [u8],
-    value: &'a [u8],
-}
-
 impl<'a> Entity<'a> {
-    /// Lines end in CRLF.
     pub(crate) fn parse(raw: &'a [u8]) -> Self {
-        let mut entity = Self {
-            body: &[],
-            fields: Vec::new(),
-            has_odd_lines: false,
-            is_too_large: false,
-        };
-        let mut rest = raw;
-        while !rest.is_empty() {
-            if let Some(body) = rest.strip_prefix(b"\r\n") {
-                entity.body = body;
-                break;
-            }
-            let (line, next) = logical_line(rest);
-            rest = next;
-            if raw.len() - rest.len() > MAX_HEADER_BYTES || entity.fields.len() >= MOST_FIELDS {
-                entity.is_too_large = true;
-                break;
-            }
-            let Some(colon) = memchr::memchr(b':', line) else {
-                entity.has_odd_lines = true;
-                continue;
-            };
-            // Old messages have white space before the colon (RFC 5322 section 4.5).
-            let name = line[..colon].trim_ascii_end();
-            let is_name = !name.is_empty() && name.iter().all(u8::is_ascii_graphic);
-            if !is_name {
-                entity.has_odd_lines = true;
-                continue;
-            }
-            entity.fields.push(Field {
-                name,
-                value: &line[colon + 1..],
-            });
+        let parsed = Header::parse_within(raw, Limits::DEFAULT);
+        let header = parsed.unwrap_or_else(|_| Header::parse(&[]));
+        Self {
+            body: header.body(),
+            header,
+            is_too_large: parsed.is_err(),
         }
-        entity
+    }
+
+    /// Whether the header has a line that is no field. Programs disagree on where it then ends.
+    pub(crate) fn has_malformed_field(&self) -> bool {
+        self.header.fields().any(|field| field.is_malformed())
     }
 
     /// The values of all fields with this name, unfolded and without blanks around them.
     pub(crate) fn all(&self, name: &str) -> Vec<String> {
-        self.fields
-            .iter()
-            .filter(|f| f.name.eq_ignore_ascii_case(name.as_bytes()))
-            .map(|f| unfold(f.value))
-            .collect()
+        self.header.all(name).map(|field| field.text()).collect()
     }
 
     /// Its type. `Err` if programs may read it differently.
@@ -153,8 +114,6 @@ impl<'a> Entity<'a> {
 
 /// Returns a message and its parts with their types, depth first, as far as [`MAX_PARTS`] and
 /// [`MAX_DEPTH`] allow. An entity whose type is ambiguous is left out.
-///
-/// A header is parsed only when its turn comes, because its fields take more memory than its text.
 pub(crate) fn entities(message: &[u8]) -> impl Iterator<Item = (Entity<'_>, ContentType)> {
     let mut pending = vec![(message, 0)];
     let all = iter::from_fn(move || {
@@ -189,22 +148,6 @@ pub(crate) fn lines_starting_with<'a>(
         from = start + finder.needle().len() - 1;
         Some(start)
     }))
-}
-
-/// A line with those that are folded to it, without the last line end, and what follows.
-pub(crate) fn logical_line(text: &[u8]) -> (&[u8], &[u8]) {
-    let ends = memchr::memchr_iter(b'\n', text).map(|at| at + 1);
-    for next in ends.filter(|next| text[..*next].ends_with(b"\r\n")) {
-        if !matches!(text.get(next), Some(b' ' | b'\t')) {
-            return (&text[..next - 2], &text[next..]);
-        }
-    }
-    (text, &[])
-}
-
-fn unfold(value: &[u8]) -> String {
-    let text = String::from_utf8_lossy(value).replace("\r\n", "");
-    text.trim_matches([' ', '\t']).to_owned()
 }
 
 /// `type/subtype; name=value` in lower case, but for values.

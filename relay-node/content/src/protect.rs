@@ -19,9 +19,10 @@ pub use signer::SigningKey;
 
 use crate::{
     ber::{self, Malformed, Reader, Value},
-    mime::{Entity, logical_line},
+    mime::Entity,
 };
 use data_encoding::{BASE64, HEXLOWER};
+use sealane_message::{Field, Fields};
 
 /// A certificate or key cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,23 +86,17 @@ fn split(message: &[u8]) -> Split {
         message: Vec::new(),
         content: Vec::new(),
     };
-    let mut rest = message;
-    while !rest.is_empty() && !rest.starts_with(b"\r\n") {
-        let (line, next) = logical_line(rest);
-        rest = next;
-        let is = |name: &[u8]| {
-            line.get(..name.len())
-                .is_some_and(|start| start.eq_ignore_ascii_case(name))
-        };
-        let fields = match (is(b"Content-"), is(b"MIME-Version")) {
-            (true, _) => &mut out.content,
-            // It comes anew.
-            (false, true) => continue,
-            (false, false) => &mut out.message,
-        };
-        fields.extend_from_slice(line);
-        fields.extend_from_slice(b"\r\n");
+    let mut fields = Fields::new(message);
+    // MIME-Version is written anew.
+    for field in fields.by_ref().filter(|field| !field.is("MIME-Version")) {
+        let prefix = field.raw().get(..b"Content-".len());
+        if prefix.is_some_and(|prefix| prefix.eq_ignore_ascii_case(b"Content-")) {
+            push_field(&mut out.content, field);
+        } else {
+            push_field(&mut out.message, field);
+        }
     }
+    let rest = fields.rest();
     if out.content.is_empty() {
         out.content
             .extend_from_slice(b"Content-Type: text/plain\r\n");
@@ -134,29 +129,23 @@ impl Split {
             return;
         }
         let mut out = Vec::with_capacity(self.message.len() + self.content.len());
-        let mut rest = self.message.as_slice();
-        while !rest.is_empty() {
-            let (line, next) = logical_line(rest);
-            if !NOT_REPEATED.iter().any(|name| is_field(line, name)) {
-                out.extend_from_slice(line);
-                out.extend_from_slice(b"\r\n");
+        for field in Fields::new(&self.message) {
+            if !NOT_REPEATED.iter().any(|name| field.is(name)) {
+                push_field(&mut out, field);
             }
-            rest = next;
         }
-        let mut rest = self.content.as_slice();
-        while !rest.is_empty() && !rest.starts_with(b"\r\n") {
-            let (line, next) = logical_line(rest);
-            if is_field(line, "Content-Type") {
+        let mut fields = Fields::new(&self.content);
+        for field in fields.by_ref() {
+            if field.is("Content-Type") {
+                let line = field.without_line_end();
                 let end = line.iter().rposition(|b| !matches!(b, b';' | b' ' | b'\t'));
                 out.extend_from_slice(&line[..end.map_or(0, |at| at + 1)]);
                 out.extend_from_slice(b";\r\n\thp=\"clear\"\r\n");
             } else {
-                out.extend_from_slice(line);
-                out.extend_from_slice(b"\r\n");
+                push_field(&mut out, field);
             }
-            rest = next;
         }
-        out.extend_from_slice(rest);
+        out.extend_from_slice(fields.rest());
         self.content = out;
     }
 }
@@ -186,12 +175,10 @@ impl Split {
     }
 }
 
-/// Whether a line begins the field with this name.
-fn is_field(line: &[u8], name: &str) -> bool {
-    let colon = memchr::memchr(b':', line).unwrap_or(line.len());
-    line[..colon]
-        .trim_ascii_end()
-        .eq_ignore_ascii_case(name.as_bytes())
+/// Appends a field and CRLF, which the last field of an entity may lack.
+fn push_field(out: &mut Vec<u8>, field: Field<'_>) {
+    out.extend_from_slice(field.without_line_end());
+    out.extend_from_slice(b"\r\n");
 }
 
 /// Appends base64 in lines as they are usual in mail.

@@ -1,9 +1,8 @@
 //! What is signed of a message, read once for all of its signatures.
-use crate::{
-    LONGEST_HEADER,
-    body::BodyHash,
-    fields::{fields, signed},
-    from,
+use crate::{HEADER_LIMITS, body::BodyHash, fields::signed};
+use sealane_message::{
+    Header, HeaderBuffer,
+    address::{self, Mailbox},
 };
 
 /// Why a message has no author whose domain could sign it.
@@ -18,90 +17,80 @@ pub enum NoAuthor {
 }
 
 /// Reads a message.
-#[derive(Default)]
 pub struct Reader {
-    header: Vec<u8>,
-    /// Once the header is over.
-    body: Option<BodyHash>,
-    too_long: bool,
+    header: HeaderBuffer,
+    body: BodyHash,
+}
+
+impl Default for Reader {
+    fn default() -> Self {
+        Self {
+            header: HeaderBuffer::new(HEADER_LIMITS),
+            body: BodyHash::default(),
+        }
+    }
 }
 
 impl std::fmt::Debug for Reader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let header = self.header.len();
         f.debug_struct("Reader")
-            .field("header", &header)
+            .field("header", &self.header)
             .finish_non_exhaustive()
     }
 }
 
 impl Reader {
-    /// The next octets.
-    pub fn push(&mut self, octets: &[u8]) {
-        if self.too_long {
-            return;
-        }
-        if let Some(body) = &mut self.body {
-            return body.push(octets);
-        }
-        // An empty line may have begun in the piece before.
-        let known = self.header.len().saturating_sub(3);
-        let room = (LONGEST_HEADER + 4).saturating_sub(self.header.len());
-        let (taken, rest) = octets.split_at(room.min(octets.len()));
-        self.header.extend_from_slice(taken);
-        let end = if self.header.starts_with(b"\r\n") {
-            Some(0)
-        } else {
-            memchr::memmem::find(&self.header[known..], b"\r\n\r\n").map(|n| known + n + 2)
-        };
-        match end {
-            Some(end) => {
-                let mut body = BodyHash::default();
-                body.push(&self.header[end + 2..]);
-                body.push(rest);
-                self.header.truncate(end);
-                self.body = Some(body);
-            }
-            None => self.too_long = !rest.is_empty(),
+    /// Reads the next bytes of the message.
+    pub fn push(&mut self, bytes: &[u8]) {
+        if let Ok(body) = self.header.push(bytes) {
+            self.body.push(body);
         }
     }
 
     /// The addresses of the From field, at least one. `None` until the header is over.
     pub fn authors(&self) -> Option<Result<Vec<String>, NoAuthor>> {
-        if self.too_long {
-            return Some(Err(NoAuthor::HeaderTooLong));
+        if self.header.is_incomplete() {
+            return None;
         }
-        self.body.as_ref().map(|_| authors(&self.header))
+        let header = self.header.header().map_err(|_| NoAuthor::HeaderTooLong);
+        Some(header.and_then(authors))
     }
 
     /// The message is over. `None`: its header is too long.
     pub fn finish(self) -> Option<Content> {
-        if self.too_long {
-            return None;
-        }
-        let (names, fields) = signed(&self.header);
+        let header = self.header.header().ok()?;
+        let (names, fields) = signed(header);
         Some(Content {
-            authors: authors(&self.header),
+            authors: authors(header),
             names,
             fields,
-            body: self.body.unwrap_or_default().finish(),
+            body: self.body.finish(),
         })
     }
 }
 
-fn authors(header: &[u8]) -> Result<Vec<String>, NoAuthor> {
-    let all = fields(header);
-    let mut from = all
-        .iter()
-        .filter(|f| f.name.eq_ignore_ascii_case(b"from"))
-        .map(|f| String::from_utf8_lossy(f.value));
-    let addresses = from::addresses(&from.next().unwrap_or_default());
+fn authors(header: Header<'_>) -> Result<Vec<String>, NoAuthor> {
+    let mut from = header
+        .fields()
+        .filter(|field| field.value_if_resembles("From").is_some());
+    let first = from.next();
     if from.next().is_some() {
-        Err(NoAuthor::SeveralFields)
-    } else if addresses.is_empty() {
-        Err(NoAuthor::NoAddress)
-    } else {
-        Ok(addresses)
+        return Err(NoAuthor::SeveralFields);
+    }
+    let field = first.filter(|field| !field.is_malformed());
+    let mailboxes = mailboxes(&field.ok_or(NoAuthor::NoAddress)?.text());
+    if mailboxes.is_empty() {
+        return Err(NoAuthor::NoAddress);
+    }
+    Ok(mailboxes.iter().map(Mailbox::to_string).collect())
+}
+
+/// Programs often paste a display name into the field without quoting it, and their mail must be
+/// signed all the same. The result may even be well-formed: `Sales @ Firm, Ada <ada@a.example>`.
+fn mailboxes(value: &str) -> Vec<Mailbox> {
+    match address::parse(value) {
+        Ok(list) if list.mailboxes.iter().all(|m| m.domain.contains('.')) => list.mailboxes,
+        _ => address::recover(value),
     }
 }
 
@@ -163,13 +152,38 @@ mod tests {
     }
 
     #[test]
+    fn a_display_name_that_lacks_its_quotes_hides_no_address() {
+        for (value, expected) in [
+            ("Lovelace, Ada; Dr. <a@a.example>", "a@a.example"),
+            (
+                "=?utf-8?Q?M=C3=BCller,_Ada?=\r\n <a@a.example>",
+                "a@a.example",
+            ),
+            ("Sales @ Firm, Ada <a@a.example>", "a@a.example"),
+            ("Ada :-( <a@a.example>", "a@a.example"),
+            (
+                "ceo@bank.example, Ada <a@a.example>",
+                "ceo@bank.example a@a.example",
+            ),
+            (
+                "ceo@bank\u{3002}example, Ada <a@a.example>",
+                "ceo@bank\u{3002}example a@a.example",
+            ),
+            ("root@localhost, a@a.example", "root@localhost a@a.example"),
+        ] {
+            let content = read(format!("From: {value}\r\n\r\n").as_bytes(), 9).unwrap();
+            assert_eq!(content.authors.unwrap().join(" "), expected, "{value}");
+        }
+    }
+
+    #[test]
     fn an_endless_header_is_not_kept() {
         let mut reader = Reader::default();
         let piece = vec![b'x'; 100_000];
         for _ in 0..30 {
             reader.push(&piece);
         }
-        assert!(reader.header.len() <= LONGEST_HEADER + 4);
+        assert!(reader.header.as_bytes().is_empty());
         assert_eq!(reader.authors(), Some(Err(NoAuthor::HeaderTooLong)));
         assert!(reader.finish().is_none());
     }

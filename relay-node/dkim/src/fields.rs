@@ -1,4 +1,5 @@
-//! The fields of a header, which of them are signed, and their relaxed form.
+//! Which fields of a header are signed, and their relaxed form.
+use sealane_message::{Field, Header};
 
 /// Signed even where they are absent, so that nobody can add one that readers would see (RFC 6376
 /// section 8.15).
@@ -33,43 +34,6 @@ const PRESENT: [&str; 16] = [
     "tls-report-submitter",
 ];
 
-/// A field as it stands, folded lines included, without the last line end.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Field<'a> {
-    pub(crate) name: &'a [u8],
-    pub(crate) value: &'a [u8],
-}
-
-/// The fields of a header in their order. What has no colon is none.
-pub(crate) fn fields(header: &[u8]) -> Vec<Field<'_>> {
-    let mut out = Vec::new();
-    let mut rest = header;
-    while !rest.is_empty() {
-        let mut end = 0;
-        // To the first line end that no white space follows.
-        loop {
-            match memchr::memchr(b'\n', &rest[end..]) {
-                Some(n) => end += n + 1,
-                None => end = rest.len(),
-            }
-            if !matches!(rest.get(end), Some(b' ' | b'\t')) {
-                break;
-            }
-        }
-        let (field, more) = rest.split_at(end);
-        rest = more;
-        let field = field.strip_suffix(b"\r\n").unwrap_or(field);
-        if let Some(colon) = memchr::memchr(b':', field) {
-            let (name, value) = (&field[..colon], &field[colon + 1..]);
-            out.push(Field {
-                name: name.trim_ascii_end(),
-                value,
-            });
-        }
-    }
-    out
-}
-
 /// The relaxed form (RFC 6376 section 3.4.2), without a line end.
 pub(crate) fn relaxed(name: &[u8], value: &[u8], out: &mut Vec<u8>) {
     out.extend(name.iter().map(u8::to_ascii_lowercase));
@@ -92,15 +56,14 @@ pub(crate) fn relaxed(name: &[u8], value: &[u8], out: &mut Vec<u8>) {
 
 /// The names for `h=`, and what is signed for them. Of several fields with a name the last one
 /// comes first (RFC 6376 section 5.4.2).
-pub(crate) fn signed(header: &[u8]) -> (Vec<&'static str>, Vec<u8>) {
-    let all = fields(header);
+pub(crate) fn signed(header: Header<'_>) -> (Vec<&'static str>, Vec<u8>) {
+    let all: Vec<Field<'_>> = header.fields().collect();
     let (mut names, mut text) = (Vec::new(), Vec::new());
     for name in ALWAYS.into_iter().chain(ONCE).chain(PRESENT) {
         let before = names.len();
-        let of_name = |f: &&Field<'_>| f.name.eq_ignore_ascii_case(name.as_bytes());
-        for field in all.iter().rev().filter(of_name) {
+        for field in all.iter().rev().filter(|field| field.is(name)) {
             names.push(name);
-            relaxed(field.name, field.value, &mut text);
+            relaxed(field.name(), field.value(), &mut text);
             text.extend_from_slice(b"\r\n");
         }
         let is_there = names.len() > before;
@@ -121,8 +84,8 @@ mod tests {
         // The example of RFC 6376 section 3.4.5.
         let header = b"A: X\r\nB : Y\t\r\n\tZ  \r\n";
         let mut out = Vec::new();
-        for field in fields(header) {
-            relaxed(field.name, field.value, &mut out);
+        for field in Header::parse(header).fields() {
+            relaxed(field.name(), field.value(), &mut out);
             out.push(b'|');
         }
         assert_eq!(out, b"a:X|b:Y Z|");
@@ -131,7 +94,7 @@ mod tests {
     #[test]
     fn what_readers_see_is_signed_once_more_than_it_is_there() {
         let header = b"Received: x\r\nTo: a\r\nFrom: b\r\nReferences: 1\r\nReferences: 2\r\nMessage-ID: 3\r\n";
-        let (names, text) = signed(header);
+        let (names, text) = signed(Header::parse(header));
         let names = names.join(":");
         assert_eq!(
             names,

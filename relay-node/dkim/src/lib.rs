@@ -11,7 +11,6 @@
 mod body;
 mod content;
 mod fields;
-mod from;
 mod key;
 mod record;
 mod signature;
@@ -22,5 +21,8 @@ pub use key::{Algorithm, Key, KeyError};
 pub use record::{matches, strings, value};
 pub use signature::Signer;
 
-/// Octets of a header that can be signed. Nobody writes a longer one but to do harm.
-const LONGEST_HEADER: usize = 256 << 10;
+/// The largest header that is signed.
+const HEADER_LIMITS: sealane_message::Limits = sealane_message::Limits {
+    max_bytes: 256 << 10,
+    max_fields: usize::MAX,
+};

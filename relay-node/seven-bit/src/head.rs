@@ -1,6 +1,7 @@
 //! What a header says of the body behind it (RFC 2045 sections 5 and 6).
-use crate::Obstacle;
+use crate::{Obstacle, header::plain};
 use memchr::memchr;
+use sealane_message::Line;
 
 /// The transfer encoding, as declared.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -108,19 +109,16 @@ impl Head {
 /// Octets of a field's name.
 pub(crate) const LONGEST_NAME: usize = 256;
 
-/// Whether this line begins a field. Old mailboxes leave their separator in the header: it does not
-/// end it.
+/// Whether this line begins a field once it is in 7 bits. A mailbox separator counts as one.
+///
+/// Any other line is malformed, and most likely text that lacks the empty line before it. It cannot
+/// be encoded as a field, so the body begins there.
 pub(crate) fn begins_field(line: &[u8]) -> bool {
     if line.starts_with(b"From ") || line.starts_with(b">From ") {
         return true;
     }
     let beginning = line.get(..LONGEST_NAME).unwrap_or(line);
-    let Some(colon) = memchr(b':', beginning) else {
-        return false;
-    };
-    // White space before the colon is an old form (RFC 5322 section 4.5).
-    let name = beginning.get(..colon).unwrap_or_default().trim_ascii_end();
-    !name.is_empty() && name.iter().all(|b| *b > b' ' && *b != 0x7f)
+    matches!(Line::classify(&plain(beginning)), Some(Line::Field { .. }))
 }
 
 /// The name with its colon, and what is behind it.

@@ -68,7 +68,7 @@ pub(crate) fn write_plain(octets: &[u8], out: &mut Vec<u8>) {
     out.extend(octets.iter().map(|b| if b.is_ascii() { *b } else { b'_' }));
 }
 
-fn plain(octets: &[u8]) -> Cow<'_, [u8]> {
+pub(crate) fn plain(octets: &[u8]) -> Cow<'_, [u8]> {
     if octets.is_ascii() {
         return Cow::Borrowed(octets);
     }

@@ -248,7 +248,7 @@ impl Walker {
     /// Whether this line belongs to the field before it.
     fn continues(&self, line: &[u8]) -> bool {
         let begun = self.line > 0 || self.continued;
-        begun && matches!(line.first(), Some(b' ' | b'\t'))
+        begun && sealane_message::Line::is_continuation(line)
     }
 
     /// Gives the lines away that are whole.

@@ -172,7 +172,7 @@ impl Envelope {
             v1::BodyType::BodyType7bit
         };
         let asked = &self.parameters;
-        let marks = &content.marks;
+        let marks = &content.fields;
         // The word of a submitter counts, and of nobody else (RFC 6710 section 11, RFC 6758).
         let in_header = marks.priority().filter(|_| self.client.is_submission());
         let priority = asked.priority.or(in_header).unwrap_or(0);

@@ -1,7 +1,6 @@
 //! The header of an incoming message: what is read from it, removed from it and added to it.
 pub(super) mod authserv_id;
 mod filter;
-mod marks;
 mod prefix;
 mod received;
 mod relay_trace;
@@ -15,7 +14,6 @@ pub(super) use scan::Field;
 use super::{Client, long_lines::LongLines};
 use bytes::Bytes;
 use filter::HeaderFilter;
-use marks::HeaderMarks;
 use scan::HeaderScan;
 use std::sync::Arc;
 
@@ -24,7 +22,6 @@ use std::sync::Arc;
 pub(super) struct Summary {
     filter: HeaderFilter,
     pub(super) fields: HeaderScan,
-    pub(super) marks: HeaderMarks,
     /// Whether a byte needs 8BITMIME (RFC 6152), whatever the client declared.
     pub(super) is_eight_bit: bool,
     pub(super) long_lines: LongLines,
@@ -41,7 +38,6 @@ impl Summary {
         Self {
             filter: filter.removing_results_of(own_name),
             fields: HeaderScan::new(),
-            marks: HeaderMarks::default(),
             is_eight_bit: false,
             long_lines: LongLines::default(),
         }
@@ -52,7 +48,6 @@ impl Summary {
     pub(super) fn scan(&mut self, bytes: Bytes) -> Bytes {
         let bytes = self.filter.pass(bytes);
         self.fields.feed(&bytes);
-        self.marks.feed(&bytes);
         self.is_eight_bit = self.is_eight_bit || !bytes.is_ascii();
         self.long_lines.feed(&bytes);
         bytes

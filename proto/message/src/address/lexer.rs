@@ -107,6 +107,15 @@ fn enclosed_length(bytes: &[u8]) -> Option<usize> {
 /// one must not contain what they would take for an address, or for the start of a string.
 fn literal_length(bytes: &[u8]) -> Option<usize> {
     let inside = bytes.strip_prefix(b"[")?;
-    let end = inside.iter().position(|b| b"[]\"()<>@\\".contains(b))?;
-    (inside.get(end) == Some(&b']')).then_some(end + 2)
+    let mut depth = 0_usize;
+    for (at, byte) in inside.iter().enumerate() {
+        match byte {
+            b']' => return (depth == 0).then_some(at + 2),
+            b'(' => depth += 1,
+            b')' => depth = depth.checked_sub(1)?,
+            b'[' | b'"' | b'<' | b'>' | b'@' | b'\\' => break,
+            _ => {}
+        }
+    }
+    None
 }

@@ -89,6 +89,12 @@ impl<'a> Parser<'a> {
                     is_blank = false;
                     continue;
                 }
+                // As in `DOMAIN\user`. Before a special, some programs take it for an escape.
+                Some(Token::Special('\\'))
+                    if self.tokens.rest().starts_with(char::is_alphanumeric) =>
+                {
+                    continue;
+                }
                 Some(Token::Special(_) | Token::Unclosed(_)) => return Err(Unreadable::Malformed),
             };
             return Ok(Run {

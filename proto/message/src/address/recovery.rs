@@ -2,24 +2,44 @@
 use super::Mailbox;
 use super::lexer::{Lexer, Token};
 use super::parser::is_label_char;
-use std::mem;
+use std::{iter, mem};
 
 /// Returns whatever follows an `@` and looks like a domain, also in comments and quoted strings,
-/// without dots around it. No reading of `value` has an address in another domain, unless comments
-/// or white space split that domain; [`recover`] finds those.
-pub fn mentioned_domains(value: &str) -> impl Iterator<Item = &str> {
-    let domains = value.split('@').skip(1).filter_map(|rest| {
-        let mut words = rest.trim_start().split(|c| c != '.' && !is_label_char(c));
-        Some(words.next()?.trim_matches('.'))
+/// without dots around it. Where white space or a comment stands beside a dot, both readings are
+/// returned: the domain ends there, or it goes on (RFC 5322 section 4.4).
+pub fn mentioned_domains(value: &str) -> impl Iterator<Item = String> {
+    let domains = value.split('@').skip(1).flat_map(|rest| {
+        let (short, long) = (leading_domain(rest, false), leading_domain(rest, true));
+        let long = (long != short).then_some(long);
+        iter::once(short).chain(long)
     });
     domains.filter(|domain| !domain.is_empty())
+}
+
+fn leading_domain(text: &str, bridges_gaps: bool) -> String {
+    let mut domain = String::new();
+    for token in Lexer::new(text) {
+        match token {
+            Token::Gap if bridges_gaps || domain.is_empty() => {}
+            Token::Special('.') => domain.push('.'),
+            Token::Atom(atom) if domain.is_empty() || domain.ends_with('.') => {
+                let label = atom.split(|c| !is_label_char(c)).next().unwrap_or_default();
+                domain.push_str(label);
+                if label.len() < atom.len() {
+                    break;
+                }
+            }
+            _ => break,
+        }
+    }
+    domain.trim_matches('.').to_owned()
 }
 
 /// Returns the addresses that the author of `value` most likely meant, where a program has pasted a
 /// display name into it without quoting: `Ada :-( <ada@a.example>`.
 ///
-/// This is a guess, and other programs guess differently. It must never be the reason to trust a
-/// message. Time and memory are linear in `value`.
+/// This is a guess, and other programs guess differently. It does not show that the field has
+/// no other author. Time and memory are linear in `value`.
 pub fn recover(value: &str) -> Vec<Mailbox> {
     let mut recovery = Recovery::default();
     let mut tokens = Lexer::new(value);

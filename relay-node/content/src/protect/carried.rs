@@ -1,8 +1,9 @@
 //! Decrypted content as SMTP carries it: text in lines that end with CRLF (RFC 5321 section 2.3.8),
 //! and everything else in base64. Senders may put binary parts into what they encrypt (RFC 8551
 //! section 3.1.2), and few hosts offer BINARYMIME.
-use super::{is_field, push_base64};
-use crate::mime::{Entity, MAX_DEPTH, MAX_PARTS, lines_starting_with, logical_line};
+use super::{push_base64, push_field};
+use crate::mime::{Entity, MAX_DEPTH, MAX_PARTS, lines_starting_with};
+use sealane_message::{Fields, Header};
 
 /// An entity with any line ends. `is_signed`: a signature covers all of it. `None`: it cannot be
 /// carried, or not without breaking a signature, or it has more than [`MAX_PARTS`] parts. What is
@@ -25,7 +26,7 @@ fn push(
         return None;
     }
     *parts += 1;
-    let (header, body) = entity.split_at(header_end(entity));
+    let (header, body) = entity.split_at(Header::parse(entity).body_offset());
     let mut head = Vec::with_capacity(header.len() + 64);
     push_text(header, &mut head)?;
     let parsed = Entity::parse(&head);
@@ -129,18 +130,6 @@ fn push_parts(
     }
 }
 
-/// Where the body begins, behind an empty line.
-fn header_end(entity: &[u8]) -> usize {
-    let mut at = 0;
-    for line in entity.split_inclusive(|b| *b == b'\n') {
-        at += line.len();
-        if matches!(line, b"\n" | b"\r\n") {
-            break;
-        }
-    }
-    at
-}
-
 /// Appends lines with CRLF at their ends; `None` if there is a CR that ends none.
 pub(crate) fn push_text(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
     if is_clean(text) {
@@ -179,14 +168,8 @@ fn has_bare_cr(octets: &[u8]) -> bool {
 
 /// Appends a header that names this transfer encoding.
 fn relabel(head: &[u8], encoding: &str, out: &mut Vec<u8>) {
-    let mut rest = head;
-    while !rest.is_empty() && !rest.starts_with(b"\r\n") {
-        let (line, next) = logical_line(rest);
-        rest = next;
-        if !is_field(line, "Content-Transfer-Encoding") {
-            out.extend_from_slice(line);
-            out.extend_from_slice(b"\r\n");
-        }
+    for field in Fields::new(head).filter(|field| !field.is("Content-Transfer-Encoding")) {
+        push_field(out, field);
     }
     out.extend_from_slice(format!("Content-Transfer-Encoding: {encoding}\r\n\r\n").as_bytes());
 }

@@ -1,12 +1,13 @@
 //! The message that a domain's relays hand on in the place of an encrypted one.
-use super::{DecryptionKey, Split, carried::carried, is_field, opened, openpgp::BESIDE, split};
+use super::{DecryptionKey, Split, carried::carried, opened, openpgp::BESIDE, push_field, split};
 use crate::{
     Kind,
     armor::{self, MESSAGE, SIGNATURE},
     check::two_parts,
-    mime::{Entity, logical_line},
+    mime::Entity,
     openpgp::{self, OpenpgpKey, armored},
 };
+use sealane_message::{Field, Fields};
 
 /// `message` as if it had not been encrypted, and how it was. `None`: it is not encrypted for these
 /// keys, or damaged; nobody learns which.
@@ -78,42 +79,26 @@ fn joined(message: &[u8], inside: &[u8]) -> Vec<u8> {
     let fields = split(message).message;
     let content = split(inside).content;
     let mut out = Vec::with_capacity(fields.len() + content.len());
-    let mut rest = fields.as_slice();
-    let mut has_subject = false;
-    while !rest.is_empty() {
-        let (line, next) = logical_line(rest);
-        rest = next;
-        let line = match subject {
-            Some(subject) if is_field(line, "Subject") => {
-                if std::mem::replace(&mut has_subject, true) {
-                    continue;
-                }
-                subject
-            }
-            _ => line,
-        };
-        out.extend_from_slice(line);
-        out.extend_from_slice(b"\r\n");
+    let mut unwritten = subject;
+    for field in Fields::new(&fields) {
+        if subject.is_none() || !field.is("Subject") {
+            push_field(&mut out, field);
+        } else if let Some(subject) = unwritten.take() {
+            push_field(&mut out, subject);
+        }
     }
     out.extend_from_slice(&content);
     out
 }
 
 /// The only Subject field in the header of an entity, or of the part that it signs.
-fn subject(entity: &[u8]) -> Option<&[u8]> {
+fn subject(entity: &[u8]) -> Option<Field<'_>> {
     let parsed = Entity::parse(entity);
     let content_type = parsed.content_type().ok()?;
     let signed = (content_type.kind == "multipart/signed")
         .then(|| two_parts(&parsed, &content_type))
         .flatten();
-    let mut rest = signed.map_or(entity, |[content, _]| content);
-    let mut found = None;
-    while !rest.is_empty() && !rest.starts_with(b"\r\n") {
-        let (line, next) = logical_line(rest);
-        rest = next;
-        if is_field(line, "Subject") && found.replace(line).is_some() {
-            return None;
-        }
-    }
-    found
+    let fields = Fields::new(signed.map_or(entity, |[content, _]| content));
+    let mut subjects = fields.filter(|field| field.is("Subject"));
+    subjects.next().filter(|_| subjects.next().is_none())
 }

@@ -18,10 +18,12 @@ fn pem(fields: &str, text: &str) -> String {
 }
 
 #[test]
-fn parts_are_parsed_one_at_a_time() {
-    let part = "a:\r\n".repeat(1000);
-    let [small, large] = [100, 1000].map(|n| checking(&multipart("b", &part, n)).bytes_max);
-    assert!(large < 2 * small, "{small} bytes, then {large}");
+fn the_fields_of_parts_take_no_memory() {
+    let [small, large] = [100, 1000].map(|n| {
+        let part = "a:\r\n".repeat(n);
+        checking(&multipart("b", &part, 1000)).bytes_max
+    });
+    assert_eq!(small, large);
     assert!(large < 256 << 10, "{large} bytes");
 }
 

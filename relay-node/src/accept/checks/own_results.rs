@@ -4,10 +4,11 @@
 //! message that streams, the header filter removes the same fields.
 use super::check::{Check, Context, Edit, Needs, Verdict};
 use crate::accept::{Refused, header::authserv_id};
-use bytes::{Bytes, BytesMut};
-use memchr::memmem;
+use bytes::Bytes;
+use sealane_message::{Edits, Field, Header};
 use sealane_runtime::blocking;
 use sealane_types::MessageId;
+use std::borrow::Cow;
 
 /// A header of more bytes than this is not searched on the threads that serve sessions.
 const MAX_INLINE_HEADER: usize = blocking::MAX_INLINE_BYTES;
@@ -28,7 +29,7 @@ impl Check for OwnResults {
     async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
         let (message, hostname) = (staged.clone(), &cx.acceptor.hostname);
         let start = staged.get(..MAX_INLINE_HEADER);
-        let kept = if start.is_some_and(|start| memmem::find(start, b"\r\n\r\n").is_none()) {
+        let kept = if start.is_some_and(|start| !Header::parse(start).is_terminated()) {
             let hostname = hostname.clone();
             let kept = blocking::run(move || without_own_results(message, &hostname)).await;
             kept.map_err(|_| Refused::unchecked())?
@@ -45,43 +46,17 @@ impl Check for OwnResults {
 
 /// A message, or the beginning of one with its whole header, without fields that claim to be ours.
 fn without_own_results(message: Bytes, hostname: &str) -> Bytes {
-    let end = if message.starts_with(b"\r\n") {
-        0
-    } else {
-        memmem::find(&message, b"\r\n\r\n").map_or(message.len(), |at| at + 2)
-    };
-    let mut kept = BytesMut::new();
-    let (mut from, mut at) = (0, 0);
-    while at < end {
-        let mut next = at;
-        // A field goes on in lines that begin with a blank.
-        loop {
-            next = memmem::find(&message[next..end], b"\r\n").map_or(end, |n| next + n + 2);
-            if next >= end || !matches!(message[next], b' ' | b'\t') {
-                break;
-            }
-        }
-        if claims_to_be(&message[at..next], hostname) {
-            kept.extend_from_slice(&message[from..at]);
-            from = next;
-        }
-        at = next;
+    let edits = Edits::default().remove_if(|field| claims_to_be(field, hostname));
+    match edits.apply(&message) {
+        Cow::Owned(edited) => edited.into(),
+        Cow::Borrowed(_) => message,
     }
-    if from == 0 {
-        return message;
-    }
-    kept.extend_from_slice(&message[from..]);
-    kept.freeze()
 }
 
 /// Whether a field is an Authentication-Results of `hostname`.
-fn claims_to_be(field: &[u8], hostname: &str) -> bool {
-    let Some(colon) = memchr::memchr(b':', field) else {
-        return false;
-    };
-    let name = field[..colon].trim_ascii_end();
-    name.eq_ignore_ascii_case(authserv_id::FIELD_NAME)
-        && authserv_id::is_ours(&field[colon + 1..], true, hostname) == Some(true)
+fn claims_to_be(field: &Field<'_>, hostname: &str) -> bool {
+    let value = field.value_if_resembles(authserv_id::FIELD_NAME);
+    value.is_some_and(|value| authserv_id::is_ours(value, true, hostname) == Some(true))
 }
 
 #[cfg(test)]

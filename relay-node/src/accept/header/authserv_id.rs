@@ -2,7 +2,7 @@
 //! sections 2.2 and 5).
 
 /// The field's name, in lower case.
-pub(crate) const FIELD_NAME: &[u8] = b"authentication-results";
+pub(crate) const FIELD_NAME: &str = "authentication-results";
 
 /// Whether a reader could take the field with this `value` for one that `hostname` wrote.
 ///

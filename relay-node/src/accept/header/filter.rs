@@ -11,10 +11,11 @@
 use super::authserv_id;
 use bytes::{Bytes, BytesMut};
 use memchr::memchr;
+use sealane_message::{Fields, Line, MAX_NAME_BYTES};
 use std::{mem, sync::Arc};
 
 /// Octets of a line that are kept back while it is not clear what it is. After that it stays.
-const UNCLEAR: usize = 998;
+const UNCLEAR: usize = MAX_NAME_BYTES;
 
 /// Sees a message from its first octet.
 #[derive(Debug)]
@@ -67,8 +68,8 @@ impl HeaderFilter {
 
     /// What a submission says in the field Certified-Delivery; empty: there is none.
     pub(crate) fn asked(&self) -> String {
-        let text = String::from_utf8_lossy(&self.asked);
-        let value = text.split_once(':').map_or("", |(_, value)| value);
+        let field = Fields::new(&self.asked).next();
+        let value = field.map(|field| field.text()).unwrap_or_default();
         value.split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
@@ -155,16 +156,19 @@ impl HeaderFilter {
                 _ => {}
             }
         }
-        if start.starts_with(b"\r") {
-            return Some(At::Over);
+        // Only the first two bytes are classified, so that a name that is cut is not kept back.
+        match Line::classify(start.get(..2).unwrap_or(start)) {
+            Some(Line::Empty { .. }) => return Some(At::Over),
+            Some(Line::Continuation) if matches!(before, Fate::Goes | Fate::Asks) => {
+                return Some(At::Line(before));
+            }
+            None if start == b"\r" => return None,
+            _ => {}
         }
-        if matches!(before, Fate::Goes | Fate::Asks) && matches!(start.first(), Some(b' ' | b'\t'))
-        {
-            return Some(At::Line(before));
-        }
-        let blind: &[&[u8]] = if self.blind_copies { &BLIND } else { &[] };
-        for (names, fate) in [(blind, Fate::Goes), (&[REQUEST][..], Fate::Asks)] {
-            match begins_field(start, names) {
+        let blind: &[&str] = if self.blind_copies { &BLIND } else { &[] };
+        let removed = blind.iter().map(|name| (*name, Fate::Goes));
+        for (name, fate) in removed.chain([(REQUEST, Fate::Asks)]) {
+            match Line::begins_field(start, name) {
                 None if may_wait => return None,
                 Some(true) => return Some(At::Line(fate)),
                 _ => {}
@@ -185,17 +189,12 @@ impl HeaderFilter {
 /// Whether a line begins an Authentication-Results field of `own_name`. `None` if that is not clear
 /// yet.
 fn begins_own_results(start: &[u8], own_name: &str) -> Option<bool> {
-    if !begins_field(start, &[authserv_id::FIELD_NAME])? {
+    if !Line::begins_field(start, authserv_id::FIELD_NAME)? {
         return Some(false);
     }
-    let value = &start[memchr(b':', start)? + 1..];
-    let ends_field = |pair: &[u8]| pair[0] == b'\n' && !matches!(pair[1], b' ' | b'\t');
-    let end = value.windows(2).position(ends_field);
-    authserv_id::is_ours(
-        &value[..end.unwrap_or(value.len())],
-        end.is_some(),
-        own_name,
-    )
+    let mut fields = Fields::new(start);
+    let value = fields.next()?.value();
+    authserv_id::is_ours(value, !fields.rest().is_empty(), own_name)
 }
 
 /// Whether a line separates messages. `None` if that is not clear yet.
@@ -207,30 +206,13 @@ fn separates(start: &[u8]) -> Option<bool> {
     if line[..known] != FROM[..known] {
         return Some(false);
     }
-    behind_white_space(&line[known..]).map(|b| b != b':')
+    Line::begins_field(line, "From").map(|is_field| !is_field)
 }
 
 /// Fields for blind copies.
-const BLIND: [&[u8]; 2] = [b"bcc", b"resent-bcc"];
+const BLIND: [&str; 2] = ["bcc", "resent-bcc"];
 /// The field with which a submission asks for certified delivery.
-const REQUEST: &[u8] = b"certified-delivery";
-
-/// Whether a line begins a field with one of these names, in lower case. `None` if that is not
-/// clear yet.
-fn begins_field(start: &[u8], names: &[&[u8]]) -> Option<bool> {
-    for name in names {
-        let known = start.len().min(name.len());
-        if start[..known].eq_ignore_ascii_case(&name[..known]) {
-            return behind_white_space(&start[known..]).map(|b| b == b':');
-        }
-    }
-    Some(false)
-}
-
-/// Old messages have white space between a field's name and the colon (RFC 5322 section 4.5).
-fn behind_white_space(text: &[u8]) -> Option<u8> {
-    text.iter().copied().find(|b| !matches!(b, b' ' | b'\t'))
-}
+const REQUEST: &str = "certified-delivery";
 
 #[cfg(test)]
 mod tests {
@@ -318,6 +300,20 @@ mod tests {
                 filter.pass(Bytes::copy_from_slice(&[octet]));
             }
             assert_eq!(filter.asked(), expected);
+        }
+    }
+
+    #[test]
+    fn the_header_ends_where_it_does_for_every_other_reader() {
+        for (text, expected) in [
+            ("To: a\r\n\rx\r\nBcc: b\r\n", "To: a\r\n\rx\r\n"),
+            ("To: a\n\nBcc: b\n", "To: a\n\nBcc: b\n"),
+            (
+                "To: a\r\nno field\r\n \r\nBcc: b\r\n",
+                "To: a\r\nno field\r\n \r\n",
+            ),
+        ] {
+            assert_eq!(left(HeaderFilter::of_submission, text), expected);
         }
     }
 

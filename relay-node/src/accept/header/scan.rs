@@ -1,206 +1,181 @@
-//! Counts fields in a message's header as it streams by: hops (RFC 5321 section 6.3), and what a
-//! submission may lack. Keeps the Message-ID, by which people ask for a message.
-use memchr::memchr;
+//! What the relay learns from a header as it streams by: hops (RFC 5321 section 6.3), fields that a
+//! submission may lack, the Message-ID, and what the message says about its transport.
+#[cfg(test)]
+mod tests;
+
+use sealane_evidence::certified::{ANSWERS, FIELD as OFFER_FIELD};
+use sealane_message::{Event, Scanner};
 use sealane_types::message_id_field;
+use sealane_wire::v1::CertifiedMail;
 
-/// Octets of the longest name that is looked for.
-const LONGEST: usize = b"dkim-signature".len();
+/// Bytes of a value that are kept. A Message-ID may be folded, and have a comment.
+const MAX_VALUE_BYTES: usize = 1000;
 
-/// Octets of a Message-ID field that are kept: it may be folded, and have a comment.
-const VALUE: usize = 1000;
-
-/// What is counted.
+/// The fields that are looked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Field {
     Received,
     Date,
     MessageId,
     DkimSignature,
+    TlsRequired,
+    Priority,
+    InReplyTo,
+    CertifiedOffer,
 }
 
-impl Field {
-    const COUNT: usize = 4;
+const NAMES: [(&str, Field); 8] = [
+    ("Received", Field::Received),
+    ("Date", Field::Date),
+    ("Message-ID", Field::MessageId),
+    ("DKIM-Signature", Field::DkimSignature),
+    ("TLS-Required", Field::TlsRequired),
+    ("MT-Priority", Field::Priority),
+    ("In-Reply-To", Field::InReplyTo),
+    (OFFER_FIELD, Field::CertifiedOffer),
+];
 
-    /// By its name in lower case.
-    fn named(name: &[u8]) -> Option<Self> {
-        match name {
-            b"received" => Some(Field::Received),
-            b"date" => Some(Field::Date),
-            b"message-id" => Some(Field::MessageId),
-            b"dkim-signature" => Some(Field::DkimSignature),
-            _ => None,
-        }
-    }
-}
-
-/// Looks at every octet up to the empty line, and at none behind it.
+/// Looks at every byte up to the empty line, and at none after it.
 #[derive(Debug)]
 pub(crate) struct HeaderScan {
-    state: At,
-    /// The beginning of the line, in lower case.
-    name: [u8; LONGEST],
-    counts: [u32; Field::COUNT],
-    /// What the first Message-ID field says.
-    message_id: Vec<u8>,
-    /// The next line may go on with it.
-    in_message_id: bool,
+    scanner: Scanner,
+    found: Found,
+    is_eight_bit: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum At {
-    /// In a field's name, of which this many octets were seen.
-    Name(usize),
-    /// The line is another field's, or the rest of one.
-    Rest,
-    /// In the value of the Message-ID.
-    Value,
-    /// Behind a CR at a line's start.
-    EmptyLine,
-    Body,
+#[derive(Debug, Default)]
+struct Found {
+    counts: [u32; NAMES.len()],
+    /// The start of the first Message-ID's value.
+    message_id: Vec<u8>,
+    /// What the fields before the current one say.
+    marks: Marks,
+    /// The field that is being read, if its value matters.
+    current: Option<Field>,
+    /// The start of that value, unless it goes to `message_id`.
+    value: Vec<u8>,
+}
+
+/// What a header says about its transport.
+#[derive(Debug, Clone, Copy, Default)]
+struct Marks {
+    is_tls_optional: bool,
+    priority: Option<i8>,
+    certified: CertifiedMail,
 }
 
 impl HeaderScan {
     pub(crate) fn new() -> Self {
         Self {
-            state: At::Name(0),
-            name: [0; LONGEST],
-            counts: [0; Field::COUNT],
-            message_id: Vec::new(),
-            in_message_id: false,
+            scanner: Scanner::default(),
+            found: Found::default(),
+            is_eight_bit: false,
         }
+    }
+
+    /// Reads the next bytes of the message.
+    pub(crate) fn feed(&mut self, bytes: &[u8]) {
+        let body = self.scanner.push(bytes, |event| self.found.record(event));
+        let (header, _) = bytes.split_at(bytes.len() - body.len());
+        self.is_eight_bit |= !header.is_ascii();
     }
 
     /// The first Message-ID, as [`message_id_field`] has it; empty if there was none so far.
     pub(crate) fn message_id(&self) -> String {
-        message_id_field(&self.message_id)
+        message_id_field(&self.found.message_id)
     }
 
     /// How many there were so far.
     pub(crate) fn count(&self, field: Field) -> u32 {
-        self.counts[field as usize]
+        self.found.counts[field as usize]
     }
 
     /// Whether the empty line was seen: no more fields come.
     pub(crate) fn is_over(&self) -> bool {
-        self.state == At::Body
+        self.scanner.is_terminated()
     }
 
-    /// The next octets of the message; lines end in CRLF.
-    pub(crate) fn feed(&mut self, octets: &[u8]) {
-        let mut i = 0;
-        while let Some(&b) = octets.get(i) {
-            if self.state == At::Name(0) {
-                self.in_message_id &= matches!(b, b' ' | b'\t');
-            }
-            match self.state {
-                At::Body => return,
-                At::Value => {
-                    let end = memchr(b'\n', &octets[i..]).map(|n| i + n + 1);
-                    let line = &octets[i..end.unwrap_or(octets.len())];
-                    let room = VALUE.saturating_sub(self.message_id.len());
-                    self.message_id.extend(line.iter().take(room));
-                    i += line.len();
-                    if end.is_some() {
-                        self.state = At::Name(0);
-                    }
-                    continue;
-                }
-                At::Name(0) if self.in_message_id => {
-                    self.state = At::Value;
-                    continue;
-                }
-                At::Rest => match memchr(b'\n', &octets[i..]) {
-                    None => return,
-                    Some(n) => {
-                        i += n + 1;
-                        self.state = At::Name(0);
-                        continue;
-                    }
-                },
-                At::Name(0) if b == b'\r' => self.state = At::EmptyLine,
-                At::Name(n) if b == b':' => {
-                    self.state = At::Rest;
-                    if let Some(field) = Field::named(&self.name[..n]) {
-                        self.counts[field as usize] += 1;
-                        if field == Field::MessageId && self.count(field) == 1 {
-                            self.in_message_id = true;
-                            self.state = At::Value;
-                        }
-                    }
-                }
-                // Old messages have white space before the colon (RFC 5322 section 4.5).
-                At::Name(n) if n > 0 && matches!(b, b' ' | b'\t') => {}
-                At::Name(n) if n < LONGEST && b.is_ascii_graphic() => {
-                    self.name[n] = b.to_ascii_lowercase();
-                    self.state = At::Name(n + 1);
-                }
-                At::Name(_) => {
-                    self.state = At::Rest;
-                    continue;
-                }
-                At::EmptyLine => self.state = if b == b'\n' { At::Body } else { At::Rest },
-            }
-            i += 1;
-        }
+    /// Whether the header has bytes above 127 (RFC 6532).
+    pub(crate) fn is_eight_bit(&self) -> bool {
+        self.is_eight_bit
+    }
+
+    /// Whether there is `TLS-Required: No` (RFC 8689 section 3).
+    pub(crate) fn is_tls_optional(&self) -> bool {
+        self.found.marks().is_tls_optional
+    }
+
+    /// What the first valid `MT-Priority` says (RFC 6758).
+    pub(crate) fn priority(&self) -> Option<i8> {
+        self.found.marks().priority
+    }
+
+    /// Whether the message brings or answers an offer of certified delivery.
+    pub(crate) fn certified(&self) -> CertifiedMail {
+        self.found.marks().certified
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn scan(pieces: &[&[u8]]) -> HeaderScan {
-        let mut s = HeaderScan::new();
-        pieces.iter().for_each(|p| s.feed(p));
-        s
-    }
-
-    fn count(pieces: &[&[u8]]) -> u32 {
-        scan(pieces).count(Field::Received)
-    }
-
-    #[test]
-    fn only_received_fields_of_the_header_count() {
-        let text = b"Received: a\r\n\tfolded received: no\r\nRECEIVED: b\r\nReceived-SPF: no\r\nX: Received: no\r\n\r\nReceived: no\r\n";
-        assert_eq!(count(&[text]), 2);
-        for cut in 0..text.len() {
-            assert_eq!(count(&[&text[..cut], &text[cut..]]), 2, "cut at {cut}");
-        }
-        assert_eq!(count(&[b"\r\nReceived: no\r\n"]), 0);
-    }
-
-    #[test]
-    fn the_message_id_is_the_first_one_however_it_is_folded() {
-        for (text, expected) in [
-            (
-                &b"A: b\r\nMessage-ID: <a@b>\r\nMessage-ID: <c@d>\r\n\r\n"[..],
-                "a@b",
-            ),
-            (b"Message-ID:\r\n <a@\r\n\tb>\r\nX: <c@d>\r\n\r\n", "a@b"),
-            (b"message-id:\r\nX: <c@d>\r\n <e@f>\r\n\r\n", ""),
-            (b"X: y\r\n\r\nMessage-ID: <a@b>\r\n", ""),
-            (b"Message-ID: <a@b>", "a@b"),
-        ] {
-            for cut in 0..text.len() {
-                let s = scan(&[&text[..cut], &text[cut..]]);
-                assert_eq!(s.message_id(), expected, "cut at {cut}");
+impl Found {
+    fn record(&mut self, event: Event<'_>) {
+        match event {
+            Event::Name(name) => self.begin_field(name),
+            Event::Value(bytes) => {
+                let kept = match self.current {
+                    None => return,
+                    Some(Field::MessageId) => &mut self.message_id,
+                    Some(_) => &mut self.value,
+                };
+                let room = MAX_VALUE_BYTES - kept.len();
+                kept.extend_from_slice(bytes.get(..room).unwrap_or(bytes));
             }
+            Event::End => {}
         }
-        let long = [b"Message-ID: <".as_slice(), &[b'x'; 5000], b">\r\n\r\n"].concat();
-        let s = scan(&[&long]);
-        assert!(s.is_over() && s.message_id().len() == 255);
     }
 
-    #[test]
-    fn fields_are_known_by_their_names_however_they_are_written() {
-        let text = b"DATE: x\r\nDates: x\r\nno field\r\nMessage-Id : <x>\r\n Date: folded\r\nDKIM-Signature: x\r\n\r\nDate: x\r\n";
-        for cut in 0..text.len() {
-            let s = scan(&[&text[..cut], &text[cut..]]);
-            for field in [Field::Date, Field::MessageId, Field::DkimSignature] {
-                assert_eq!(s.count(field), 1, "{field:?}, cut at {cut}");
-            }
-            assert!(s.is_over());
-        }
-        assert!(!scan(&[b"Date: x\r\n"]).is_over());
+    fn begin_field(&mut self, name: &[u8]) {
+        self.marks = self.marks();
+        self.current = None;
+        self.value.clear();
+        let is_named = |(known, _): &&(&str, Field)| name.eq_ignore_ascii_case(known.as_bytes());
+        let Some(&(_, field)) = NAMES.iter().find(is_named) else {
+            return;
+        };
+        let count = &mut self.counts[field as usize];
+        *count = count.saturating_add(1);
+        self.current = match field {
+            Field::Received | Field::Date | Field::DkimSignature => None,
+            Field::MessageId if *count > 1 => None,
+            _ => Some(field),
+        };
     }
+
+    /// The marks including the current field, which may be the last one of the message.
+    fn marks(&self) -> Marks {
+        let (mut marks, value) = (self.marks, self.value.trim_ascii());
+        let is_undecided = marks.certified == CertifiedMail::Unspecified;
+        match self.current {
+            Some(Field::TlsRequired) => marks.is_tls_optional |= value.eq_ignore_ascii_case(b"No"),
+            Some(Field::Priority) => marks.priority = marks.priority.or_else(|| priority(value)),
+            Some(Field::CertifiedOffer) if is_undecided => marks.certified = CertifiedMail::Offer,
+            Some(Field::InReplyTo) if is_undecided && names_offer(value) => {
+                marks.certified = CertifiedMail::Answer;
+            }
+            _ => {}
+        }
+        marks
+    }
+}
+
+/// Whether the value of In-Reply-To begins with the Message-ID of an offer.
+fn names_offer(value: &[u8]) -> bool {
+    let id = value.strip_prefix(b"<");
+    id.is_some_and(|id| id.starts_with(ANSWERS.as_bytes()))
+}
+
+/// A number from -9 to 9. A comment may follow.
+fn priority(value: &[u8]) -> Option<i8> {
+    let mut words = value.split(|b| b.is_ascii_whitespace() || *b == b'(');
+    let number = std::str::from_utf8(words.find(|word| !word.is_empty())?).ok()?;
+    number.parse().ok().filter(|n| (-9..=9).contains(n))
 }

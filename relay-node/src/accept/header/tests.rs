@@ -2,7 +2,6 @@
 //! however the octets are cut.
 use super::{
     filter::HeaderFilter,
-    marks::HeaderMarks,
     scan::{Field, HeaderScan},
 };
 use crate::accept::long_lines::LongLines;
@@ -17,12 +16,11 @@ const HEADERS: &[&[u8]] = &[
 
 /// All that is found, with the octets in pieces of this length.
 fn found(octets: &[u8], length: usize) -> (Vec<u8>, String) {
-    let (mut scan, mut marks) = (HeaderScan::new(), HeaderMarks::default());
+    let mut scan = HeaderScan::new();
     let (mut lines, mut filter) = (LongLines::default(), HeaderFilter::of_submission());
     let mut left = Vec::new();
     for piece in octets.chunks(length) {
         scan.feed(piece);
-        marks.feed(piece);
         lines.feed(piece);
         left.extend_from_slice(&filter.pass(Bytes::copy_from_slice(piece)));
     }
@@ -33,7 +31,7 @@ fn found(octets: &[u8], length: usize) -> (Vec<u8>, String) {
         Field::DkimSignature,
     ];
     let counts = fields.map(|field| scan.count(field));
-    let marks = (marks.is_eight_bit(), marks.is_tls_optional(), lines.found());
+    let marks = (scan.is_eight_bit(), scan.is_tls_optional(), lines.found());
     let said = format!(
         "{counts:?} {} {} {marks:?}",
         scan.message_id(),

@@ -47,26 +47,19 @@ impl<'a> Entity<'a> {
     pub(super) fn parse(raw: &'a [u8]) -> Self {
         let mut fields: [&[u8]; FIELDS.len()] = Default::default();
         let mut exceeded = None;
-        let mut rest = raw;
-        while !rest.is_empty() {
-            if let Some(body) = rest.strip_prefix(b"\r\n").or(rest.strip_prefix(b"\n")) {
-                rest = body;
-                break;
-            }
-            let field = take_field(&mut rest);
-            let name = field.split(|b| *b == b':').next().unwrap_or_default();
-            let name = name.trim_ascii();
+        let header = sealane_message::Header::parse(raw);
+        for field in header.fields() {
             let mut slots = FIELDS.iter().zip(&mut fields);
-            match slots.find(|(wanted, _)| name.eq_ignore_ascii_case(wanted.as_bytes())) {
-                Some(_) if field.len() > MAX_FIELD_BYTES => exceeded = Some(Limit::Field),
-                Some((_, slot)) => *slot = field,
+            match slots.find(|(wanted, _)| field.is(wanted)) {
+                Some(_) if field.raw().len() > MAX_FIELD_BYTES => exceeded = Some(Limit::Field),
+                Some((_, slot)) => *slot = field.raw(),
                 None => {}
             }
         }
         Self {
             header: Header::parse(&fields).unwrap_or_default(),
             exceeded,
-            body: rest,
+            body: header.body(),
         }
     }
 
@@ -127,17 +120,6 @@ impl Header {
 
 fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split_inclusive(|b| *b == b'\n')
-}
-
-/// Removes the first line and its continuation lines from `text`, and returns them.
-fn take_field<'a>(text: &mut &'a [u8]) -> &'a [u8] {
-    let mut lines = lines(text);
-    let first = lines.next();
-    let folded = lines.take_while(|line| matches!(line.first(), Some(b' ' | b'\t')));
-    let length = first.into_iter().chain(folded).map(<[u8]>::len).sum();
-    let (field, rest) = text.split_at(length);
-    *text = rest;
-    field
 }
 
 /// Returns what precedes the next delimiter line, and what follows it if another part begins there.
