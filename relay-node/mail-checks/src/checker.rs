@@ -1,23 +1,19 @@
 //! Runs SPF, DKIM, ARC and DMARC, and puts the results together.
 use crate::{
     arc, dkim,
-    dmarc::{self, Assessment, DmarcResult, Identifier, Method},
+    dmarc::{self, Assessment, Authors, DmarcResult, Identifier, Method, TooManyAuthors},
     domain::normalize,
     evidence::Evidence,
     finding::{Facts, Finding},
-    report::Report,
+    report::{Rejection, Report},
     spf::{self, SpfResult},
     verifier::Verifier,
 };
 use futures_util::future::join_all;
 use mail_auth::{ArcOutput, AuthenticatedMessage, DkimResult, Error, dkim::Signature};
 use sealane_next_hop::Resolver;
-use std::{collections::HashSet, net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
-
-/// Where a message has several From fields, so many domains are looked at from the first one on,
-/// and as many from the last.
-const AUTHORS: usize = 2;
 
 /// How the message came.
 #[derive(Debug, Clone, Default)]
@@ -92,8 +88,15 @@ impl Checker {
         let headers = apart.iter().flat_map(|one| &one.dkim_headers);
         let dkim: Vec<(&Signature, DkimResult)> = headers.map(|h| &h.header).zip(dkim).collect();
         let identifiers = identifiers(session, spf, &dkim);
-        let dmarc = Box::pin(self.dmarc(&message, &identifiers)).await;
-        let witness = arc::witness(&arc, sealers, &dmarc.domain);
+        let authors = Authors::of(evidence.header());
+        let witness_for = |dmarc: &Assessment| arc::witness(&arc, sealers, &dmarc.domain);
+        let is_refused =
+            |dmarc: &Assessment| dmarc.wants_rejection() && witness_for(dmarc).is_none();
+        let dmarc = match &authors {
+            Ok(authors) => Box::pin(self.dmarc(authors, &identifiers, is_refused)).await,
+            Err(TooManyAuthors) => Assessment::without_policy("", DmarcResult::PermError),
+        };
+        let witness = witness_for(&dmarc);
 
         let mut signatures: Vec<Finding> = dkim.iter().map(|(s, r)| dkim::finding(s, r)).collect();
         signatures.extend(ignored);
@@ -109,7 +112,10 @@ impl Checker {
             dmarc: author.result,
             arc: seals.as_ref().map_or("none", |seals| seals.result),
         };
-        let is_refused = dmarc.wants_rejection() && witness.is_none();
+        let rejection = match authors {
+            Ok(_) => is_refused(&dmarc).then_some(Rejection::Policy(dmarc.domain)),
+            Err(TooManyAuthors) => Some(Rejection::TooManyAuthors),
+        };
         let mut findings = vec![sender];
         findings.extend(signatures);
         findings.push(author);
@@ -117,7 +123,7 @@ impl Checker {
         Report {
             findings,
             facts,
-            refused_for: is_refused.then_some(dmarc.domain),
+            rejection,
         }
     }
 
@@ -153,42 +159,26 @@ impl Checker {
         assessment.unwrap_or_else(|_| Assessment::without_policy(author, DmarcResult::TempError))
     }
 
+    /// Assesses all authors side by side, and returns the worst outcome: the first of equal ones.
     async fn dmarc(
         &self,
-        message: &AuthenticatedMessage<'_>,
+        authors: &Authors,
         identifiers: &[Identifier],
+        is_refused: impl Fn(&Assessment) -> bool,
     ) -> Assessment {
-        let mut authors = author_domains(message);
-        let is_from = |(name, _): &&(&[u8], &[u8])| name.trim_ascii().eq_ignore_ascii_case(b"From");
-        // RFC 9989 section 5.3.1: DMARC does not apply to a From field with several domains.
-        // RFC 5322 forbids several fields, so they are no way around it: programs show any of them.
-        if authors.len() > 1 && message.headers.iter().filter(is_from).count() < 2 {
-            return Assessment::default();
+        let mut pending = Vec::new();
+        for author in &authors.domains {
+            pending.push(self.dmarc_of(author, identifiers));
         }
-        let last = authors.split_off(authors.len().min(AUTHORS));
-        authors.extend(last.into_iter().rev().take(AUTHORS));
-        let mut worst = Assessment::default();
-        for author in authors {
-            let found = self.dmarc_of(&author, identifiers).await;
-            if found.result == DmarcResult::Fail || worst.domain.is_empty() {
-                worst = found;
+        let all = join_all(pending).await.into_iter().rev();
+        match all.max_by_key(|one| (is_refused(one), one.severity())) {
+            Some(worst) => worst,
+            None if authors.has_unreadable_field => {
+                Assessment::without_policy("", DmarcResult::PermError)
             }
-            if worst.wants_rejection() {
-                break;
-            }
+            None => Assessment::default(),
         }
-        worst
     }
-}
-
-/// The distinct domains in the From fields, normalized and in order.
-fn author_domains(message: &AuthenticatedMessage<'_>) -> Vec<String> {
-    let mut seen = HashSet::new();
-    let addresses = message.from.iter().filter_map(|from| from.rsplit_once('@'));
-    addresses
-        .map(|(_, domain)| normalize(domain))
-        .filter(|domain| !domain.is_empty() && seen.insert(domain.clone()))
-        .collect()
 }
 
 /// The domains that SPF and DKIM offer to DMARC.

@@ -9,9 +9,11 @@
 //! mail-auth has an evaluator too. This one is ours because that one applies the first of several
 //! records, gives up on a record with one malformed tag, and does not know `pct`, which domains
 //! that follow RFC 7489 still publish.
+mod authors;
 mod record;
 mod tree_walk;
 
+pub(crate) use authors::{Authors, MAX_AUTHOR_DOMAINS, TooManyAuthors};
 pub(crate) use record::Policy;
 
 use crate::domain::is_within;
@@ -47,7 +49,7 @@ impl DmarcResult {
 /// What DMARC concludes about one author domain.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Assessment {
-    /// The author domain; empty if the message has no single one.
+    /// The author domain; empty if the message has none, or too many.
     pub(crate) domain: String,
     pub(crate) result: DmarcResult,
     /// The policy for this message, after `t` and `pct`. `None` if no record applies.
@@ -61,6 +63,18 @@ impl Assessment {
             result,
             policy: None,
         }
+    }
+
+    /// Orders the assessments of several authors. A message passes only if all of them do.
+    pub(crate) fn severity(&self) -> (u8, Option<Policy>) {
+        let rank = match self.result {
+            DmarcResult::Pass => 0,
+            DmarcResult::None => 1,
+            DmarcResult::PermError => 2,
+            DmarcResult::TempError => 3,
+            DmarcResult::Fail => 4,
+        };
+        (rank, self.policy)
     }
 
     /// Whether the domain asks that the message be refused.

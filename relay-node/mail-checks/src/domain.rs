@@ -12,7 +12,12 @@ pub(crate) fn normalize(name: &str) -> String {
     if name.len() > 4 * MAX_NAME_BYTES {
         return name.to_ascii_lowercase();
     }
-    to_a_label(name).to_ascii_lowercase()
+    let mut name = to_a_label(name).to_ascii_lowercase();
+    // IDNA maps other full stops, such as U+3002, to a dot.
+    if name.ends_with('.') {
+        name.pop();
+    }
+    name
 }
 
 /// Whether `name` is `ancestor` or a subdomain of it. Both must be normalized.

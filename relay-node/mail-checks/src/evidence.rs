@@ -2,11 +2,13 @@
 use mail_auth::{AuthenticatedMessage, common::crypto::HashAlgorithm, dkim::Canonicalization};
 use memchr::memmem;
 use sealane_dkim::ReceivedBodyHash;
+use sealane_message::{Fields, Header, HeaderBuffer, Limits};
 
-/// Octets of a header that is checked.
-const LONGEST_HEADER: usize = 1 << 20;
-/// Its fields. Each signature looks for its own among all of them.
-const MOST_FIELDS: usize = 5000;
+/// The largest header that is checked. Each signature looks for its fields among all of them.
+const LIMITS: Limits = Limits {
+    max_bytes: 1 << 20,
+    max_fields: 5000,
+};
 /// Bytes of From fields whose encoded-words are decoded.
 const MAX_ENCODED_FROM_BYTES: usize = 8 << 10;
 
@@ -16,54 +18,61 @@ const MAX_ENCODED_FROM_BYTES: usize = 8 << 10;
 pub struct TooLong;
 
 /// Takes a message in pieces. Lines of the header end in CRLF, and the body is as it was received.
-#[derive(Default)]
 pub struct Evidence {
-    /// With the empty line behind it.
+    /// The header while it arrives.
+    arriving: Option<HeaderBuffer>,
+    /// The header once it is complete, with its empty line.
     header: Vec<u8>,
-    is_whole: bool,
     bodies: Vec<(Canonicalization, ReceivedBodyHash)>,
     /// For each form, the two hashes that a signature may have.
     hashes: Vec<(Canonicalization, [[u8; 32]; 2])>,
 }
 
+impl Default for Evidence {
+    fn default() -> Self {
+        Self {
+            arriving: Some(HeaderBuffer::new(LIMITS)),
+            header: Vec::new(),
+            bodies: Vec::new(),
+            hashes: Vec::new(),
+        }
+    }
+}
+
 impl std::fmt::Debug for Evidence {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Evidence")
-            .field("header", &self.header.len())
+            .field("header", &self.kept())
             .finish_non_exhaustive()
     }
 }
 
 impl Evidence {
-    /// The next octets.
-    pub fn push(&mut self, octets: &[u8]) -> Result<(), TooLong> {
-        if self.is_whole {
-            self.hash(octets);
-            return Ok(());
+    /// Reads the next bytes of the message.
+    pub fn push(&mut self, mut bytes: &[u8]) -> Result<(), TooLong> {
+        if let Some(buffer) = &mut self.arriving {
+            bytes = buffer.push(bytes).map_err(|_| TooLong)?;
+            if buffer.is_terminated() {
+                self.end_header();
+                self.begin_body();
+            }
         }
-        let seen = self.header.len().saturating_sub(3);
-        self.header.extend_from_slice(octets);
-        let end = if self.header.starts_with(b"\r\n") {
-            Some(2)
-        } else {
-            memmem::find(&self.header[seen..], b"\r\n\r\n").map(|n| seen + n + 4)
-        };
-        if end.unwrap_or(self.header.len()) > LONGEST_HEADER {
-            return Err(TooLong);
-        }
-        if let Some(end) = end {
-            let body = self.header.split_off(end);
-            self.header.shrink_to_fit();
-            self.is_whole = true;
-            self.begin_body()?;
-            self.hash(&body);
-        }
+        self.hash(bytes);
         Ok(())
     }
 
-    /// Octets that are kept.
+    /// Bytes that are kept.
     pub fn kept(&self) -> usize {
-        self.header.len()
+        let arriving = self.arriving.as_ref().map(HeaderBuffer::as_bytes);
+        arriving.unwrap_or(&self.header).len()
+    }
+
+    fn end_header(&mut self) {
+        if let Some(buffer) = self.arriving.take() {
+            self.header = buffer.into_bytes();
+            self.header.shrink_to_fit();
+            limit_encoded_words(&mut self.header);
+        }
     }
 
     /// Whether the end of the header, at which it is parsed, is still to come.
@@ -77,14 +86,10 @@ impl Evidence {
     }
 
     /// Only what a signature names is hashed. SHA-1 is not: RFC 8301 section 3.1.
-    fn begin_body(&mut self) -> Result<(), TooLong> {
-        limit_encoded_words(&mut self.header);
+    fn begin_body(&mut self) {
         let Some(message) = AuthenticatedMessage::parse(&self.header) else {
-            return Ok(());
+            return;
         };
-        if message.headers.len() > MOST_FIELDS {
-            return Err(TooLong);
-        }
         let mut forms = Vec::new();
         for (form, algorithm, ..) in &message.body_hashes {
             if *algorithm == HashAlgorithm::Sha256 && !forms.contains(form) {
@@ -99,7 +104,6 @@ impl Evidence {
             (form, ReceivedBodyHash::new(ours))
         };
         self.bodies = forms.into_iter().map(hasher).collect();
-        Ok(())
     }
 
     fn hash(&mut self, octets: &[u8]) {
@@ -110,12 +114,15 @@ impl Evidence {
 
     /// Nothing else comes.
     pub(crate) fn finish(&mut self) {
-        if !self.is_whole {
-            limit_encoded_words(&mut self.header);
-        }
+        self.end_header();
         for (form, body) in self.bodies.drain(..) {
             self.hashes.push((form, body.finish()));
         }
+    }
+
+    /// The header, after [`Evidence::finish`].
+    pub(crate) fn header(&self) -> Header<'_> {
+        Header::parse(&self.header)
     }
 
     /// `None`: there is no field.
@@ -154,9 +161,13 @@ impl Evidence {
 /// changes. Signatures over such a field fail, and DMARC still sees its domains.
 fn limit_encoded_words(header: &mut [u8]) {
     let mut budget = MAX_ENCODED_FROM_BYTES;
-    // A field ends at a line end that no white space follows.
-    for field in header.chunk_by_mut(|a, b| *a != b'\n' || matches!(*b, b' ' | b'\t')) {
-        if !is_from(field) || memmem::find(field, b"=?").is_none() {
+    let mut rest = header;
+    while let Some(next) = Fields::new(rest).next() {
+        // mail-auth ignores white space anywhere in a name.
+        let (is_from, length) = (next.value_if_resembles("From").is_some(), next.raw().len());
+        let field;
+        (field, rest) = rest.split_at_mut(length);
+        if !is_from || memmem::find(field, b"=?").is_none() {
             continue;
         }
         if let Some(left) = budget.checked_sub(field.len()) {
@@ -171,13 +182,6 @@ fn limit_encoded_words(header: &mut [u8]) {
             previous = *byte;
         }
     }
-}
-
-/// Whether mail-auth takes a field for From. It ignores white space anywhere in the name.
-fn is_from(field: &[u8]) -> bool {
-    let name = field.iter().take_while(|byte| **byte != b':');
-    let name = name.filter(|byte| !byte.is_ascii_whitespace());
-    name.map(u8::to_ascii_lowercase).eq(*b"from")
 }
 
 #[cfg(test)]
@@ -214,9 +218,9 @@ mod tests {
     #[test]
     fn a_header_has_limits() {
         let mut evidence = Evidence::default();
-        assert_eq!(evidence.push(&vec![b'x'; LONGEST_HEADER]), Ok(()));
+        assert_eq!(evidence.push(&vec![b'x'; LIMITS.max_bytes]), Ok(()));
         assert_eq!(evidence.push(b"x"), Err(TooLong));
-        let many = "A:\r\n".repeat(MOST_FIELDS + 1) + "\r\n";
+        let many = "A:\r\n".repeat(LIMITS.max_fields + 1) + "\r\n";
         assert_eq!(Evidence::default().push(many.as_bytes()), Err(TooLong));
         let mut empty = Evidence::default();
         empty.push(b"\r\nFrom: a@a.example\r\n\r\n").unwrap();

@@ -2,7 +2,7 @@
 use super::{Action, Answer, HookError, Mail, Sent, client::Request};
 use crate::finding::Facts;
 use data_encoding::BASE64;
-use memchr::memmem;
+use sealane_message::{Fields, unfold};
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize)]
@@ -40,24 +40,16 @@ enum Word {
 
 /// Unfolded (RFC 5322 section 2.2.3).
 fn fields(content: &[u8]) -> Vec<(String, String)> {
-    let end = if content.starts_with(b"\r\n") {
-        Some(0)
-    } else {
-        memmem::find(content, b"\r\n\r\n")
-    };
-    let header = String::from_utf8_lossy(&content[..end.unwrap_or(content.len())]);
-    let mut fields: Vec<(String, String)> = Vec::new();
-    for line in header.split("\r\n") {
-        match (fields.last_mut(), line.split_once(':')) {
-            (Some((_, value)), _) if line.starts_with([' ', '\t']) => value.push_str(line),
-            (_, Some((name, value))) => {
-                let name = name.trim_end().to_owned();
-                fields.push((name, value.trim_start().to_owned()));
-            }
-            _ => {}
-        }
-    }
-    fields
+    let fields = Fields::new(content).filter(|field| !field.is_malformed());
+    let pairs = fields.map(|field| {
+        let name = String::from_utf8_lossy(field.name()).into_owned();
+        let value = unfold(field.value());
+        (
+            name,
+            String::from_utf8_lossy(&value).trim_start().to_owned(),
+        )
+    });
+    pairs.collect()
 }
 
 pub(super) fn request(mail: &Mail, sent: Sent) -> Result<Request, HookError> {

@@ -289,4 +289,27 @@ mod tests {
             }
         }
     }
+
+    /// The debug form counts every directive and every piece of a macro string that is kept.
+    #[test]
+    fn a_parsed_record_is_linear_in_its_text() {
+        for shape in [
+            "a ",
+            "ip4:192.0.2.1 ",
+            "exists:%{ir}.%{d} ",
+            "x=%{s}%{d} ",
+            "%%",
+            " ",
+        ] {
+            let [small, large] = [400, 4000].map(|n| {
+                let terms = format!("-all x=y{} ", shape.repeat(n));
+                format!("{:?}", Record::parse(terms.as_bytes()).unwrap()).len()
+            });
+            assert!(large <= 11 * small, "{shape}: {small} and {large}");
+        }
+        for n in [600, 6000] {
+            let terms = format!("exists:{}", "%{d}".repeat(n));
+            assert!(Record::parse(terms.as_bytes()).is_err(), "{n} macros");
+        }
+    }
 }

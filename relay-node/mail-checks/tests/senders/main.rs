@@ -2,6 +2,7 @@
 //! library.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod authors;
 mod cost;
 mod dmarc;
 mod name_servers;

@@ -1,0 +1,58 @@
+//! The author domains of a message: each one that a mail program might show as the sender's.
+//!
+//! RFC 9989 section 5.3.1 lets a receiver skip DMARC unless there is exactly one. A forger would
+//! then only have to add a second author or a syntax error, so we check them all.
+use crate::domain::normalize;
+use sealane_message::{Header, address, unfold};
+
+/// Distinct author domains of one message. Each costs a DNS tree walk.
+pub(crate) const MAX_AUTHOR_DOMAINS: usize = 10;
+
+/// There are more than [`MAX_AUTHOR_DOMAINS`], so one that wants rejection could hide among them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TooManyAuthors;
+
+#[derive(Debug, Default)]
+pub(crate) struct Authors {
+    /// Distinct, normalized, and in the order of the header.
+    pub(crate) domains: Vec<String>,
+    /// A From field is malformed.
+    pub(crate) has_unreadable_field: bool,
+}
+
+impl Authors {
+    /// Reads all From fields. Of one without a readable address, every domain in it counts.
+    pub(crate) fn of(header: Header<'_>) -> Result<Self, TooManyAuthors> {
+        let mut authors = Self::default();
+        for value in header.fields().filter_map(|f| f.value_if_resembles("From")) {
+            let value = unfold(value);
+            let value = String::from_utf8_lossy(&value);
+            let list = address::parse(&value);
+            authors.has_unreadable_field |= list.is_err();
+            let mailboxes = list.map(|list| list.mailboxes).unwrap_or_default();
+            for mailbox in &mailboxes {
+                authors.add(normalize(&mailbox.domain))?;
+            }
+            if mailboxes.is_empty() {
+                let recovered = address::recover(&value).into_iter().map(|m| m.domain);
+                let all = recovered.chain(address::mentioned_domains(&value));
+                // A single label has no policy, and is more likely part of a name.
+                for domain in all.map(|d| normalize(&d)).filter(|d| d.contains('.')) {
+                    authors.add(domain)?;
+                }
+            }
+        }
+        Ok(authors)
+    }
+
+    fn add(&mut self, domain: String) -> Result<(), TooManyAuthors> {
+        if domain.is_empty() || self.domains.contains(&domain) {
+            return Ok(());
+        }
+        if self.domains.len() == MAX_AUTHOR_DOMAINS {
+            return Err(TooManyAuthors);
+        }
+        self.domains.push(domain);
+        Ok(())
+    }
+}
