@@ -77,7 +77,7 @@ impl Evidence {
 
     /// Whether the end of the header, at which it is parsed, is still to come.
     pub fn is_in_header(&self) -> bool {
-        !self.is_whole
+        self.arriving.is_some()
     }
 
     /// Whether the header has a DKIM or ARC signature that can be verified.
