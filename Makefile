@@ -20,6 +20,8 @@
 #                                 ROUNDS=20 power losses of each kind; REPLICAS=5 copies in the mixed plan; LIE=1: disks
 #                                 lie about syncs, mail is lost, and the run has to fail; ARGS="--only NAME" for one
 #                                 fault, damage or case of its PLAN
+#   make fuzz                     coverage-guided fuzzers, MINUTES=10 each; FUZZERS="content reencode" runs some of
+#                                 smtp, header, content, reencode and records
 #   make mutants                  break the product on purpose, one rule at a time, and show which test notices;
 #                                 ARGS="--only M1,M14" tries some, ARGS=--quick what unit tests catch
 #   make product                  what is installed: control-plane, relay-node and sealane in target/release
@@ -54,7 +56,7 @@ BENCH := $(TARGET)/release/sealane-bench
 
 CHAOS := $(TARGET)/debug/sealane-chaos
 
-.PHONY: help run kill start stop status built test test-k8s e2e-k8s bench sim chaos mutants deb fmt lint release product packages-run packages-test \
+.PHONY: help run kill start stop status built test test-k8s e2e-k8s bench sim chaos fuzz mutants deb fmt lint release product packages-run packages-test \
   packages-bench test-deb cargo-deb
 
 help:
@@ -119,6 +121,10 @@ chaos: packages-test
 	@$(CHAOS) --plan $(or $(PLAN),$(if $(LIES),powerloss,mixed)) --minutes $(or $(MINUTES),10) \
 	  --rounds $(or $(ROUNDS),$(if $(LIES),2,20)) $(if $(SEED),--seed $(SEED)) $(if $(BACKLOG),--backlog $(BACKLOG)) \
 	  $(if $(REPLICAS),--replicas $(REPLICAS)) $(if $(LIES),--lie) $(strip $(ARGS))
+
+fuzz: packages-run
+	@command -v cargo-fuzz >/dev/null || cargo install cargo-fuzz --locked
+	@tests/fuzz/run $(or $(MINUTES),10) $(FUZZERS)
 
 # The release build is looked at: it must hold no mutant.
 mutants: packages-test $(if $(findstring --quick,$(ARGS)),,product)

@@ -22,6 +22,11 @@ use record::{Alignment, Policies, Record, Request};
 use sealane_next_hop::{Missing, Resolver};
 use tree_walk::{DnsFailure, PolicyRecord};
 
+/// Whether a TXT record is a DMARC record.
+pub(crate) fn is_valid_record(txt: &[u8]) -> bool {
+    Record::parse(txt).is_some()
+}
+
 /// The result of a DMARC check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum DmarcResult {

@@ -21,6 +21,8 @@ mod dmarc;
 mod domain;
 mod evidence;
 mod finding;
+#[doc(hidden)]
+pub mod fuzzing;
 mod hook;
 mod report;
 mod spf;

@@ -20,6 +20,11 @@ pub(crate) use evaluation::check_host;
 
 use std::net::IpAddr;
 
+/// Whether a TXT record is a well-formed SPF record.
+pub(crate) fn is_valid_record(txt: &[u8]) -> bool {
+    record::terms(txt).is_some_and(|terms| record::Record::parse(terms).is_ok())
+}
+
 /// The result of an evaluation (RFC 7208 section 2.6).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SpfResult {

@@ -1,17 +1,15 @@
-//! Fuzz targets: functions that take any octets, and panic only where a rule is broken.
+//! Fuzz targets: functions that take any bytes, and panic only where a rule is broken.
 //!
-//! `make test` calls each of them some thousand times, with samples that a seeded generator spoils.
-//! `ROUNDS=100000 make test TESTS="--test seeded"` looks longer. For a fuzzer that watches
-//! coverage, make a folder with `cargo fuzz init`, name this crate in its Cargo.toml, and write
-//! `fuzz_target!(|octets: &[u8]| sealane_fuzz::run("SMTP server", octets));`.
+//! `make test` calls each target some thousand times, with samples that a seeded generator mutates,
+//! and replays the inputs in `findings`. `ROUNDS=100000 make test TESTS="--test seeded"` runs
+//! longer. `make fuzz` runs the same targets under libFuzzer, which is guided by coverage.
 //!
-//! Octets from outside without a target of their own:
+//! Foreign input without a target of its own:
 //!
-//! | octets | why |
+//! | input | why |
 //! |---|---|
 //! | TLS records, DNS messages, HTTP, gRPC frames | rustls, hickory, hyper and tonic read them |
 //! | header fields that the relay looks for in content | its modules are private: `accept/header/tests.rs` of `relay-node` does the same |
-//! | SPF and DMARC records | their modules are private: `spf/record.rs` and `dmarc/record.rs` of `relay-node/mail-checks` damage each byte of their samples |
 //! | certificates that TLS peers show | x509-parser and webpki read them; `PEM files` has their parser too |
 //! | Raft messages, records on disk | they come from nodes with a certificate of the cluster, and carry checksums |
 #![forbid(unsafe_code)]
@@ -23,7 +21,9 @@
 
 mod certified;
 mod chance;
+mod header;
 mod parsers;
+mod protected;
 mod samples;
 mod sessions;
 
@@ -44,33 +44,95 @@ const fn target(name: &'static str, run: fn(&[u8]), samples: &'static [&'static 
     Target { name, run, samples }
 }
 
-/// All of them.
-pub const TARGETS: &[Target] = &[
+/// Related targets that share one corpus and one run of libFuzzer.
+#[derive(Debug, Clone, Copy)]
+pub struct Fuzzer {
+    /// The name in `make fuzz FUZZERS=…`.
+    pub name: &'static str,
+    /// The first byte of an input is an index into this list. Add new targets at the end, so that
+    /// saved inputs keep their meaning.
+    pub targets: &'static [Target],
+}
+
+impl Fuzzer {
+    /// Finds a fuzzer in [`FUZZERS`].
+    pub fn named(name: &str) -> Option<&'static Self> {
+        FUZZERS.iter().find(|fuzzer| fuzzer.name == name)
+    }
+
+    /// Calls the target that the first byte selects, with the other bytes.
+    pub fn run(&self, input: &[u8]) {
+        if let Some((index, rest)) = input.split_first()
+            && let Some(target) = self.targets.get(usize::from(*index))
+        {
+            (target.run)(rest);
+        }
+    }
+
+    /// Returns the samples of all targets as inputs for [`Self::run`].
+    pub fn seeds(&self) -> impl Iterator<Item = Vec<u8>> {
+        (0..).zip(self.targets).flat_map(|(index, target)| {
+            let samples = target.samples.iter();
+            samples.map(move |sample| [&[index], *sample].concat())
+        })
+    }
+}
+
+/// All fuzzers. The script `run` lists their names too.
+pub const FUZZERS: &[Fuzzer] = &[
+    Fuzzer {
+        name: "smtp",
+        targets: SMTP,
+    },
+    Fuzzer {
+        name: "header",
+        targets: HEADER,
+    },
+    Fuzzer {
+        name: "content",
+        targets: CONTENT,
+    },
+    Fuzzer {
+        name: "reencode",
+        targets: REENCODE,
+    },
+    Fuzzer {
+        name: "records",
+        targets: RECORDS,
+    },
+];
+
+const SMTP: &[Target] = &[
     target("SMTP server", sessions::server, samples::CLIENTS),
     target("SMTP client", sessions::client, samples::SERVERS),
-    target(
-        "content from client to server",
-        sessions::delivery,
-        samples::CONTENT,
-    ),
-    target("content in chunks", sessions::chunks, samples::CONTENT),
+    target("DATA", sessions::delivery, samples::CONTENT),
+    target("BDAT", sessions::chunks, samples::CONTENT),
     target("PROXY header", parsers::proxy, samples::PROXY),
     target("addresses", parsers::addresses, samples::ADDRESSES),
     target("xtext", parsers::xtext, samples::XTEXT),
     target("SCRAM", parsers::scram, samples::SCRAM),
     target("tokens", parsers::tokens, samples::TOKENS),
-    target(
-        "signed and encrypted content",
-        parsers::content,
-        samples::CONTENT,
-    ),
-    target(
-        "content in lines of 7 bits",
-        parsers::seven_bit,
-        samples::CONTENT,
-    ),
-    target("DKIM", parsers::dkim, samples::CONTENT),
+];
+
+const HEADER: &[Target] = &[
+    target("DKIM signing", parsers::dkim, samples::CONTENT),
+    target("DKIM and ARC", parsers::signatures, samples::SIGNATURES),
     target("signed trace", parsers::trace, samples::CONTENT),
+    target("header readers", header::readers, samples::CONTENT),
+    target("header edits", header::edits, samples::CONTENT),
+    target("address lists", header::address_list, header::ADDRESS_LISTS),
+];
+
+const CONTENT: &[Target] = &[
+    target("protected content", parsers::content, samples::CONTENT),
+    target("CMS", protected::cms, protected::CMS),
+    target("OpenPGP packets", protected::packets, protected::PACKETS),
+    target("decrypted content", protected::round_trip, samples::CONTENT),
+];
+
+const REENCODE: &[Target] = &[target("7-bit", parsers::seven_bit, samples::CONTENT)];
+
+const RECORDS: &[Target] = &[
     target("certified offer", certified::offer, samples::OFFERS),
     target("reply to an offer", certified::reply, samples::REPLIES),
     target(
@@ -87,12 +149,3 @@ pub const TARGETS: &[Target] = &[
     target("backup", parsers::backup, samples::BACKUPS),
     target("messages of relays", parsers::records, samples::RECORDS),
 ];
-
-/// Calls the target of this name.
-pub fn run(name: &str, octets: &[u8]) {
-    let found = TARGETS.iter().find(|target| target.name == name);
-    let Some(target) = found else {
-        panic!("no target is named {name:?}");
-    };
-    (target.run)(octets);
-}

@@ -14,7 +14,7 @@ use sealane_types::{
 use std::sync::LazyLock;
 
 /// Some day, in seconds since the epoch.
-const NOW: u64 = 1_800_000_000;
+pub(crate) const NOW: u64 = 1_800_000_000;
 
 /// Reads as the relay does: only octets that are of the header for certain.
 pub(crate) fn proxy(octets: &[u8]) {
@@ -153,6 +153,10 @@ pub(crate) fn dkim(octets: &[u8]) {
     assert_eq!(read(7), read(octets.len().max(1)));
 }
 
+pub(crate) fn signatures(input: &[u8]) {
+    sealane_mail_checks::fuzzing::read_signatures(input);
+}
+
 pub(crate) fn trace(octets: &[u8]) {
     static KEYS: LazyLock<Keys> = LazyLock::new(|| {
         let key = SigningKey::new("mail.example/trace", &[3; 32]).unwrap();
@@ -173,6 +177,7 @@ pub(crate) fn tls_report(octets: &[u8]) {
 
 pub(crate) fn txt_records(octets: &[u8]) {
     let record = String::from_utf8_lossy(octets).into_owned();
+    sealane_mail_checks::fuzzing::read_record(octets);
     assert!(!sealane_dkim::matches(&record, &[7; 32]));
     let destinations = sealane_tls_report::destinations(&[record]);
     sealane_tls_report::addresses(&destinations);

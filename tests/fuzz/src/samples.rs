@@ -26,6 +26,11 @@ pub(crate) const CONTENT: &[&[u8]] = &[
     include_bytes!("../../../relay-node/content/src/tests/pem/rfc1421-figure-3"),
 ];
 
+pub(crate) const SIGNATURES: &[&[u8]] = &[
+    b"DKIM-Signature: v=1; a=rsa-sha256; c=relaxed/simple; d=a.example; s=x; l=4; t=1; x=2;\r\n\th=from:subject; bh=AAAA; b=AAAA\r\nFrom: a@a.example\r\nSubject: x\r\n\r\nx  \r\n\r\n",
+    b"ARC-Seal: i=1; a=rsa-sha256; cv=none; d=a.example; s=x; b=AAAA\r\nARC-Message-Signature: i=1; a=rsa-sha256; c=relaxed/relaxed; d=a.example; s=x; h=from; bh=AAAA; b=AAAA\r\nARC-Authentication-Results: i=1; a.example; spf=pass\r\nFrom: Team: a@a.example, \"B\" <b@b.example>;\r\n\r\nx\r\n",
+];
+
 pub(crate) const PROXY: &[&[u8]] = &[
     b"PROXY TCP4 192.0.2.1 198.51.100.2 40000 25\r\n",
     b"PROXY TCP6 2001:db8::7 2001:db8::8 40000 25\r\n",
@@ -82,6 +87,8 @@ pub(crate) const REPORTS: &[&[u8]] = &[
 
 pub(crate) const TXT: &[&[u8]] = &[
     b"v=TLSRPTv1; rua=mailto:tls%2Dreports@a.example?subject=x, https://a.example/x;",
+    b"v=spf1 +a:a.example/24//64 -mx ip4:192.0.2.0/24 ip6:2001:db8::/32 ~exists:%{ir}.%{l1r+-}._spf.%{d2} ptr include:b.example exp=%{S}.example redirect=c.example",
+    b"v=DMARC1; p=reject; sp=quarantine; np=none; adkim=s; aspf=r; pct=50; t=y; psd=n; rua=mailto:a@a.example",
     b"v=DKIM1; k=ed25519; p=11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=",
     b"v=DKIM1; k=rsa; t=s; p=MIIBIjANBgkq hkiG9w0BAQEF",
 ];

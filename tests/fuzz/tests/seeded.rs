@@ -1,14 +1,14 @@
 //! Every fuzz target, for a fixed number of inputs.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use sealane_fuzz::{Chance, TARGETS};
-use std::panic::catch_unwind;
+use sealane_fuzz::{Chance, FUZZERS};
+use std::{fs, panic::catch_unwind, path::Path};
 
 #[test]
 fn no_octets_break_a_rule_or_panic() {
     let rounds: u64 = std::env::var("ROUNDS").map_or(1500, |n| n.parse().unwrap());
     let mut broken = Vec::new();
-    for target in TARGETS {
+    for target in FUZZERS.iter().flat_map(|fuzzer| fuzzer.targets) {
         for sample in target.samples {
             (target.run)(sample);
         }
@@ -22,4 +22,22 @@ fn no_octets_break_a_rule_or_panic() {
         }
     }
     assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+#[test]
+fn inputs_that_libfuzzer_found_are_handled() {
+    let findings = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("findings");
+    let mut count = 0;
+    for fuzzer in FUZZERS {
+        for file in fs::read_dir(findings.join(fuzzer.name))
+            .into_iter()
+            .flatten()
+        {
+            let path = file.unwrap().path();
+            let input = fs::read(&path).unwrap();
+            assert!(catch_unwind(|| fuzzer.run(&input)).is_ok(), "{path:?}");
+            count += 1;
+        }
+    }
+    assert!(count > 0, "{findings:?} is empty");
 }
