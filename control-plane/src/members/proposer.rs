@@ -4,7 +4,7 @@ use crate::raft::{Committed, Group, Groups, ProposeError};
 use bytes::Bytes;
 use prost::Message;
 use sealane_runtime::{blocking, identity::Identity};
-use sealane_state::levels::{LEVEL, for_level_1, is_level_1};
+use sealane_state::levels::{for_level, needed_by};
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, cluster_client::ClusterClient};
 use std::{sync::Arc, time::Duration};
@@ -134,11 +134,10 @@ impl Proposer {
             command,
         };
         let mut command = command;
-        if !blocking::in_place(|| is_level_1(&command))
-            && level_of(&mut client, request(Bytes::new())).await? < LEVEL
-        {
-            // It would write what it does not know into the log.
-            let cut = blocking::in_place(|| for_level_1(&command));
+        if blocking::in_place(|| needed_by(&command)) > 1 {
+            // An older leader would write what it does not know into the log.
+            let level = level_of(&mut client, request(Bytes::new())).await?;
+            let cut = blocking::in_place(|| for_level(level, &command));
             let cut = cut.map_err(|_| older_leader(node, group.id()))?;
             command = cut.map_or(command, Bytes::from);
         }

@@ -4,7 +4,7 @@ use super::groups::{Group, ProposeError};
 use bytes::Bytes;
 use openraft::{ServerState, async_runtime::WatchReceiver};
 use sealane_runtime::blocking;
-use sealane_state::levels::{LEVEL, for_level_1, reached};
+use sealane_state::levels::{LEVEL, for_level, needed_by, reached};
 use sealane_store::GroupStore;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op};
@@ -94,14 +94,12 @@ fn refusal(older: &[String], silent: &[String]) -> Option<String> {
 impl Group {
     /// An encoded command as it may go into the log.
     pub(super) fn fitting(&self, command: Vec<u8>) -> Result<Vec<u8>, ProposeError> {
-        let Some(why) = self.lacks_level() else {
+        let Some((lowest, why)) = self.lacks_level() else {
             return Ok(command);
         };
-        let fitting = match for_level_1(&command) {
-            Ok(None) => return Ok(command),
-            Ok(Some(cut)) => Ok(cut),
-            Err(_) => Err(ProposeError::Older(why)),
-        };
+        if needed_by(&command) <= lowest {
+            return Ok(command);
+        }
         // Only a leader hears what the members know.
         let leader = {
             let m = self.inner.raft().metrics();
@@ -112,10 +110,10 @@ impl Group {
             let leader = leader.filter(|l| *l != self.node_id);
             return Err(ProposeError::NotLeader { leader });
         }
-        if self.has_reached()? {
-            return Ok(command);
+        match for_level(lowest.max(self.reached_level()?), &command) {
+            Ok(reduced) => Ok(reduced.unwrap_or(command)),
+            Err(_) => Err(ProposeError::Older(why)),
         }
-        fitting
     }
 
     /// As soon as all members know this version's level, their leader writes that into the log: a
@@ -123,48 +121,57 @@ impl Group {
     pub(crate) async fn reach_level(&self) {
         if self.leads().is_none()
             || self.lacks_level().is_some()
-            || self.has_reached().unwrap_or(true)
+            || self.reached_level().unwrap_or(LEVEL) >= LEVEL
         {
             return;
         }
-        // It forgets nothing. The metadata group refuses it, and notes the level like any other.
-        let nothing = v1::SweepOp {
-            history_messages: u64::MAX,
+        // This command needs the current level and changes nothing. The metadata group refuses it,
+        // but records the level like any other group.
+        let nothing = v1::ReleaseOp {
+            holder_died: true,
             ..Default::default()
         };
-        let written = self.propose(Op::Sweep(nothing), Bytes::new());
+        let written = self.propose(Op::Release(nothing), Bytes::new());
         if let Ok(Ok(_)) = tokio::time::timeout(WRITTEN, written).await {
             tracing::info!(group = %self.id(), level = LEVEL, "all members know what this version knows");
         }
     }
 
-    /// Why a member may not know what this version knows.
-    fn lacks_level(&self) -> Option<String> {
+    /// If a member may not know this version's level: the level that all members are sure to know,
+    /// and the reason.
+    fn lacks_level(&self) -> Option<(u32, String)> {
         let m = self.inner.raft().metrics();
         let m = m.borrow_watched();
         let (mut older, mut silent) = (Vec::new(), Vec::new());
+        let mut lowest = LEVEL;
         for (id, peer) in m.membership_config.membership().nodes() {
             let name = || format!("node {id} ({})", peer.name);
             match self.levels.of(*id) {
                 _ if *id == self.node_id => {}
                 Some(LEVEL..) => {}
-                Some(_) => older.push(name()),
-                None => silent.push(name()),
+                Some(level) => {
+                    lowest = lowest.min(level);
+                    older.push(name());
+                }
+                None => {
+                    lowest = 1;
+                    silent.push(name());
+                }
             }
         }
-        refusal(&older, &silent)
+        refusal(&older, &silent).map(|why| (lowest, why))
     }
 
-    /// Whether the log needs this version's level already. Then all members knew it, and nobody is
-    /// asked again: one of them may be gone for good.
-    fn has_reached(&self) -> Result<bool, ProposeError> {
+    /// The level that the log needs already. All members knew it then, and nobody is asked again:
+    /// one of them may be gone for good.
+    fn reached_level(&self) -> Result<u32, ProposeError> {
         let known = &self.inner.level;
         if known.load(Ordering::Relaxed) < LEVEL {
             let level = blocking::in_place(|| reached(&self.inner.store.reader()));
             let level = level.map_err(|e| ProposeError::Unavailable(e.to_string()))?;
             known.store(level, Ordering::Relaxed);
         }
-        Ok(known.load(Ordering::Relaxed) >= LEVEL)
+        Ok(known.load(Ordering::Relaxed))
     }
 }
 

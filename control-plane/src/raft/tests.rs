@@ -343,6 +343,22 @@ async fn a_leader_writes_nothing_that_a_member_of_an_older_version_does_not_know
     assert!(swept.is_ok(), "{swept:?}");
     assert_eq!(reached(&group.store().reader()).unwrap(), 1);
 
+    // A member of level 2 gets what it knows, and nothing of level 3.
+    level.store(2, Ordering::Relaxed);
+    let understood = async {
+        while steer(&group).await.is_some() {
+            answered(&group).await;
+        }
+    };
+    timeout(LIMIT, understood).await.unwrap();
+    let death = v1::ReleaseOp {
+        holder_died: true,
+        ..Default::default()
+    };
+    let released = group.propose(Op::Release(death), Bytes::new()).await;
+    assert!(released.is_ok(), "{released:?}");
+    assert_eq!(reached(&group.store().reader()).unwrap(), 2);
+
     level.store(LEVEL, Ordering::Relaxed);
     // An older answer may still be on its way.
     let upgraded = async {

@@ -41,8 +41,8 @@ pub fn apply(
             }
             // Not looked at for each message: every sweep of a shard has fields of level 2.
             let mail = matches!(op, Op::Enqueue(_) | Op::Results(_) | Op::ResultsBatch(_));
-            if !mail && !levels::is_level_1(header) {
-                levels::reach_level_2(tables)?;
+            if !mail {
+                levels::reach(tables, levels::needed_by(header))?;
             }
             let latest = advance_clock(tables, group, now_ms, witness(&op))?;
             let mut step = Step {

@@ -2,15 +2,18 @@
 //!
 //! During an upgrade nodes of two versions apply the same log. One refuses the commands and leaves
 //! out the fields that it does not know, another carries them out, and their states differ for
-//! good. So a leader writes only what all members of its group know: [`for_level_1`].
+//! good. So a leader writes only what all members of its group know: [`for_level`].
 //!
 //! | level | who has it |
 //! |---|---|
 //! | 1 | version 0.1.0 |
-//! | 2 | this version |
+//! | 2 | builds without `from: strict` and without the count of relay deaths |
+//! | 3 | this version |
 //!
-//! Level 1 is described by the tables below. What they do not name is level 2. A level 3 begins
-//! with such tables for level 2.
+//! The tables below describe level 1. `additions.rs` lists what came with level 3 or later, and is
+//! the place for new fields and commands. Everything else is level 2.
+mod additions;
+
 use crate::{
     records::LEVEL_KEY,
     tables::{ReadTables, Table, TableError, WriteTables},
@@ -19,7 +22,7 @@ use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_va
 use std::iter::from_fn;
 
 /// What this version knows.
-pub const LEVEL: u32 = 2;
+pub const LEVEL: u32 = 3;
 
 /// A message as level 1 has it.
 struct Known {
@@ -99,7 +102,6 @@ static RESTORED: Known = known(5, &[(3, &MESSAGE), (4, &RECIPIENT_STATE)]);
 static RESTORE: Known = known(5, &[(2, &TWO), (3, &TWO), (4, &RESTORED), (5, &ONE)]);
 static LEASE: Known = known(3, &[(3, &TWO)]);
 static RENEW: Known = known(3, &[(3, &THREE)]);
-// Without `holder_died`: relay deaths are counted once all members know level 2.
 static RELEASE: Known = known(2, &[(1, &THREE)]);
 
 // Nodes.
@@ -241,13 +243,13 @@ impl Known {
     }
 
     /// Writes what is known of a message.
-    fn cut(&self, message: &[u8], out: &mut Vec<u8>) -> Result<(), NeedsLevel2> {
+    fn cut(&self, message: &[u8], out: &mut Vec<u8>) -> Result<(), NeedsUpgrade> {
         for field in fields(message) {
             if field.number <= self.last {
                 let known = self.inside(field.number);
                 copy(&field, known, out)?;
             } else if self.needs(field.number) {
-                return Err(NeedsLevel2);
+                return Err(NeedsUpgrade);
             }
         }
         Ok(())
@@ -258,7 +260,7 @@ fn copy(
     field: &Field<'_>,
     known: Option<&'static Known>,
     out: &mut Vec<u8>,
-) -> Result<(), NeedsLevel2> {
+) -> Result<(), NeedsUpgrade> {
     match known.zip(field.content) {
         Some((known, content)) if !known.is_all_of(content) => {
             let mut inner = Vec::with_capacity(content.len());
@@ -272,13 +274,30 @@ fn copy(
     Ok(())
 }
 
-/// A command means something that no node of level 1 could do.
+/// A command means something that a node of a lower level could not do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("it needs level 2 of the state machine")]
-pub struct NeedsLevel2;
+#[error("it needs a higher level of the state machine")]
+pub struct NeedsUpgrade;
+
+/// Returns the lowest level that knows all of an encoded `Command`.
+pub fn needed_by(command: &[u8]) -> u32 {
+    if is_level_1(command) {
+        return 1;
+    }
+    additions::highest_level(command).unwrap_or(2)
+}
+
+/// Returns an encoded `Command` without what `level` does not know, or `None` if it knows all of it.
+pub fn for_level(level: u32, command: &[u8]) -> Result<Option<Vec<u8>>, NeedsUpgrade> {
+    if level <= 1 {
+        for_level_1(command)
+    } else {
+        additions::remove_above(level, command)
+    }
+}
 
 /// Whether level 1 knows all of an encoded `Command`.
-pub fn is_level_1(command: &[u8]) -> bool {
+fn is_level_1(command: &[u8]) -> bool {
     fields(command).all(|f| {
         let known = of_command(f.number);
         known.is_some_and(|known| f.content.is_none_or(|content| known.is_all_of(content)))
@@ -286,13 +305,13 @@ pub fn is_level_1(command: &[u8]) -> bool {
 }
 
 /// An encoded `Command` without what level 1 does not know; `None`: it knows all of it.
-pub fn for_level_1(command: &[u8]) -> Result<Option<Vec<u8>>, NeedsLevel2> {
+fn for_level_1(command: &[u8]) -> Result<Option<Vec<u8>>, NeedsUpgrade> {
     if is_level_1(command) {
         return Ok(None);
     }
     let mut out = Vec::with_capacity(command.len());
     for field in fields(command) {
-        let known = of_command(field.number).ok_or(NeedsLevel2)?;
+        let known = of_command(field.number).ok_or(NeedsUpgrade)?;
         copy(&field, Some(known), &mut out)?;
     }
     Ok(Some(out))
@@ -311,10 +330,10 @@ pub fn reached(t: &impl ReadTables) -> Result<u32, TableError> {
     Ok(u32::from_be_bytes(value))
 }
 
-/// The log holds a command of level 2.
-pub(crate) fn reach_level_2(t: &mut impl WriteTables) -> Result<(), TableError> {
-    if reached(t)? < 2 {
-        t.put(Table::Clock, LEVEL_KEY, &2u32.to_be_bytes());
+/// Records that the log holds a command of `level`.
+pub(crate) fn reach(t: &mut impl WriteTables, level: u32) -> Result<(), TableError> {
+    if level > 1 && reached(t)? < level {
+        t.put(Table::Clock, LEVEL_KEY, &level.to_be_bytes());
     }
     Ok(())
 }

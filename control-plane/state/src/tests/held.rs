@@ -1,6 +1,6 @@
 //! Mail that a rule of the policy wants held.
 use super::*;
-use crate::levels::{NeedsLevel2, for_level_1};
+use crate::levels::{NeedsUpgrade, for_level};
 
 fn held(n: u8) -> v1::EnqueueOp {
     let Op::Enqueue(mut o) = enqueue(n, 2, 5, 0) else {
@@ -60,5 +60,5 @@ fn it_waits_for_the_upgrade_of_all_members() {
         op: Some(Op::Enqueue(held(1))),
         ..Default::default()
     };
-    assert_eq!(for_level_1(&command.encode_to_vec()), Err(NeedsLevel2));
+    assert_eq!(for_level(1, &command.encode_to_vec()), Err(NeedsUpgrade));
 }

@@ -1,6 +1,6 @@
 //! What nodes of an older version get to apply.
 use super::*;
-use crate::levels::{NeedsLevel2, commands, for_level_1, is_level_1, reached};
+use crate::levels::{NeedsUpgrade, commands, for_level, needed_by, reached};
 use prost_types::FileDescriptorSet;
 use sealane_records::v1::document::Kind;
 
@@ -14,10 +14,14 @@ fn encoded(op: Op) -> Vec<u8> {
 }
 
 /// The operation that a leader writes if a member has level 1.
-fn cut(op: Op) -> Result<Op, NeedsLevel2> {
+fn cut(op: Op) -> Result<Op, NeedsUpgrade> {
+    cut_for(1, op)
+}
+
+fn cut_for(level: u32, op: Op) -> Result<Op, NeedsUpgrade> {
     let header = encoded(op);
-    let header = for_level_1(&header)?.unwrap_or(header);
-    assert!(is_level_1(&header));
+    let header = for_level(level, &header)?.unwrap_or(header);
+    assert!(needed_by(&header) <= level);
     let command = v1::Command::decode(header.as_slice()).unwrap();
     assert_eq!(command.now_ms, 7);
     Ok(command.op.unwrap())
@@ -59,7 +63,7 @@ fn what_an_older_node_would_leave_out_is_left_out_for_all() {
     let Op::Enqueue(old) = enqueue(1, 2, 5, 0) else {
         panic!()
     };
-    assert_eq!(for_level_1(&encoded(Op::Enqueue(old.clone()))), Ok(None));
+    assert_eq!(for_level(1, &encoded(Op::Enqueue(old.clone()))), Ok(None));
     let mut new = old.clone();
     let envelope = new.envelope.as_mut().unwrap();
     envelope.long_lines = true;
@@ -87,6 +91,45 @@ fn the_lease_of_a_dead_relay_is_taken_back_during_an_upgrade_too() {
         })
     };
     assert_eq!(cut(release(true)), Ok(release(false)));
+    assert_eq!(cut_for(2, release(true)), Ok(release(false)));
+    assert_eq!(cut_for(3, release(true)), Ok(release(true)));
+}
+
+#[test]
+fn a_restored_message_loses_its_count_of_deaths_below_level_3() {
+    let restore = |dead_holders| {
+        let recipient = v1::RecipientRecord {
+            dead_holders,
+            last_attempt_ms: 5,
+            ..Default::default()
+        };
+        Op::Restore(v1::RestoreOp {
+            step: Some(v1::restore_op::Step::Message(v1::RestoredMessage {
+                recipients: vec![recipient; 2],
+                ..Default::default()
+            })),
+            ..Default::default()
+        })
+    };
+    assert_eq!(cut_for(2, restore(1)), Ok(restore(0)));
+}
+
+#[test]
+fn from_strict_is_refused_below_level_3() {
+    let strict = Kind::Submitter(v1::SubmitterDocument {
+        author_check: v1::submitter_document::AuthorCheck::Strict.into(),
+        ..Default::default()
+    });
+    let restore = Op::RestoreCluster(v1::RestoreClusterOp {
+        documents: vec![v1::Document {
+            kind: Some(strict.clone()),
+        }],
+        ..Default::default()
+    });
+    for op in [apply_policy(strict), restore] {
+        assert_eq!(cut_for(2, op.clone()), Err(NeedsUpgrade));
+        assert_eq!(cut_for(3, op.clone()), Ok(op));
+    }
 }
 
 #[test]
@@ -95,7 +138,7 @@ fn mail_that_needs_verified_tls_waits_for_the_upgrade() {
         panic!()
     };
     op.envelope.as_mut().unwrap().require_tls = true;
-    assert_eq!(cut(Op::Enqueue(op)), Err(NeedsLevel2));
+    assert_eq!(cut(Op::Enqueue(op)), Err(NeedsUpgrade));
 }
 
 #[test]
@@ -116,11 +159,14 @@ fn what_an_operator_wrote_is_taken_whole_or_refused() {
         recipient_delimiter: "+".into(),
         ..plain
     };
-    assert_eq!(cut(apply_policy(Kind::Domain(new_field))), Err(NeedsLevel2));
+    assert_eq!(
+        cut(apply_policy(Kind::Domain(new_field))),
+        Err(NeedsUpgrade)
+    );
     let new_kind = Kind::DkimKey(v1::DkimKeyDocument::default());
-    assert_eq!(cut(apply_policy(new_kind)), Err(NeedsLevel2));
+    assert_eq!(cut(apply_policy(new_kind)), Err(NeedsUpgrade));
     let new_command = Op::Steer(v1::SteerOp::default());
-    assert_eq!(cut(new_command), Err(NeedsLevel2));
+    assert_eq!(cut(new_command), Err(NeedsUpgrade));
 }
 
 #[test]

@@ -1,0 +1,81 @@
+//! The fields and commands that levels above 2 have added.
+use super::{NeedsUpgrade, fields};
+use prost::encoding::{WireType, encode_key, encode_varint};
+
+/// A field that nodes below `level` do not know.
+struct Addition {
+    level: u32,
+    /// The field numbers that lead to it, beginning in `Command`.
+    path: &'static [u32],
+    /// Whether a command that has it is refused for an older node. Otherwise the field is removed.
+    is_required: bool,
+}
+
+const fn optional(level: u32, path: &'static [u32]) -> Addition {
+    Addition {
+        level,
+        path,
+        is_required: false,
+    }
+}
+
+const fn required(level: u32, path: &'static [u32]) -> Addition {
+    Addition {
+        level,
+        path,
+        is_required: true,
+    }
+}
+
+const ADDITIONS: &[Addition] = &[
+    optional(3, &[16, 3]),        // release.holder_died
+    optional(3, &[21, 4, 4, 11]), // restore.message.recipients.dead_holders
+    required(3, &[42, 1, 2, 44]), // apply_policy.documents.submitter.author_check
+    required(3, &[47, 5, 2, 44]), // restore_cluster.documents.submitter.author_check
+];
+
+fn used_by(command: &[u8]) -> impl Iterator<Item = &'static Addition> {
+    ADDITIONS.iter().filter(|a| contains(command, a.path))
+}
+
+/// Returns the highest level among the additions that an encoded `Command` uses.
+pub(super) fn highest_level(command: &[u8]) -> Option<u32> {
+    used_by(command).map(|addition| addition.level).max()
+}
+
+/// Returns an encoded `Command` without the additions above `level`, or `None` if it uses none.
+pub(super) fn remove_above(level: u32, command: &[u8]) -> Result<Option<Vec<u8>>, NeedsUpgrade> {
+    let mut reduced: Option<Vec<u8>> = None;
+    for addition in used_by(command).filter(|addition| addition.level > level) {
+        if addition.is_required {
+            return Err(NeedsUpgrade);
+        }
+        let current = reduced.as_deref().unwrap_or(command);
+        reduced = Some(without(current, addition.path));
+    }
+    Ok(reduced)
+}
+
+fn contains(message: &[u8], path: &[u32]) -> bool {
+    let Some((number, rest)) = path.split_first() else {
+        return true;
+    };
+    fields(message).any(|f| f.number == *number && contains(f.content.unwrap_or_default(), rest))
+}
+
+fn without(message: &[u8], path: &[u32]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(message.len());
+    for field in fields(message) {
+        match (path, field.content) {
+            ([last], _) if *last == field.number => {}
+            ([number, rest @ ..], Some(content)) if *number == field.number => {
+                let mut inner = without(content, rest);
+                encode_key(field.number, WireType::LengthDelimited, &mut out);
+                encode_varint(u64::try_from(inner.len()).unwrap_or(u64::MAX), &mut out);
+                out.append(&mut inner);
+            }
+            _ => out.extend_from_slice(field.octets),
+        }
+    }
+    out
+}
