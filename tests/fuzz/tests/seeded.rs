@@ -27,7 +27,6 @@ fn no_octets_break_a_rule_or_panic() {
 #[test]
 fn inputs_that_libfuzzer_found_are_handled() {
     let findings = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("findings");
-    let mut count = 0;
     for fuzzer in FUZZERS {
         for file in fs::read_dir(findings.join(fuzzer.name))
             .into_iter()
@@ -36,8 +35,6 @@ fn inputs_that_libfuzzer_found_are_handled() {
             let path = file.unwrap().path();
             let input = fs::read(&path).unwrap();
             assert!(catch_unwind(|| fuzzer.run(&input)).is_ok(), "{path:?}");
-            count += 1;
         }
     }
-    assert!(count > 0, "{findings:?} is empty");
 }

@@ -83,7 +83,7 @@ const ROUND: &str = "a task goes round without time passing";
 /// The first fifteen are those that a durable relay is usually asked about; the next five are what
 /// the simulation did not see at first; from M21 on they are bugs that it found:
 /// `tests/sim/regressions.seeds`.
-pub(super) const MUTANTS: [Mutant; 26] = [
+pub(super) const MUTANTS: [Mutant; 27] = [
     Mutant {
         name: "M1",
         breaks: "250 is said before the entry is committed",
