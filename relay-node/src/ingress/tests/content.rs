@@ -73,7 +73,8 @@ async fn sub11_a_submission_gets_the_date_and_message_id_that_it_lacks() {
     let relay = Relay::start(Kind::Durable).await;
     let mut client = relay.alice().await;
     let with = |fields: &str, octets: usize| [fields.as_bytes().to_vec(), body(octets)].concat();
-    let endless = "X: x\r\n".repeat(200_000);
+    let long = "X: x\r\n".repeat(200_000);
+    let endless = long.repeat(3);
     for (message, expected) in [
         (with("", 100), "Date Message-ID"),
         (with("", 3 << 20), "Date Message-ID"),
@@ -83,6 +84,8 @@ async fn sub11_a_submission_gets_the_date_and_message_id_that_it_lacks() {
         (with("Date: x\r\nMessage-ID: <a@b.example>\r\n", 100), ""),
         // The signature may cover that they are not there.
         (with("DKIM-Signature: x\r\n", 100), ""),
+        // The header ends in the second piece, and the first has not been uploaded yet.
+        (with(&long, 100), "Date Message-ID"),
         // The first piece leaves before the header ends: what it has is not known.
         (with(&endless, 100), ""),
     ] {
