@@ -181,8 +181,8 @@ fn of_command(number: u32) -> Option<&'static Known> {
 struct Field<'a> {
     number: u32,
     /// With its key.
-    octets: &'a [u8],
-    /// Of a message, a text or octets.
+    bytes: &'a [u8],
+    /// The payload of a length-delimited field: a message, a string or bytes.
     content: Option<&'a [u8]>,
 }
 
@@ -207,7 +207,7 @@ fn next<'a>(rest: &mut &'a [u8]) -> Option<Field<'a>> {
     *rest = rest.get(length..)?;
     Some(Field {
         number,
-        octets: start.get(..start.len() - rest.len())?,
+        bytes: start.get(..start.len() - rest.len())?,
         content,
     })
 }
@@ -269,7 +269,7 @@ fn copy(
             encode_varint(u64::try_from(inner.len()).unwrap_or(u64::MAX), out);
             out.append(&mut inner);
         }
-        _ => out.extend_from_slice(field.octets),
+        _ => out.extend_from_slice(field.bytes),
     }
     Ok(())
 }

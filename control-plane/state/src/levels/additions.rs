@@ -74,7 +74,7 @@ fn without(message: &[u8], path: &[u32]) -> Vec<u8> {
                 encode_varint(u64::try_from(inner.len()).unwrap_or(u64::MAX), &mut out);
                 out.append(&mut inner);
             }
-            _ => out.extend_from_slice(field.octets),
+            _ => out.extend_from_slice(field.bytes),
         }
     }
     out
