@@ -1,10 +1,11 @@
-//! Which crate may use what: the dependency rules of ARCHITECTURE.md, for the crates of its table.
+//! Enforces the rules of ARCHITECTURE.md and proto/README.md on which crate may use which.
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::Command;
 
 use serde::Deserialize;
 
-/// They decide. What they link reaches no network and no database.
+/// Crates that only make decisions. They link no network library and no database.
 const PURE: &[&str] = &[
     "sealane-types",
     "sealane-message",
@@ -29,7 +30,7 @@ const PURE: &[&str] = &[
     "sealane-plan",
 ];
 
-/// They act, and programs share them.
+/// Libraries that perform I/O, or that link one which does.
 const DRIVERS: &[&str] = &[
     "sealane-wire",
     "sealane-runtime",
@@ -52,13 +53,13 @@ const TESTS: &[&str] = &[
     "sealane-fuzz",
 ];
 
-/// What no pure crate links.
+/// Libraries that no pure crate may link.
 const IMPURE: &[&str] = &["tokio", "tonic", "hyper", "rocksdb", "openraft"];
 
-/// Libraries that only these crates name.
+/// Libraries that only the listed crates may depend on directly.
 const OWNED: &[(&str, &[&str])] = &[
     ("openraft", &["control-plane"]),
-    // The tests calibrate the judge of power losses with it, and compare what replicas hold.
+    // The tests use it to validate the power-loss checker, and to compare the data of replicas.
     ("rocksdb", &["sealane-store", "sealane-tests"]),
 ];
 
@@ -70,15 +71,28 @@ struct Workspace {
 #[derive(Deserialize)]
 struct Member {
     name: String,
+    manifest_path: PathBuf,
     dependencies: Vec<Dependency>,
+}
+
+impl Member {
+    /// Returns the top-level folder that contains the crate.
+    fn folder(&self) -> String {
+        let root = super::root().canonicalize().unwrap();
+        let manifest = self.manifest_path.canonicalize().unwrap();
+        let folder = manifest.strip_prefix(root).unwrap().iter().next().unwrap();
+        folder.to_str().unwrap().to_owned()
+    }
 }
 
 #[derive(Deserialize)]
 struct Dependency {
     name: String,
+    /// `dev` or `build`, or `None` for a normal dependency.
+    kind: Option<String>,
 }
 
-/// What Cargo says of this workspace.
+/// Runs Cargo in this workspace, and returns its output.
 pub(super) fn cargo(arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO"))
         .args(arguments)
@@ -100,8 +114,8 @@ fn members() -> Vec<Member> {
     workspace.packages
 }
 
-/// Our crates whose manifests name `library`, for whatever purpose.
-fn who_names(library: &str) -> BTreeSet<String> {
+/// Returns our crates that have any kind of direct dependency on `library`.
+fn direct_users(library: &str) -> BTreeSet<String> {
     members()
         .into_iter()
         .filter(|member| member.dependencies.iter().any(|d| d.name == library))
@@ -109,12 +123,28 @@ fn who_names(library: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// How `crates` reach what no pure crate links, such as "sealane-wire > tonic". What several of
-/// them reach in the same way is told of the first one.
+/// Returns the names of our crates that `name` links, directly or through others.
+fn linked_by(name: &str, members: &[Member]) -> BTreeSet<String> {
+    let mut linked = BTreeSet::new();
+    let mut pending = vec![name];
+    while let Some(next) = pending.pop() {
+        let Some(member) = members.iter().find(|member| member.name == next) else {
+            continue;
+        };
+        if linked.insert(member.name.clone()) {
+            let normal = member.dependencies.iter().filter(|d| d.kind.is_none());
+            pending.extend(normal.map(|d| d.name.as_str()));
+        }
+    }
+    linked
+}
+
+/// Returns the dependency paths from `crates` to an impure library, such as "sealane-wire > tonic".
+/// A path that several crates share is reported for the first one only.
 ///
-/// Not from `cargo metadata`: that has the features that anybody in the workspace asks for, so kube
-/// would always have its client.
-fn ways_out(crates: &[&str]) -> Vec<String> {
+/// This uses `cargo tree`, because `cargo metadata` unifies the features of the whole workspace, so
+/// kube would always have its client.
+fn impure_paths(crates: &[&str]) -> Vec<String> {
     let mut arguments = vec!["tree", "--edges", "normal,no-proc-macro"];
     arguments.extend(["--prefix", "depth", "--format", " {p}"]);
     for name in crates {
@@ -122,17 +152,17 @@ fn ways_out(crates: &[&str]) -> Vec<String> {
     }
     let tree = cargo(&arguments);
     let mut found = Vec::new();
-    let mut way: Vec<&str> = Vec::new();
+    let mut path: Vec<&str> = Vec::new();
     // Such as "2 tokio v1.48.0 (*)". An empty line is between the crates.
     for line in tree.lines().filter(|line| !line.is_empty()) {
         let mut words = line.split(' ');
         let depth: usize = words.next().unwrap().parse().unwrap();
         let name = words.next().unwrap();
-        way.truncate(depth);
-        let is_out = way.iter().any(|passed| IMPURE.contains(passed));
-        way.push(name);
+        path.truncate(depth);
+        let is_out = path.iter().any(|passed| IMPURE.contains(passed));
+        path.push(name);
         if !is_out && IMPURE.contains(&name) {
-            found.push(way.join(" > "));
+            found.push(path.join(" > "));
         }
     }
     found
@@ -143,25 +173,25 @@ fn every_crate_has_a_layer() {
     let layers = [PURE, DRIVERS, PROGRAMS, TESTS].concat();
     let known: BTreeSet<String> = layers.into_iter().map(str::to_owned).collect();
     let members: BTreeSet<String> = members().into_iter().map(|member| member.name).collect();
-    assert_eq!(members, known, "crates that there are, and crates by layer");
+    assert_eq!(members, known, "every crate must be listed in one layer");
 }
 
 #[test]
 fn pure_crates_link_no_network_and_no_database() {
-    let ways = ways_out(PURE);
+    let paths = impure_paths(PURE);
     assert!(
-        ways.is_empty(),
+        paths.is_empty(),
         "pure crates must not link {IMPURE:?}:\n{}",
-        ways.join("\n")
+        paths.join("\n")
     );
-    // Who does link one is noticed.
-    assert!(ways_out(&["sealane-wire"]).contains(&"sealane-wire > tonic".to_owned()));
+    // The check must notice a crate that does link one.
+    assert!(impure_paths(&["sealane-wire"]).contains(&"sealane-wire > tonic".to_owned()));
 }
 
 #[test]
 fn only_tests_import_programs() {
     for program in PROGRAMS {
-        let mut importers = who_names(program);
+        let mut importers = direct_users(program);
         importers.retain(|name| !TESTS.contains(&name.as_str()));
         assert!(
             importers.is_empty(),
@@ -174,6 +204,32 @@ fn only_tests_import_programs() {
 fn libraries_stay_with_their_owners() {
     for (library, owners) in OWNED {
         let owners = owners.iter().map(|&name| name.to_owned()).collect();
-        assert_eq!(who_names(library), owners, "crates that name {library}");
+        assert_eq!(direct_users(library), owners, "crates that name {library}");
+    }
+}
+
+#[test]
+fn proto_holds_exactly_the_crates_that_programs_of_different_folders_share() {
+    let members = members();
+    let programs = members.iter().filter(|m| PROGRAMS.contains(&&*m.name));
+    let programs: Vec<_> = programs
+        .map(|program| (program.folder(), linked_by(&program.name, &members)))
+        .collect();
+    for member in members.iter().filter(|m| !TESTS.contains(&&*m.name)) {
+        let users = programs.iter().filter(|(_, l)| l.contains(&member.name));
+        let folders: Vec<_> = BTreeSet::from_iter(users.map(|(folder, _)| folder.as_str()))
+            .into_iter()
+            .collect();
+        let expected = match folders[..] {
+            [] => panic!("no program links {}", member.name),
+            [only] => only,
+            _ => "proto",
+        };
+        assert_eq!(
+            member.folder(),
+            expected,
+            "{} is linked by programs in {folders:?}",
+            member.name
+        );
     }
 }
