@@ -234,9 +234,9 @@ pub(crate) async fn run(
             let (class, subject, detail) = error.status();
             let status = format!("{class}.{subject}.{detail}");
             let end = if class == 5 {
-                "would be returned"
+                "would be bounced"
             } else {
-                "would wait"
+                "would be deferred"
             };
             let row = error.row().map(|r| format!("{r:?}")).unwrap_or_default();
             let said = error.to_string();
@@ -272,14 +272,14 @@ pub(crate) async fn run(
         "from": from,
     });
     print(output, &value, || {
-        let mut t = table(&["HOST", "ADDRESS", "DNSSEC", "TLSA", "ROW", "WHAT FOLLOWS"]);
+        let mut t = table(&["HOST", "ADDRESS", "DNSSEC", "TLSA", "RULE", "WHAT FOLLOWS"]);
         for r in &rows {
             t.add_row([
                 r.host.clone(),
                 r.address.clone(),
                 r.dnssec.to_owned(),
                 r.tlsa.clone(),
-                r.decision.row_name(),
+                r.decision.decided_by().name(),
                 meaning(r.decision),
             ]);
         }

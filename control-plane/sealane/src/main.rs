@@ -37,6 +37,7 @@ mod survey;
 mod tls_learn;
 mod tls_refused;
 mod tls_report;
+mod tls_text;
 mod trace;
 mod x509;
 

@@ -233,10 +233,8 @@ fn mailbox(m: &v1::MessageHistory, n: u32) -> &str {
 
 fn tls_text(tls: Option<&v1::TlsFacts>, reply: Option<&v1::Reply>) -> String {
     let row = reply.map_or("", |r| r.tls_row.as_str());
-    let facts = tls.map_or([""; 2], |t| [t.version.as_str(), t.verification.as_str()]);
-    let words = [facts[0], facts[1], row];
-    let words = words.iter().filter(|w| !w.is_empty());
-    let tls = words.copied().collect::<Vec<_>>().join(" ");
+    let (version, verification) = tls.map_or(("", ""), |t| (&t.version, &t.verification));
+    let tls = crate::tls_text::session(version, row, verification);
     match reply.map_or("", |r| r.protection.as_str()) {
         "" => tls,
         protection => format!("{tls}; {protection}"),

@@ -10,6 +10,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use sealane_policy::{MAX_ANSWER, PolicySnapshot, to_yaml};
 use sealane_types::DomainName;
+use sealane_tls_policy::{DecidedBy, Row};
 use sealane_wire::v1::{
     self, document::Kind, history_client::HistoryClient, policy_client::PolicyClient,
     tls_requirement::Level,
@@ -28,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const HOSTS: usize = 8;
 /// Rows of the TLS decision under which a valid certificate meets the level `verified`: MX records
 /// are signed, or an MTA-STS policy names the host.
-const VOUCHED: [&str; 6] = ["D5", "D7", "D9", "D10", "D11", "D13"];
+const VOUCHED: [Row; 6] = [Row::D5, Row::D7, Row::D9, Row::D10, Row::D11, Row::D13];
 
 #[derive(Args, Debug)]
 pub(crate) struct LearnArgs {
@@ -53,12 +54,12 @@ struct Proposal {
 /// Returns the strictest TLS level that all these deliveries would have met, or `None` if no
 /// stricter level fits them all.
 fn propose(delivered: &[v1::DeliveredTls]) -> Option<Proposal> {
-    let row = |d: &v1::DeliveredTls| d.tls_row.trim_start_matches("D16:").to_owned();
+    let row = |d: &v1::DeliveredTls| d.tls_row.parse().map(DecidedBy::row);
     let by_dane = |d: &v1::DeliveredTls| {
-        d.verification.starts_with("dane") && matches!(row(d).as_str(), "D4" | "D5")
+        d.verification.starts_with("dane") && matches!(row(d), Ok(Row::D4 | Row::D5))
     };
     let valid = |d: &v1::DeliveredTls| matches!(&*d.verification, "webpki" | "dane+webpki");
-    let vouched = |d: &v1::DeliveredTls| valid(d) && VOUCHED.contains(&row(d).as_str());
+    let vouched = |d: &v1::DeliveredTls| valid(d) && row(d).is_ok_and(|row| VOUCHED.contains(&row));
     let level = |level, reason| {
         Some(Proposal {
             level,

@@ -22,6 +22,7 @@
 #![forbid(unsafe_code)]
 
 mod decide;
+mod describe;
 mod facts;
 mod judge;
 mod requirement;
@@ -29,6 +30,7 @@ mod requirement;
 mod tests;
 
 pub use decide::decide;
+pub use describe::UnknownRow;
 pub use facts::{HopFacts, HostSecurity, MxSecurity, PinnedRoute, PolicyLevel, StsPolicy, Tlsa};
 pub use judge::{Judgement, Level, SessionFacts, TlsSession, judge};
 pub use requirement::{Checks, DecidedBy, HopRequirement, OnFailure, Row, Status};

@@ -40,8 +40,8 @@ impl HopRequirement {
 /// The row that decided. It is shown as `D15`, or as `D16:D9` if REQUIRETLS also applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct DecidedBy {
-    row: Row,
-    require_tls: bool,
+    pub(crate) row: Row,
+    pub(crate) require_tls: bool,
 }
 
 impl From<Row> for DecidedBy {

@@ -116,7 +116,8 @@ fn page(reply: &v1::ShowMessageReply) -> String {
     let mut recipients = table(&["TO", "STATE", "TRIES", "REASON", "LAST REPLY"]);
     for r in &message.recipients {
         let mut last = r.last_reply.as_ref().map_or(String::new(), |l| {
-            let about = [("", &l.remote), ("TLS row ", &l.tls_row)];
+            let rule = crate::tls_text::rule(&l.tls_row);
+            let about = [("", &l.remote), ("TLS rule ", &rule)];
             let about = about.iter().filter(|(_, value)| !value.is_empty());
             let about: Vec<_> = about
                 .map(|(what, value)| format!("{what}{value}"))
