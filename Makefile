@@ -9,7 +9,7 @@
 #   make test-k8s                 the chart and the operator on a real API server, which is built once (needs Go);
 #                                 TESTS=NAME runs a part of it, SEALANE_UPDATE=1 writes the expected objects anew
 #   make e2e-k8s                  helm install on a real node of its own (kubelet, containerd, kube-proxy), as root, with
-#                                 the image sealane:0.1.0 of the Docker engine; IMAGE=NAME:TAG another one,
+#                                 the image sealane:0.3.0 of the Docker engine; IMAGE=NAME:TAG another one,
 #                                 BINARIES=target/debug without Docker; not part of the gate
 #   make bench                    measure the whole system; CASES="base 64k" runs some, PEER=postfix runs
 #                                 Postfix on the same work and prints the ratio, ARGS=--list names the cases,
@@ -157,6 +157,7 @@ fmt:
 lint:
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
+	tests/lint-scripts
 
 packages-run:
 	@tests/install-packages $(RUN_PACKAGES)

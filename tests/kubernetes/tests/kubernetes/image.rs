@@ -89,7 +89,7 @@ fn the_image_has_what_its_programs_need_and_nothing_else() {
                 .arg("--version");
             let said = tools::run(&mut alone).unwrap();
             assert!(
-                String::from_utf8_lossy(&said.stdout).contains("0.1.0"),
+                String::from_utf8_lossy(&said.stdout).contains(env!("CARGO_PKG_VERSION")),
                 "{said:?}"
             );
         }
