@@ -13,7 +13,7 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 
 /// The exit status when nothing passes and nothing fails.
-const NOTHING: u8 = 2;
+const EXIT_INCONCLUSIVE: u8 = 2;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ContentCommand {
@@ -187,7 +187,7 @@ fn status(findings: &[Finding]) -> u8 {
     } else if findings.iter().any(holds) {
         0
     } else {
-        NOTHING
+        EXIT_INCONCLUSIVE
     }
 }
 
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_tells_what_holds_from_what_fails_and_from_nothing() {
+    fn the_exit_status_distinguishes_pass_failure_and_no_result() {
         let finding = |signed, encrypted| Finding {
             kind: Kind::Smime,
             signed,

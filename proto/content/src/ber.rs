@@ -197,13 +197,13 @@ impl<'a> Value<'a> {
 
 /// Encodes one value in DER.
 pub(crate) fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
-    let mut out = head(tag, content.len());
+    let mut out = encode_header(tag, content.len());
     out.extend_from_slice(content);
     out
 }
 
 /// Encodes the tag and the length of a value.
-fn head(tag: u8, length: usize) -> Vec<u8> {
+fn encode_header(tag: u8, length: usize) -> Vec<u8> {
     let mut out = vec![tag];
     if length < 0x80 {
         out.extend(u8::try_from(length));
@@ -220,7 +220,7 @@ fn head(tag: u8, length: usize) -> Vec<u8> {
 /// Encodes the start of a value whose content is `front` followed by `more` bytes. That avoids
 /// copying a long content for each value around it.
 pub(crate) fn begin(tag: u8, front: &[u8], more: usize) -> Vec<u8> {
-    let mut out = head(tag, front.len() + more);
+    let mut out = encode_header(tag, front.len() + more);
     out.extend_from_slice(front);
     out
 }
@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strings_in_pieces_of_unknown_length_are_read() {
+    fn constructed_strings_of_indefinite_length_are_read() {
         let text = b"\x24\x80\x04\x02ab\x24\x03\x04\x01c\x00\x00\x02\x01\x05";
         let mut reader = Reader(text);
         assert_eq!(reader.next().unwrap().octet_string().unwrap(), &b"abc"[..]);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_or_nested_without_end_is_refused() {
+    fn truncated_or_too_deeply_nested_values_are_refused() {
         let deep = [0x30u8, 0x80].repeat(100_000);
         for bad in [
             &b"\x30"[..],
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_written_as_der_wants_them() {
+    fn lengths_are_encoded_in_der() {
         assert_eq!(encode(4, &[7; 200])[..3], [4, 0x81, 200]);
         assert_eq!(encode(4, &[7; 300])[..4], [4, 0x82, 1, 44]);
     }

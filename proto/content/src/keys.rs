@@ -22,7 +22,7 @@ const MIN_RSA_BITS: usize = 2048;
 const MAX_RSA_BITS: usize = 8192;
 
 /// The keys that are accepted, as a reason lists them.
-pub(crate) const SUPPORTED: &str = "RSA (2048 to 8192 bits), P-256, P-384, P-521 or Ed25519";
+pub(crate) const SUPPORTED_KEYS: &str = "RSA (2048 to 8192 bits), P-256, P-384, P-521 or Ed25519";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum PublicKey {
@@ -100,7 +100,8 @@ impl PublicKey {
     /// Verifies `signature` over `message` with this key.
     pub(crate) fn verify(
         &self,
-        (hash, padding): (Hash, Padding),
+        hash: Hash,
+        padding: Padding,
         message: &[u8],
         signature: &[u8],
     ) -> Verification {
@@ -108,10 +109,10 @@ impl PublicKey {
             Err(why) => Verification::Refused(why),
             Ok((algorithm, key)) => {
                 if let (Padding::Pss(pss), Ok(hash)) = (padding, hash.algorithm())
-                    && let Some(numbers) = self.rsa_numbers()
+                    && let Some((modulus, exponent)) = self.rsa_numbers()
                     && !pss.is_usual_for(hash)
                 {
-                    let verified = pss.verify(numbers, hash, message, signature);
+                    let verified = pss.verify(modulus, exponent, hash, message, signature);
                     return verified.map_or(Verification::Invalid, |()| Verification::Valid);
                 }
                 verification(UnparsedPublicKey::new(algorithm, key).verify(message, signature))

@@ -1,27 +1,29 @@
 //! Signs, encrypts and decrypts messages for a domain, as S/MIME (RFC 8551) and OpenPGP (RFC 3156).
 mod agreement;
 mod author;
-mod carried;
 mod decrypted;
+mod decryption_key;
 mod enveloped;
 mod identities;
 mod keyring;
-mod opened;
+mod not_decrypted;
 mod openpgp;
 mod pkcs12;
 mod recipients;
 mod signer;
+mod smtp_form;
 
 pub use author::{Author, author};
-pub(crate) use carried::push_text;
-pub use decrypted::decrypt;
+pub use decrypted::{decrypt, try_decrypt};
+pub use decryption_key::DecryptionKey;
 pub use identities::{Identities, Identity, certified_addresses};
 pub use keyring::Keyring;
-pub use opened::DecryptionKey;
+pub use not_decrypted::NotDecrypted;
 pub use openpgp::{encrypt_openpgp, sign_openpgp};
 pub use pkcs12::{ImportedKey, Pkcs12Error, read_pkcs12};
 pub use recipients::Recipients;
 pub use signer::SigningKey;
+pub(crate) use smtp_form::push_text;
 
 use crate::{
     ber::{self, Malformed, Reader, Value},
@@ -175,12 +177,7 @@ impl Split {
 
 impl Split {
     /// Returns the message with the content and a signature as the two parts of `multipart/signed` (RFC 1847 section 2.1).
-    fn with_signature(
-        self,
-        (protocol, file): (&str, &str),
-        digest: &str,
-        signature: &[u8],
-    ) -> Vec<u8> {
+    fn with_signature(self, protocol: &str, file: &str, digest: &str, signature: &[u8]) -> Vec<u8> {
         let Split {
             mut message,
             content,
@@ -212,9 +209,9 @@ fn push_field(out: &mut Vec<u8>, field: Field<'_>) {
 /// Appends base64 in lines of 76 characters.
 pub(crate) fn push_base64(out: &mut Vec<u8>, bytes: &[u8]) {
     /// Bytes that one line encodes.
-    const LINE: usize = 57;
-    out.reserve(bytes.len().div_ceil(LINE) * 78);
-    for line in bytes.chunks(LINE) {
+    const LINE_BYTES: usize = 57;
+    out.reserve(bytes.len().div_ceil(LINE_BYTES) * 78);
+    for line in bytes.chunks(LINE_BYTES) {
         let at = out.len();
         out.resize(at + BASE64.encode_len(line.len()), 0);
         BASE64.encode_mut(line, &mut out[at..]);
@@ -231,8 +228,8 @@ pub fn sign(message: &[u8], key: &SigningKey, now: u64) -> Result<Vec<u8>, Prote
     let mut signature = b"Content-Transfer-Encoding: base64\r\nContent-Disposition: attachment; filename=smime.p7s\r\n\r\n"
         .to_vec();
     push_base64(&mut signature, &object);
-    let kind = ("application/pkcs7-signature", "smime.p7s");
-    Ok(split.with_signature(kind, key.digest_name(), &signature))
+    let protocol = "application/pkcs7-signature";
+    Ok(split.with_signature(protocol, "smime.p7s", key.digest_name(), &signature))
 }
 
 /// Encrypts a message for these DER certificates (RFC 8551 section 3.3). The outer header, including

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 /// Keys, user IDs and self-signatures of one file. Each may cost a public key operation.
 /// Certifications by other keys are not verified, and do not count.
 const MAX_OPERATOR_CHECKS: usize = 100_000;
-/// A signature counts with the [`Key::cost`] of its key here, because a stranger chose its size.
+/// A signature counts with the [`Key::cost`] of its key here, because an outsider chose its size.
 const MAX_DISCOVERED_CHECKS: usize = 1000;
 /// Bytes of a user ID. Each of its signatures hashes it again.
 const MAX_USER_ID_BYTES: usize = 2048;
@@ -63,6 +63,22 @@ pub(crate) fn add_keys(
         }
     }
     reader.finish()
+}
+
+/// Whether `bytes` are whole packets that begin with a key or a signature. Nothing is verified.
+pub(crate) fn is_key_data(bytes: &[u8]) -> bool {
+    let mut packets = Packets::of_key_file(bytes);
+    let has_start = packets.next().is_some_and(|first| {
+        matches!(
+            first.tag(),
+            Tag::PublicKey | Tag::SecretKey | Tag::Signature
+        ) && matches!(*first.body, [3..=6, ..])
+            && first.header.packet_length().maybe_len().is_some()
+    });
+    has_start && {
+        packets.by_ref().for_each(drop);
+        packets.is_finished()
+    }
 }
 
 /// A key revocation. It is applied at the end, because the revoked or the revoking key may come later.
@@ -322,8 +338,8 @@ impl<'a> KeyReader<'a> {
         Ok(())
     }
 
-    /// rPGP rejects a whole signature for one malformed subpacket. If its type says that it is a
-    /// revocation, what it revokes must not stay valid.
+    /// Handles a signature that cannot be parsed. If its type says that it is a revocation, what it
+    /// revokes must not stay valid.
     fn unreadable_signature(&mut self, packet: &RawPacket<'_>) -> Option<()> {
         let signature_type = damaged::signature_type(&packet.body)?;
         if signature_type == SignatureType::KeyRevocation && !self.block_has_key {

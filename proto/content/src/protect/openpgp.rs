@@ -1,5 +1,5 @@
 //! OpenPGP in MIME (RFC 3156).
-use super::{ProtectError, Split, carried::for_smtp, split};
+use super::{ProtectError, Split, smtp_form::for_smtp, split};
 use crate::{
     armor::{self, Serialized},
     openpgp::{OpenpgpKey, Plaintext, RecipientKey, encrypt},
@@ -8,10 +8,7 @@ use data_encoding::HEXLOWER;
 use pgp::{armor::BlockType, ser::Serialize};
 use rand_core::{OsRng, RngCore};
 
-/// The protocol of `multipart/signed`, and the file name that mail programs show.
-const SIGNATURE_PART: (&str, &str) = ("application/pgp-signature", "signature.asc");
-
-/// The message with an OpenPGP signature beside its content (RFC 3156 section 5), otherwise like
+/// Signs a message as `multipart/signed` with OpenPGP (RFC 3156 section 5). It is otherwise like
 /// [`super::sign`].
 pub fn sign_openpgp(message: &[u8], key: &OpenpgpKey, now: u64) -> Result<Vec<u8>, ProtectError> {
     let mut split = split(message);
@@ -36,11 +33,11 @@ pub(super) fn with_detached_signatures(plaintext: &Plaintext) -> Option<Vec<u8>>
 fn multipart_signed(split: Split, micalg: &str, signatures: &impl Serialize) -> Option<Vec<u8>> {
     let mut part = b"\r\n".to_vec();
     armor::encode(signatures, BlockType::Signature, &mut part)?;
-    Some(split.with_signature(SIGNATURE_PART, micalg, &part))
+    Some(split.with_signature("application/pgp-signature", "signature.asc", micalg, &part))
 }
 
-/// The message with content that only the owners of these keys can read (RFC 3156 section 4).
-/// Fields about the message stay readable.
+/// Encrypts a message for these keys (RFC 3156 section 4). The outer header, including Subject,
+/// stays readable.
 pub fn encrypt_openpgp(message: &[u8], keys: &[RecipientKey]) -> Result<Vec<u8>, ProtectError> {
     let Split {
         mut message,

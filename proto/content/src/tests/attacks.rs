@@ -128,14 +128,14 @@ fn a_signed_message_that_is_encoded_as_a_whole_is_refused() {
 }
 
 #[test]
-fn two_content_types_are_none() {
+fn two_content_type_fields_count_as_none() {
     let Scene { trust, signed, .. } = scene();
     let fields = format!("{FROM_ALICE}Content-Type: text/html\n");
     assert!(found(&fields, signed.as_bytes(), &trust).is_empty());
 }
 
 #[test]
-fn nesting_without_end_is_left_soon() {
+fn nesting_beyond_the_limit_is_not_followed() {
     let mut message = String::new();
     for n in 0..20_000 {
         message.push_str(&format!(
@@ -154,4 +154,19 @@ fn nesting_without_end_is_left_soon() {
         one(&found(FROM_ALICE, message.as_bytes(), &Trust::default())).1,
         Signed::Permerror
     );
+}
+
+#[test]
+fn a_name_with_a_comma_needs_quotes_in_incoming_mail() {
+    let openssl = Openssl::new();
+    openssl.person("ann", "ec:P-256", "mail");
+    let trust = Trust::default()
+        .with_roots(&openssl.read("root.pem"))
+        .unwrap();
+    let text = "Content-Type: text/plain\r\n\r\nDear court\r\n";
+    let message = openssl.cms(text, "-sign -signer ann.pem -inkey ann.key");
+    for (name, expected) in [("Lee, Ann", Signed::Policy), ("\"Lee, Ann\"", Signed::Pass)] {
+        let from = format!("From: {name} <ann@law.example>\r\n");
+        assert_eq!(one(&found(&from, &message, &trust)).1, expected, "{name}");
+    }
 }

@@ -1,4 +1,4 @@
-//! What is signed, encrypted and decrypted here, GnuPG verifies, reads and writes.
+//! Signing, encryption and decryption, tested against GnuPG in both directions.
 use super::{found, now, one, openssl::Openssl};
 use crate::{
     DecryptionKey, Keyring, Kind, OpenpgpKey, Signed, Trust, decrypt, encrypt_openpgp,
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 const MESSAGE: &str = "Received: from a by b\r\nFrom: alice@law.example\r\nSubject: Case 7\r\nContent-Type: text/html\r\n\r\n\
                        <p>Dear court</p>\r\n-- \r\n.\r\n";
 
-/// A folder with keys.
+/// A temporary GnuPG home directory.
 pub(super) struct Gpg(TempDir);
 
 impl Gpg {
@@ -33,12 +33,12 @@ impl Gpg {
     }
 
     pub(super) fn run(&self, arguments: &str) -> Vec<u8> {
-        let (well, output) = self.try_run(arguments);
-        assert!(well, "gpg {arguments}");
+        let (succeeded, output) = self.try_run(arguments);
+        assert!(succeeded, "gpg {arguments}");
         output
     }
 
-    /// A key to sign with and a subkey to encrypt for.
+    /// Generates a signing key with an encryption subkey.
     pub(super) fn key(&self, name: &str, sign: &str, encrypt: &str) {
         self.run(&format!(
             "--quick-generate-key {name}@law.example {sign} cert,sign 0"
@@ -122,7 +122,7 @@ pub(super) fn parts(message: &[u8]) -> [Vec<u8>; 2] {
 }
 
 #[test]
-fn pgp_3_gnupg_verifies_and_opens_what_we_make_for_every_kind_of_key() {
+fn gnupg_verifies_and_decrypts_our_messages_for_every_key_type() {
     let gpg = Gpg::new();
     for (name, sign, encrypt) in KINDS {
         gpg.key(name, sign, encrypt);
@@ -171,7 +171,7 @@ fn pgp_3_gnupg_verifies_and_opens_what_we_make_for_every_kind_of_key() {
     assert!(keys.find("eve@law.example", now()).is_none());
 }
 
-/// As mail programs build it, with the subject inside.
+/// Builds an encrypted message as mail programs do, with the subject inside.
 pub(super) fn pgp_mime(text: &[u8]) -> Vec<u8> {
     let head = "From: bob@x.example\r\nSubject: ...\r\nMIME-Version: 1.0\r\nContent-Type: multipart/encrypted;\r\n \
                 protocol=\"application/pgp-encrypted\"; boundary=b\r\n\r\n--b\r\nContent-Type: application/pgp-encrypted\r\n\r\n\
@@ -183,7 +183,7 @@ pub(super) fn pgp_mime(text: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn pgp_1_texts_that_gnupg_signs_are_verified_in_every_form() {
+fn texts_that_gnupg_signs_are_verified_in_every_form() {
     let gpg = Gpg::new();
     gpg.key("alice", "ed25519", "cv25519");
     let trust = Trust::default().with_keys(&gpg.run("--export")).unwrap();
@@ -225,7 +225,7 @@ fn pgp_1_texts_that_gnupg_signs_are_verified_in_every_form() {
 }
 
 #[test]
-fn what_gnupg_encrypts_is_opened_and_keeps_its_signature() {
+fn what_gnupg_encrypts_is_decrypted_and_keeps_its_signature() {
     let gpg = Gpg::new();
     gpg.key("court", "ed25519", "cv25519");
     gpg.key("bob", "rsa2048", "rsa2048");
@@ -268,7 +268,7 @@ fn what_gnupg_encrypts_is_opened_and_keeps_its_signature() {
 }
 
 #[test]
-fn what_openssl_encrypts_is_opened() {
+fn what_openssl_encrypts_is_decrypted() {
     let openssl = Openssl::new();
     openssl.person("court", "rsa:2048", "mail");
     openssl.person("other", "rsa:2048", "encipher");
@@ -316,7 +316,7 @@ fn what_openssl_encrypts_is_opened() {
 }
 
 #[test]
-fn what_openssl_encrypts_for_keys_on_curves_is_opened() {
+fn what_openssl_encrypts_for_elliptic_curve_keys_is_decrypted() {
     let openssl = Openssl::new();
     openssl.person("other", "rsa:2048", "encipher");
     let text = "Content-Type: text/plain\r\n\r\nDear court\r\n";
@@ -344,7 +344,7 @@ fn what_openssl_encrypts_for_keys_on_curves_is_opened() {
 }
 
 #[test]
-fn openpgp_keys_that_cannot_be_used_are_refused_with_the_way_out() {
+fn unusable_openpgp_keys_are_refused_with_the_remedy() {
     let gpg = Gpg::new();
     gpg.key("alice", "ed25519", "cv25519");
     let public = gpg.run("--armor --export");
@@ -363,7 +363,7 @@ fn openpgp_keys_that_cannot_be_used_are_refused_with_the_way_out() {
     let windows = String::from_utf8(secret).unwrap().replace('\n', "\r\n");
     let windows = [b"\xef\xbb\xbf", windows.as_bytes()].concat();
     let key = OpenpgpKey::read(&windows).unwrap();
-    assert!(key.can_open() && key.check_signing(now()).is_ok());
+    assert!(key.can_decrypt() && key.check_signing(now()).is_ok());
     gpg.run("--quick-generate-key signs@law.example ed25519 sign 0");
     let error = Keyring::read(&gpg.run("--export signs@law.example")).unwrap_err();
     assert!(

@@ -59,7 +59,7 @@ fn a_revocation_counts_with_its_colon_or_with_damaged_armor() {
         assert_eq!(usable(&[text.as_bytes(), &keys]), [false, true], "{text}");
         let own = OpenpgpKey::read(&[&secret, text.as_bytes()].concat()).unwrap();
         assert!(
-            own.check_signing(now()).is_err() && own.can_open(),
+            own.check_signing(now()).is_err() && own.can_decrypt(),
             "{text}"
         );
     }
@@ -68,6 +68,29 @@ fn a_revocation_counts_with_its_colon_or_with_damaged_armor() {
     // The start of a signature over a document, and of a revocation that names no key.
     assert_eq!(usable(&[&keys, block("iHUEABYI?").as_bytes()]), [true; 2]);
     assert_eq!(usable(&[&keys, block("iHgEIBYI?").as_bytes()]), [false; 2]);
+}
+
+#[test]
+fn a_revocation_on_one_line_counts_or_the_file_is_refused() {
+    let gpg = ann_and_bob();
+    let keys = gpg.run("--armor --export");
+    let secret = gpg.run("--armor --export-secret-keys ann@law.example");
+    let saved = String::from_utf8(gpg.revocation("ann")).unwrap();
+    for line_end in [" ", "", "\r", "\\n", " > "] {
+        let text = saved.replace('\n', line_end) + "\n";
+        assert_eq!(usable(&[&keys, text.as_bytes()]), [false, true], "{text}");
+        assert_eq!(usable(&[text.as_bytes(), &keys]), [false, true], "{text}");
+        let own = OpenpgpKey::read(&[&secret, text.as_bytes()].concat()).unwrap();
+        assert!(own.check_signing(now()).is_err(), "{text}");
+    }
+    let one_line = String::from_utf8(keys.clone()).unwrap().replace('\n', " ");
+    assert_eq!(usable(&[one_line.as_bytes()]), [true, true]);
+    let damaged = saved.replace("\n-----END", "?-----END").replace('\n', " ");
+    let refusal = Keyring::read(&[&keys, damaged.as_bytes()].concat()).unwrap_err();
+    assert_eq!(
+        refusal.to_string(),
+        "has a block that is damaged or cut off"
+    );
 }
 
 #[test]
@@ -103,5 +126,5 @@ fn a_private_key_loads_with_a_secp256k1_subkey() {
     let fingerprint = gpg.fingerprint("ann");
     gpg.run(&format!("--quick-add-key {fingerprint} secp256k1 encr 0"));
     let own = gpg.secret("ann");
-    assert!(own.check_signing(now()).is_ok() && own.can_open());
+    assert!(own.check_signing(now()).is_ok() && own.can_decrypt());
 }
