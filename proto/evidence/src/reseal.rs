@@ -2,7 +2,7 @@
 //! message had arrived, or if the relay has re-encoded, signed or encrypted the content.
 use crate::{
     Covered, Hash, SigningKey,
-    field::{NAME, signature, squeeze},
+    field::{NAME, signature, strip_white_space},
     hex,
 };
 use memchr::memmem;
@@ -58,7 +58,7 @@ impl<'a> StoredField<'a> {
         covered: &Covered,
         leaf: Option<&Hash>,
     ) -> Option<String> {
-        let stored = squeeze(self.raw);
+        let stored = strip_white_space(self.raw);
         let tag = |name: &str| {
             let mut tags = stored.split(';').filter_map(|tag| tag.split_once('='));
             tags.find(|(n, _)| *n == name).map(|(_, value)| value)
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn content_that_was_made_anew_is_signed_anew_and_the_way_in_stays() {
+    fn resealing_signs_the_new_content_and_keeps_the_entry_details() {
         let below = "From: a\r\n\r\nplain\r\n";
         let field = seal().field("0abc", &Covered::new(below.as_bytes(), true));
         let made = format!("Received: x\r\n{field}From: a\r\n\r\nsecret\r\n");

@@ -14,7 +14,7 @@ const DELAY: u32 = 8;
 const UNSAID: u32 = 16;
 
 /// The NOTIFY keywords, in output order.
-const WORDS: [(&str, u32); 3] = [("SUCCESS", SUCCESS), ("FAILURE", FAILURE), ("DELAY", DELAY)];
+const KEYWORDS: [(&str, u32); 3] = [("SUCCESS", SUCCESS), ("FAILURE", FAILURE), ("DELAY", DELAY)];
 
 impl Notify {
     /// The client gave no NOTIFY.
@@ -38,7 +38,7 @@ impl Notify {
             return Some(Self::NEVER);
         }
         let bit = |word: &str| {
-            let found = WORDS
+            let found = KEYWORDS
                 .iter()
                 .find(|(name, _)| word.eq_ignore_ascii_case(name));
             found.map(|(_, bit)| *bit)
@@ -85,7 +85,7 @@ impl fmt::Display for Notify {
         if self.0 & NEVER != 0 {
             return f.write_str("NEVER");
         }
-        let words = WORDS.iter().filter(|(_, bit)| self.has(*bit));
+        let words = KEYWORDS.iter().filter(|(_, bit)| self.has(*bit));
         let words: Vec<&str> = words.map(|(name, _)| *name).collect();
         f.write_str(&words.join(","))
     }
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notify_says_about_what_a_sender_hears() {
+    fn notify_selects_the_events_that_get_a_dsn() {
         for (text, success, failure, delay) in [
             ("NEVER", false, false, false),
             ("SUCCESS", true, false, false),
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn who_said_nothing_hears_of_failures_and_of_delays_only_of_mail_that_is_new_enough() {
+    fn without_notify_failures_get_a_dsn_and_delays_only_if_the_relay_supported_them() {
         for (notify, delay) in [(Notify::UNSAID, true), (Notify::default(), false)] {
             assert!(notify.on_failure() && !notify.on_success() && !notify.is_given());
             assert_eq!(notify.on_delay(), delay);

@@ -97,12 +97,12 @@ fn received() -> Proof {
     proof(&offer, &answer, &steps)
 }
 
-fn nobody(_: &Offer, _: &[u8], _: u64) -> Result<(String, bool), Flaw> {
+fn no_personal_signature(_: &Offer, _: &[u8], _: u64) -> Result<(String, bool), Flaw> {
     Err(Flaw::Invalid("no person signed this".to_owned()))
 }
 
 fn check(proof: &Proof) -> Result<Finding, Flaw> {
-    verify(proof, &trusted(), nobody)
+    verify(proof, &trusted(), no_personal_signature)
 }
 
 fn why(proof: &Proof) -> String {
@@ -110,7 +110,7 @@ fn why(proof: &Proof) -> String {
 }
 
 #[test]
-fn certm1_a_receipt_names_its_signer_and_opens_the_message() {
+fn a_receipt_names_its_signer_and_decrypts_the_message() {
     let found = check(&received()).unwrap();
     assert_eq!(
         (found.outcome, found.assurance),
@@ -134,7 +134,7 @@ fn certm1_a_receipt_names_its_signer_and_opens_the_message() {
 }
 
 #[test]
-fn certm2_without_its_key_in_the_log_there_is_no_receipt() {
+fn there_is_no_receipt_until_the_key_is_in_the_log() {
     let offer = offer();
     let answer = accepted(&offer);
     let hash = sha256(answer.as_bytes());
@@ -161,7 +161,7 @@ fn certm2_without_its_key_in_the_log_there_is_no_receipt() {
 }
 
 #[test]
-fn certm3_a_key_that_comes_too_late_does_not_count() {
+fn a_late_answer_or_key_invalidates_the_receipt() {
     let (offer, secret) = (offer(), secret());
     let answer = accepted(&offer);
     let hash = sha256(answer.as_bytes());
@@ -179,7 +179,7 @@ fn certm3_a_key_that_comes_too_late_does_not_count() {
 }
 
 #[test]
-fn certm4_a_sealed_message_opens_with_the_key_of_its_offer_only() {
+fn only_the_key_of_its_offer_decrypts_a_message() {
     let (offer, other) = (offer(), Secret::read(&[9; 32]).unwrap());
     let answer = accepted(&offer);
     let steps = [
@@ -192,25 +192,29 @@ fn certm4_a_sealed_message_opens_with_the_key_of_its_offer_only() {
 }
 
 #[test]
-fn certm5_a_log_that_shows_another_head_is_not_believed() {
+fn a_forked_checkpoint_or_untrusted_key_is_rejected() {
     let (good, offer) = (received(), offer());
     let other = proof(&offer, "", &[("offer", &offer.id(), SENT)]);
     let mut forked = good.clone();
     forked.checkpoint = other.checkpoint;
     assert!(why(&forked).contains("not in the log"));
-    let stranger = SigningKey::new("mail.example/trace", &[7; 32]).unwrap();
-    let theirs = verify(&good, &Keys::from(stranger.public().clone()), nobody);
+    let untrusted = SigningKey::new("mail.example/trace", &[7; 32]).unwrap();
+    let theirs = verify(
+        &good,
+        &Keys::from(untrusted.public().clone()),
+        no_personal_signature,
+    );
     assert!(theirs.unwrap_err().to_string().contains("none of the keys"));
 }
 
 #[test]
-fn certm9_every_changed_byte_is_noticed() {
+fn every_changed_byte_of_a_proof_is_detected() {
     let file = received().write().into_bytes();
     let judge = |file: &[u8]| {
         let proof = Proof::read(file)?;
         // Trust the proof's own key, as happens when no key file is given.
         let keys = Keys::parse(&proof.key).map_err(|e| Flaw::Invalid(e.to_string()))?;
-        let found = verify(&proof, &keys, nobody)?;
+        let found = verify(&proof, &keys, no_personal_signature)?;
         Ok::<_, Flaw>((found.outcome, keys))
     };
     assert_eq!(judge(&file).unwrap().0, Outcome::Received);
@@ -302,7 +306,7 @@ fn the_log_gets_the_same_bytes_from_every_version() {
 }
 
 #[test]
-fn certm11_a_stranger_with_openssl_and_python_agrees() {
+fn an_independent_receipt_verifier_agrees() {
     let folder = tempfile::tempdir().unwrap();
     let save = |name: &str, bytes: &[u8]| {
         let path = folder.path().join(name);
@@ -318,8 +322,8 @@ fn certm11_a_stranger_with_openssl_and_python_agrees() {
             .args(files)
             .output();
         let output = python.expect("python3 and openssl are installed");
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        (output.status.success(), said)
+        let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+        (output.status.success(), printed)
     };
     let file = received().write().into_bytes();
     assert_eq!(agrees(&file, MESSAGE), (true, String::new()));
@@ -331,10 +335,10 @@ fn certm11_a_stranger_with_openssl_and_python_agrees() {
         let mut python = std::process::Command::new("python3");
         python.arg(driver).arg(path).arg(script);
         let output = python.args([&paths[0], &keys, &paths[1]]).output().unwrap();
-        let said = String::from_utf8(output.stdout).unwrap();
+        let printed = String::from_utf8(output.stdout).unwrap();
         let errors = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(said.lines().count(), good[n].len(), "{errors}");
-        for (at, others) in said.lines().enumerate() {
+        assert_eq!(printed.lines().count(), good[n].len(), "{errors}");
+        for (at, others) in printed.lines().enumerate() {
             let mut changed = good.clone();
             changed[n][at] ^= 1;
             let found = Proof::read(&changed[0]).and_then(|proof| check(&proof));
