@@ -1,6 +1,7 @@
 //! Runs SPF, DKIM, ARC and DMARC, and puts the results together.
 use crate::{
-    arc, dkim,
+    arc,
+    dkim::{self, SignatureFinding, SignatureResult},
     dmarc::{self, Assessment, Authors, DmarcResult, Identifier, Method, TooManyAuthors},
     domain::normalize,
     evidence::Evidence,
@@ -79,36 +80,40 @@ impl Checker {
         evidence.finish();
         let message = evidence.message().unwrap_or_default();
         let mut ignored = Vec::new();
-        let apart = dkim::apart(&message, &mut ignored);
+        let per_signature = dkim::per_signature(&message, &mut ignored);
         let (spf, dkim, arc) = tokio::join!(
             Box::pin(self.spf(session)),
-            join_all(apart.iter().map(|one| self.verifier.dkim(one))),
+            join_all(per_signature.iter().map(|one| self.verifier.dkim(one))),
             Box::pin(self.arc(&message)),
         );
-        let headers = apart.iter().flat_map(|one| &one.dkim_headers);
+        let headers = per_signature.iter().flat_map(|one| &one.dkim_headers);
         let dkim: Vec<(&Signature, DkimResult)> = headers.map(|h| &h.header).zip(dkim).collect();
         let identifiers = identifiers(session, spf, &dkim);
         let authors = Authors::of(evidence.header());
-        let witness_for = |dmarc: &Assessment| arc::witness(&arc, sealers, &dmarc.domain);
+        let trusted_sealer_for =
+            |dmarc: &Assessment| arc::trusted_sealer(&arc, sealers, &dmarc.domain);
         let is_refused =
-            |dmarc: &Assessment| dmarc.wants_rejection() && witness_for(dmarc).is_none();
+            |dmarc: &Assessment| dmarc.wants_rejection() && trusted_sealer_for(dmarc).is_none();
         let dmarc = match &authors {
             Ok(authors) => Box::pin(self.dmarc(authors, &identifiers, is_refused)).await,
             Err(TooManyAuthors) => Assessment::without_policy("", DmarcResult::PermError),
         };
-        let witness = witness_for(&dmarc);
+        let trusted_sealer = trusted_sealer_for(&dmarc);
 
-        let mut signatures: Vec<Finding> = dkim.iter().map(|(s, r)| dkim::finding(s, r)).collect();
+        let mut signatures: Vec<_> = dkim
+            .iter()
+            .map(|(s, r)| SignatureFinding::of(s, r))
+            .collect();
         signatures.extend(ignored);
         if signatures.is_empty() {
-            signatures.push(Finding::new("dkim", "none", ""));
+            signatures.push(SignatureFinding::new(SignatureResult::None, ""));
         }
         let sender = spf_finding(spf, session);
-        let author = dmarc_finding(&dmarc, witness.as_deref());
+        let author = dmarc_finding(&dmarc, trusted_sealer.as_deref());
         let seals = arc::over_limit(&message).or_else(|| arc::finding(&arc));
         let facts = Facts {
             spf: sender.result,
-            dkim: best(&signatures),
+            dkim: best(&signatures).as_str(),
             dmarc: author.result,
             arc: seals.as_ref().map_or("none", |seals| seals.result),
         };
@@ -117,7 +122,7 @@ impl Checker {
             Err(TooManyAuthors) => Some(Rejection::TooManyAuthors),
         };
         let mut findings = vec![sender];
-        findings.extend(signatures);
+        findings.extend(signatures.into_iter().map(|s| s.finding));
         findings.push(author);
         findings.extend(seals);
         Report {
@@ -209,17 +214,9 @@ fn identifiers(
 }
 
 /// Returns the best result among the DKIM signatures, since one valid signature suffices.
-fn best(signatures: &[Finding]) -> &'static str {
-    let order = [
-        "pass",
-        "temperror",
-        "fail",
-        "policy",
-        "permerror",
-        "neutral",
-    ];
-    let found = |word: &&str| signatures.iter().any(|s| s.result == *word);
-    order.into_iter().find(found).unwrap_or("none")
+fn best(signatures: &[SignatureFinding]) -> SignatureResult {
+    let results = signatures.iter().map(|signature| signature.result);
+    results.min().unwrap_or(SignatureResult::None)
 }
 
 fn spf_finding(spf: SpfResult, session: &Session) -> Finding {
@@ -232,8 +229,8 @@ fn spf_finding(spf: SpfResult, session: &Session) -> Finding {
 }
 
 /// Builds the `dmarc` result, with the properties of RFC 9989 section 9.
-fn dmarc_finding(dmarc: &Assessment, witness: Option<&str>) -> Finding {
-    let reason = match witness {
+fn dmarc_finding(dmarc: &Assessment, trusted_sealer: Option<&str>) -> Finding {
+    let reason = match trusted_sealer {
         Some(sealer) if dmarc.result == DmarcResult::Fail => {
             format!("it passed where {sealer} sealed it")
         }

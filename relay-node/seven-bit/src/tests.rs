@@ -1,8 +1,8 @@
 //! Tests of the conversion's output, and that an independent parser reads the original content from
 //! it.
 mod cost;
+mod malformed;
 mod messages;
-mod rubbish;
 
 use super::{Converter, Obstacle, Survey};
 
@@ -95,7 +95,7 @@ fn content_that_fits_stays_byte_for_byte() {
 }
 
 #[test]
-fn what_is_no_text_becomes_base64() {
+fn non_text_parts_become_base64() {
     let pdf = |body: &str, transfer: &str| {
         format!("MIME-Version: 1.0\r\nContent-Type: application/pdf\r\n{transfer}\r\n{body}")
     };
@@ -126,18 +126,18 @@ fn rfc3030_3_binary_parts_become_base64_and_lose_nothing() {
     // Text with bare LFs becomes quoted-printable, and so stays readable.
     let unix = text("Content-Type: text/plain\r\n\r\none\ntwo\r\n");
     assert!(unix.ends_with("\r\n\r\none=0Atwo\r\n"), "{unix}");
-    let mended = text("Content-Transfer-Encoding: quoted-printable\r\n\r\na=\nb=4\r\r\n");
-    assert!(mended.ends_with("a=3D=0Ab=4=0D\r\n"), "{mended}");
+    let repaired = text("Content-Transfer-Encoding: quoted-printable\r\n\r\na=\nb=4\r\r\n");
+    assert!(repaired.ends_with("a=3D=0Ab=4=0D\r\n"), "{repaired}");
 }
 
 #[test]
-fn encoded_parts_with_something_else_in_them_are_mended() {
+fn invalid_quoted_printable_and_base64_bodies_are_repaired() {
     let part = |transfer: &str, body: &str| {
         format!("MIME-Version: 1.0\r\nContent-Transfer-Encoding: {transfer}\r\n\r\n{body}")
     };
     let quoted = part("quoted-printable", "gr=C3=BCn =\r\nü ===20 =ü\r\n");
-    let mended = "gr=C3=BCn =\r\n=C3=BC ===20 =3D=C3=BC\r\n";
-    assert_eq!(text(quoted), part("quoted-printable", mended));
+    let repaired = "gr=C3=BCn =\r\n=C3=BC ===20 =3D=C3=BC\r\n";
+    assert_eq!(text(quoted), part("quoted-printable", repaired));
     let digits = "QUJD".repeat(300);
     let rows: Vec<_> = digits
         .as_bytes()
@@ -200,7 +200,7 @@ fn signatures_are_not_broken() {
 }
 
 #[test]
-fn messages_with_more_parts_than_anybody_writes_are_left_alone() {
+fn a_message_with_too_many_parts_is_not_converted() {
     let parts = "--b\r\n\r\nx\r\n".repeat(10_001);
     let message = format!("Content-Type: multipart/mixed; boundary=b\r\n\r\n{parts}--b--\r\n");
     assert_eq!(
@@ -219,7 +219,7 @@ fn field(field: &str) -> String {
 }
 
 #[test]
-fn fields_say_in_7_bits_what_they_said() {
+fn header_fields_are_encoded_according_to_their_syntax() {
     for (before, after) in [
         (
             "Subject: Schöne Grüße aus Bern",

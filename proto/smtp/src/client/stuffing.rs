@@ -3,7 +3,7 @@ use bytes::{BufMut, BytesMut};
 use memchr::memmem;
 
 /// Extra buffer capacity for the stuffed dots of a typical piece and the final dot, in bytes.
-const SPARE: usize = 64;
+const SPARE_BYTES: usize = 64;
 
 /// An encoder that doubles the dot at the start of a line, and terminates the data with the final
 /// dot.
@@ -26,7 +26,7 @@ impl DotStuffer {
     /// Appends the stuffed form of `piece`.
     pub fn stuff(&mut self, piece: &[u8], out: &mut BytesMut) {
         // Reserve extra room now, so that a stuffed or final dot does not reallocate the buffer.
-        out.reserve(piece.len() + SPARE);
+        out.reserve(piece.len() + SPARE_BYTES);
         // The CRLF before a dot may have been partly or wholly in the previous piece.
         let first = match piece {
             [b'.', ..] if self.line_start => Some(0),
@@ -69,7 +69,7 @@ mod tests {
     proptest! {
         /// Undoing the dot-stuffing restores the original text, however it was split into pieces.
         #[test]
-        fn s4_stuffing_round_trips(lines in prop::collection::vec("[.a]{0,4}", 0..20), cut in 1usize..7) {
+        fn dot_stuffing_round_trips(lines in prop::collection::vec("[.a]{0,4}", 0..20), cut in 1usize..7) {
             let text: String = lines.iter().flat_map(|l| [l.as_str(), "\r\n"]).collect();
             let (mut stuffer, mut out) = (DotStuffer::default(), BytesMut::new());
             text.as_bytes().chunks(cut).for_each(|p| stuffer.stuff(p, &mut out));

@@ -21,7 +21,7 @@ struct World {
     /// A whole HTTP response; empty: the server hangs up.
     response: String,
     fetches: usize,
-    kept: HashMap<String, StsPolicy>,
+    stored: HashMap<String, StsPolicy>,
     /// Whether queries to the cluster's policy store fail.
     silent: bool,
 }
@@ -34,15 +34,15 @@ struct Cluster(Shared);
 impl Keeps for Cluster {
     fn kept<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
         let world = self.0.lock().unwrap();
-        let kept = match world.silent {
+        let stored = match world.silent {
             true => Err("no answer".to_owned()),
-            false => Ok(world.kept.get(domain).cloned()),
+            false => Ok(world.stored.get(domain).cloned()),
         };
-        Box::pin(async { kept })
+        Box::pin(async { stored })
     }
     fn keep<'a>(&'a self, domain: &'a str, policy: &'a StsPolicy) -> BoxFuture<'a, ()> {
         let mut world = self.0.lock().unwrap();
-        world.kept.insert(domain.to_owned(), policy.clone());
+        world.stored.insert(domain.to_owned(), policy.clone());
         Box::pin(async {})
     }
 }
@@ -93,9 +93,9 @@ impl Setup {
         let world = Shared::default();
         world.lock().unwrap().id = id.to_owned();
         world.lock().unwrap().response = response;
-        let said = Arc::clone(&world);
+        let shared = Arc::clone(&world);
         let server = dns_server(move |name, kind| {
-            let id = said.lock().unwrap().id.clone();
+            let id = shared.lock().unwrap().id.clone();
             Ok(match (name, kind) {
                 ("_mta-sts.dest.example", RecordType::TXT) if !id.is_empty() => {
                     vec![txt(&format!("v=STSv1; id={id};"))]
@@ -126,16 +126,16 @@ impl Setup {
     }
 
     /// Clears the DNS cache, and looks up the domain's policy through `relay`.
-    async fn found(&self, relay: &StsPolicies) -> (Option<Mode>, StsTrouble) {
-        self.dns.forget();
-        let (policy, trouble) = relay.of(&self.dns, "dest.example").await;
-        (policy.map(|p| p.mode), trouble)
+    async fn found(&self, relay: &StsPolicies) -> (Option<Mode>, StsProblems) {
+        self.dns.clear_cache();
+        let (policy, problems) = relay.of(&self.dns, "dest.example").await;
+        (policy.map(|p| p.mode), problems)
     }
 
     /// Like `found`, but asserts that the policy's state is known.
     async fn mode(&self, relay: &StsPolicies) -> Option<Mode> {
-        let (mode, trouble) = self.found(relay).await;
-        assert!(!trouble.unknown);
+        let (mode, problems) = self.found(relay).await;
+        assert!(!problems.unknown);
         mode
     }
 }
@@ -162,7 +162,7 @@ async fn an_enforced_policy_outlives_its_record_its_web_server_and_the_relay() {
 }
 
 #[tokio::test]
-async fn a_new_id_leads_to_a_new_policy_and_a_policy_that_is_over_to_none() {
+async fn a_new_id_triggers_a_fetch_and_an_expired_policy_is_dropped() {
     let s = Setup::new("1", ok("text/plain; charset=utf-8", POLICY), WEB).await;
     let relay = s.relay();
     assert_eq!(s.mode(&relay).await, Some(Mode::Enforce));
@@ -170,19 +170,19 @@ async fn a_new_id_leads_to_a_new_policy_and_a_policy_that_is_over_to_none() {
     s.world.lock().unwrap().response = ok("text/plain", &POLICY.replace("enforce", "testing"));
     assert_eq!(s.mode(&relay).await, Some(Mode::Testing));
     assert_eq!(
-        s.world.lock().unwrap().kept["dest.example"].mode,
+        s.world.lock().unwrap().stored["dest.example"].mode,
         Mode::Testing
     );
     s.world.lock().unwrap().id = String::new();
     {
-        let kept = &mut s.world.lock().unwrap().kept;
-        kept.get_mut("dest.example").unwrap().fetched_at = 0;
+        let stored = &mut s.world.lock().unwrap().stored;
+        stored.get_mut("dest.example").unwrap().fetched_at = 0;
     }
     assert_eq!(s.mode(&s.relay()).await, None);
 }
 
 #[tokio::test]
-async fn what_is_no_policy_from_the_right_server_is_not_taken() {
+async fn an_invalid_response_or_certificate_gives_no_policy() {
     use FetchFailure::{Certificate, Invalid, NoFile};
     let moved = "HTTP/1.1 301 go\r\nlocation: https://mta-sts.dest.example/other\r\n\r\n";
     let long = format!("{POLICY}{}", "x: y\n".repeat(20_000));
@@ -197,11 +197,11 @@ async fn what_is_no_policy_from_the_right_server_is_not_taken() {
     ] {
         let s = Setup::new("1", response.clone(), names).await;
         let relay = s.relay();
-        let said: String = response.chars().take(99).collect();
-        let (mode, trouble) = s.found(&relay).await;
-        assert_eq!((mode, trouble.fetch), (None, Some(failure)), "{said}");
+        let excerpt: String = response.chars().take(99).collect();
+        let (mode, problems) = s.found(&relay).await;
+        assert_eq!((mode, problems.fetch), (None, Some(failure)), "{excerpt}");
         let fetches = s.world.lock().unwrap().fetches;
-        assert_eq!(s.mode(&relay).await, None, "{said}");
+        assert_eq!(s.mode(&relay).await, None, "{excerpt}");
         assert_eq!(
             s.world.lock().unwrap().fetches,
             fetches,
@@ -211,7 +211,7 @@ async fn what_is_no_policy_from_the_right_server_is_not_taken() {
 }
 
 #[tokio::test]
-async fn a_silent_cluster_leaves_the_policy_unknown_unless_one_is_fetched() {
+async fn an_unavailable_store_leaves_the_policy_unknown_unless_one_is_fetched() {
     let s = Setup::new("1", ok("text/plain", POLICY), WEB).await;
     s.world.lock().unwrap().silent = true;
     assert_eq!(s.mode(&s.relay()).await, Some(Mode::Enforce));
@@ -221,15 +221,15 @@ async fn a_silent_cluster_leaves_the_policy_unknown_unless_one_is_fetched() {
         s.world.lock().unwrap().id = id.to_owned();
         s.world.lock().unwrap().silent = true;
         let relay = s.relay();
-        let (mode, trouble) = s.found(&relay).await;
-        assert_eq!((mode, trouble.unknown), (None, true), "{id}");
+        let (mode, problems) = s.found(&relay).await;
+        assert_eq!((mode, problems.unknown), (None, true), "{id}");
         s.world.lock().unwrap().silent = false;
         assert_eq!(s.mode(&relay).await, Some(Mode::Enforce), "{id}");
     }
 }
 
 #[tokio::test]
-async fn a_doubted_policy_is_fetched_again_unless_it_is_fresh() {
+async fn a_policy_that_no_host_met_is_fetched_again_unless_it_is_fresh() {
     let s = Setup::new("1", ok("text/plain", POLICY), WEB).await;
     let relay = s.relay();
     assert_eq!(s.mode(&relay).await, Some(Mode::Enforce));
@@ -237,7 +237,7 @@ async fn a_doubted_policy_is_fetched_again_unless_it_is_fresh() {
         // The domain changes its policy, and forgets to change the id.
         let mut world = s.world.lock().unwrap();
         world.response = ok("text/plain", &POLICY.replace("enforce", "testing"));
-        world.kept.get_mut("dest.example").unwrap().fetched_at -= AGAIN.as_secs() * 1000;
+        world.stored.get_mut("dest.example").unwrap().fetched_at -= RETRY_DELAY.as_secs() * 1000;
     }
     relay.doubt("dest.example").await;
     assert_eq!(s.mode(&relay).await, Some(Mode::Enforce));
