@@ -10,8 +10,8 @@ use crate::{
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
-use publication::Found;
-use rotation::{begin, is_over, switch};
+use publication::PublicationStatus;
+use rotation::{begin, is_obsolete, switch};
 use sealane_wire::v1::{
     self,
     dkim_key::{Algorithm, State},
@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use std::{net::SocketAddr, time::Duration};
 
 /// The interval between DNS checks while waiting for new records.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum DkimCommand {
@@ -112,11 +112,29 @@ fn stored(domain: &str) -> String {
     name.trim_end_matches('.').to_ascii_lowercase()
 }
 
-fn state(key: &v1::DkimKey) -> &'static str {
-    match key.state() {
-        State::Pending => "pending",
-        State::Retired => "retired",
-        State::Active | State::Unspecified => "active",
+/// The state of a DKIM key. A stored key without a state is active.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum KeyState {
+    Pending,
+    Active,
+    Retired,
+}
+
+impl KeyState {
+    fn of(key: &v1::DkimKey) -> Self {
+        match key.state() {
+            State::Pending => Self::Pending,
+            State::Retired => Self::Retired,
+            State::Active | State::Unspecified => Self::Active,
+        }
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Active => "active",
+            Self::Retired => "retired",
+        }
     }
 }
 
@@ -139,7 +157,7 @@ fn as_json(document: &v1::DkimKeyDocument, key: &v1::DkimKey) -> Value {
     let (name, value) = record(&document.name, key);
     json!({
         "domain": document.name, "subdomains": document.subdomains, "selector": key.selector,
-        "algorithm": algorithm(key).name(), "state": state(key), "publishedUntil": key.published_until,
+        "algorithm": algorithm(key).name(), "state": KeyState::of(key).as_str(), "publishedUntil": key.published_until,
         "record": { "name": name, "type": "TXT", "strings": sealane_dkim::strings(&value), "value": value },
     })
 }
@@ -154,12 +172,12 @@ fn zone_line(domain: &str, key: &v1::DkimKey) -> String {
 fn published(all: &[v1::DkimKeyDocument]) -> Vec<(&v1::DkimKeyDocument, &v1::DkimKey)> {
     let today = today();
     let pairs = all.iter().flat_map(|d| d.keys.iter().map(move |k| (d, k)));
-    pairs.filter(|(_, k)| !is_over(k, today)).collect()
+    pairs.filter(|(_, k)| !is_obsolete(k, today)).collect()
 }
 
-fn show_records(all: &[v1::DkimKeyDocument], asked: Option<Output>) {
+fn show_records(all: &[v1::DkimKeyDocument], requested_output: Option<Output>) {
     let records = published(all);
-    if asked == Some(Output::Json) {
+    if requested_output == Some(Output::Json) {
         let records: Vec<Value> = records.iter().map(|(d, k)| as_json(d, k)).collect();
         say!("{}", json!({ "records": records }));
     } else {
@@ -172,7 +190,7 @@ fn show_records(all: &[v1::DkimKeyDocument], asked: Option<Output>) {
 pub(crate) async fn run(
     command: DkimCommand,
     connection: &Connection,
-    asked: Option<Output>,
+    requested_output: Option<Output>,
     output: Output,
 ) -> anyhow::Result<()> {
     match command {
@@ -187,12 +205,18 @@ pub(crate) async fn run(
                 let mut t = table(&["DOMAIN", "SELECTOR", "KIND", "STATE", "RECORD"]);
                 for (d, k) in keys {
                     let record = match k.state() {
-                        State::Retired if is_over(k, today()) => "remove it".to_owned(),
+                        State::Retired if is_obsolete(k, today()) => "remove it".to_owned(),
                         State::Retired => format!("until {}", k.published_until),
                         _ => "needed".to_owned(),
                     };
                     let kind = algorithm(k).name();
-                    t.add_row([&d.name, &k.selector, kind, state(k), &record]);
+                    t.add_row([
+                        &d.name,
+                        &k.selector,
+                        kind,
+                        KeyState::of(k).as_str(),
+                        &record,
+                    ]);
                 }
                 t.to_string()
             });
@@ -206,10 +230,10 @@ pub(crate) async fn run(
                     "{domain} has no keys: `sealane dkim rotate {domain}` makes some"
                 );
             }
-            show_records(&all, asked);
+            show_records(&all, requested_output);
             Ok(())
         }
-        DkimCommand::Rotate(args) => rotate(args, connection, asked).await,
+        DkimCommand::Rotate(args) => rotate(args, connection, requested_output).await,
     }
 }
 
@@ -235,7 +259,9 @@ async fn apply(
         match all.pop() {
             Some(stored) if revision >= applied.revision => return Ok((revision, stored)),
             _ if tokio::time::Instant::now() > until => {
-                anyhow::bail!("the policy changes meanwhile: run the same command again")
+                anyhow::bail!(
+                    "the policy is being changed concurrently: run the same command again"
+                )
             }
             _ => tokio::time::sleep(Duration::from_millis(100)).await,
         }
@@ -245,7 +271,7 @@ async fn apply(
 async fn rotate(
     args: RotateArgs,
     connection: &Connection,
-    asked: Option<Output>,
+    requested_output: Option<Output>,
 ) -> anyhow::Result<()> {
     let domain = stored(&args.domain);
     let (revision, mut all) = documents(connection, Some(&domain)).await?;
@@ -260,7 +286,7 @@ async fn rotate(
         keys: rotation::pending(&document).cloned().collect(),
         ..document.clone()
     };
-    let json = asked == Some(Output::Json);
+    let json = requested_output == Some(Output::Json);
     for key in &pending.keys {
         let line = zone_line(&domain, key);
         // In JSON mode, standard output is reserved for the single object printed at the end.
@@ -285,7 +311,7 @@ async fn rotate(
             return Ok(());
         }
         eprintln!("waiting for DNS: {missing}");
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     // Read the policy again, because it may have changed while we waited for DNS.
     if !args.no_wait {
@@ -299,14 +325,17 @@ async fn rotate(
         say!("{}", summary(&document));
         return Ok(());
     }
-    let of = |wanted: &str| {
-        let keys = document.keys.iter().filter(|k| state(k) == wanted);
+    let of = |wanted: KeyState| {
+        let keys = document.keys.iter().filter(|k| KeyState::of(k) == wanted);
         let names: Vec<&str> = keys.map(|k| k.selector.as_str()).collect();
         names.join(" and ")
     };
-    say!("{domain} is signed with {}", of("active"));
-    if !of("retired").is_empty() {
-        say!("keep the records of {} until {until}", of("retired"));
+    say!("{domain} is signed with {}", of(KeyState::Active));
+    if !of(KeyState::Retired).is_empty() {
+        say!(
+            "keep the records of {} until {until}",
+            of(KeyState::Retired)
+        );
     }
     Ok(())
 }
@@ -316,8 +345,8 @@ async fn missing(server: Option<SocketAddr>, pending: &v1::DkimKeyDocument) -> S
     let mut missing = Vec::new();
     for key in &pending.keys {
         let (name, _) = record(&pending.name, key);
-        match publication::look(server, &name, &key.public_key).await {
-            Found::Yes => {}
+        match publication::look_up(server, &name, &key.public_key).await {
+            PublicationStatus::Published => {}
             found => missing.push(format!("{name}: {found}")),
         }
     }
@@ -335,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_zone_has_the_key_in_strings_that_fit() {
+    fn a_txt_record_is_split_into_strings_of_at_most_255_bytes() {
         let key = v1::DkimKey {
             selector: "s1".into(),
             public_key: vec![7; 294].into(),

@@ -64,9 +64,9 @@ pub(crate) struct DestinationArgs {
 
 /// Read-only access to the cluster's cache of MTA-STS policies.
 #[derive(Debug)]
-struct Kept(Connection);
+struct StsCache(Connection);
 
-impl Keeps for Kept {
+impl Keeps for StsCache {
     fn kept<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
         Box::pin(async move {
             let domain = domain.to_owned();
@@ -117,7 +117,7 @@ fn resolver(args: &DestinationArgs, connection: &Connection) -> anyhow::Result<R
         allow_private: args.allow_private,
     };
     let web = WebClient::new(roots, guard, HTTPS);
-    let sts = StsPolicies::new(web, Arc::new(Kept(connection.clone())));
+    let sts = StsPolicies::new(web, Arc::new(StsCache(connection.clone())));
     let options = ResolverOptions {
         nameservers: args.nameserver.clone(),
         dnssec: args.dnssec,
@@ -215,7 +215,8 @@ pub(crate) async fn run(
     let ExplainCommand::Destination(args) = command;
     // Parse the domain as part of an address, which converts an internationalized name to A-labels.
     let address = Mailbox::parse(&format!("postmaster@{}", args.domain));
-    let address = address.map_err(|e| anyhow::anyhow!("{:?} is no domain: {e}", args.domain))?;
+    let address =
+        address.map_err(|e| anyhow::anyhow!("{:?} is not a valid domain: {e}", args.domain))?;
     let domain = address.domain().context("no domain")?.clone();
     let all = policy_in_force(connection).await?;
     let policy = all.destination(domain.as_str());
@@ -239,11 +240,10 @@ pub(crate) async fn run(
                 "would be deferred"
             };
             let row = error.row().map(|r| format!("{r:?}")).unwrap_or_default();
-            let said = error.to_string();
-            let value =
-                json!({ "domain": domain.as_str(), "status": status, "row": row, "error": said });
+            let error_text = error.to_string();
+            let value = json!({ "domain": domain.as_str(), "status": status, "row": row, "error": error_text });
             print(output, &value, || {
-                format!("Mail for {domain} {end} ({status}): {said}")
+                format!("Mail for {domain} {end} ({status}): {error_text}")
             });
             return Ok(());
         }

@@ -12,6 +12,7 @@ macro_rules! say {
 mod audit;
 mod backup;
 mod backup_keys;
+mod backup_summary;
 mod certified;
 mod completion;
 mod connect;
@@ -23,7 +24,7 @@ mod egress;
 mod explain;
 mod input;
 mod leaders;
-mod local;
+mod local_config;
 mod message;
 mod node;
 mod pki;
@@ -33,7 +34,7 @@ mod queue;
 mod restore;
 mod setup;
 mod show;
-mod survey;
+mod states;
 mod tls_learn;
 mod tls_refused;
 mod tls_report;
@@ -163,7 +164,7 @@ enum Command {
     Tls(tls_report::TlsCommand),
     /// Show who changed nodes, the policy or messages, and who made backups.
     Audit(audit::AuditArgs),
-    /// Signatures and encryption of messages.
+    /// Work with S/MIME and OpenPGP signatures and encryption.
     #[command(subcommand)]
     Content(content::ContentCommand),
     /// Verify a message's signed trace, or show what is recorded about it.
@@ -312,7 +313,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
             show::cluster_status(&cli.connection, output).await
         }
         Command::Cluster(ClusterCommand::Copies { copies }) => {
-            node::copies(&cli.connection, output, copies).await
+            node::set_replication_factor(&cli.connection, output, copies).await
         }
         Command::Node(NodeCommand::Invite(args)) => {
             Box::pin(setup::invite::run(args, &cli.connection, output)).await
@@ -375,28 +376,28 @@ mod tests {
     use super::{Cli, connect, exit_code};
     use clap::{Command, CommandFactory};
 
-    fn teaches(command: &Command, path: &str) {
-        assert!(command.get_about().is_some(), "{path} says nothing");
+    fn assert_documented(command: &Command, path: &str) {
+        assert!(command.get_about().is_some(), "{path} has no help text");
         for a in command.get_arguments() {
             assert!(
                 a.get_help().is_some(),
-                "{path}: {} says nothing",
+                "{path}: {} has no help text",
                 a.get_id()
             );
         }
         for c in command.get_subcommands() {
-            teaches(c, &format!("{path} {}", c.get_name()));
+            assert_documented(c, &format!("{path} {}", c.get_name()));
         }
     }
 
     #[test]
-    fn every_command_and_flag_says_what_it_does() {
+    fn every_command_and_flag_has_help_text() {
         Cli::command().debug_assert();
-        teaches(&Cli::command(), "sealane");
+        assert_documented(&Cli::command(), "sealane");
     }
 
     #[test]
-    fn exit_codes_tell_whose_turn_it_is() {
+    fn an_unreachable_cluster_exits_with_69_and_a_refusal_with_1() {
         let unreachable = anyhow::Error::from(connect::Unreachable("  a:1: no answer".into()));
         assert_eq!(exit_code(&unreachable), 69);
         assert_eq!(exit_code(&unreachable.context("node list")), 69);

@@ -17,7 +17,7 @@ use std::{
 };
 use tokio::task::JoinSet;
 
-const DEADLINE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum MessageCommand {
@@ -62,7 +62,7 @@ pub(crate) async fn run(
     let found = find(connection, &id).await?;
     if found.messages.is_empty() {
         bail!(
-            "{id} is not known: it was never accepted, or its end is forgotten (history.keep, history.messages)"
+            "{id} is not known: it was never accepted, or its history has expired (history.keep, history.messages)"
         );
     }
     let value = json!({
@@ -70,7 +70,7 @@ pub(crate) async fn run(
         "more": found.more,
     });
     print(output, &value, || match found.messages.as_slice() {
-        [one] => page(one),
+        [one] => format_text(one),
         all => list(all, found.more),
     });
     Ok(())
@@ -101,11 +101,11 @@ pub(crate) async fn find(
         let request = request.clone();
         asked.spawn(async move {
             let mut client = HistoryClient::new(channel).max_decoding_message_size(16 << 20);
-            let answer = tokio::time::timeout(DEADLINE, client.find(request)).await;
+            let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.find(request)).await;
             let answer = match answer {
                 Ok(Ok(reply)) => Ok(reply.into_inner()),
                 Ok(Err(s)) => Err(cause(&s)),
-                Err(_) => Err(format!("no answer within {DEADLINE:?}")),
+                Err(_) => Err(format!("no answer within {REQUEST_TIMEOUT:?}")),
             };
             (address, answer)
         });
@@ -172,25 +172,69 @@ fn when(ms: u64) -> String {
     if ms == 0 { String::new() } else { date(ms) }
 }
 
-/// Returns the keyword for a recipient's state. These keywords are stable across versions.
-fn word(m: &v1::MessageHistory, state: State) -> &'static str {
-    match state {
-        State::Delivered => "delivered",
-        State::Failed => "failed",
-        State::Expired => "expired",
-        _ if m.ended_at_ms > 0 => "deleted",
-        State::Leased => "leased",
-        State::Held => "held",
-        State::Waiting | State::Unspecified => "waiting",
+/// The state of a recipient in a message's history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum DeliveryState {
+    Delivered,
+    Failed,
+    Expired,
+    /// The message was deleted before this recipient had a final outcome.
+    Deleted,
+    Leased,
+    Held,
+    Waiting,
+}
+
+impl DeliveryState {
+    fn of(m: &v1::MessageHistory, state: State) -> Self {
+        match state {
+            State::Delivered => Self::Delivered,
+            State::Failed => Self::Failed,
+            State::Expired => Self::Expired,
+            _ if m.ended_at_ms > 0 => Self::Deleted,
+            State::Leased => Self::Leased,
+            State::Held => Self::Held,
+            State::Waiting | State::Unspecified => Self::Waiting,
+        }
+    }
+
+    /// Returns the keyword in tables and JSON. These keywords are stable across versions.
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Delivered => "delivered",
+            Self::Failed => "failed",
+            Self::Expired => "expired",
+            Self::Deleted => "deleted",
+            Self::Leased => "leased",
+            Self::Held => "held",
+            Self::Waiting => "waiting",
+        }
     }
 }
 
-/// Returns the keyword for the outcome of an unsuccessful attempt.
-fn outcome(state: State) -> &'static str {
-    match state {
-        State::Failed => "failed",
-        State::Expired => "expired",
-        _ => "deferred",
+/// The outcome of an unsuccessful delivery attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum AttemptOutcome {
+    Failed,
+    Expired,
+    Deferred,
+}
+
+impl AttemptOutcome {
+    fn of(state: State) -> Self {
+        match state {
+            State::Failed => Self::Failed,
+            State::Expired => Self::Expired,
+            _ => Self::Deferred,
+        }
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::Expired => "expired",
+            Self::Deferred => "deferred",
+        }
     }
 }
 
@@ -205,24 +249,24 @@ fn failure(m: &v1::MessageHistory, n: u32) -> Option<&v1::MessageHistoryStep> {
 }
 
 /// Describes the state of recipient `n` for the table, with the id of its DSN if it bounced.
-fn end(m: &v1::MessageHistory, p: &v1::MessageHistoryPart, n: u32) -> String {
-    let returned = |why: &str| match failure(m, n) {
+fn describe_state(m: &v1::MessageHistory, p: &v1::MessageHistoryPart, n: u32) -> String {
+    let bounced = |why: &str| match failure(m, n) {
         Some(s) if !s.report.is_empty() => {
             format!("returned{why}, report {}", id_text(&s.report))
         }
         _ => format!("failed{why}, without a report"),
     };
-    match word(m, p.state()) {
-        "failed" => returned(""),
-        "expired" if m.returned => returned(" by an administrator"),
-        "expired" => returned(": out of time"),
-        "deleted" => {
+    match DeliveryState::of(m, p.state()) {
+        DeliveryState::Failed => bounced(""),
+        DeliveryState::Expired if m.returned => bounced(" by an administrator"),
+        DeliveryState::Expired => bounced(": out of time"),
+        DeliveryState::Deleted => {
             let by = m.ended_by.as_ref().map(|a| format!(" by {}", a.actor));
             format!("deleted{}", by.unwrap_or_default())
         }
-        "leased" => format!("being delivered by {}", p.holder),
-        "held" => format!("held: {}", m.hold),
-        other => other.to_owned(),
+        DeliveryState::Leased => format!("being delivered by {}", p.holder),
+        DeliveryState::Held => format!("held: {}", m.hold),
+        other => other.as_str().to_owned(),
     }
 }
 
@@ -259,7 +303,9 @@ fn reply_text(reply: Option<&v1::Reply>) -> String {
 fn summary(m: &v1::MessageHistory) -> String {
     let mut words: BTreeMap<&str, usize> = BTreeMap::new();
     for p in &m.recipients {
-        *words.entry(word(m, p.state())).or_default() += p.recipients.len();
+        *words
+            .entry(DeliveryState::of(m, p.state()).as_str())
+            .or_default() += p.recipients.len();
     }
     match words.len() {
         1 => words.into_keys().collect(),
@@ -288,7 +334,7 @@ fn list(all: &[v1::MessageHistory], more: bool) -> String {
     }
     let cut = if more { " There are more." } else { "" };
     format!(
-        "{t}\n\nSeveral messages have this Message-ID.{cut} sealane message show ID tells all of one."
+        "{t}\n\nSeveral messages have this Message-ID.{cut} Run sealane message show ID for the details of one."
     )
 }
 
@@ -297,7 +343,7 @@ fn reverse_path(m: &v1::MessageHistory) -> &str {
 }
 
 /// Formats one message's history as text.
-fn page(m: &v1::MessageHistory) -> String {
+fn format_text(m: &v1::MessageHistory) -> String {
     let entry = m.entry.clone().unwrap_or_default();
     let tls = entry.tls.clone().unwrap_or_default();
     let mut facts = Table::new();
@@ -348,7 +394,7 @@ pub(crate) fn deliveries(m: &v1::MessageHistory) -> String {
             let reply = p.reply.as_ref();
             recipients.add_row([
                 mailbox(m, *n).to_owned(),
-                end(m, p, *n),
+                describe_state(m, p, *n),
                 p.attempts.to_string(),
                 when(p.last_attempt_ms),
                 reply.map(|r| r.remote.clone()).unwrap_or_default(),
@@ -408,7 +454,7 @@ pub(crate) fn to_json(m: &v1::MessageHistory) -> Value {
     let entry = m.entry.clone().unwrap_or_default();
     let recipients = m.recipients.iter().flat_map(|p| {
         p.recipients.iter().map(move |n| {
-            json!({ "mailbox": mailbox(m, *n), "state": word(m, p.state()), "attempts": p.attempts,
+            json!({ "mailbox": mailbox(m, *n), "state": DeliveryState::of(m, p.state()).as_str(), "attempts": p.attempts,
                 "lastAttemptAt": when(p.last_attempt_ms), "dueAt": when(p.due_ms), "relay": p.holder,
                 "reply": reply_json(p.reply.as_ref()), "tls": tls_json(p.tls.as_ref()),
                 "report": failure(m, *n).map(|s| id_text(&s.report)).unwrap_or_default() })
@@ -416,14 +462,14 @@ pub(crate) fn to_json(m: &v1::MessageHistory) -> Value {
     });
     let attempts = parts(m).map(|(s, p)| {
         let to = p.recipients.iter().map(|n| mailbox(m, *n));
-        let outcome = outcome(p.state());
-        let report = if outcome == "deferred" {
+        let outcome = AttemptOutcome::of(p.state());
+        let dsn_id = if outcome == AttemptOutcome::Deferred {
             String::new()
         } else {
             id_text(&s.report)
         };
         json!({ "at": when(s.at_ms), "relay": s.relay, "recipients": to.collect::<Vec<_>>(),
-            "outcome": outcome, "nextTryAt": when(p.due_ms), "report": report,
+            "outcome": outcome.as_str(), "nextTryAt": when(p.due_ms), "report": dsn_id,
             "reply": reply_json(p.reply.as_ref()), "tls": tls_json(p.tls.as_ref()) })
     });
     json!({
@@ -492,34 +538,34 @@ mod tests {
     }
 
     #[test]
-    fn each_recipient_has_its_end_and_failures_name_the_report() {
+    fn each_recipient_shows_its_outcome_and_failures_name_the_dsn() {
         let m = ended();
         let ends: Vec<String> = (0..)
             .zip(&m.recipients)
-            .map(|(n, p)| end(&m, p, n))
+            .map(|(n, p)| describe_state(&m, p, n))
             .collect();
-        let report = id_text(&[2; 16]);
+        let dsn_id = id_text(&[2; 16]);
         assert_eq!(
             ends,
             [
                 "delivered".to_owned(),
-                format!("returned, report {report}"),
+                format!("returned, report {dsn_id}"),
                 "deleted by admin/ann".to_owned()
             ]
         );
         assert_eq!(summary(&m), "1 deleted, 1 delivered, 1 failed");
         let json = to_json(&m);
-        assert_eq!(json["recipients"][1]["report"], report);
+        assert_eq!(json["recipients"][1]["report"], dsn_id);
         let refused = &json["notDelivered"][0];
         assert_eq!(refused["recipients"][0], "b@x.example");
         assert_eq!(
             (&refused["outcome"], &refused["report"]),
-            (&json!("failed"), &json!(report))
+            (&json!("failed"), &json!(dsn_id))
         );
     }
 
     #[test]
-    fn a_node_that_lags_does_not_hide_the_end() {
+    fn a_finished_history_wins_over_that_of_a_lagging_node() {
         let waiting = v1::MessageHistory {
             ended_at_ms: 0,
             ..ended()

@@ -44,7 +44,7 @@ async fn by_message_id(connection: &Connection, id: &str) -> anyhow::Result<Mess
     let found = message::find(connection, id).await?;
     match found.messages.as_slice() {
         [one] => Ok(MessageId::from_slice(&one.id)?),
-        [] => bail!("{id} is not known: it was never accepted, or its end is forgotten"),
+        [] => bail!("{id} is not known: it was never accepted, or its history has expired"),
         _ => bail!("several messages have this Message-ID: sealane message show lists their ids"),
     }
 }
@@ -154,7 +154,7 @@ mod tests {
     use sealane_evidence::SigningKey;
 
     #[test]
-    fn the_page_says_who_when_and_how_and_runs_nothing_that_somebody_wrote() {
+    fn the_page_shows_the_signed_statement_with_html_escaped() {
         let key = SigningKey::new("mail.example/trace", &[8; 32]).unwrap();
         let text = "sealane-delivery/v1\nserver: mail.example\nfrom: <ann@a.example>\nto: bob@b.example\n\
                     state: delivered\nreply: 250 <script>alert(1)</script>\n\

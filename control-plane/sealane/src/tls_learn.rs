@@ -3,7 +3,7 @@
 use crate::{
     Connection, Output,
     connect::cause,
-    queue::nodes::{Node, answering, best},
+    queue::nodes::{Node, best, reachable},
     show::{now_ms, print},
 };
 use anyhow::{Context, bail};
@@ -23,13 +23,13 @@ use std::{
 
 const DAY: u64 = 86_400_000;
 /// Timeout for one node's answer. It is long, because the node may scan many messages.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const NODE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of hosts that a proposed policy names. A domain with more probably changes them
 /// often.
-const HOSTS: usize = 8;
+const MAX_NAMED_HOSTS: usize = 8;
 /// Rows of the TLS decision under which a valid certificate meets the level `verified`: MX records
 /// are signed, or an MTA-STS policy names the host.
-const VOUCHED: [Row; 6] = [Row::D5, Row::D7, Row::D9, Row::D10, Row::D11, Row::D13];
+const VERIFIED_ROWS: [Row; 6] = [Row::D5, Row::D7, Row::D9, Row::D10, Row::D11, Row::D13];
 
 #[derive(Args, Debug)]
 pub(crate) struct LearnArgs {
@@ -59,7 +59,7 @@ fn propose(delivered: &[v1::DeliveredTls]) -> Option<Proposal> {
         d.verification.starts_with("dane") && matches!(row(d), Ok(Row::D4 | Row::D5))
     };
     let valid = |d: &v1::DeliveredTls| matches!(&*d.verification, "webpki" | "dane+webpki");
-    let vouched = |d: &v1::DeliveredTls| valid(d) && row(d).is_ok_and(|row| VOUCHED.contains(&row));
+    let meets_verified = |d: &v1::DeliveredTls| valid(d) && row(d).is_ok_and(|row| VERIFIED_ROWS.contains(&row));
     let level = |level, reason| {
         Some(Proposal {
             level,
@@ -71,14 +71,14 @@ fn propose(delivered: &[v1::DeliveredTls]) -> Option<Proposal> {
         let reason = "Each host passed DANE, and its MX records were signed.";
         return level(Level::DaneOnly, reason);
     }
-    if delivered.iter().all(|d| by_dane(d) || vouched(d)) {
+    if delivered.iter().all(|d| by_dane(d) || meets_verified(d)) {
         let reason =
             "Each host passed DANE or MTA-STS, or had a valid certificate and signed MX records.";
         return level(Level::Verified, reason);
     }
     let hosts: BTreeSet<&str> = delivered.iter().map(|d| d.host.as_str()).collect();
     let named = hosts.iter().all(|host| DomainName::parse(host).is_ok());
-    (delivered.iter().all(valid) && named && hosts.len() <= HOSTS).then(|| Proposal {
+    (delivered.iter().all(valid) && named && hosts.len() <= MAX_NAMED_HOSTS).then(|| Proposal {
         level: Level::Secure,
         names: hosts.into_iter().map(str::to_owned).collect(),
         reason: "Each host had a valid certificate, but the domain publishes nothing that vouches for its hosts.\n\
@@ -92,7 +92,7 @@ async fn delivered(
     connection: &Connection,
     since_ms: u64,
 ) -> anyhow::Result<BTreeMap<String, Vec<v1::DeliveredTls>>> {
-    let nodes = answering(connection).await?;
+    let nodes = reachable(connection).await?;
     let mut shards: BTreeMap<&str, (&Node, Vec<u32>)> = BTreeMap::new();
     for (shard, node) in best(&nodes) {
         let asked = shards.entry(&node.address);
@@ -103,13 +103,15 @@ async fn delivered(
         let client = HistoryClient::new(node.channel.clone());
         let mut client = client.max_decoding_message_size(16 << 20);
         let request = v1::TlsHistoryRequest { since_ms, shards };
-        let reply = match tokio::time::timeout(TIMEOUT, client.summarize_tls(request)).await {
+        let reply = match tokio::time::timeout(NODE_TIMEOUT, client.summarize_tls(request)).await {
             Ok(Ok(reply)) => reply.into_inner(),
             Ok(Err(status)) => bail!("{address}: {}", cause(&status)),
-            Err(_) => bail!("{address}: no answer within {TIMEOUT:?}"),
+            Err(_) => bail!("{address}: no answer within {NODE_TIMEOUT:?}"),
         };
         if reply.more {
-            eprintln!("{address} has more messages than it looks at: --days 1 leaves out fewer");
+            eprintln!(
+                "{address} has more messages than it scans, so the statistics are incomplete: try --days 1"
+            );
         }
         for d in reply.delivered {
             all.entry(d.destination.clone()).or_default().push(d);
@@ -148,7 +150,7 @@ pub(crate) async fn run(
     let mut all = delivered(connection, since).await?;
     if let Some(domain) = &args.domain {
         let domain = DomainName::parse(&domain.to_ascii_lowercase())
-            .map_err(|e| anyhow::anyhow!("{domain:?} is no domain: {e}"))?;
+            .map_err(|e| anyhow::anyhow!("{domain:?} is not a valid domain: {e}"))?;
         all.retain(|name, _| name == domain.as_str());
     }
     let get = |c| async move {
@@ -231,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_document_says_otherwise_stays() {
+    fn a_proposal_keeps_the_other_fields_of_an_existing_document() {
         let limits = Some(v1::Limits::default());
         let known = v1::DestinationDocument {
             name: "a.example".into(),

@@ -10,10 +10,10 @@ use sealane_wire::v1::{
 };
 
 /// Maximum tolerated difference between a node's clock and this machine's, in milliseconds.
-const APART_MS: u64 = 5_000;
+const MAX_CLOCK_SKEW_MS: u64 = 5_000;
 
 /// Runs the cluster checks. Also returns the current policy, if it could be fetched.
-pub(super) async fn examine(connection: &Connection) -> (Vec<Finding>, Option<v1::PolicySet>) {
+pub(super) async fn check(connection: &Connection) -> (Vec<Finding>, Option<v1::PolicySet>) {
     let view = match show::gather(connection).await {
         Ok(view) => view,
         Err(e) => {
@@ -22,7 +22,7 @@ pub(super) async fn examine(connection: &Connection) -> (Vec<Finding>, Option<v1
             return (vec![fail("cluster", format!("{e:#}"), help)], None);
         }
     };
-    let mut all = judge(&view, now_ms());
+    let mut all = evaluate(&view, now_ms());
     let nodes = connection.first(|c| async move {
         AdminClient::new(c)
             .list_nodes(v1::ListNodesRequest {})
@@ -31,7 +31,7 @@ pub(super) async fn examine(connection: &Connection) -> (Vec<Finding>, Option<v1
     if let Ok(reply) = nodes.await {
         all.push(relays(&reply.nodes));
     }
-    all.extend(held::examine(connection).await);
+    all.extend(held::check(connection).await);
     let policy = connection.first(|c| async move {
         PolicyClient::new(c)
             .max_decoding_message_size(MAX_ANSWER)
@@ -44,14 +44,14 @@ pub(super) async fn examine(connection: &Connection) -> (Vec<Finding>, Option<v1
 fn relays(nodes: &[v1::NodeInfo]) -> Finding {
     let relays = nodes.iter().filter(|n| n.kind() == Kind::Relay).count();
     if relays == 0 {
-        let help = "start relay-node on a machine: nobody takes or delivers mail";
+        let help = "start relay-node on a machine: without one, no mail is accepted or delivered";
         fail("relay nodes", "none is connected", help)
     } else {
         ok("relay nodes", format!("{relays} connected"))
     }
 }
 
-fn judge(view: &show::View, now: u64) -> Vec<Finding> {
+fn evaluate(view: &show::ClusterView, now: u64) -> Vec<Finding> {
     let mut all = Vec::new();
     for cause in &view.causes {
         let help = "start it; if its machine is lost: sealane node replace";
@@ -75,10 +75,10 @@ fn judge(view: &show::View, now: u64) -> Vec<Finding> {
         let text = format!("all {} groups have a majority", view.groups.len());
         all.push(ok("quorum", text));
     } else {
-        let help = "start the nodes that are down: mail of these waits until a majority is there";
+        let help = "start the nodes that are down: mail in these groups is not delivered until they have a quorum";
         all.push(fail("quorum", format!("none for {}", named(stuck)), help));
     }
-    let copies = match &view.head {
+    let replicas = match &view.head {
         head if !head.shortage.is_empty() => {
             let help = "more machines: sealane node invite";
             if head.wanted_replicas <= head.replicas {
@@ -92,16 +92,19 @@ fn judge(view: &show::View, now: u64) -> Vec<Finding> {
             }
         }
         _ if !moving.is_empty() => {
-            let text = format!("copies of {} are moving", named(moving));
+            let text = format!("replicas of {} are moving", named(moving));
             warn("copies", text, "wait: sealane cluster status")
         }
         head if head.replicas == 1 => ok(
             "copies",
-            "1 of everything: waiting mail is lost with its disk. sealane node invite brings more",
+            "1 replica: queued mail is lost if its disk fails. Add machines with sealane node invite",
         ),
-        head => ok("copies", format!("{} of everything", head.replicas)),
+        head => ok(
+            "copies",
+            format!("{} replicas of each group", head.replicas),
+        ),
     };
-    all.push(copies);
+    all.push(replicas);
     if view.head.policy_revision == 0 {
         let help = "relay nodes accept no mail: sealane policy apply -f policy.yaml";
         all.push(fail("policy", "there is none", help));
@@ -110,20 +113,24 @@ fn judge(view: &show::View, now: u64) -> Vec<Finding> {
         all.push(ok("policy", text));
     }
     // Older nodes do not report their time, and appear as 0.
-    let told = view.clocks.iter().filter(|(_, at)| *at > 0);
-    let off: Vec<String> = told
-        .filter(|(_, at)| at.abs_diff(now) > APART_MS)
+    let with_time = view.clocks.iter().filter(|(_, at)| *at > 0);
+    let off: Vec<String> = with_time
+        .filter(|(_, at)| at.abs_diff(now) > MAX_CLOCK_SKEW_MS)
         .map(|(address, at)| format!("{address} by {} s", at.abs_diff(now) / 1000))
         .collect();
     if off.is_empty() {
-        all.push(ok("clocks", "agree with that of this machine"));
+        all.push(ok("clocks", "agree with this machine's clock"));
     } else {
-        let text = format!("differ from that of this machine: {}", off.join(", "));
+        let text = format!("differ from this machine's clock: {}", off.join(", "));
         all.push(warn("clocks", text, "run NTP on every machine"));
     }
     for address in &view.full {
         let help = "enlarge it: this node takes no new mail";
-        all.push(fail("volume", format!("that of {address} is full"), help));
+        all.push(fail(
+            "volume",
+            format!("the volume of {address} is full"),
+            help,
+        ));
     }
     all
 }
@@ -132,7 +139,7 @@ fn judge(view: &show::View, now: u64) -> Vec<Finding> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::doctor::Level;
+    use crate::doctor::Severity;
 
     fn group(group: u32, quorum: bool) -> v1::GroupStatus {
         v1::GroupStatus {
@@ -144,8 +151,8 @@ mod tests {
         }
     }
 
-    fn healthy() -> show::View {
-        show::View {
+    fn healthy() -> show::ClusterView {
+        show::ClusterView {
             head: v1::ClusterStatusReply {
                 replicas: 1,
                 policy_revision: 4,
@@ -158,20 +165,20 @@ mod tests {
         }
     }
 
-    fn level(view: &show::View, subject: &str) -> (Level, String) {
-        let all = judge(view, 1_000_000);
+    fn severity(view: &show::ClusterView, subject: &str) -> (Severity, String) {
+        let all = evaluate(view, 1_000_000);
         let found = all.iter().find(|f| f.subject == subject).unwrap();
-        (found.level, found.text.clone())
+        (found.severity, found.text.clone())
     }
 
     #[test]
-    fn a_healthy_cluster_has_no_complaint() {
-        let all = judge(&healthy(), 1_000_000);
-        assert!(all.iter().all(|f| f.level == Level::Ok), "{all:?}");
+    fn a_healthy_cluster_passes_every_check() {
+        let all = evaluate(&healthy(), 1_000_000);
+        assert!(all.iter().all(|f| f.severity == Severity::Ok), "{all:?}");
     }
 
     #[test]
-    fn each_fault_is_named_with_whom_it_concerns() {
+    fn each_fault_names_the_affected_group_or_node() {
         let mut view = healthy();
         view.groups.push(group(7, false));
         view.head.policy_revision = 0;
@@ -179,20 +186,20 @@ mod tests {
         view.head.wanted_replicas = 3;
         view.clocks.push(("b:1".into(), 1_009_000));
         assert_eq!(
-            level(&view, "quorum"),
-            (Level::Fail, "none for shard 7".into())
+            severity(&view, "quorum"),
+            (Severity::Fail, "none for shard 7".into())
         );
-        assert_eq!(level(&view, "policy").0, Level::Fail);
-        assert_eq!(level(&view, "copies").0, Level::Warn);
-        let (clocks, text) = level(&view, "clocks");
+        assert_eq!(severity(&view, "policy").0, Severity::Fail);
+        assert_eq!(severity(&view, "copies").0, Severity::Warn);
+        let (clocks, text) = severity(&view, "clocks");
         assert!(
-            clocks == Level::Warn && text.contains("b:1 by 9 s"),
+            clocks == Severity::Warn && text.contains("b:1 by 9 s"),
             "{text}"
         );
         view.head.replicas = 3;
-        let (copies, text) = level(&view, "copies");
+        let (replicas, text) = severity(&view, "copies");
         assert!(
-            copies == Level::Fail && text.contains("no mail is taken"),
+            replicas == Severity::Fail && text.contains("no mail is taken"),
             "{text}"
         );
     }

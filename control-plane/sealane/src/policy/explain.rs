@@ -84,7 +84,7 @@ async fn policy(
         let set = current(connection).await?;
         ensure!(
             set.revision > 0,
-            "nobody applied a policy yet: no mail is accepted"
+            "no policy has been applied yet: no mail is accepted"
         );
         return Ok((format!("revision {}", set.revision), set));
     };
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_takes_the_places_of_what_it_names() {
+    fn a_file_replaces_stored_documents_of_the_same_name() {
         let documents = |yaml: &str| sealane_policy::parse_with_passwords(yaml, "t").unwrap().0;
         let stored = documents(
             "kind: Domain\nname: a.example\n---\nkind: Domain\nname: b.example\nrecipients: [ann]\n",

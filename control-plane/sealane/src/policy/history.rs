@@ -1,6 +1,6 @@
 //! `policy history`, `show`, `diff` and `rollback`.
 use super::{
-    apply::{as_json, print as print_changes, tell},
+    apply::{as_json, print as print_changes, print_result},
     client, current,
 };
 use crate::{
@@ -94,11 +94,11 @@ pub(super) async fn revision(
 pub(super) async fn show(
     connection: &Connection,
     number: u64,
-    asked: Option<Output>,
+    requested_output: Option<Output>,
 ) -> anyhow::Result<()> {
     let mut set = revision(connection, number).await?;
     hide_verifiers(&mut set.documents);
-    super::show(&set, asked);
+    super::show(&set, requested_output);
     Ok(())
 }
 
@@ -153,13 +153,13 @@ pub(super) async fn rollback(
         // Pass the previewed revision, so that the rollback fails if the policy has changed since.
         reply = send(reply.revision, false).await?;
     }
-    tell(&reply, args.dry_run, &[], output);
+    print_result(&reply, args.dry_run, &[], output);
     Ok(())
 }
 
 fn confirm(revision: u64) -> anyhow::Result<()> {
     if !std::io::stdin().is_terminal() {
-        bail!("nobody can be asked here: add --yes");
+        bail!("cannot ask for confirmation without a terminal: add --yes");
     }
     eprint!("Back to revision {revision}? [yes/no] ");
     std::io::stderr().flush()?;
@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_says_what_it_did_in_few_words() {
+    fn a_change_is_summarized_in_one_line() {
         let mut change = v1::PolicyChange {
             created: vec!["Domain/a".into(), "Domain/b".into()],
             removed: vec!["Domain/c".into()],

@@ -13,14 +13,14 @@ use std::{
 };
 
 /// Maximum length of a password, in bytes.
-const LONGEST_PASSWORD: u64 = 1024;
+const MAX_PASSWORD_BYTES: u64 = 1024;
 
 /// Runs `policy verifier`: reads a password and prints its verifier.
-pub(super) fn run(asked: Option<Output>) -> anyhow::Result<()> {
+pub(super) fn run(requested_output: Option<Output>) -> anyhow::Result<()> {
     let verifier =
         sealane_policy::verifiers_of(&ask_password()?, &salt()).map_err(anyhow::Error::msg)?;
     // Print plain text even in a pipe, because the output usually goes into a Secret or a file.
-    match asked {
+    match requested_output {
         Some(Output::Json) => say!("{}", serde_json::json!({ "passwordVerifier": verifier })),
         _ => say!("{verifier}"),
     }
@@ -38,15 +38,15 @@ fn ask_password() -> anyhow::Result<String> {
         return first_line(std::io::stdin().lock());
     }
     let password = rpassword::prompt_password("Password: ")?;
-    let again = rpassword::prompt_password("The same again: ")?;
-    ensure!(password == again, "the passwords differ: nothing is made");
+    let again = rpassword::prompt_password("Repeat the password: ")?;
+    ensure!(password == again, "the passwords do not match");
     checked(password)
 }
 
 fn first_line(input: impl BufRead) -> anyhow::Result<String> {
     let mut line = String::new();
     // Allow two more bytes for a CRLF.
-    let read = input.take(LONGEST_PASSWORD + 2).read_line(&mut line);
+    let read = input.take(MAX_PASSWORD_BYTES + 2).read_line(&mut line);
     read.context("standard input, the password")?;
     checked(line.trim_end_matches(['\r', '\n']).to_owned())
 }
@@ -54,8 +54,8 @@ fn first_line(input: impl BufRead) -> anyhow::Result<String> {
 fn checked(password: String) -> anyhow::Result<String> {
     ensure!(!password.is_empty(), "the password is empty");
     ensure!(
-        u64::try_from(password.len())? <= LONGEST_PASSWORD,
-        "the password is longer than {LONGEST_PASSWORD} octets"
+        u64::try_from(password.len())? <= MAX_PASSWORD_BYTES,
+        "the password is longer than {MAX_PASSWORD_BYTES} octets"
     );
     Ok(password)
 }
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_is_one_line_that_is_neither_empty_nor_endless() {
+    fn a_password_is_one_non_empty_line_of_at_most_1024_bytes() {
         for text in ["säkret", "säkret\n", "säkret\r\nanother\n"] {
             assert_eq!(first_line(text.as_bytes()).unwrap(), "säkret");
         }

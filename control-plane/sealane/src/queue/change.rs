@@ -1,9 +1,9 @@
 //! The queue commands that change messages: hold, release, retry, return and delete.
 use super::{
-    Which,
-    list::{PAGE, find},
+    Selection,
+    list::{MAX_PAGE_SIZE, find},
 };
-use crate::{Connection, Output, connect::first_of, show::print};
+use crate::{Connection, Output, connect::first_of, show::print, states::RecipientState};
 use anyhow::{Context, bail};
 use sealane_types::MessageId;
 use sealane_wire::{
@@ -22,12 +22,12 @@ use tonic::{Code, Response};
 #[derive(Debug)]
 pub(super) struct Change {
     pub(super) action: Action,
-    pub(super) which: Which,
+    pub(super) which: Selection,
     pub(super) reason: String,
     /// Whether mail that arrives later is held too.
     pub(super) new: bool,
     /// Whether to ask for confirmation.
-    pub(super) ask: bool,
+    pub(super) confirm_first: bool,
 }
 
 impl Change {
@@ -47,11 +47,11 @@ impl Change {
                 destination: destination.clone(),
                 ..Default::default()
             };
-            let wanted = |m: &v1::QueuedMessage| concerns(self.action, m);
+            let wanted = |m: &v1::QueuedMessage| applies_to(self.action, m);
             let found = find(connection, filter, usize::MAX, wanted).await?;
             let found = found.messages.into_iter();
             found
-                .map(|m| (m.id.clone(), goes_elsewhere(&m, &destination)))
+                .map(|m| (m.id.clone(), has_pending_in_other_domain(&m, &destination)))
                 .collect()
         } else {
             self.which
@@ -60,14 +60,16 @@ impl Change {
                 .map(|id| (id.clone(), false))
                 .collect()
         };
-        if self.ask && !ids.is_empty() {
+        if self.confirm_first && !ids.is_empty() {
             confirm(&ids)?;
         }
         let done = self.change(connection, ids, &destination).await?;
         let value = json!({
             "changed": done.changed, "missing": done.missing, "delivering": done.delivering, "destinations": held,
         });
-        print(output, &value, || self.said(&done, &held, &destination));
+        print(output, &value, || {
+            self.format_result(&done, &held, &destination)
+        });
         Ok(())
     }
 
@@ -123,7 +125,7 @@ impl Change {
         }
         let requests = requests
             .iter()
-            .flat_map(|(part, ids)| ids.chunks(PAGE).map(|ids| (part.is_some(), ids)));
+            .flat_map(|(part, ids)| ids.chunks(MAX_PAGE_SIZE).map(|ids| (part.is_some(), ids)));
         for (in_part, ids) in requests {
             // Omit the destination where the whole message changes, because older control planes
             // support only that.
@@ -154,7 +156,12 @@ impl Change {
     }
 
     /// Formats the result as text.
-    fn said(&self, done: &v1::ChangeMessagesReply, held: &[String], destination: &str) -> String {
+    fn format_result(
+        &self,
+        done: &v1::ChangeMessagesReply,
+        held: &[String],
+        destination: &str,
+    ) -> String {
         let verb = match self.action {
             Action::Hold => "held",
             Action::Release => "released",
@@ -176,7 +183,7 @@ impl Change {
         let missing = if destination.is_empty() {
             "not in the queue"
         } else {
-            "has nobody there who waits"
+            "has no pending recipient in that domain"
         };
         lines.extend(each(&done.missing, missing));
         lines.extend(each(
@@ -191,41 +198,40 @@ impl Change {
             Action::Retry => "deferred",
             _ => "waiting",
         };
-        let place = match destination {
+        let scope = match destination {
             "" => String::new(),
             name => format!(" for {name}"),
         };
         format!(
-            "Nothing to do: there is no {kind} mail{place}. `sealane queue summary` shows what waits where."
+            "Nothing to do: there is no {kind} mail{scope}. `sealane queue summary` shows what waits where."
         )
     }
 }
 
 /// Whether an action would change anything about a message.
-fn concerns(action: Action, m: &v1::QueuedMessage) -> bool {
-    let is = |state: &str| m.recipients.iter().any(|r| r.state == state);
+fn applies_to(action: Action, m: &v1::QueuedMessage) -> bool {
+    let is = |state| m.recipients.iter().any(|r| RecipientState::of(r) == state);
     match action {
-        Action::Release => is("held"),
+        Action::Release => is(RecipientState::Held),
         Action::Retry => {
             let paused = |r: &v1::QueuedRecipient| r.reason_kind() == Reason::Paused;
-            is("deferred") || m.recipients.iter().any(paused)
+            is(RecipientState::Deferred) || m.recipients.iter().any(paused)
         }
         _ => true,
     }
 }
 
 /// Whether the message has a pending recipient in a domain other than `destination`.
-fn goes_elsewhere(m: &v1::QueuedMessage, destination: &str) -> bool {
+fn has_pending_in_other_domain(m: &v1::QueuedMessage, destination: &str) -> bool {
     !destination.is_empty()
-        && m.recipients.iter().any(|r| {
-            let open = !matches!(r.state.as_str(), "delivered" | "failed" | "expired");
-            open && domain_of(&r.mailbox) != destination
-        })
+        && m.recipients
+            .iter()
+            .any(|r| RecipientState::of(r).is_pending() && domain_of(&r.mailbox) != destination)
 }
 
 fn confirm(ids: &[(String, bool)]) -> anyhow::Result<()> {
     if !std::io::stdin().is_terminal() {
-        bail!("nobody can be asked here: add --yes");
+        bail!("cannot ask for confirmation without a terminal: add --yes");
     }
     let what = match ids {
         [(one, _)] => format!("message {one}"),
@@ -248,29 +254,29 @@ mod tests {
     fn change(action: Action) -> Change {
         Change {
             action,
-            which: Which {
+            which: Selection {
                 ids: Vec::new(),
                 destination: None,
                 all: true,
             },
             reason: String::new(),
             new: false,
-            ask: false,
+            confirm_first: false,
         }
     }
 
     #[test]
     fn a_domain_without_mail_is_named() {
         let done = v1::ChangeMessagesReply::default();
-        let said = change(Action::Retry).said(&done, &[], "partnr.example");
+        let format_result = change(Action::Retry).format_result(&done, &[], "partnr.example");
         assert!(
-            said.contains("no deferred mail for partnr.example"),
-            "{said}"
+            format_result.contains("no deferred mail for partnr.example"),
+            "{format_result}"
         );
     }
 
     #[test]
-    fn only_who_waits_elsewhere_makes_it_a_change_of_a_part() {
+    fn only_pending_recipients_in_other_domains_make_a_change_partial() {
         let recipient = |mailbox: &str, state: &str| v1::QueuedRecipient {
             mailbox: mailbox.into(),
             state: state.into(),
@@ -283,14 +289,14 @@ mod tests {
             ],
             ..Default::default()
         };
-        assert!(!goes_elsewhere(&m, "a.example"));
+        assert!(!has_pending_in_other_domain(&m, "a.example"));
         m.recipients.push(recipient("c@b.example", "held"));
-        assert!(goes_elsewhere(&m, "a.example"));
-        assert!(!goes_elsewhere(&m, ""));
+        assert!(has_pending_in_other_domain(&m, "a.example"));
+        assert!(!has_pending_in_other_domain(&m, ""));
     }
 
     #[test]
-    fn a_retry_concerns_what_waits_for_the_end_of_a_pause() {
+    fn a_retry_applies_to_mail_for_a_paused_destination() {
         let message = |reason: Reason| v1::QueuedMessage {
             recipients: vec![v1::QueuedRecipient {
                 state: "due".into(),
@@ -299,7 +305,7 @@ mod tests {
             }],
             ..Default::default()
         };
-        assert!(concerns(Action::Retry, &message(Reason::Paused)));
-        assert!(!concerns(Action::Retry, &message(Reason::Rate)));
+        assert!(applies_to(Action::Retry, &message(Reason::Paused)));
+        assert!(!applies_to(Action::Retry, &message(Reason::Rate)));
     }
 }

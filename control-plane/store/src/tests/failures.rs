@@ -1,7 +1,7 @@
 //! Tests of which failures end the process, which condemn the volume, and which are harmless.
 use super::snapshots::transfer;
 use super::*;
-use crate::layout::{Meta, index_key};
+use crate::layout::{MetaField, index_key};
 use nix::errno::Errno;
 
 /// Fails a store with `e`, and returns the result of opening its volume again.
@@ -14,7 +14,7 @@ fn after_a_failed_write(e: StoreError) -> Result<(), StoreError> {
 }
 
 #[test]
-fn a_write_for_which_something_was_used_up_does_not_condemn_the_volume() {
+fn resource_exhaustion_does_not_condemn_the_volume() {
     for errno in [Errno::EMFILE, Errno::ENFILE, Errno::ENOSPC, Errno::EDQUOT] {
         let e = StoreError::from(std::io::Error::from(errno));
         after_a_failed_write(e).unwrap();
@@ -28,20 +28,20 @@ fn a_write_for_which_something_was_used_up_does_not_condemn_the_volume() {
 }
 
 #[test]
-fn who_only_hears_that_another_write_failed_condemns_nothing() {
+fn a_follow_on_error_does_not_condemn_the_volume() {
     let echo = "IO error: Seen error. Skip writing buffer.";
     after_a_failed_write(StoreError::Io(echo.into())).unwrap();
 }
 
 /// Stalled writes, such as a snapshot installation, get this error while the process shuts down.
 #[test]
-fn a_write_that_meets_the_end_of_its_process_condemns_nothing() {
+fn a_write_during_shutdown_does_not_condemn_the_volume() {
     let end = "Shutdown in progress: stalled writes";
     after_a_failed_write(StoreError::Io(end.into())).unwrap();
 }
 
 #[test]
-fn the_cause_decides_whoever_hears_first_that_there_is_one() {
+fn the_root_cause_is_recorded_even_if_a_follow_on_error_comes_first() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(dir.path());
     std::thread::scope(|threads| {
@@ -56,7 +56,7 @@ fn the_cause_decides_whoever_hears_first_that_there_is_one() {
 }
 
 #[test]
-fn the_database_keeps_only_so_many_files_open() {
+fn the_database_has_a_limit_on_open_files() {
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path()));
     let files = std::fs::read_dir(dir.path().join("db")).unwrap();
@@ -68,8 +68,8 @@ fn the_database_keeps_only_so_many_files_open() {
     let stated = options
         .lines()
         .find_map(|line| line.trim().strip_prefix("max_open_files="));
-    let most: i64 = stated.unwrap().parse().unwrap();
-    assert!(most > 0, "{most}: no limit");
+    let limit: i64 = stated.unwrap().parse().unwrap();
+    assert!(limit > 0, "{limit}: no limit");
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn a_read_that_fails_ends_the_process_and_the_next_one_reads_again() {
     let g = s.group(GroupId(1));
     append(&g, vec![entry(1, b"x")]);
     let read: Result<(), _> = Err(StoreError::from(std::io::Error::from(Errno::EIO)));
-    assert!(s.core.noticed(read).is_err());
+    assert!(s.core.check_read(read).is_err());
     assert_eq!(*ended.lock().unwrap(), 1);
     assert!(matches!(
         g.append(vec![entry(2, b"y")], Box::new(|_| ())),
@@ -112,12 +112,12 @@ fn purged(dir: &Path) -> (Store, GroupStore) {
     });
     t.commit().unwrap();
     g.purge(at(5)).unwrap();
-    forget_recent(&g);
+    clear_entry_cache(&g);
     (s, g)
 }
 
 #[test]
-fn who_still_reads_what_is_being_purged_gets_nothing_and_ends_nobody() {
+fn a_read_that_races_with_a_purge_is_empty_and_not_fatal() {
     let dir = tempfile::tempdir().unwrap();
     let (_s, g) = purged(dir.path());
     assert!(g.read_entries(3, 9, usize::MAX).unwrap().is_empty());
@@ -126,7 +126,7 @@ fn who_still_reads_what_is_being_purged_gets_nothing_and_ends_nobody() {
     g.core
         .write_once(|b| {
             b.delete("body", &index_key(GroupId(1), 7));
-            g.put_meta(b, Meta::Purged, &crate::log::encode_position(at(7)));
+            g.put_meta(b, MetaField::Purged, &crate::log::encode_position(at(7)));
             Ok(())
         })
         .unwrap();
@@ -135,7 +135,7 @@ fn who_still_reads_what_is_being_purged_gets_nothing_and_ends_nobody() {
 }
 
 #[test]
-fn what_is_missing_and_was_not_purged_is_damage() {
+fn a_missing_unpurged_entry_is_damage() {
     let dir = tempfile::tempdir().unwrap();
     let (_s, g) = purged(dir.path());
     g.core
@@ -149,7 +149,7 @@ fn what_is_missing_and_was_not_purged_is_damage() {
 }
 
 #[test]
-fn who_applies_is_never_told_that_there_is_nothing_where_entries_are_missing() {
+fn reading_a_purged_but_unapplied_entry_is_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let (_s, g) = purged(dir.path());
     g.purge(at(9)).unwrap();
@@ -188,7 +188,7 @@ fn logged(dir: &Path) -> u64 {
 }
 
 #[test]
-fn a_purge_behind_a_snapshot_deletes_only_what_there_is() {
+fn a_purge_after_a_snapshot_deletes_only_existing_entries() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(dir.path());
     let g = s.group(GroupId(1));

@@ -101,7 +101,10 @@ fn without_a_thread_callbacks_wait_for_the_sync_too() {
     assert!(done.lock().unwrap().is_empty());
     pump.sync();
     assert_eq!(*done.lock().unwrap(), [(1, true), (2, true)]);
-    assert!(matches!(pump.turn(), Next::Rest(_)), "a crowd was there");
+    assert!(
+        matches!(pump.turn(), Next::Rest(_)),
+        "the sync covered several writes"
+    );
     assert_eq!(pump.turn(), Next::Sync);
     // A call that must wait for a sync performs it itself, instead of waiting for the pump.
     g.truncate_after(Some(2)).unwrap();
@@ -112,7 +115,7 @@ fn without_a_thread_callbacks_wait_for_the_sync_too() {
 }
 
 #[test]
-fn what_was_synced_last_is_in_the_high_water_mark_when_nothing_is_left_to_sync() {
+fn the_high_water_mark_is_written_when_the_syncer_goes_idle() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(dir.path());
     s.set_identity(&identity()).unwrap();

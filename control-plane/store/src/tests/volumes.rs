@@ -125,7 +125,7 @@ fn a_flipped_bit_in_a_record_is_noticed() {
             Ok(())
         })
         .unwrap();
-    forget_recent(&g);
+    clear_entry_cache(&g);
     assert!(matches!(
         g.read_entries(1, 2, 100),
         Err(StoreError::Corrupt { .. })
@@ -163,7 +163,7 @@ fn left_with_wal(dir: &Path) -> (std::path::PathBuf, Vec<u8>) {
 }
 
 #[test]
-fn damage_behind_all_that_was_promised_ends_the_wal_as_a_power_loss_does() {
+fn damage_after_all_acknowledged_data_is_cut_off_the_wal() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, mut bytes) = left_with_wal(dir.path());
     // Append the sectors of an unsynced write that reached the disk out of order.
@@ -201,10 +201,10 @@ fn a_volume_without_its_high_water_mark_is_refused() {
             std::fs::remove_file(&mark).unwrap();
         }
         let refused = open_again(dir.path()).unwrap_err();
-        let said = refused.to_string();
+        let error_text = refused.to_string();
         assert!(
-            said.contains("high-water") && said.contains("sealane node replace"),
-            "{said}"
+            error_text.contains("high-water") && error_text.contains("sealane node replace"),
+            "{error_text}"
         );
     }
 }
@@ -224,7 +224,7 @@ fn opened_twice(dir: &Path) -> std::path::PathBuf {
 }
 
 #[test]
-fn a_database_whose_list_of_files_is_short_flipped_or_gone_is_refused_as_it_is() {
+fn a_truncated_corrupt_or_missing_manifest_is_refused_without_changes() {
     let dir = tempfile::tempdir().unwrap();
     let list = opened_twice(dir.path());
     let whole = std::fs::read(&list).unwrap();
@@ -238,8 +238,8 @@ fn a_database_whose_list_of_files_is_short_flipped_or_gone_is_refused_as_it_is()
         }
         let refused = open_again(dir.path()).unwrap_err();
         assert!(matches!(refused, StoreError::Damaged(_)), "{refused}");
-        let said = refused.to_string();
-        assert!(said.contains("MANIFEST-") && said.contains("sealane node replace"));
+        let error_text = refused.to_string();
+        assert!(error_text.contains("MANIFEST-") && error_text.contains("sealane node replace"));
     }
     // The refused opens changed nothing, so the volume works again with its original MANIFEST.
     std::fs::write(&list, whole).unwrap();
@@ -248,7 +248,7 @@ fn a_database_whose_list_of_files_is_short_flipped_or_gone_is_refused_as_it_is()
 }
 
 #[test]
-fn a_family_that_was_lost_is_not_made_anew() {
+fn a_lost_column_family_is_not_recreated() {
     let dir = tempfile::tempdir().unwrap();
     opened_twice(dir.path());
     let mut db = plain(dir.path());
@@ -261,18 +261,18 @@ fn a_family_that_was_lost_is_not_made_anew() {
 #[test]
 fn a_database_that_is_taken_away_while_it_is_open_ends_the_process() {
     let dir = tempfile::tempdir().unwrap();
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let options = Options {
         on_fatal: Arc::new(move |e| {
-            let _gone = tell.send(e.to_string());
+            let _gone = sender.send(e.to_string());
         }),
         ..Options::default()
     };
     let s = Store::open(dir.path(), options).unwrap();
     std::fs::rename(dir.path().join("db"), dir.path().join("gone")).unwrap();
-    let said = told.recv_timeout(std::time::Duration::from_secs(60));
-    let said = said.unwrap();
-    assert!(said.contains("db/CURRENT is missing"), "{said}");
+    let error_text = receiver.recv_timeout(std::time::Duration::from_secs(60));
+    let error_text = error_text.unwrap();
+    assert!(error_text.contains("db/CURRENT is missing"), "{error_text}");
     drop(s);
     let refused = open_again(dir.path()).unwrap_err().to_string();
     assert!(refused.contains("sealane node replace"), "{refused}");
@@ -313,7 +313,7 @@ fn scrubbing_a_sound_volume_reads_all_of_it_and_finds_nothing() {
 }
 
 #[test]
-fn a_flipped_bit_in_a_body_that_nobody_reads_is_found_by_scrubbing_and_ends_the_volume() {
+fn scrubbing_finds_a_flipped_bit_in_a_cold_body_and_condemns_the_volume() {
     let dir = tempfile::tempdir().unwrap();
     let blob = with_cold_bodies(dir.path());
     let mut bytes = std::fs::read(&blob).unwrap();
@@ -324,7 +324,7 @@ fn a_flipped_bit_in_a_body_that_nobody_reads_is_found_by_scrubbing_and_ends_the_
 }
 
 #[test]
-fn a_deleted_file_of_bodies_is_found_by_scrubbing_and_ends_the_volume() {
+fn scrubbing_finds_a_deleted_blob_file_and_condemns_the_volume() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::remove_file(with_cold_bodies(dir.path())).unwrap();
     scrubbing_ends(dir.path());
@@ -343,15 +343,15 @@ fn scrubbing_ends(dir: &Path) {
     while let Ok(piece) = pass.next_piece() {
         assert!(piece.is_some(), "it came to its end");
     }
-    let said = ended.lock().unwrap().clone().unwrap();
-    assert!(said.contains("sealane node replace"), "{said}");
+    let error_text = ended.lock().unwrap().clone().unwrap();
+    assert!(error_text.contains("sealane node replace"), "{error_text}");
     drop(s);
     let refused = open_again(dir).unwrap_err();
     assert!(matches!(refused, StoreError::Damaged(_)), "{refused}");
 }
 
 #[test]
-fn what_was_said_of_a_replica_before_it_was_emptied_is_over() {
+fn an_emptied_replica_is_not_bound_by_its_earlier_acknowledgements() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(dir.path());
     let g = s.group(GroupId(1));
@@ -370,7 +370,7 @@ fn what_was_said_of_a_replica_before_it_was_emptied_is_over() {
 }
 
 #[test]
-fn a_volume_behind_what_a_peer_was_given_is_refused() {
+fn a_volume_behind_what_it_acknowledged_to_a_peer_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(dir.path());
     let g = s.group(GroupId(1));

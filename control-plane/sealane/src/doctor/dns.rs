@@ -9,7 +9,7 @@ use std::net::IpAddr;
 /// The records that a DNS query found, possibly none. `Err` means that the lookup itself failed.
 type Answer = Result<Vec<RData>, String>;
 
-async fn ask(resolver: &Resolver, name: &str, kind: RecordType) -> Answer {
+async fn query(resolver: &Resolver, name: &str, kind: RecordType) -> Answer {
     let name = name.trim_end_matches('.');
     match resolver.records(name, kind).await {
         Ok(records) => Ok(records),
@@ -37,10 +37,7 @@ struct Domain {
     has_route: bool,
 }
 
-pub(super) async fn examine(
-    hostname: Option<&str>,
-    policy: Option<&v1::PolicySet>,
-) -> Vec<Finding> {
+pub(super) async fn check(hostname: Option<&str>, policy: Option<&v1::PolicySet>) -> Vec<Finding> {
     let resolver = match Resolver::new(ResolverOptions::default()) {
         Ok(resolver) => resolver,
         Err(e) => {
@@ -55,13 +52,13 @@ pub(super) async fn examine(
     };
     if let Some(name) = hostname {
         match host(&resolver, name).await {
-            Ok(host) => all.extend(judge_host(&host)),
+            Ok(host) => all.extend(evaluate_host(&host)),
             Err(e) => return vec![temporary(e)],
         }
     }
     for served in policy.map(served).unwrap_or_default() {
         match domain(&resolver, served).await {
-            Ok(domain) => all.extend(judge_domain(&domain, hostname)),
+            Ok(domain) => all.extend(evaluate_domain(&domain, hostname)),
             Err(e) => all.push(temporary(e)),
         }
     }
@@ -98,9 +95,9 @@ async fn host(resolver: &Resolver, name: &str) -> Result<Host, String> {
         ..Host::default()
     };
     for kind in [RecordType::A, RecordType::AAAA] {
-        let found = ask(resolver, name, kind).await?;
+        let found = query(resolver, name, kind).await?;
         for address in found.iter().filter_map(RData::ip_addr) {
-            let back = ask(resolver, &reverse(&address), RecordType::PTR).await?;
+            let back = query(resolver, &reverse(&address), RecordType::PTR).await?;
             let names = back.iter().filter_map(|data| match data {
                 RData::PTR(name) => Some(text(&name.0)),
                 _ => None,
@@ -112,13 +109,13 @@ async fn host(resolver: &Resolver, name: &str) -> Result<Host, String> {
 }
 
 async fn domain(resolver: &Resolver, mut domain: Domain) -> Result<Domain, String> {
-    let found = ask(resolver, &domain.name, RecordType::MX).await?;
+    let found = query(resolver, &domain.name, RecordType::MX).await?;
     let exchanges = found.iter().filter_map(|data| match data {
         RData::MX(mx) => Some(text(&mx.exchange)),
         _ => None,
     });
     domain.exchanges = exchanges.collect();
-    let found = ask(resolver, &domain.name, RecordType::TXT).await?;
+    let found = query(resolver, &domain.name, RecordType::TXT).await?;
     let texts = found.iter().filter_map(|data| match data {
         RData::TXT(txt) => Some(String::from_utf8_lossy(&txt.txt_data.concat()).into_owned()),
         _ => None,
@@ -130,16 +127,15 @@ async fn domain(resolver: &Resolver, mut domain: Domain) -> Result<Domain, Strin
     Ok(domain)
 }
 
-fn judge_host(host: &Host) -> Vec<Finding> {
+fn evaluate_host(host: &Host) -> Vec<Finding> {
     let subject = host.name.as_str();
     if host.addresses.is_empty() {
-        let help =
-            "publish an A record with this machine's public address: nobody finds it otherwise";
+        let help = "publish an A record with this machine's public address: other servers cannot reach it without one";
         return vec![fail(subject, "has no address in DNS", help)];
     }
-    let judge = |(address, names): &(IpAddr, Vec<String>)| {
+    let evaluate = |(address, names): &(IpAddr, Vec<String>)| {
         if names.contains(&host.name) {
-            return ok(subject, format!("{address}, and back again"));
+            return ok(subject, format!("{address}, with a matching PTR record"));
         }
         let found = if names.is_empty() {
             "none".to_owned()
@@ -147,13 +143,13 @@ fn judge_host(host: &Host) -> Vec<Finding> {
             names.join(", ")
         };
         let text = format!("the PTR record of {address} should name it; there is {found}");
-        let help = "ask who gave you the address to set it: large receivers refuse mail without";
+        let help = "ask the provider of the address to set it: large receivers refuse mail without a matching PTR record";
         warn(subject, text, help)
     };
-    host.addresses.iter().map(judge).collect()
+    host.addresses.iter().map(evaluate).collect()
 }
 
-fn judge_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
+fn evaluate_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
     let subject = domain.name.as_str();
     let mut all = Vec::new();
     if let Some(host) = hostname {
@@ -163,7 +159,7 @@ fn judge_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
             (true, true) => ok(subject, format!("its MX record leads to {host}")),
             (true, false) => fail(
                 subject,
-                format!("its MX record leads to {host}, and the policy has no route: its mail is returned (5.4.6)"),
+                format!("its MX record leads to {host}, and the policy has no route: its mail is bounced (5.4.6)"),
                 "name your mailbox server as `route` of the Domain document",
             ),
             (false, _) => {
@@ -186,7 +182,10 @@ fn judge_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
         [_] => ok(subject, "has an SPF record"),
         several => fail(
             subject,
-            format!("has {} SPF records, so none counts", several.len()),
+            format!(
+                "has {} SPF records, which makes all of them invalid",
+                several.len()
+            ),
             "join them into one (RFC 7208 section 4.5)",
         ),
     });
@@ -197,46 +196,49 @@ fn judge_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::doctor::Level;
+    use crate::doctor::Severity;
 
-    fn levels(found: &[Finding]) -> Vec<Level> {
-        found.iter().map(|f| f.level).collect()
+    fn severities(found: &[Finding]) -> Vec<Severity> {
+        found.iter().map(|f| f.severity).collect()
     }
 
     #[test]
-    fn an_address_has_to_lead_back_to_the_name() {
+    fn each_address_needs_a_matching_ptr_record() {
         let mut host = Host {
             name: "mx.example.org".into(),
             ..Host::default()
         };
-        assert_eq!(levels(&judge_host(&host)), [Level::Fail]);
+        assert_eq!(severities(&evaluate_host(&host)), [Severity::Fail]);
         let address = "203.0.113.1".parse().unwrap();
         host.addresses = vec![
             (address, vec!["mx.example.org".into()]),
             (address, vec!["host-1.provider.example".into()]),
         ];
-        let found = judge_host(&host);
-        assert_eq!(levels(&found), [Level::Ok, Level::Warn]);
+        let found = evaluate_host(&host);
+        assert_eq!(severities(&found), [Severity::Ok, Severity::Warn]);
         assert!(found[1].text.contains("host-1.provider.example"));
     }
 
     #[test]
-    fn an_mx_record_without_a_route_would_return_all_mail() {
+    fn an_mx_record_without_a_route_fails_because_mail_would_bounce() {
         let mut domain = Domain {
             name: "example.org".into(),
             exchanges: vec!["mx.example.org".into()],
             spf: vec!["v=spf1 mx -all".into()],
             has_route: true,
         };
-        let judged = |d: &Domain| levels(&judge_domain(d, Some("MX.example.org")));
-        assert_eq!(judged(&domain), [Level::Ok, Level::Ok]);
+        let evaluated = |d: &Domain| severities(&evaluate_domain(d, Some("MX.example.org")));
+        assert_eq!(evaluated(&domain), [Severity::Ok, Severity::Ok]);
         domain.has_route = false;
-        assert_eq!(judged(&domain), [Level::Fail, Level::Ok]);
+        assert_eq!(evaluated(&domain), [Severity::Fail, Severity::Ok]);
         domain.exchanges = vec!["old.example.org".into()];
         domain.spf.push("v=spf1 -all".into());
-        assert_eq!(judged(&domain), [Level::Warn, Level::Fail]);
+        assert_eq!(evaluated(&domain), [Severity::Warn, Severity::Fail]);
         domain.spf.clear();
-        assert_eq!(levels(&judge_domain(&domain, None)), [Level::Warn]);
+        assert_eq!(
+            severities(&evaluate_domain(&domain, None)),
+            [Severity::Warn]
+        );
     }
 
     #[test]
