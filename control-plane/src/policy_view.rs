@@ -113,7 +113,7 @@ impl PolicyView {
 
     /// Returns the change that rolls `current` back to `revision`: the documents to apply, and the
     /// "Kind/name" keys to remove. Returns `None` if the history no longer reaches that revision.
-    pub(crate) fn way_back(
+    pub(crate) fn rollback_to(
         &self,
         current: &PolicyRevision,
         revision: u64,
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_gets_the_same_policy_and_no_copy_until_there_is_another() {
+    fn readers_share_one_revision_until_the_policy_changes() {
         let folder = tempfile::tempdir().unwrap();
         let volume = Store::open(folder.path(), Options::default()).unwrap();
         let store = volume.group(GroupId::META);

@@ -195,7 +195,7 @@ impl Registry {
     }
 
     /// Describes a node's state for operators.
-    pub(crate) fn standing(&self, node: u64) -> String {
+    pub(crate) fn describe_state(&self, node: u64) -> String {
         match self.state(node) {
             State::Active => "active".to_owned(),
             State::Spare => "spare".to_owned(),
@@ -263,13 +263,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn relays_are_told_of_who_may_lead() {
+    fn relays_get_the_addresses_of_possible_leaders() {
         let r = registry(&FOUR, &[]);
         assert_eq!(r.addresses(), ["a1:1", "a2:1", "a3:1"]);
     }
 
     #[test]
-    fn settled_means_that_every_leader_said_so_about_this_revision() {
+    fn settled_means_that_every_leader_reported_on_this_revision() {
         let mut r = registry(&FOUR[..2], &[(0, &[1, 2]), (1, &[2, 1])]);
         assert!(!r.settled());
         r.reports.insert(GroupId(0), report(7, &[1, 2], 1));
@@ -296,7 +296,7 @@ pub(crate) mod tests {
         assert!(!r.left_out(GroupId(1), 3, None), "nothing was said");
         r.reports.insert(GroupId(1), report(7, &[1, 2, 3], 1));
         assert!(!r.left_out(GroupId(1), 3, None));
-        assert_eq!(r.standing(3), "leaving (1 replicas left)");
+        assert_eq!(r.describe_state(3), "leaving (1 replicas left)");
         r.reports.insert(GroupId(1), report(7, &[1, 2], 1));
         assert!(r.left_out(GroupId(1), 3, None));
         assert!(!r.left_out(GroupId(1), 2, None));
@@ -306,11 +306,11 @@ pub(crate) mod tests {
     #[test]
     fn a_node_that_knows_a_later_membership_than_was_reported_is_not_left_out() {
         let mut r = registry(&FOUR, &[(1, &[1, 2])]);
-        let said = v1::GroupReport {
+        let reported = v1::GroupReport {
             membership_index: 50,
             ..report(7, &[1, 2], 1)
         };
-        r.reports.insert(GroupId(1), said);
+        r.reports.insert(GroupId(1), reported);
         assert!(r.left_out(GroupId(1), 3, None), "it was emptied");
         assert!(r.left_out(GroupId(1), 3, Some(50)));
         // The leader made this node a voter but died before reporting it, so its vote may be
@@ -319,7 +319,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_shortage_of_nodes_is_said_in_numbers() {
+    fn a_shortage_of_nodes_is_described_in_numbers() {
         let mut r = registry(&FOUR[..1], &[]);
         assert_eq!(r.shortage(), None, "nothing is known yet");
         let mut cluster = v1::ClusterRecord {
@@ -330,8 +330,8 @@ pub(crate) mod tests {
         assert_eq!(r.shortage(), None);
         cluster.wanted_replicas = 3;
         r.cluster = Some(cluster.clone());
-        let said = r.shortage();
-        assert_eq!(said.as_deref(), Some("3 copies wanted, 1 node"));
+        let reported = r.shortage();
+        assert_eq!(reported.as_deref(), Some("3 copies wanted, 1 node"));
         assert!(!r.is_short(), "one copy takes mail");
         cluster = v1::ClusterRecord {
             replicas: 3,

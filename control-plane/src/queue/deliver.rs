@@ -1,11 +1,11 @@
 //! The `Queue.Deliver` stream, which carries leases to a relay and delivery results back.
+mod bounce;
 mod delays;
 mod dsn;
-mod ends;
-mod reports;
-mod returns;
+mod failure_log;
+mod recorder;
 
-pub(crate) use reports::Outcomes;
+pub(crate) use recorder::ResultRecorder;
 
 use super::{
     dispatch::{Dispatch, Events, StreamEnd},
@@ -29,6 +29,7 @@ use std::{
     time::Duration,
 };
 use tokio::sync::{Semaphore, mpsc};
+use tokio_util::task::TaskTracker;
 use tonic::{Status, Streaming};
 
 /// Capacity of the channel of leases and acknowledgements to one relay. Senders wait when it is
@@ -36,7 +37,7 @@ use tonic::{Status, Streaming};
 const EVENTS: usize = 1024;
 /// Maximum number of one relay's delivery reports being committed at once. At the limit, its stream
 /// is not read.
-const REPORTS: usize = 1024;
+const MAX_PENDING_RESULTS: usize = 1024;
 
 /// The Deliver streams of all relays; one per node.
 #[derive(Debug)]
@@ -44,7 +45,7 @@ pub(crate) struct DeliverStreams {
     groups: Arc<Groups>,
     dispatch: Dispatch,
     lease: Duration,
-    outcomes: Arc<Outcomes>,
+    recorder: Arc<ResultRecorder>,
     /// The session number for the next stream.
     sessions: AtomicU64,
 }
@@ -60,6 +61,8 @@ struct Session {
     /// it.
     joined: bool,
     reports: Arc<Semaphore>,
+    /// The tasks that commit what the relay sent. They are joined when the stream ends.
+    tasks: TaskTracker,
 }
 
 impl DeliverStreams {
@@ -67,13 +70,13 @@ impl DeliverStreams {
         groups: Arc<Groups>,
         dispatch: Dispatch,
         lease: Duration,
-        outcomes: Arc<Outcomes>,
+        recorder: Arc<ResultRecorder>,
     ) -> Arc<Self> {
         Arc::new(Self {
             groups,
             dispatch,
             lease,
-            outcomes,
+            recorder,
             sessions: AtomicU64::new(1),
         })
     }
@@ -87,7 +90,7 @@ impl DeliverStreams {
         let (events, rx) = mpsc::channel(EVENTS);
         let first = hello(&self.groups);
         tokio::spawn(async move {
-            if !say(&events, Event::Hello(first)).await {
+            if !send_event(&events, Event::Hello(first)).await {
                 return;
             }
             let session = Session {
@@ -96,9 +99,14 @@ impl DeliverStreams {
                 relay,
                 events,
                 joined: false,
-                reports: Arc::new(Semaphore::new(REPORTS)),
+                reports: Arc::new(Semaphore::new(MAX_PENDING_RESULTS)),
+                tasks: TaskTracker::new(),
             };
+            let tasks = session.tasks.clone();
             session.run(frames).await;
+            // Let the commits finish. Aborting one would discard a delivery result.
+            tasks.close();
+            tasks.wait().await;
         });
         rx
     }
@@ -158,7 +166,7 @@ impl DeliverStreams {
             }
         }
         if give_back.spent.is_none() {
-            self.dispatch.crowded(&all);
+            self.dispatch.no_connection_slot(&all);
         }
         for (group, leases) in by_group {
             let Some(group) = self.groups.group(group) else {
@@ -175,14 +183,14 @@ impl DeliverStreams {
                 )
                 .await
             {
-                tracing::debug!(error = %e, "leases not given back: they run out by themselves");
+                tracing::debug!(error = %e, "returned leases not released: they will expire");
             }
         }
     }
 }
 
 /// Sends an event to the relay. Returns `false` if its stream has closed.
-async fn say(events: &Events, frame: Event) -> bool {
+async fn send_event(events: &Events, frame: Event) -> bool {
     let event = v1::DeliverEvent { frame: Some(frame) };
     events.send(Ok(event)).await.is_ok()
 }
@@ -231,42 +239,57 @@ impl Session {
                 if !std::mem::replace(&mut self.joined, true) {
                     dispatch.joined(&self.relay, self.number, self.events.clone());
                 }
-                dispatch.shows(&self.relay, self.number, sent_ms);
+                dispatch.clock_sample(&self.relay, self.number, sent_ms);
                 dispatch.credit(&self.relay, self.number, c.leases);
             }
-            Frame::Report(report) => {
-                let place = self.reports.clone().acquire_owned().await;
-                let outcomes = self.streams.outcomes.clone();
-                let (events, relay) = (self.events.clone(), self.relay.clone());
-                tokio::spawn(async move {
-                    // Send no acknowledgement if the commit failed, so that the relay reports
-                    // again.
-                    if let Some(ack) = outcomes.report(&relay, report).await {
-                        say(&events, Event::Ack(ack)).await;
-                    }
-                    drop(place);
-                });
-            }
+            Frame::Report(report) => self.spawn_recording(report).await,
             Frame::Renew(renew) => {
-                dispatch.shows(&self.relay, self.number, sent_ms);
+                dispatch.clock_sample(&self.relay, self.number, sent_ms);
                 if let Some(stall) = &renew.stall {
                     dispatch.stalled(stall);
                 }
-                let streams = self.streams.clone();
-                let (events, relay) = (self.events.clone(), self.relay.clone());
-                tokio::spawn(async move {
-                    for ack in streams.renew(&relay, renew, sent_ms).await {
-                        say(&events, Event::Renewed(ack)).await;
-                    }
-                });
+                self.spawn_renewal(renew, sent_ms);
             }
             Frame::GiveBack(leases) => {
                 if let Some(spent) = &leases.spent {
                     dispatch.learn_spent(&self.relay, spent);
                 }
-                let streams = self.streams.clone();
-                tokio::spawn(async move { streams.give_back(leases).await });
+                self.spawn_release(leases);
             }
         }
+    }
+
+    /// Spawns the task that commits and acknowledges a delivery result. Waits while
+    /// [`MAX_PENDING_RESULTS`] of them are running.
+    async fn spawn_recording(&self, report: v1::Report) {
+        let permit = self.reports.clone().acquire_owned().await;
+        let recorder = self.streams.recorder.clone();
+        let (events, relay) = (self.events.clone(), self.relay.clone());
+        self.tasks.spawn(async move {
+            // Send no acknowledgement if the commit failed, so that the relay reports again.
+            if let Some(ack) = recorder.report(&relay, report).await {
+                send_event(&events, Event::Ack(ack)).await;
+            }
+            drop(permit);
+        });
+    }
+
+    /// Spawns the task that renews leases and acknowledges them. It takes no permit, because
+    /// renewals that wait for one shard's quorum must not delay those for other shards.
+    fn spawn_renewal(&self, renew: v1::Renew, sent_ms: u64) {
+        let streams = self.streams.clone();
+        let (events, relay) = (self.events.clone(), self.relay.clone());
+        self.tasks.spawn(async move {
+            for ack in streams.renew(&relay, renew, sent_ms).await {
+                send_event(&events, Event::Renewed(ack)).await;
+            }
+        });
+    }
+
+    /// Spawns the task that releases the leases which the relay has returned.
+    fn spawn_release(&self, leases: v1::Return) {
+        let streams = self.streams.clone();
+        self.tasks
+            .spawn(async move { streams.give_back(leases).await });
     }
 }

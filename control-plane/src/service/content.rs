@@ -1,4 +1,4 @@
-//! The content of a waiting message, for an administrator.
+//! The `Admin.ReadMessage` method, which streams a queued message's content to an administrator.
 use super::admin::AdminRpc;
 use crate::raft::Group;
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use tonic::Status;
 pub(super) type Pieces = Pin<Box<dyn Stream<Item = Result<v1::ContentPiece, Status>> + Send>>;
 
 impl AdminRpc {
-    /// Nobody reads mail before it is written down who does.
+    /// Streams the requested part of a message, after committing an audit record of who reads it.
     pub(super) async fn content(
         &self,
         r: v1::ReadMessageRequest,
@@ -38,14 +38,14 @@ impl AdminRpc {
         });
         self.proposer.propose(GroupId::META, op).await?;
         let (pieces, _) = blocking::produce(2, move |out| {
-            if let Err(broken) = send(&group, &message, Cut::new(part), out) {
+            if let Err(broken) = send(&group, &message, PartExtractor::new(part), out) {
                 let _ = out.send(Err(broken));
             }
         });
         Ok(Box::pin(ReceiverStream::new(pieces)))
     }
 
-    /// The message, as this node has it.
+    /// Reads a queued message from this node's replica.
     pub(super) fn stored(
         &self,
         group: &Group,
@@ -63,7 +63,7 @@ impl AdminRpc {
 fn send(
     group: &Group,
     message: &queries::StoredMessage,
-    mut cut: Cut,
+    mut cut: PartExtractor,
     out: &mut Outlet<Result<v1::ContentPiece, Status>>,
 ) -> Result<(), Status> {
     for part in &message.record.body {
@@ -80,14 +80,14 @@ fn send(
     Ok(())
 }
 
-/// Takes the wanted part out of content that comes in pieces. The empty line behind the header
-/// belongs to it.
-struct Cut {
+/// Extracts the header or the body from content that arrives in chunks. The empty line that ends
+/// the header counts as part of the header.
+struct PartExtractor {
     part: Part,
     scanner: Scanner,
 }
 
-impl Cut {
+impl PartExtractor {
     fn new(part: Part) -> Self {
         Self {
             part,
@@ -108,7 +108,7 @@ impl Cut {
         }
     }
 
-    /// Nothing more of the part comes.
+    /// Returns whether the requested part is complete, so that the remaining chunks can be skipped.
     fn is_over(&self) -> bool {
         self.part == Part::Header && self.scanner.is_terminated()
     }
@@ -129,7 +129,7 @@ mod tests {
         ] {
             for size in 1..=whole.len().max(1) {
                 let cut = |part| {
-                    let mut cut = Cut::new(part);
+                    let mut cut = PartExtractor::new(part);
                     let pieces = whole.as_bytes().chunks(size);
                     let taken = pieces.flat_map(|p| cut.take(Bytes::copy_from_slice(p)));
                     String::from_utf8_lossy(&taken.collect::<Vec<u8>>()).into_owned()

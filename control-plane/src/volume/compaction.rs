@@ -5,7 +5,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_runtime::blocking;
-use sealane_state::{REMEMBER_MS, evidence::certified};
+use sealane_state::{DEDUPE_WINDOW_MS, evidence::certified};
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
 use std::{sync::Arc, time::Duration};
@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Interval between log purges. It is short, because a body that is purged before the next WAL
 /// checkpoint is written only once.
-const LOOK: Duration = Duration::from_millis(50);
-const SWEEP: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Age at which an incomplete upload is dropped, in milliseconds. Relays time out a slow message
 /// sooner (see `ingress/pace.rs`).
 const UPLOAD_MS: u64 = 3600 * 1000;
@@ -24,7 +24,7 @@ const SWEEP_LIMIT: u32 = 1000;
 const SWEEP_ROUNDS: usize = 1000;
 /// Timeout for one round of a sweep. Without it, a group that has lost its quorum would block the
 /// purging of all logs.
-const SWEPT: Duration = Duration::from_secs(2);
+const SWEEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The factor by which the message history is shortened while the volume is full.
 const FULL: u64 = 10;
@@ -32,34 +32,36 @@ const FULL: u64 = 10;
 /// Purges the logs and sweeps the groups that this node leads, until `stop`.
 pub(crate) async fn run(
     groups: Arc<Groups>,
-    (history, trace): (HistoryConfig, TraceConfig),
+    history: HistoryConfig,
+    trace: TraceConfig,
     stop: CancellationToken,
 ) {
-    let mut next_sweep = tokio::time::Instant::now() + SWEEP;
+    let mut next_sweep = tokio::time::Instant::now() + SWEEP_INTERVAL;
     loop {
         tokio::select! {
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
             () = stop.cancelled() => return,
         }
         for group in groups.iter() {
             let now = tokio::time::Instant::now();
             group.compact(groups.is_full(), now).await;
-            group.reach_level().await;
+            group.record_cluster_version().await;
         }
         if tokio::time::Instant::now() >= next_sweep {
-            next_sweep = tokio::time::Instant::now() + SWEEP;
+            next_sweep = tokio::time::Instant::now() + SWEEP_INTERVAL;
             for group in groups
                 .iter()
                 .filter(|g| g.is_leader() && g.id() != GroupId::META)
             {
                 let op = cut_offs(
                     groups.clock().wall_ms(),
-                    (&history, &trace),
+                    &history,
+                    &trace,
                     groups.shards(),
                     groups.is_full(),
                 );
-                if !sweep(SWEPT, || forget(group.clone(), Op::Sweep(op))).await {
-                    tracing::debug!(group = %group.id(), "a sweep without an end, will retry");
+                if !sweep(SWEEP_TIMEOUT, || forget(group.clone(), Op::Sweep(op))).await {
+                    tracing::debug!(group = %group.id(), "sweep timed out, will retry");
                     break;
                 }
             }
@@ -98,7 +100,7 @@ async fn forget_certified(groups: &Groups, trace: &TraceConfig) {
         return;
     }
     let op = Op::ForgetCertified(v1::ForgetCertifiedOp { before_ms });
-    if tokio::time::timeout(SWEPT, forget(meta.clone(), op))
+    if tokio::time::timeout(SWEEP_TIMEOUT, forget(meta.clone(), op))
         .await
         .is_err()
     {
@@ -109,13 +111,14 @@ async fn forget_certified(groups: &Groups, trace: &TraceConfig) {
 /// Builds a shard's sweep command, with the cut-off times and limits that apply at `now`.
 fn cut_offs(
     now: u64,
-    (history, trace): (&HistoryConfig, &TraceConfig),
+    history: &HistoryConfig,
+    trace: &TraceConfig,
     shards: u32,
     full: bool,
 ) -> v1::SweepOp {
     let messages = history.messages / u64::from(shards.max(1));
     v1::SweepOp {
-        dedupe_before_ms: now.saturating_sub(REMEMBER_MS),
+        dedupe_before_ms: now.saturating_sub(DEDUPE_WINDOW_MS),
         upload_before_ms: now.saturating_sub(UPLOAD_MS),
         limit: SWEEP_LIMIT,
         history_before_ms: now.saturating_sub(ms(history.keep.0)),
@@ -154,7 +157,7 @@ mod tests {
         };
         let week = 7 * 24 * 3_600_000;
         for (full, messages) in [(false, 10_000), (true, 1_000)] {
-            let op = cut_offs(week + 5, (&history, &TraceConfig::default()), 8, full);
+            let op = cut_offs(week + 5, &history, &TraceConfig::default(), 8, full);
             assert_eq!((op.history_before_ms, op.history_messages), (5, messages));
             assert_eq!(op.trace_before_ms, 0, "as the history");
         }
@@ -163,7 +166,7 @@ mod tests {
                 retention: Some(ConfigSpan(Duration::from_millis(retention))),
                 ..TraceConfig::default()
             };
-            let op = cut_offs(week + 5, (&history, &trace), 8, true);
+            let op = cut_offs(week + 5, &history, &trace, 8, true);
             assert_eq!(op.trace_before_ms, before);
         }
     }

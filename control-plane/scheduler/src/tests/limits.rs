@@ -42,7 +42,7 @@ fn a_removed_lease_frees_its_destination() {
 }
 
 #[test]
-fn a_message_that_is_leased_and_due_again_holds_one_place() {
+fn a_message_that_is_leased_and_due_again_counts_once() {
     let mut s = with_relay(100);
     for round in 0..5 {
         // One recipient is leased until 500, another one is due.
@@ -142,7 +142,7 @@ fn a_destination_with_a_rate_begins_what_it_has_tokens_for() {
 }
 
 #[test]
-fn what_found_no_place_makes_fewer_leases_until_mail_is_delivered() {
+fn a_lack_of_connection_slots_lowers_concurrency_until_mail_is_delivered() {
     let mut s = with_relay(100);
     for n in 0..16 {
         s.upsert(item(n, "a", 0));
@@ -152,11 +152,11 @@ fn what_found_no_place_makes_fewer_leases_until_mail_is_delivered() {
     for n in &first {
         s.leased(id(*n), "a", 7, 100_000);
     }
-    s.crowded(id(first[0]), 6, 10, &places(8));
+    s.no_connection_slot(id(first[0]), 6, 10, &places(8));
     // A lease is matched by its epoch, and leases that are returned together lower the limit only
     // once.
     for n in &first {
-        s.crowded(id(*n), 7, 10, &places(8));
+        s.no_connection_slot(id(*n), 7, 10, &places(8));
         s.remove(id(*n));
     }
     assert_eq!(taken(s.next(20, 100, &places(8))).len(), 4);

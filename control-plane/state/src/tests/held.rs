@@ -1,6 +1,6 @@
 //! Tests of mail that a policy rule holds at acceptance.
 use super::*;
-use crate::levels::{NeedsUpgrade, for_level};
+use crate::cluster_version::{NeedsUpgrade, for_version};
 
 fn held(n: u8) -> v1::EnqueueOp {
     let Op::Enqueue(mut o) = enqueue(n, 2, 5, 0) else {
@@ -43,7 +43,7 @@ fn it_is_held_from_the_start_and_goes_on_when_an_operator_says_so() {
 }
 
 #[test]
-fn it_can_be_withdrawn_while_its_client_heard_nothing() {
+fn a_held_message_can_be_withdrawn_before_its_client_gets_a_reply() {
     let mut log = Log::default();
     log.commit(Op::Enqueue(held(1)), 5);
     let abort = v1::AbortOp { id: raw(1) };
@@ -60,5 +60,5 @@ fn it_waits_for_the_upgrade_of_all_members() {
         op: Some(Op::Enqueue(held(1))),
         ..Default::default()
     };
-    assert_eq!(for_level(1, &command.encode_to_vec()), Err(NeedsUpgrade));
+    assert_eq!(for_version(1, &command.encode_to_vec()), Err(NeedsUpgrade));
 }

@@ -24,12 +24,12 @@ fn effective(answer: Answer) -> u32 {
 fn waiting() -> Log {
     let mut log = Log::default();
     log.commit(enqueue(1, 3, 5, 0), 5);
-    log.now += crate::YOUNGEST_MS + 1000;
+    log.now += crate::MIN_DELAY_DSN_AGE_MS + 1000;
     log
 }
 
 #[test]
-fn a_sender_hears_once_that_a_recipient_has_to_wait() {
+fn a_recipient_causes_at_most_one_delay_dsn() {
     let mut log = waiting();
     assert_eq!(effective(log.commit(notice(1, &[0, 2], 9), 7)), 2);
     assert!(log.message(9).is_some());
@@ -38,7 +38,10 @@ fn a_sender_hears_once_that_a_recipient_has_to_wait() {
     assert_eq!(effective(log.commit(notice(1, &[0, 1], 8), 7)), 0);
     assert!(log.message(8).is_none());
     assert_eq!(effective(log.commit(notice(1, &[1], 8), 7)), 1);
-    assert_eq!(queries::noticed(&log.tables, id(1)).unwrap(), [0, 2, 1]);
+    assert_eq!(
+        queries::delay_notified(&log.tables, id(1)).unwrap(),
+        [0, 2, 1]
+    );
     // The notice record is deleted with the message.
     let Answer::Leased(l) = log.commit(lease(1, vec![0, 1, 2]), 0) else {
         panic!()
@@ -50,7 +53,7 @@ fn a_sender_hears_once_that_a_recipient_has_to_wait() {
 }
 
 #[test]
-fn nobody_hears_of_a_delay_that_is_none() {
+fn no_delay_dsn_is_sent_without_a_delay() {
     let mut young = Log::default();
     young.commit(enqueue(1, 1, 5, 0), 5);
     let answer = young.commit(notice(1, &[0], 9), 7);
@@ -67,7 +70,7 @@ fn nobody_hears_of_a_delay_that_is_none() {
 }
 
 #[test]
-fn a_success_has_a_report_where_the_sender_wants_one_and_nobody_else_writes_it() {
+fn a_success_dsn_is_sent_if_requested_and_not_passed_on() {
     for (notify, passed_on, reported) in [
         ("SUCCESS", false, true),
         ("SUCCESS", true, false),

@@ -1,6 +1,6 @@
-//! What nodes of an older version get to apply.
+//! Tests of how commands are reduced or refused for members with an older cluster version.
 use super::*;
-use crate::levels::{NeedsUpgrade, commands, for_level, needed_by, reached};
+use crate::cluster_version::{NeedsUpgrade, commands, for_version, needed_by, reached};
 use prost_types::FileDescriptorSet;
 use sealane_records::v1::document::Kind;
 
@@ -13,15 +13,15 @@ fn encoded(op: Op) -> Vec<u8> {
     command.encode_to_vec()
 }
 
-/// The operation that a leader writes if a member has level 1.
+/// Returns the operation that a leader proposes if a member has cluster version 1.
 fn cut(op: Op) -> Result<Op, NeedsUpgrade> {
     cut_for(1, op)
 }
 
-fn cut_for(level: u32, op: Op) -> Result<Op, NeedsUpgrade> {
+fn cut_for(version: u32, op: Op) -> Result<Op, NeedsUpgrade> {
     let header = encoded(op);
-    let header = for_level(level, &header)?.unwrap_or(header);
-    assert!(needed_by(&header) <= level);
+    let header = for_version(version, &header)?.unwrap_or(header);
+    assert!(needed_by(&header) <= version);
     let command = v1::Command::decode(header.as_slice()).unwrap();
     assert_eq!(command.now_ms, 7);
     Ok(command.op.unwrap())
@@ -36,7 +36,7 @@ fn apply_policy(kind: Kind) -> Op {
 }
 
 #[test]
-fn every_field_of_a_command_has_a_level() {
+fn every_field_of_a_command_has_a_cluster_version() {
     let set = FileDescriptorSet::decode(sealane_records::DESCRIPTORS).unwrap();
     let mut messages = set.file.iter().flat_map(|f| &f.message_type);
     let command = messages.find(|m| m.name() == "Command").unwrap();
@@ -47,14 +47,14 @@ fn every_field_of_a_command_has_a_level() {
             format!(
                 "({}, {}, &ONE), // {}",
                 f.number(),
-                crate::levels::LEVEL,
+                crate::cluster_version::CLUSTER_VERSION,
                 f.name()
             )
         })
         .collect();
     assert!(
         missing.is_empty(),
-        "add to COMMAND in levels.rs: {missing:#?}"
+        "add to COMMAND in cluster_version.rs: {missing:#?}"
     );
 }
 
@@ -63,7 +63,7 @@ fn what_an_older_node_would_leave_out_is_left_out_for_all() {
     let Op::Enqueue(old) = enqueue(1, 2, 5, 0) else {
         panic!()
     };
-    assert_eq!(for_level(1, &encoded(Op::Enqueue(old.clone()))), Ok(None));
+    assert_eq!(for_version(1, &encoded(Op::Enqueue(old.clone()))), Ok(None));
     let mut new = old.clone();
     let envelope = new.envelope.as_mut().unwrap();
     envelope.long_lines = true;
@@ -96,7 +96,7 @@ fn the_lease_of_a_dead_relay_is_taken_back_during_an_upgrade_too() {
 }
 
 #[test]
-fn a_restored_message_loses_its_count_of_deaths_below_level_3() {
+fn a_restored_message_loses_its_count_of_deaths_below_version_3() {
     let restore = |dead_holders| {
         let recipient = v1::RecipientRecord {
             dead_holders,
@@ -115,7 +115,7 @@ fn a_restored_message_loses_its_count_of_deaths_below_level_3() {
 }
 
 #[test]
-fn smime_keys_of_users_are_refused_below_level_3() {
+fn smime_keys_of_users_are_refused_below_version_3() {
     let protection = |users| {
         Kind::Protection(v1::ProtectionDocument {
             smime: Some(v1::SmimeKey::default()),
@@ -138,7 +138,7 @@ fn smime_keys_of_users_are_refused_below_level_3() {
 }
 
 #[test]
-fn from_strict_is_refused_below_level_3() {
+fn from_strict_is_refused_below_version_3() {
     let strict = Kind::Submitter(v1::SubmitterDocument {
         author_check: v1::submitter_document::AuthorCheck::Strict.into(),
         ..Default::default()
@@ -193,7 +193,7 @@ fn what_an_operator_wrote_is_taken_whole_or_refused() {
 }
 
 #[test]
-fn a_group_remembers_that_its_log_needs_level_2() {
+fn a_group_remembers_that_its_log_needs_version_2() {
     let mut log = Log::default();
     log.commit(Op::Sweep(v1::SweepOp::default()), 0);
     assert_eq!(reached(&log.tables).unwrap(), 1);

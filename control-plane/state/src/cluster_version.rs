@@ -1,123 +1,124 @@
-//! Levels of the state machine: what the nodes of an older version know of a command.
+//! Cluster versions: which commands and fields each build of the state machine understands.
 //!
-//! During an upgrade nodes of two versions apply the same log. One refuses the commands and leaves
-//! out the fields that it does not know, another carries them out, and their states differ for
-//! good. So a leader writes only what all members of its group know: [`for_level`].
+//! During a rolling upgrade, different builds apply the same log. An older one refuses unknown
+//! commands and ignores unknown fields, so its state would diverge permanently. A leader therefore
+//! proposes only what all members of its group understand; see [`for_version`].
 //!
-//! | level | who has it |
+//! | cluster version | what it adds |
 //! |---|---|
-//! | 1 | version 0.1.0 |
-//! | 2 | builds without `from: strict`, users' S/MIME keys and the count of relay deaths |
-//! | 3 | this version |
+//! | 1 | the commands and fields that the tables in this file describe |
+//! | 2 | everything that is neither in version 1 nor in `additions.rs` |
+//! | 3 | `from: strict`, users' S/MIME keys and the count of relay deaths |
 //!
-//! The tables below describe level 1. `additions.rs` lists what came with level 3 or later, and is
-//! the place for new fields and commands. Everything else is level 2.
+//! Add new fields and commands to `additions.rs`.
 mod additions;
 
 use crate::{
-    records::LEVEL_KEY,
+    records::CLUSTER_VERSION_KEY,
     tables::{ReadTables, Table, TableError, WriteTables},
 };
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use std::iter::from_fn;
 
-/// What this version knows.
-pub const LEVEL: u32 = 3;
+/// The cluster version of this build.
+pub const CLUSTER_VERSION: u32 = 3;
 
-/// A message as level 1 has it.
-struct Known {
-    /// Its fields have the numbers up to this one.
+/// The schema of a Protobuf message in cluster version 1.
+struct V1Schema {
+    /// The highest field number in version 1.
     last: u32,
-    /// Fields with messages that have grown, or have such in them.
-    inside: &'static [(u32, &'static Known)],
-    newer: Newer,
+    /// The fields that hold nested messages, by number, with the schema of each.
+    inside: &'static [(u32, &'static V1Schema)],
+    newer: NewerFields,
 }
 
-/// What becomes of fields that level 1 does not know.
-enum Newer {
-    /// They are left out, as an older node does it.
+/// How to treat the fields of a message that cluster version 1 does not understand.
+enum NewerFields {
+    /// Remove them, which is what an older node does when it decodes the message.
     LeftOut,
-    /// So are they, but for these: mail would be treated in a way that its sender forbade, or could
-    /// not be delivered.
+    /// Refuse the command if it has one of these fields, and remove the others. Without the listed
+    /// fields, mail would be undeliverable or handled in a way that its sender forbade.
     Needed(&'static [u32]),
-    /// The command is refused: an operator wrote them, and has to know.
+    /// Refuse the command. An operator wrote these fields, and must learn that they cannot take
+    /// effect.
     AllNeeded,
 }
 
-const fn known(last: u32, inside: &'static [(u32, &'static Known)]) -> Known {
-    Known {
+const fn known(last: u32, inside: &'static [(u32, &'static V1Schema)]) -> V1Schema {
+    V1Schema {
         last,
         inside,
-        newer: Newer::LeftOut,
+        newer: NewerFields::LeftOut,
     }
 }
 
-const fn written(last: u32, inside: &'static [(u32, &'static Known)]) -> Known {
-    Known {
+const fn written(last: u32, inside: &'static [(u32, &'static V1Schema)]) -> V1Schema {
+    V1Schema {
         last,
         inside,
-        newer: Newer::AllNeeded,
+        newer: NewerFields::AllNeeded,
     }
 }
 
 // The policy.
-static ROUTE: Known = written(3, &[]);
-static TLS: Known = written(4, &[]);
-static RETRY: Known = written(3, &[]);
-static LIMITS: Known = written(4, &[]);
-static DOMAIN: Known = written(3, &[(3, &ROUTE)]);
-static SUBMITTER: Known = written(3, &[]);
-static DESTINATION: Known = written(5, &[(2, &ROUTE), (3, &TLS), (4, &RETRY), (5, &LIMITS)]);
-static DOCUMENT: Known = written(3, &[(1, &DOMAIN), (2, &SUBMITTER), (3, &DESTINATION)]);
-static APPLY_POLICY: Known = known(4, &[(1, &DOCUMENT)]);
-static RESTORE_CLUSTER: Known = known(8, &[(5, &DOCUMENT)]);
+static ROUTE: V1Schema = written(3, &[]);
+static TLS: V1Schema = written(4, &[]);
+static RETRY: V1Schema = written(3, &[]);
+static LIMITS: V1Schema = written(4, &[]);
+static DOMAIN: V1Schema = written(3, &[(3, &ROUTE)]);
+static SUBMITTER: V1Schema = written(3, &[]);
+static DESTINATION: V1Schema = written(5, &[(2, &ROUTE), (3, &TLS), (4, &RETRY), (5, &LIMITS)]);
+static DOCUMENT: V1Schema = written(3, &[(1, &DOMAIN), (2, &SUBMITTER), (3, &DESTINATION)]);
+static APPLY_POLICY: V1Schema = known(4, &[(1, &DOCUMENT)]);
+static RESTORE_CLUSTER: V1Schema = known(8, &[(5, &DOCUMENT)]);
 
 // Mail.
-static TLS_FACTS: Known = known(6, &[]);
-static REPLY: Known = known(4, &[]);
-static RECIPIENT: Known = known(2, &[]);
-static ENVELOPE: Known = Known {
+static TLS_FACTS: V1Schema = known(6, &[]);
+static REPLY: V1Schema = known(4, &[]);
+static RECIPIENT: V1Schema = known(2, &[]);
+static ENVELOPE: V1Schema = V1Schema {
     last: 4,
     inside: &[(2, &RECIPIENT)],
     // require_tls, smtputf8, binary, deliver_by, release_at_ms, certified
-    newer: Newer::Needed(&[6, 8, 28, 29, 30, 33]),
+    newer: NewerFields::Needed(&[6, 8, 28, 29, 30, 33]),
 };
-static ENTRY: Known = Known {
+static ENTRY: V1Schema = V1Schema {
     last: 9,
     inside: &[(4, &TLS_FACTS)],
-    newer: Newer::Needed(&[68]), // hold
+    newer: NewerFields::Needed(&[68]), // hold
 };
-static TRACE: Known = known(2, &[]);
-static ENQUEUE: Known = known(10, &[(2, &ENVELOPE), (3, &ENTRY), (4, &TRACE)]);
-static RESULT: Known = known(6, &[(3, &REPLY), (4, &TLS_FACTS)]);
-static RESULTS: Known = known(4, &[(3, &RESULT), (4, &ENQUEUE)]);
-static RESULTS_BATCH: Known = known(1, &[(1, &RESULTS)]);
-static BODY_PART: Known = known(2, &[]);
-static MESSAGE: Known = known(
+static TRACE: V1Schema = known(2, &[]);
+static ENQUEUE: V1Schema = known(10, &[(2, &ENVELOPE), (3, &ENTRY), (4, &TRACE)]);
+static RESULT: V1Schema = known(6, &[(3, &REPLY), (4, &TLS_FACTS)]);
+static RESULTS: V1Schema = known(4, &[(3, &RESULT), (4, &ENQUEUE)]);
+static RESULTS_BATCH: V1Schema = known(1, &[(1, &RESULTS)]);
+static BODY_PART: V1Schema = known(2, &[]);
+static MESSAGE: V1Schema = known(
     12,
     &[(1, &ENVELOPE), (2, &ENTRY), (3, &TRACE), (4, &BODY_PART)],
 );
-static RECIPIENT_STATE: Known = known(9, &[(7, &REPLY), (8, &TLS_FACTS)]);
-static RESTORED: Known = known(5, &[(3, &MESSAGE), (4, &RECIPIENT_STATE)]);
-static RESTORE: Known = known(5, &[(2, &TWO), (3, &TWO), (4, &RESTORED), (5, &ONE)]);
-static LEASE: Known = known(3, &[(3, &TWO)]);
-static RENEW: Known = known(3, &[(3, &THREE)]);
-static RELEASE: Known = known(2, &[(1, &THREE)]);
+static RECIPIENT_STATE: V1Schema = known(9, &[(7, &REPLY), (8, &TLS_FACTS)]);
+static RESTORED: V1Schema = known(5, &[(3, &MESSAGE), (4, &RECIPIENT_STATE)]);
+static RESTORE: V1Schema = known(5, &[(2, &TWO), (3, &TWO), (4, &RESTORED), (5, &ONE)]);
+static LEASE: V1Schema = known(3, &[(3, &TWO)]);
+static RENEW: V1Schema = known(3, &[(3, &THREE)]);
+static RELEASE: V1Schema = known(2, &[(1, &THREE)]);
 
 // Nodes.
-static NODE: Known = known(12, &[]);
-static INIT_CLUSTER: Known = known(5, &[(5, &NODE)]);
-static REPORT: Known = known(7, &[]);
-static GROUP_REPORT: Known = known(2, &[(2, &REPORT)]);
+static NODE: V1Schema = known(12, &[]);
+static INIT_CLUSTER: V1Schema = known(5, &[(5, &NODE)]);
+static REPORT: V1Schema = known(7, &[]);
+static GROUP_REPORT: V1Schema = known(2, &[(2, &REPORT)]);
 
 // Messages of one to four plain fields.
-static ONE: Known = known(1, &[]);
-static TWO: Known = known(2, &[]);
-static THREE: Known = known(3, &[]);
-static FOUR: Known = known(4, &[]);
+static ONE: V1Schema = known(1, &[]);
+static TWO: V1Schema = known(2, &[]);
+static THREE: V1Schema = known(3, &[]);
+static FOUR: V1Schema = known(4, &[]);
 
-/// Every field of `Command`: its number, the level that it needs, and what level 1 knows of it.
-static COMMAND: &[(u32, u32, &Known)] = &[
+/// Every field of `Command`: its number, the cluster version that it needs, and its schema in
+/// version 1.
+static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (1, 1, &ONE),              // now_ms
     (2, 1, &ONE),              // settled
     (10, 1, &ENQUEUE),         // enqueue
@@ -164,23 +165,23 @@ static COMMAND: &[(u32, u32, &Known)] = &[
     (82, 2, &ONE),             // cosign
 ];
 
-/// The numbers in that table.
+/// Returns the field numbers in `COMMAND`.
 #[cfg(test)]
 pub(crate) fn commands() -> impl Iterator<Item = u32> {
     COMMAND.iter().map(|(number, ..)| *number)
 }
 
-/// What level 1 knows of a field of `Command`; `None`: nothing.
-fn of_command(number: u32) -> Option<&'static Known> {
+/// Returns the version 1 schema of a field of `Command`, or `None` if the field is newer.
+fn of_command(number: u32) -> Option<&'static V1Schema> {
     let row = COMMAND.iter().find(|(n, ..)| *n == number);
-    row.filter(|(_, level, _)| *level == 1)
+    row.filter(|(_, version, _)| *version == 1)
         .map(|(.., known)| *known)
 }
 
-/// A field as it is encoded.
+/// One encoded Protobuf field.
 struct Field<'a> {
     number: u32,
-    /// With its key.
+    /// The whole encoding, including the key (field number and wire type).
     bytes: &'a [u8],
     /// The payload of a length-delimited field: a message, a string or bytes.
     content: Option<&'a [u8]>,
@@ -212,27 +213,28 @@ fn next<'a>(rest: &mut &'a [u8]) -> Option<Field<'a>> {
     })
 }
 
-/// Those before the first octet that is none of Protobuf: whoever decodes the command refuses it.
+/// Iterates over the fields of an encoded message. It stops at malformed input, which the state
+/// machine refuses anyway when it decodes the command.
 fn fields(message: &[u8]) -> impl Iterator<Item = Field<'_>> {
     let mut rest = message;
     from_fn(move || next(&mut rest))
 }
 
-impl Known {
-    fn inside(&self, field: u32) -> Option<&'static Known> {
+impl V1Schema {
+    fn inside(&self, field: u32) -> Option<&'static V1Schema> {
         let found = self.inside.iter().find(|(n, _)| *n == field);
         found.map(|(_, known)| *known)
     }
 
     fn needs(&self, field: u32) -> bool {
         match self.newer {
-            Newer::LeftOut => false,
-            Newer::Needed(fields) => fields.contains(&field),
-            Newer::AllNeeded => true,
+            NewerFields::LeftOut => false,
+            NewerFields::Needed(fields) => fields.contains(&field),
+            NewerFields::AllNeeded => true,
         }
     }
 
-    /// Whether there is nothing newer in a message.
+    /// Returns whether an encoded message uses only fields of this schema.
     fn is_all_of(&self, message: &[u8]) -> bool {
         fields(message).all(|f| f.number <= self.last && self.is_all_in(&f))
     }
@@ -242,7 +244,8 @@ impl Known {
         inside.is_none_or(|(known, content)| known.is_all_of(content))
     }
 
-    /// Writes what is known of a message.
+    /// Appends the fields of `message` that are in this schema to `out`. Fails if a newer field
+    /// must not be removed.
     fn cut(&self, message: &[u8], out: &mut Vec<u8>) -> Result<(), NeedsUpgrade> {
         for field in fields(message) {
             if field.number <= self.last {
@@ -258,7 +261,7 @@ impl Known {
 
 fn copy(
     field: &Field<'_>,
-    known: Option<&'static Known>,
+    known: Option<&'static V1Schema>,
     out: &mut Vec<u8>,
 ) -> Result<(), NeedsUpgrade> {
     match known.zip(field.content) {
@@ -274,39 +277,40 @@ fn copy(
     Ok(())
 }
 
-/// A command means something that a node of a lower level could not do.
+/// The error for a command that cannot be expressed in a lower cluster version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("it needs a higher level of the state machine")]
 pub struct NeedsUpgrade;
 
-/// Returns the lowest level that knows all of an encoded `Command`.
+/// Returns the lowest cluster version that understands all of an encoded `Command`.
 pub fn needed_by(command: &[u8]) -> u32 {
-    if is_level_1(command) {
+    if is_version_1(command) {
         return 1;
     }
-    additions::highest_level(command).unwrap_or(2)
+    additions::highest_version(command).unwrap_or(2)
 }
 
-/// Returns an encoded `Command` without what `level` does not know, or `None` if it knows all of it.
-pub fn for_level(level: u32, command: &[u8]) -> Result<Option<Vec<u8>>, NeedsUpgrade> {
-    if level <= 1 {
-        for_level_1(command)
+/// Returns an encoded `Command` without the fields that `version` does not understand, or `None` if
+/// it has no such fields.
+pub fn for_version(version: u32, command: &[u8]) -> Result<Option<Vec<u8>>, NeedsUpgrade> {
+    if version <= 1 {
+        for_version_1(command)
     } else {
-        additions::remove_above(level, command)
+        additions::remove_above(version, command)
     }
 }
 
-/// Whether level 1 knows all of an encoded `Command`.
-fn is_level_1(command: &[u8]) -> bool {
+/// Returns whether cluster version 1 understands all of an encoded `Command`.
+fn is_version_1(command: &[u8]) -> bool {
     fields(command).all(|f| {
         let known = of_command(f.number);
         known.is_some_and(|known| f.content.is_none_or(|content| known.is_all_of(content)))
     })
 }
 
-/// An encoded `Command` without what level 1 does not know; `None`: it knows all of it.
-fn for_level_1(command: &[u8]) -> Result<Option<Vec<u8>>, NeedsUpgrade> {
-    if is_level_1(command) {
+/// Implements [`for_version`] for cluster version 1.
+fn for_version_1(command: &[u8]) -> Result<Option<Vec<u8>>, NeedsUpgrade> {
+    if is_version_1(command) {
         return Ok(None);
     }
     let mut out = Vec::with_capacity(command.len());
@@ -317,10 +321,10 @@ fn for_level_1(command: &[u8]) -> Result<Option<Vec<u8>>, NeedsUpgrade> {
     Ok(Some(out))
 }
 
-/// The highest level that this group's log is known to hold. It never falls: a member that does not
-/// know it has another state.
+/// Returns the highest cluster version that this group's log is known to need. It never decreases,
+/// because a node with a lower version would derive a different state from that log.
 pub fn reached(t: &impl ReadTables) -> Result<u32, TableError> {
-    let Some(value) = t.get(Table::Clock, LEVEL_KEY)? else {
+    let Some(value) = t.get(Table::Clock, CLUSTER_VERSION_KEY)? else {
         return Ok(1);
     };
     let value = value.as_ref().try_into().map_err(|_| TableError {
@@ -330,10 +334,10 @@ pub fn reached(t: &impl ReadTables) -> Result<u32, TableError> {
     Ok(u32::from_be_bytes(value))
 }
 
-/// Records that the log holds a command of `level`.
-pub(crate) fn reach(t: &mut impl WriteTables, level: u32) -> Result<(), TableError> {
-    if level > 1 && reached(t)? < level {
-        t.put(Table::Clock, LEVEL_KEY, &level.to_be_bytes());
+/// Records that the log holds a command that needs cluster version `version`.
+pub(crate) fn reach(t: &mut impl WriteTables, version: u32) -> Result<(), TableError> {
+    if version > 1 && reached(t)? < version {
+        t.put(Table::Clock, CLUSTER_VERSION_KEY, &version.to_be_bytes());
     }
     Ok(())
 }
