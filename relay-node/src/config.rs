@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn exchanges_are_called_as_domains_are() {
+    fn exchange_names_must_be_domain_names() {
         let with = |names: &str| {
             let lines = "name: fine\nlisteners: {mx: '127.0.0.1:25'}\n";
             let resolver = format!("resolver: {{exchangeNames: [{names}]}}\n");
@@ -486,7 +486,7 @@ mod tests {
             let e = with(&certificate);
             assert!(e.contains(": identity.certificate: /none.crt"), "{e}");
         }
-        for (certificate, said) in [
+        for (certificate, expected) in [
             (
                 format!("\n  - {good}\n  - {none}"),
                 ": certificate.certificate: /none.crt",
@@ -500,7 +500,7 @@ mod tests {
             ),
         ] {
             let e = with(&certificate);
-            assert!(e.contains(said), "{certificate}: {e}");
+            assert!(e.contains(expected), "{certificate}: {e}");
         }
     }
 

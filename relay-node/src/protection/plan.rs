@@ -1,11 +1,11 @@
-//! Who sends a message to whom, and what is to be done to it. No I/O.
+//! Decides how a message is signed and encrypted for its recipients. It does no I/O.
 use super::{
     addressee::Addressee,
     demands::Demand,
-    finder::{Known, Source},
+    finder::{DiscoveredKeys, Source},
     keys::{Keys, Signers},
 };
-use crate::budget::Paid;
+use crate::budget::Reservation;
 use bytes::Bytes;
 use sealane_content::{
     Author, Finding, Kind, ProtectError, RecipientKey, Trust, encrypt, encrypt_openpgp,
@@ -16,29 +16,31 @@ use sealane_types::{DomainName, Mailbox, ReversePath};
 use sealane_wire::v1::content_document::Otherwise;
 use std::{cmp::Reverse, collections::BTreeMap, fmt};
 
-/// A message of a domain's user to recipients of one domain, who get the same content.
+/// The sender and recipients of a message from a protected domain. All these recipients get the
+/// same content.
 #[derive(Debug, Clone)]
-pub(crate) struct Letter {
+pub(crate) struct OutboundMessage {
     pub(crate) domain: DomainName,
     from: ReversePath,
     submitter: String,
     pub(crate) recipients: Vec<Addressee>,
 }
 
-/// What a message says of itself.
+/// The properties of a message's header and content that affect its protection.
 #[derive(Debug)]
-pub(crate) struct Facts {
+pub(crate) struct MessageFacts {
     is_protected: bool,
     is_encrypted: bool,
-    /// Of a message that its sender signed: there may be encryption inside.
+    /// The findings for a message that its sender signed, which may have encryption inside the
+    /// signature. It is empty for other messages.
     signed: Vec<Finding>,
     /// The From address, or why it is ambiguous. It is `None` if the header names no address.
     from: Result<Option<ReversePath>, &'static str>,
-    /// Its recipients, as readers see them.
+    /// The recipients that the header shows, in lower case.
     visible: String,
 }
 
-impl Facts {
+impl MessageFacts {
     pub(crate) fn of(message: &[u8]) -> Self {
         let from = match sealane_content::author(message) {
             Author::Address(address) => ReversePath::parse(&address)
@@ -68,8 +70,7 @@ impl Facts {
         from.map_or_else(Vec::new, |from| policy.canonical(from).names().collect())
     }
 
-    /// Whether readers see this recipient. A longer address that ends or begins like this one is
-    /// somebody else's.
+    /// Whether the header shows this recipient. A match inside a longer address does not count.
     fn shows(&self, recipient: &Addressee) -> bool {
         let named = recipient.named.as_str();
         let is_of_address = |c: char| c.is_alphanumeric() || "!#$%&'*+-/=?^_`{|}~.".contains(c);
@@ -80,92 +81,96 @@ impl Facts {
     }
 }
 
-/// Why a message does not leave.
+/// The reason why a message cannot be protected as required, and so must not be sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Trouble {
+pub(crate) struct ProtectionFailure {
     pub(crate) is_permanent: bool,
     pub(crate) text: String,
 }
 
-impl Trouble {
-    pub(super) fn for_now(text: String) -> Self {
+impl ProtectionFailure {
+    pub(super) fn temporary(text: String) -> Self {
         Self {
             is_permanent: false,
             text,
         }
     }
 
-    /// X.7.5: cryptographic failure (RFC 3463 section 3.8).
+    /// Returns the enhanced status code X.7.5, "cryptographic failure" (RFC 3463 section 3.8).
     pub(crate) fn status(&self) -> (u8, u16, u16) {
         (if self.is_permanent { 5 } else { 4 }, 7, 5)
     }
 }
 
-/// For whom the content is encrypted.
+/// The certificates or OpenPGP keys to which the content is encrypted.
 #[derive(Debug)]
-pub(crate) enum ForWhom {
+pub(crate) enum RecipientKeys {
     Smime(Vec<Vec<u8>>),
     Openpgp(Vec<RecipientKey>),
 }
 
-impl ForWhom {
+impl RecipientKeys {
     pub(crate) fn kind(&self) -> Kind {
         match self {
-            ForWhom::Smime(_) => Kind::Smime,
-            ForWhom::Openpgp(_) => Kind::Openpgp,
+            RecipientKeys::Smime(_) => Kind::Smime,
+            RecipientKeys::Openpgp(_) => Kind::Openpgp,
         }
     }
 
     pub(super) fn apply(&self, message: &[u8]) -> Result<Vec<u8>, ProtectError> {
         match self {
-            ForWhom::Smime(certificates) => {
+            RecipientKeys::Smime(certificates) => {
                 let certificates: Vec<&[u8]> = certificates.iter().map(Vec::as_slice).collect();
                 encrypt(message, &certificates)
             }
-            ForWhom::Openpgp(keys) => encrypt_openpgp(message, keys),
+            RecipientKeys::Openpgp(keys) => encrypt_openpgp(message, keys),
         }
     }
 }
 
-/// What is done to a message. Nothing by default.
+/// How a message is signed and encrypted. The default leaves it unchanged.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) sign: Option<Kind>,
-    /// The result of [`Facts::author`].
+    /// The result of [`MessageFacts::author`].
     pub(super) author: Vec<String>,
-    pub(crate) encryption: Option<ForWhom>,
-    /// Whose key is from where, in the order of the recipients.
+    pub(crate) encryption: Option<RecipientKeys>,
+    /// The source of each recipient's key, in the order of the recipients.
     pub(crate) sources: Vec<Source>,
-    /// A rule rejects the message as it would leave. Before the 250 the rule says so itself.
-    pub(super) unsigned: Option<Trouble>,
+    /// The failure to report at delivery if a Content rule would reject the message for lack of a
+    /// signature. During acceptance it is ignored, because the rule gives its own reply.
+    pub(super) unsigned: Option<ProtectionFailure>,
 }
 
-/// Content that was made in the place of the one that the queue has.
-pub(crate) struct Made {
+/// Signed, encrypted or decrypted content that is sent instead of the queue's copy.
+pub(crate) struct RewrittenContent {
     pub(crate) bytes: Bytes,
-    /// What was done, for each recipient by its number in the envelope.
+    /// A description of what was done, for each recipient by its index in the envelope.
     pub(crate) notes: Vec<(u32, String)>,
-    pub(crate) _paid: Paid,
+    pub(crate) _reservation: Reservation,
 }
 
-impl fmt::Debug for Made {
+impl fmt::Debug for RewrittenContent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut out = f.debug_struct("Made");
+        let mut out = f.debug_struct("RewrittenContent");
         out.field("notes", &self.notes).finish_non_exhaustive()
     }
 }
 
-impl Letter {
-    /// `None` if nothing is done: for mail of strangers, and of domains without such a document.
+impl OutboundMessage {
+    /// Returns `None` if there is nothing to protect: the message is not a submission, or no
+    /// Protection document asks to sign or encrypt it.
     pub(crate) fn new(
         policy: &PolicySnapshot,
-        (from, submitter): (&ReversePath, &str),
+        from: &ReversePath,
+        submitter: &str,
         mut recipients: Vec<Addressee>,
     ) -> Option<Self> {
         let rules = match from.mailbox() {
             _ if submitter.is_empty() => return None,
             Some(sender) => vec![policy.protection(sender.domain()?)?],
-            // Or `MAIL FROM:<>` would lead around them.
+            // The null sender has no domain, so use the submitter's domains. Otherwise `MAIL
+            // FROM:<>` would bypass their protection.
             None => policy.protections_without_sender(submitter),
         };
         Addressee::apply_rules(&mut recipients, policy, &rules);
@@ -189,7 +194,7 @@ impl Letter {
         })
     }
 
-    /// The same to recipients of each domain.
+    /// Splits the recipients by domain, as delivery does.
     pub(crate) fn by_destination(self) -> Vec<Self> {
         let mut parts: BTreeMap<Option<String>, Vec<Addressee>> = BTreeMap::new();
         for recipient in self.recipients {
@@ -205,8 +210,8 @@ impl Letter {
         parts.into_values().map(letter).collect()
     }
 
-    /// Whose keys the policy does not have, though they are wanted; `all`: not only where they are
-    /// required.
+    /// Returns the addresses whose keys must be looked up, because the policy has none. If `all` is
+    /// false, only recipients for whom encryption is required are included.
     pub(super) fn unknown(&self, rule: &ProtectionRule, keys: &Keys, all: bool) -> Vec<Mailbox> {
         if rule.document().only_given {
             return Vec::new();
@@ -216,7 +221,8 @@ impl Letter {
             Encryption::Preferred => all,
             Encryption::Never => false,
         };
-        // One that is over says that the operator has to give the next one.
+        // An expired key in the policy also counts: the operator has to supply its successor, and a
+        // published key must not replace it.
         let is_given = |r: &&Addressee| {
             r.key_names()
                 .any(|name| keys.certificates.names(&name) || keys.keyring.names(&name))
@@ -228,16 +234,18 @@ impl Letter {
 
     pub(super) fn plan(
         &self,
-        (keys, signers): (&Keys, Signers<'_>),
-        (facts, known): (&Facts, &Known),
+        keys: &Keys,
+        signers: Signers<'_>,
+        facts: &MessageFacts,
+        discovered: &DiscoveredKeys,
         policy: &PolicySnapshot,
         now: u64,
-    ) -> Result<Plan, Trouble> {
+    ) -> Result<Plan, ProtectionFailure> {
         let mut plan = Plan::default();
         let demands = Demand::all(policy, &self.from, &self.recipients);
         if !facts.is_encrypted {
             (plan.encryption, plan.sources) =
-                self.encryption(&demands, keys, (facts, known), now)?;
+                self.encryption(&demands, keys, facts, discovered, now)?;
         }
         if facts.is_protected {
             return Ok(plan);
@@ -246,7 +254,7 @@ impl Letter {
             .protection(&self.domain)
             .is_some_and(ProtectionRule::signs);
         if signs && let Err(why) = &facts.from {
-            return Err(Trouble {
+            return Err(ProtectionFailure {
                 is_permanent: true,
                 text: format!(
                     "Protection of {}: the message cannot be signed, because {why}",
@@ -254,16 +262,17 @@ impl Letter {
                 ),
             });
         }
-        let usual = signers.signs(plan.encryption.as_ref().map(ForWhom::kind));
+        let usual = signers.signs(plan.encryption.as_ref().map(RecipientKeys::kind));
         let others = [Kind::Smime, Kind::Openpgp].map(|kind| signers.signs(Some(kind)));
-        let is_taken = |kind: &Option<Kind>| demands.iter().all(|d| d.takes_signed(*kind));
+        let is_taken = |kind: &Option<Kind>| demands.iter().all(|d| d.accepts_signed(*kind));
         let kind = [usual].into_iter().chain(others).find(is_taken);
         let kind = kind.unwrap_or(usual);
         plan.sign = kind.filter(|_| self.may_sign(policy, facts));
-        // Unsigned mail that a rule held leaves when an operator releases it.
+        // Only rejecting rules count here. Unsigned mail that a rule held may be delivered once an
+        // operator has released it.
         let mut rejecting = (demands.iter()).filter(|d| d.rule.otherwise() == Otherwise::Reject);
-        plan.unsigned = rejecting.find(|d| !d.takes_signed(plan.sign)).map(|d| {
-            Trouble::for_now(format!(
+        plan.unsigned = rejecting.find(|d| !d.accepts_signed(plan.sign)).map(|d| {
+            ProtectionFailure::temporary(format!(
                 "Content rule {}: mail to {} has to be signed, and Protection of {} does not sign \
                  it as the rule asks",
                 d.rule.name, d.to.named, self.domain
@@ -272,35 +281,38 @@ impl Letter {
         Ok(plan)
     }
 
-    /// The domain answers for the address that readers see: it has to be one of the domain, and the
-    /// submitter's.
-    fn may_sign(&self, policy: &PolicySnapshot, facts: &Facts) -> bool {
+    /// Whether the domain may sign the message. Its signature vouches for the From address, so that
+    /// must belong to the domain, and the submitter must be allowed to use it.
+    fn may_sign(&self, policy: &PolicySnapshot, facts: &MessageFacts) -> bool {
         let may = facts.from.iter().flatten().any(|from| {
             let own = from.mailbox().and_then(Mailbox::domain) == Some(&self.domain);
             own && policy.may_send_as(&self.submitter, from)
         });
         if !may {
-            tracing::info!(domain = %self.domain, submitter = self.submitter, "not signed: From is not the submitter's");
+            tracing::info!(domain = %self.domain, submitter = self.submitter, "message not signed: the From address is outside the domain or not allowed for the submitter");
         }
         may
     }
 
-    /// Nothing if the message goes out as it is. For all of these recipients or none: there is one
-    /// content.
+    /// Chooses the keys to encrypt to, and returns them with their sources. The keys are `None` if
+    /// the message is not encrypted. The recipients share one content, so it is encrypted for all
+    /// of them or for none.
     fn encryption(
         &self,
         demands: &[Demand<'_>],
         keys: &Keys,
-        (facts, known): (&Facts, &Known),
+        facts: &MessageFacts,
+        discovered: &DiscoveredKeys,
         now: u64,
-    ) -> Result<(Option<ForWhom>, Vec<Source>), Trouble> {
+    ) -> Result<(Option<RecipientKeys>, Vec<Source>), ProtectionFailure> {
         let demands = || demands.iter().filter(|d| d.lacks_encryption(&facts.signed));
         let wishes = || self.recipients.iter().map(|r| (r, r.encryption));
         let clear = Ok((None, Vec::new()));
         let Some((strictest, wish)) = wishes().max_by_key(|(_, wish)| *wish) else {
             return clear;
         };
-        // What a rule demands is required, though the domain only prefers it.
+        // If a Content rule demands encryption, it is required even where the domain only prefers
+        // it.
         let demanded = demands().find(|d| d.to.encryption == Encryption::Preferred);
         let demanded = demanded.filter(|_| wish == Encryption::Preferred);
         let wish = demanded.map_or(wish, |_| Encryption::Required);
@@ -317,7 +329,7 @@ impl Letter {
                 None => (format!("Protection of {}", self.domain), strictest),
             };
             let text = format!("{who}: mail to {} has to be encrypted, and {why}", to.named);
-            Err(Trouble { is_permanent, text })
+            Err(ProtectionFailure { is_permanent, text })
         };
         let (mut certificates, mut openpgp) = (Vec::new(), Vec::new());
         for recipient in &self.recipients {
@@ -329,7 +341,7 @@ impl Letter {
                 .key_names()
                 .find_map(|name| Some((keys.keyring.find(&name, now)?, given)));
             if certificate.is_none() && key.is_none() {
-                match known.first_valid(&recipient.lookup_addresses(), now) {
+                match discovered.first_valid(&recipient.lookup_addresses(), now) {
                     Ok(found) => (certificate, key) = found,
                     Err(why) => {
                         return without(
@@ -354,24 +366,24 @@ impl Letter {
             certificates.extend(certificate);
             openpgp.extend(key);
         }
-        // An encrypted message names all who can read it.
+        // An encrypted message names all its recipients' keys, which would reveal Bcc recipients.
         let is_hidden = |r: &Addressee| !facts.shows(r);
         if self.recipients.len() > 1 && self.recipients.iter().any(is_hidden) {
             let why = "others would learn of blind copies. Send these separately";
             return without(true, why.to_owned());
         }
         let all = self.recipients.len();
-        let refusing = |kind| demands().find(|d| !d.takes_encrypted(kind));
+        let refusing = |kind| demands().find(|d| !d.accepts_encrypted(kind));
         let smime = (certificates.len() == all).then(|| refusing(Kind::Smime));
         let pgp = (openpgp.len() == all).then(|| refusing(Kind::Openpgp));
         if matches!(smime, Some(None)) {
             let (mut certificates, sources): (Vec<_>, _) = certificates.into_iter().unzip();
             certificates.sort();
             certificates.dedup();
-            Ok((Some(ForWhom::Smime(certificates)), sources))
+            Ok((Some(RecipientKeys::Smime(certificates)), sources))
         } else if matches!(pgp, Some(None)) {
             let (keys, sources) = openpgp.into_iter().unzip();
-            Ok((Some(ForWhom::Openpgp(keys)), sources))
+            Ok((Some(RecipientKeys::Openpgp(keys)), sources))
         } else if let Some(Demand { rule, .. }) = smime.or(pgp).flatten() {
             let why = format!("no key is of a kind that rule {} takes", rule.name);
             without(true, why)
@@ -389,7 +401,7 @@ mod tests {
 
     #[test]
     fn readers_see_whole_addresses_however_the_client_wrote_them() {
-        let facts = Facts::of(b"To: Joann <Joann+x@b.example>,bob@b.example\r\n\r\n");
+        let facts = MessageFacts::of(b"To: Joann <Joann+x@b.example>,bob@b.example\r\n\r\n");
         for (mailbox, orcpt, shown) in [
             ("bob@b.example", "", true),
             ("joann+x@b.example", "rfc822;joann+2Bx@b.example", true),
@@ -413,7 +425,7 @@ mod tests {
         let letter = |from: &str, submitter| {
             let to = Addressee::new(Mailbox::parse("bob@b.example").unwrap(), "");
             let from = ReversePath::parse(from).unwrap();
-            Letter::new(&policy, (&from, submitter), vec![to]).is_some()
+            OutboundMessage::new(&policy, &from, submitter, vec![to]).is_some()
         };
         assert!(letter("ann@law.example", "shop") && letter("", "shop"));
         assert!(!letter("", "") && !letter("ann@b.example", "shop"));

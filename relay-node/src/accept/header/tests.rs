@@ -32,16 +32,16 @@ fn found(bytes: &[u8], length: usize) -> (Vec<u8>, String) {
     ];
     let counts = fields.map(|field| scan.count(field));
     let marks = (scan.is_eight_bit(), scan.is_tls_optional(), lines.found());
-    let said = format!(
+    let summary = format!(
         "{counts:?} {} {} {marks:?}",
         scan.message_id(),
         scan.is_over()
     );
-    (left, said)
+    (left, summary)
 }
 
 #[test]
-fn s8_spoilt_headers_are_read_alike_however_they_are_cut() {
+fn corrupted_headers_scan_alike_however_they_are_split() {
     for seed in 0..3000 {
         let mut bytes = Chance::new(seed).spoilt(HEADERS);
         // The SMTP session guarantees that every message ends with CRLF.

@@ -139,11 +139,11 @@ async fn a_421_ends_the_connection() {
 /// Two domains share a host and have one connection slot each. One connection serves both, and
 /// occupies the slot of the domain that it is delivering to.
 #[tokio::test]
-async fn a_connection_changes_its_place_with_the_destination_it_serves() {
+async fn a_connection_occupies_a_slot_of_the_destination_it_serves() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
     let bench = Setup {
-        places: 1,
+        slots: 1,
         ..Setup::route_to(server.address, &authority.roots)
     }
     .build();
@@ -160,11 +160,11 @@ async fn a_connection_changes_its_place_with_the_destination_it_serves() {
 /// If the only connection slot is held by a retired connection, that is closed before a new one
 /// opens.
 #[tokio::test]
-async fn a_connection_that_is_done_with_makes_room() {
+async fn a_retired_connection_is_closed_to_free_its_slot() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
     let bench = Setup {
-        places: 1,
+        slots: 1,
         messages_per_connection: 1,
         ..Setup::route_to(server.address, &authority.roots)
     }
@@ -189,9 +189,9 @@ async fn idle_connections_say_quit_when_their_time_is_over() {
     let bench = setup.build();
     bench.deliver(lease(&[BOB])).await;
     sleep(Duration::from_millis(5)).await;
-    for connection in bench.courier.idle_over() {
+    for connection in bench.engine.idle_over() {
         connection.quit(&DeliveryOptions::default()).await;
     }
     server.seen(|s| assert_eq!(s.commands.last().map(String::as_str), Some("QUIT")));
-    assert!(bench.courier.idle_all().is_empty());
+    assert!(bench.engine.idle_all().is_empty());
 }

@@ -1,4 +1,4 @@
-//! Content that is signed, encrypted or decrypted for a domain, as the server gets it.
+//! Tests of what the next hop receives when content is signed, encrypted or decrypted for a domain.
 use super::{
     BOB,
     bench::{Bench, Setup, lease, pieces},
@@ -6,9 +6,9 @@ use super::{
     status, valid,
 };
 use crate::{
+    body_cache::BodyCache,
     delivery::{OutcomeKind, RecipientOutcome},
-    kept::KeptBodies,
-    protection::{Finder, Protector},
+    protection::{KeyFinder, Protector},
     resolve::{AddressGuard, Resolver, ResolverOptions, sts::WebClient, testing::dns_server},
 };
 use hickory_resolver::proto::op::ResponseCode;
@@ -18,11 +18,11 @@ use sealane_content::{
 use sealane_wire::v1::{self, document::Kind};
 use std::sync::Arc;
 
-/// As the queue has it.
+/// The message as it is stored in the queue.
 const CONTENT: &str = "Received: from a by b\r\nFrom: Ann <ann@origin.example>\r\nTo: bob@dest.example\r\nSubject: x\r\n\r\n\
                        f\u{fc}r dich\r\n.\r\n";
 
-/// Has an RSA key, which can do everything.
+/// A user with an RSA key, which can both sign and decrypt.
 struct Person {
     certificate: String,
     key: String,
@@ -67,15 +67,18 @@ fn documents(protection: v1::ProtectionDocument) -> Vec<v1::Document> {
 
 struct Sent {
     outcome: RecipientOutcome,
-    /// What the server got, without dots; `None`: nothing.
+    /// The content that the server received, with dot-stuffing undone, or `None` if it received
+    /// none.
     content: Option<Vec<u8>>,
     commands: usize,
 }
 
-/// What becomes of a message by `submitter`; `change` has the last word on the relay.
+/// Delivers a message from `submitter`. `change` can adjust the bench before the attempt.
 async fn send(
     protection: v1::ProtectionDocument,
-    (submitter, to, content): (&str, &str, &[u8]),
+    submitter: &str,
+    to: &str,
+    content: &[u8],
     change: impl FnOnce(&mut Bench),
 ) -> Sent {
     let (authority, certificate) = valid();
@@ -116,7 +119,7 @@ async fn a_plain_message_leaves_signed_and_encrypted_for_its_recipient() {
         recipients_pem: bob.certificate.clone(),
         ..Default::default()
     };
-    let sent = send(protection.clone(), ("app", BOB, CONTENT.as_bytes()), |_| {}).await;
+    let sent = send(protection.clone(), "app", BOB, CONTENT.as_bytes(), |_| {}).await;
     assert_eq!(
         sent.outcome.kind,
         OutcomeKind::Delivered,
@@ -143,8 +146,8 @@ async fn a_plain_message_leaves_signed_and_encrypted_for_its_recipient() {
             .contains("\r\nf=C3=BCr dich\r\n.\r\n")
     );
 
-    // Mail of strangers stays as it is.
-    let sent = send(protection, ("", BOB, CONTENT.as_bytes()), |_| {}).await;
+    // Mail from unauthenticated clients is not changed.
+    let sent = send(protection, "", BOB, CONTENT.as_bytes(), |_| {}).await;
     assert_eq!(sent.content.unwrap(), CONTENT.as_bytes());
     assert_eq!(sent.outcome.protection, "");
 }
@@ -159,7 +162,7 @@ async fn binary_content_is_text_once_it_is_signed_and_every_host_takes_it() {
     };
     let content = b"From: ann@origin.example\r\nMIME-Version: 1.0\r\nContent-Type: application/octet-stream\r\n\
                     Content-Transfer-Encoding: binary\r\n\r\na\0b\nc";
-    let sent = send(protection, ("app", BOB, content), |_| {}).await;
+    let sent = send(protection, "app", BOB, content, |_| {}).await;
     let outcome = &sent.outcome;
     assert_eq!(outcome.kind, OutcomeKind::Delivered, "{outcome:?}");
     assert_eq!(outcome.protection, "smime signed");
@@ -172,7 +175,7 @@ async fn binary_content_is_text_once_it_is_signed_and_every_host_takes_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mail_waits_while_others_have_the_memory_that_it_needs() {
+async fn mail_is_not_attempted_while_the_memory_to_rewrite_it_is_in_use() {
     let protection = v1::ProtectionDocument {
         name: "origin.example".into(),
         smime: smime(&person("ann@origin.example")),
@@ -185,21 +188,21 @@ async fn mail_waits_while_others_have_the_memory_that_it_needs() {
         documents: documents(protection),
         ..Setup::route_to(server.address, &authority.roots)
     };
-    let kept = KeptBodies::new(64 << 10);
+    let kept = BodyCache::new(64 << 10);
     let mut bench = setup.build();
-    let protector = Protector::new("relay.example".into(), Finder::default(), kept.clone());
-    bench.courier.protector = Arc::new(protector);
+    let protector = Protector::new("relay.example".into(), KeyFinder::default(), kept.clone());
+    bench.engine.protector = Arc::new(protector);
     let mut message = lease(&[BOB]);
     message.reverse_path = sealane_types::ReversePath::parse("ann@origin.example").unwrap();
     message.submitter = "app".into();
     message.size = CONTENT.len() as u64;
-    let others = kept.room(64 << 10);
+    let others = kept.reserve(64 << 10);
     assert!(Box::pin(bench.deliver(message.clone())).await.is_empty());
     assert_eq!(*bench.control.given_back.lock().unwrap(), [message.key]);
     drop(others);
     let outcomes = Box::pin(bench.deliver(message)).await;
     assert_eq!(outcomes[0].kind, OutcomeKind::Delivered, "{outcomes:?}");
-    assert!(kept.room(64 << 10).is_some(), "all of it came back");
+    assert!(kept.reserve(64 << 10).is_some(), "all of it came back");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -215,7 +218,9 @@ async fn a_recipient_may_have_an_openpgp_key() {
     };
     let sent = send(
         protection,
-        ("app", "clerk@law.example", CONTENT.as_bytes()),
+        "app",
+        "clerk@law.example",
+        CONTENT.as_bytes(),
         |_| {},
     )
     .await;
@@ -239,7 +244,7 @@ async fn what_must_be_encrypted_never_leaves_in_clear() {
         prefer: vec!["*".into()],
         ..required.clone()
     };
-    let none = send(required.clone(), ("app", BOB, CONTENT.as_bytes()), |_| {}).await;
+    let none = send(required.clone(), "app", BOB, CONTENT.as_bytes(), |_| {}).await;
     assert_eq!(
         (none.outcome.kind, status(&none.outcome).as_str()),
         (OutcomeKind::Failed, "5.7.5")
@@ -262,15 +267,15 @@ async fn what_must_be_encrypted_never_leaves_in_clear() {
             allow_private: false,
         };
         let web = WebClient::new(rustls::RootCertStore::empty(), guard, 1);
-        let finder = Finder::new(Arc::new(resolver.unwrap()), web);
+        let finder = KeyFinder::new(Arc::new(resolver.unwrap()), web);
         Arc::new(Protector::new(
             "relay.example".into(),
             finder,
-            KeptBodies::new(1 << 20),
+            BodyCache::new(1 << 20),
         ))
     };
-    let unknown = send(required, ("app", BOB, CONTENT.as_bytes()), |b| {
-        b.courier.protector = resolver()
+    let unknown = send(required, "app", BOB, CONTENT.as_bytes(), |b| {
+        b.engine.protector = resolver()
     })
     .await;
     assert_eq!(
@@ -285,8 +290,8 @@ async fn what_must_be_encrypted_never_leaves_in_clear() {
             .contains("cannot be looked up now")
     );
     assert_eq!((unknown.content, unknown.commands), (None, 0));
-    let clear = send(preferred, ("app", BOB, CONTENT.as_bytes()), |b| {
-        b.courier.protector = resolver()
+    let clear = send(preferred, "app", BOB, CONTENT.as_bytes(), |b| {
+        b.engine.protector = resolver()
     })
     .await;
     assert_eq!(clear.content.unwrap(), CONTENT.as_bytes());
@@ -308,13 +313,13 @@ async fn mail_for_a_domain_is_decrypted_where_it_wants_that() {
     };
     let image = b"DKIM-Signature: x\r\nContent-Type: image/png\r\nContent-Transfer-Encoding: binary\r\n\r\n\x89\n\0";
     let image = encrypted_of(&court, image);
-    let open = send(protection(true), ("", BOB, &image), |_| {}).await;
+    let open = send(protection(true), "", BOB, &image, |_| {}).await;
     let open = String::from_utf8(open.content.unwrap()).unwrap();
     let expected = "Content-Type: image/png\r\nContent-Transfer-Encoding: base64\r\n\r\niQoA\r\n";
     assert!(open.ends_with(expected), "octet for octet: {open}");
     let encrypted = |person: &Person| encrypted_of(person, CONTENT.as_bytes());
     let content = encrypted(&court);
-    let open = send(protection(true), ("", BOB, &content), |_| {}).await;
+    let open = send(protection(true), "", BOB, &content, |_| {}).await;
     assert_eq!(open.outcome.protection, "smime decrypted");
     let open = String::from_utf8(open.content.unwrap()).unwrap();
     assert!(
@@ -326,7 +331,7 @@ async fn mail_for_a_domain_is_decrypted_where_it_wants_that() {
         (true, encrypted(&other)),
         (true, CONTENT.as_bytes().to_vec()),
     ] {
-        let sent = send(protection(decrypts), ("", BOB, &content), |_| {}).await;
+        let sent = send(protection(decrypts), "", BOB, &content, |_| {}).await;
         assert_eq!(sent.content.unwrap(), content, "as it came");
     }
 }

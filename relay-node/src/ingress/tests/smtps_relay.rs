@@ -39,7 +39,7 @@ impl Relay {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tls8_who_lacks_the_certificate_that_a_rule_wants_hears_it_inside_of_tls() {
+async fn a_client_without_the_required_certificate_is_rejected_inside_tls() {
     let relay = Relay::start(Kind::Durable).await;
     relay.obey(
         "kind: Domain\nname: served.example\n---\nkind: Access\nname: a\nrules:\n  \
@@ -57,7 +57,7 @@ async fn tls8_who_lacks_the_certificate_that_a_rule_wants_hears_it_inside_of_tls
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new1_to_4_a_partner_shows_its_certificate_and_reaches_served_domains_only() {
+async fn a_partner_presents_its_certificate_and_reaches_served_domains_only() {
     let (authority, own, key) = issued("mx.partner.example");
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("ca.pem");
@@ -112,12 +112,12 @@ async fn new1_to_4_a_partner_shows_its_certificate_and_reaches_served_domains_on
 
     // A client that does not offer the ALPN protocol is disconnected without a greeting.
     let (mut stream, ..) = connect(&ordinary).await.unwrap();
-    let heard = tokio::io::AsyncReadExt::read(&mut stream, &mut [0; 9]).await;
-    assert!(!matches!(heard, Ok(1..)));
+    let received = tokio::io::AsyncReadExt::read(&mut stream, &mut [0; 9]).await;
+    assert!(!matches!(received, Ok(1..)));
     // Conversely, our connector for relays refuses a port that lacks the protocol.
     let tcp = TcpStream::connect(relay.submissions).await.unwrap();
     let relays = ordinary.for_relays();
     let error = relays.connect(tcp, "relay.example", &wanted).await;
-    let said = crate::tls::failed_with_host(&error.err().unwrap(), true);
-    assert!(said.contains("no port for relays"), "{said}");
+    let response = crate::tls::failed_with_host(&error.err().unwrap(), true);
+    assert!(response.contains("no port for relays"), "{response}");
 }

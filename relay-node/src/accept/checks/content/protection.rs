@@ -1,9 +1,12 @@
-//! Before the 250: whether a message will leave as the domain of its sender wants it (documents of
-//! the kind Protection).
+//! Checks, before a message is accepted, that delivery will be able to sign and encrypt it as the
+//! Protection document of its sender's domain requires.
 use crate::{
     accept::{Refused, envelope::Envelope},
     metrics::Refusal,
-    protection::{Addressee, Facts, ForWhom, Known, Letter, Plan, Protector, Trouble},
+    protection::{
+        Addressee, DiscoveredKeys, MessageFacts, OutboundMessage, Plan, ProtectionFailure,
+        Protector, RecipientKeys,
+    },
 };
 use sealane_content::{Encrypted, Finding, Kind, Signed};
 use sealane_policy::PolicySnapshot;
@@ -11,32 +14,34 @@ use sealane_types::{Mailbox, Reply};
 use sealane_wire::v1;
 use std::sync::Arc;
 
-/// What will be done to one message.
+/// The protection that applies to one message.
 #[derive(Debug)]
 pub(super) struct Protection {
     protector: Arc<Protector>,
-    /// To the recipients of each domain.
-    letters: Vec<Letter>,
+    /// The recipients, grouped by destination domain.
+    letters: Vec<OutboundMessage>,
 }
 
-/// How the message will leave, for rules about its content.
+/// The form in which the message will be delivered, against which Content rules are evaluated.
 #[derive(Debug, Default)]
 pub(super) struct Protected {
     pub(super) signed: Option<Vec<u8>>,
-    /// If it is so for everybody.
+    /// The finding that the relay will encrypt the message, if it does so in the same format for
+    /// all recipients.
     pub(super) encrypted: Option<Finding>,
 }
 
-fn refused(trouble: Trouble) -> Refused {
-    let code = if trouble.is_permanent { 550 } else { 451 };
+fn refused(failure: ProtectionFailure) -> Refused {
+    let code = if failure.is_permanent { 550 } else { 451 };
     Refused {
-        reply: Reply::new(code, trouble.status(), trouble.text),
+        reply: Reply::new(code, failure.status(), failure.text),
         why: Refusal::Content,
     }
 }
 
 impl Protection {
-    /// `None` if nothing is done: for mail of strangers, and of domains without such a document.
+    /// Returns `None` if there is nothing to protect: the message is not a submission, or no
+    /// Protection document asks to sign or encrypt it.
     pub(super) fn new(protector: &Arc<Protector>, envelope: &Envelope) -> Option<Self> {
         let Envelope {
             policy,
@@ -54,38 +59,45 @@ impl Protection {
             .submitter
             .as_deref()
             .filter(|_| client.is_submission());
-        let sender = (from, submitter.unwrap_or_default());
+        let submitter = submitter.unwrap_or_default();
         Some(Self {
             protector: protector.clone(),
-            letters: Letter::new(policy, sender, recipients)?.by_destination(),
+            letters: OutboundMessage::new(policy, from, submitter, recipients)?.by_destination(),
         })
     }
 
-    /// Looks for keys of recipients. `judged`: rules about the content apply.
-    pub(super) async fn look_up(&self, policy: &PolicySnapshot, judged: bool) -> Known {
-        self.protector.look_up(policy, &self.letters, judged).await
+    /// Looks up the recipients' keys. `has_rules` is true if Content rules apply to the message, in
+    /// which case keys for optional encryption matter too.
+    pub(super) async fn look_up(&self, policy: &PolicySnapshot, has_rules: bool) -> DiscoveredKeys {
+        self.protector
+            .look_up(policy, &self.letters, has_rules)
+            .await
     }
 
-    /// Refuses what will not leave. The message itself stays as it is.
+    /// Refuses a message that delivery could not protect as required. If Content rules apply, also
+    /// returns the form in which it will be delivered. The queued message is not changed.
     pub(super) fn apply(
         &self,
         policy: &PolicySnapshot,
-        known: &Known,
+        discovered: &DiscoveredKeys,
         message: &[u8],
-        judged: bool,
+        has_rules: bool,
         now: u64,
     ) -> Result<Protected, Refused> {
-        let facts = Facts::of(message);
-        let plan = |letter| (self.protector).plan(policy, letter, (&facts, known), now);
+        let facts = MessageFacts::of(message);
+        let plan = |letter| (self.protector).plan(policy, letter, &facts, discovered, now);
         let plans: Result<Vec<_>, _> = self.letters.iter().map(plan).collect();
         let plans = plans.map_err(refused)?;
         let mut out = Protected::default();
-        let Some((first, letter)) = plans.first().zip(self.letters.first()).filter(|_| judged)
+        let Some((first, letter)) = plans
+            .first()
+            .zip(self.letters.first())
+            .filter(|_| has_rules)
         else {
             return Ok(out);
         };
-        let encrypted = |plan: &Plan| plan.encryption.as_ref().map(ForWhom::kind);
-        // What is so for some only meets no rule.
+        let encrypted = |plan: &Plan| plan.encryption.as_ref().map(RecipientKeys::kind);
+        // Protection counts towards a rule only if all recipients get it.
         if plans.iter().all(|plan| plan.sign == first.sign) {
             let signed = self
                 .protector
@@ -93,13 +105,13 @@ impl Protection {
             out.signed = signed.map_err(refused)?;
         }
         if plans.iter().all(|plan| encrypted(plan) == encrypted(first)) {
-            out.encrypted = encrypted(first).map(by_us);
+            out.encrypted = encrypted(first).map(encrypted_by_relay);
         }
         Ok(out)
     }
 }
 
-fn by_us(kind: Kind) -> Finding {
+fn encrypted_by_relay(kind: Kind) -> Finding {
     Finding {
         kind,
         signed: Signed::None,

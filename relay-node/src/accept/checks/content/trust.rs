@@ -7,42 +7,44 @@ use std::{
 };
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Messages that are judged at the same time.
+/// The maximum number of messages that are evaluated concurrently.
 const MAX_CONCURRENT: usize = 4;
 
-/// What rules trust, read once for each policy.
+/// The parsed trust anchors of each Content rule, cached for one revision of the policy.
 #[derive(Debug)]
-pub(crate) struct TrustBook {
+pub(crate) struct TrustCache {
     trusts: Mutex<(u64, BTreeMap<String, Arc<Trust>>)>,
-    /// For long messages the work takes a second, and several times their memory.
-    turns: Semaphore,
+    /// Permits that limit concurrent evaluations. Evaluating a large message takes about a second,
+    /// and several times its size in memory.
+    permits: Semaphore,
 }
 
-impl TrustBook {
+impl TrustCache {
     pub(crate) fn new() -> Self {
         Self {
             trusts: Mutex::default(),
-            turns: Semaphore::new(MAX_CONCURRENT),
+            permits: Semaphore::new(MAX_CONCURRENT),
         }
     }
 
-    /// Waits until another message may be judged.
+    /// Waits for a permit to evaluate a message.
     pub(super) async fn permit(&self) -> Option<SemaphorePermit<'_>> {
         // The semaphore is never closed.
-        self.turns.acquire().await.ok()
+        self.permits.acquire().await.ok()
     }
 
     pub(super) fn of(&self, revision: u64, rule: &ContentDocument) -> Arc<Trust> {
-        let mut book = self.trusts.lock().unwrap_or_else(PoisonError::into_inner);
-        if book.0 != revision {
-            *book = (revision, BTreeMap::new());
+        let mut cache = self.trusts.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.0 != revision {
+            *cache = (revision, BTreeMap::new());
         }
-        let entry = book.1.entry(rule.name.clone());
+        let entry = cache.1.entry(rule.name.clone());
         entry.or_insert_with(|| Arc::new(trust(rule))).clone()
     }
 }
 
-/// What cannot be read is trusted by nobody: then signatures do not pass, and the log says why.
+/// Parses the roots, revocation lists and OpenPGP keys of a rule. A field that cannot be parsed is
+/// logged and ignored.
 pub(crate) fn trust(rule: &ContentDocument) -> Trust {
     let mut trust = Trust::new(match rule.signer() {
         Signer::Address => SignerRule::Address,

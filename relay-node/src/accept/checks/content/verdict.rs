@@ -1,4 +1,4 @@
-//! Whether a message meets a rule, and what is said of it: in a reply, and in
+//! Evaluates a Content rule, and describes the result for the SMTP reply, the entry record and
 //! Authentication-Results (RFC 8601).
 use sealane_content::{Encrypted, Finding, Kind, Signed};
 use sealane_types::{Reply, sanitize};
@@ -15,7 +15,7 @@ fn kind(protection: content_document::Protection) -> Option<Kind> {
     }
 }
 
-/// For people.
+/// Returns the display name of a format.
 fn title(kind: Kind) -> &'static str {
     match kind {
         Kind::Smime => "S/MIME",
@@ -24,16 +24,17 @@ fn title(kind: Kind) -> &'static str {
     }
 }
 
-/// A message does not meet a rule.
+/// The description of why a message does not meet a rule.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Unmet {
-    /// Names the rule, what was found and the way out.
+pub(super) struct Violation {
+    /// The rejection, which names the rule, what was found and the remedy.
     pub(super) reply: Reply,
-    /// For an operator, if the message is held: "rule court: not signed with S/MIME".
+    /// The reason shown to operators if the message is held, such as "rule court: not signed with
+    /// S/MIME".
     pub(super) hold: String,
 }
 
-/// For a rule that counts OpenPGP in MIME only.
+/// Downgrades a finding about inline OpenPGP, for a rule that accepts only PGP/MIME.
 pub(super) fn refuse_inline(finding: &mut Finding) {
     let holds = finding.signed == Signed::Pass || finding.encrypted == Encrypted::Yes;
     if !finding.inline || !holds {
@@ -48,8 +49,8 @@ pub(super) fn refuse_inline(finding: &mut Finding) {
     "it stands in the text itself, and this rule asks for PGP/MIME".clone_into(&mut finding.reason);
 }
 
-/// Whether a message meets a rule.
-pub(super) fn judge(rule: &ContentDocument, findings: &[Finding]) -> Result<(), Unmet> {
+/// Checks that the `findings` about a message meet `rule`.
+pub(super) fn evaluate(rule: &ContentDocument, findings: &[Finding]) -> Result<(), Violation> {
     let signed: Vec<Kind> = rule.signed().filter_map(kind).collect();
     let encrypted: Vec<Kind> = rule.encrypted().filter_map(kind).collect();
     let has = |kinds: &[Kind], holds: fn(&Finding) -> bool| {
@@ -57,7 +58,7 @@ pub(super) fn judge(rule: &ContentDocument, findings: &[Finding]) -> Result<(), 
     };
     let is_signed = has(&signed, |f| f.signed == Signed::Pass);
     let is_encrypted = has(&encrypted, |f| f.encrypted == Encrypted::Yes);
-    let (verb, kinds, way_out) = match (is_signed, is_encrypted) {
+    let (verb, kinds, remedy) = match (is_signed, is_encrypted) {
         (true, true) => return Ok(()),
         (false, _) => (
             "signed",
@@ -84,16 +85,17 @@ pub(super) fn judge(rule: &ContentDocument, findings: &[Finding]) -> Result<(), 
     {
         Some(found) => {
             let _ = write!(text, "\n{}: {}", title(found.kind), found.reason);
-            // RFC 3463 section 3.8: the content was changed on the way.
+            // X.7.7 is "message integrity failure" (RFC 3463 section 3.8).
             if found.signed == Signed::Fail {
                 detail = 7;
             }
         }
         None => {
-            let _ = write!(text, "\nIt is neither signed nor encrypted. {way_out}");
+            let _ = write!(text, "\nIt is neither signed nor encrypted. {remedy}");
         }
     }
-    // A signature that holds is no reason why a message is not encrypted.
+    // Quote only a finding that shows a fault. A valid signature does not explain why a message is
+    // not encrypted.
     let is_wrong = |f: &&Finding| {
         let has_signature = !matches!(f.signed, Signed::None | Signed::Pass);
         kinds.contains(&f.kind) && (has_signature || f.encrypted == Encrypted::Weak)
@@ -102,16 +104,18 @@ pub(super) fn judge(rule: &ContentDocument, findings: &[Finding]) -> Result<(), 
         Some(found) => format!("{}: {}", title(found.kind), found.reason),
         None => format!("not {verb} with {}", names.join(" or ")),
     };
-    Err(Unmet {
+    Err(Violation {
         reply: Reply::new(550, (5, 7, detail), text),
         hold: format!("rule {}: {why}", rule.name),
     })
 }
 
-/// Where nothing was found: it stands alone.
+/// The clause for a message without any result. It must be the only clause of its field (RFC 8601
+/// section 2.2).
 pub(crate) const NO_RESULT: &str = "; none";
 
-/// Results of RFC 8601 section 2.2, one for each protection that was found or asked for.
+/// Returns the clauses for Authentication-Results (RFC 8601 section 2.2), one for each format that
+/// was found or that the rule requires a signature in.
 pub(super) fn results(rule: &ContentDocument, findings: &[Finding]) -> Vec<String> {
     let quoted = |text: &str| sanitize(text.as_bytes(), 200).replace(['"', '\\'], "?");
     let mut out = Vec::new();
@@ -145,7 +149,7 @@ pub(super) fn results(rule: &ContentDocument, findings: &[Finding]) -> Vec<Strin
     out
 }
 
-/// The same for the entry record.
+/// Converts the findings to their form in the entry record.
 pub(super) fn checks(rule: &ContentDocument, findings: &[Finding]) -> Vec<ContentCheck> {
     let plain = |text: &str| sanitize(text.as_bytes(), 200);
     let check = |finding: &Finding| ContentCheck {
@@ -192,7 +196,7 @@ mod tests {
             signed: vec![Protection::Smime.into(), Protection::Pem.into()],
             ..Default::default()
         };
-        assert_eq!(judge(&rule, &[finding(Signed::Pass)]), Ok(()));
+        assert_eq!(evaluate(&rule, &[finding(Signed::Pass)]), Ok(()));
         for (findings, status, word, hold) in [
             (
                 vec![],
@@ -213,7 +217,7 @@ mod tests {
                 "S/MIME: why",
             ),
         ] {
-            let unmet = judge(&rule, &findings).unwrap_err();
+            let unmet = evaluate(&rule, &findings).unwrap_err();
             assert_eq!(unmet.hold, format!("rule court: {hold}"));
             let reply = unmet.reply.to_string();
             assert!(reply.starts_with(&format!("550 {status} ")), "{reply}");
@@ -223,13 +227,13 @@ mod tests {
             );
         }
         rule.encrypted = vec![Protection::Openpgp.into()];
-        let unmet = judge(&rule, &[finding(Signed::Pass)]).unwrap_err();
+        let unmet = evaluate(&rule, &[finding(Signed::Pass)]).unwrap_err();
         assert!(unmet.reply.text.contains("encrypted with OpenPGP"));
         assert_eq!(unmet.hold, "rule court: not encrypted with OpenPGP");
     }
 
     #[test]
-    fn the_entry_record_has_each_finding_and_that_there_is_none() {
+    fn the_entry_record_lists_each_finding_or_their_absence() {
         let rule = ContentDocument {
             name: "court".to_owned(),
             ..Default::default()
@@ -252,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_for_mime_counts_nothing_that_stands_in_the_text() {
+    fn a_mime_only_rule_does_not_count_inline_signatures() {
         let rule = ContentDocument {
             signed: vec![Protection::Smime.into()],
             ..Default::default()
@@ -261,12 +265,12 @@ mod tests {
             let mut found = finding(Signed::Pass);
             found.inline = inline;
             refuse_inline(&mut found);
-            assert_eq!(judge(&rule, &[found]).is_ok(), well);
+            assert_eq!(evaluate(&rule, &[found]).is_ok(), well);
         }
     }
 
     #[test]
-    fn results_of_a_stranger_cannot_add_fields() {
+    fn an_untrusted_signer_name_cannot_inject_header_fields() {
         let rule = ContentDocument {
             signed: vec![Protection::Openpgp.into()],
             ..Default::default()
