@@ -2,7 +2,7 @@ use super::*;
 use crate::{events::Events, fake_api::FakeApi, metrics::Metrics};
 use http::StatusCode;
 use prometheus_client::registry::Registry;
-use sealane_plan::Step;
+use sealane_plan::PlanStep;
 use serde_json::{Value, json};
 
 const CLUSTER: &str = "/apis/sealane.io/v1alpha1/namespaces/ns/relayclusters/mail";
@@ -120,7 +120,7 @@ async fn a_spec_that_is_refused_changes_nothing() {
 }
 
 #[tokio::test]
-async fn what_runs_is_looked_after_while_its_spec_is_refused() {
+async fn certificates_and_status_are_maintained_while_the_spec_is_invalid() {
     let (api, spec) = (FakeApi::new(), spec());
     put(&api, &spec);
     let context = context(&api);
@@ -152,7 +152,7 @@ async fn what_runs_is_looked_after_while_its_spec_is_refused() {
 /// Covers a validation error, a denying webhook, an unavailable webhook, and a Secret that cannot
 /// be written.
 #[tokio::test]
-async fn what_is_not_taken_stops_neither_the_policy_nor_the_status() {
+async fn a_rejected_object_stops_neither_the_policy_nor_the_status() {
     const POLICY: &str = "/apis/sealane.io/v1alpha1/namespaces/ns/relaypolicies/base";
     const SMTP: &str = "/services/mail-smtp";
     const DOWN: StatusCode = StatusCode::INTERNAL_SERVER_ERROR;
@@ -203,7 +203,7 @@ async fn what_is_not_taken_stops_neither_the_policy_nor_the_status() {
 }
 
 #[tokio::test]
-async fn a_pod_that_may_not_go_yet_is_waited_for() {
+async fn a_blocked_eviction_makes_the_plan_wait() {
     let (api, spec) = (FakeApi::new(), spec());
     put(&api, &spec);
     let context = context(&api);
@@ -218,7 +218,7 @@ async fn a_pod_that_may_not_go_yet_is_waited_for() {
     ] {
         api.refuse("/pods/mail-control-0/eviction", code);
         let mut plan = plan(&seen.observed);
-        plan.step = Some(Step::RestartPod {
+        plan.step = Some(PlanStep::RestartPod {
             name: "mail-control-0".to_owned(),
             uid: "u-3".to_owned(),
             works: true,
@@ -227,13 +227,16 @@ async fn a_pod_that_may_not_go_yet_is_waited_for() {
             .await
             .unwrap();
         assert_eq!(plan.step, None);
-        let said = plan.waiting.unwrap().message;
-        assert!(said.starts_with("restarting mail-control-0"), "{said}");
+        let message = plan.waiting.unwrap().message;
+        assert!(
+            message.starts_with("restarting mail-control-0"),
+            "{message}"
+        );
     }
 }
 
 #[tokio::test]
-async fn a_volume_that_may_not_grow_needs_a_person() {
+async fn a_refused_volume_expansion_sets_degraded() {
     let (api, spec) = (FakeApi::new(), spec());
     put(&api, &spec);
     let context = context(&api);
@@ -260,7 +263,7 @@ async fn a_volume_that_may_not_grow_needs_a_person() {
 }
 
 #[tokio::test]
-async fn what_others_made_is_not_taken_over() {
+async fn foreign_objects_are_not_adopted() {
     let taken = |api: &FakeApi| {
         let cluster = api.get(CLUSTER).unwrap();
         condition_of(&cluster, "Degraded")
@@ -284,7 +287,7 @@ async fn what_others_made_is_not_taken_over() {
 }
 
 #[tokio::test]
-async fn a_policy_that_cannot_be_read_changes_nothing_and_is_said() {
+async fn an_unparsable_policy_changes_nothing_and_is_reported() {
     let (api, spec) = (FakeApi::new(), spec());
     put(&api, &spec);
     let old = json!({
@@ -298,8 +301,11 @@ async fn a_policy_that_cannot_be_read_changes_nothing_and_is_said() {
     );
     let context = context(&api);
     let failure = attempt(&api, &context).await.unwrap_err();
-    let said = failure.to_string();
-    assert!(said.contains("RelayPolicy old cannot be read"), "{said}");
+    let message = failure.to_string();
+    assert!(
+        message.contains("RelayPolicy old cannot be read"),
+        "{message}"
+    );
     let cluster = api.get(CLUSTER).unwrap();
     let is = |status: &str, reason: &str| (status.to_owned(), reason.to_owned());
     assert_eq!(
@@ -327,7 +333,7 @@ async fn while_it_is_paused_nothing_is_made() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_goes_waits_for_its_relay_nodes_and_leaves_the_ca() {
+async fn deletion_waits_for_the_relay_nodes_and_keeps_the_ca() {
     let (api, spec) = (FakeApi::new(), spec());
     put(&api, &spec);
     let context = context(&api);

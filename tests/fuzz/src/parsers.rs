@@ -1,5 +1,5 @@
-//! Parsers. Most only have to return; where a value can be written again, it has to be the same
-//! one.
+//! Targets for parsers. Most only check that the parser does not panic. Where a value can be
+//! serialized, it must also survive a round trip.
 use prost::Message;
 use sealane_content::{SignerRule, Trust};
 use sealane_evidence::{Keys, SigningKey};
@@ -13,10 +13,10 @@ use sealane_types::{
 };
 use std::sync::LazyLock;
 
-/// Some day, in seconds since the epoch.
+/// An arbitrary fixed time, in seconds since the Unix epoch.
 pub(crate) const NOW: u64 = 1_800_000_000;
 
-/// Reads as the relay does: only octets that are of the header for certain.
+/// Reads a PROXY header as the relay does, consuming only bytes that certainly belong to it.
 pub(crate) fn proxy(bytes: &[u8]) {
     let mut known = 0;
     while let Ok(proxy::Step::Need(more)) = proxy::step(&bytes[..known]) {
@@ -30,21 +30,21 @@ pub(crate) fn proxy(bytes: &[u8]) {
 }
 
 pub(crate) fn addresses(bytes: &[u8]) {
-    let said = String::from_utf8_lossy(bytes);
-    if let Ok(mailbox) = Mailbox::parse(&said) {
+    let input_text = String::from_utf8_lossy(bytes);
+    if let Ok(mailbox) = Mailbox::parse(&input_text) {
         assert_eq!(Mailbox::parse(mailbox.as_given()).as_ref(), Ok(&mailbox));
         assert_eq!(Mailbox::parse(&mailbox.to_string()).as_ref(), Ok(&mailbox));
         let is_hidden = |c: char| c.is_control();
         assert!(!mailbox.as_given().contains(is_hidden), "{mailbox:?}");
     }
-    if let Ok(domain) = DomainName::parse(&said) {
+    if let Ok(domain) = DomainName::parse(&input_text) {
         assert_eq!(DomainName::parse(domain.as_str()).as_ref(), Ok(&domain));
     }
-    if let Some(notify) = Notify::parse(&said) {
+    if let Some(notify) = Notify::parse(&input_text) {
         assert_eq!(Notify::parse(&notify.to_string()), Some(notify));
     }
-    let _ = ReversePath::parse(&said);
-    let _ = said.parse::<Network>();
+    let _ = ReversePath::parse(&input_text);
+    let _ = input_text.parse::<Network>();
     message_id_field(bytes);
     let clean = sanitize(bytes, 80);
     assert!(
@@ -54,11 +54,14 @@ pub(crate) fn addresses(bytes: &[u8]) {
 }
 
 pub(crate) fn xtext(bytes: &[u8]) {
-    let said = String::from_utf8_lossy(bytes);
-    if let Some(decoded) = text::decode(&said) {
+    let input_text = String::from_utf8_lossy(bytes);
+    if let Some(decoded) = text::decode(&input_text) {
         assert_eq!(text::decode(&text::encode(&decoded)), Some(decoded));
     }
-    let ascii = [text::in_ascii(&said), text::original_recipient(&said)];
+    let ascii = [
+        text::in_ascii(&input_text),
+        text::original_recipient(&input_text),
+    ];
     assert!(ascii.iter().all(|t| t.is_ascii()), "{ascii:?}");
 }
 
@@ -132,7 +135,8 @@ pub(crate) fn seven_bit(bytes: &[u8]) {
     assert!(lines.all(|line| line.len() <= 999));
 }
 
-/// With line ends as the relay takes them, and without NUL.
+/// Normalizes line endings to CRLF, and removes bare CR and NUL, so that the relay accepts the
+/// text.
 pub(crate) fn clean(bytes: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     for line in bytes.split_inclusive(|b| *b == b'\n') {
@@ -163,11 +167,11 @@ pub(crate) fn trace(bytes: &[u8]) {
         Keys::from(key.public().clone())
     });
     sealane_evidence::verify(bytes, &KEYS);
-    let said = String::from_utf8_lossy(bytes);
-    assert!(sealane_evidence::note::open(&said, &KEYS).is_none());
-    let _ = Keys::parse(&said);
+    let input_text = String::from_utf8_lossy(bytes);
+    assert!(sealane_evidence::note::open(&input_text, &KEYS).is_none());
+    let _ = Keys::parse(&input_text);
     if let Ok(proof) = v1::TraceProof::decode(bytes) {
-        assert!(sealane_evidence::proof::check(&said, &proof, &KEYS).is_none());
+        assert!(sealane_evidence::proof::check(&input_text, &proof, &KEYS).is_none());
     }
 }
 
@@ -199,7 +203,7 @@ pub(crate) fn policy(bytes: &[u8]) {
     let Ok(text) = sealane_yaml::text(bytes) else {
         return;
     };
-    // A password costs a tenth of a second, by design.
+    // Skip documents with passwords, because hashing one deliberately takes 100 ms.
     if !text.contains("password") {
         let _ = sealane_policy::parse_yaml(&text, "fuzz", &mut || [1; 16]);
     }

@@ -1,5 +1,5 @@
-//! Whole SMTP sessions. What the session asks for is answered, now and then with no; the rules of
-//! each side are asserted.
+//! Targets that run whole SMTP sessions. They answer the session's requests, sometimes with a
+//! rejection, and assert the rules of each side.
 use crate::parsers::clean;
 use bytes::BytesMut;
 use sealane_smtp::{
@@ -13,25 +13,27 @@ use sealane_smtp::{
 use sealane_types::{MessageId, Reply, ShardId, TlsFacts};
 use std::sync::Arc;
 
-/// Octets of which a message is made: with its line ends the server takes it.
-const MOST: usize = 45_000;
+/// The maximum input length for a message. It stays within the server's size limit even if every
+/// byte becomes a CRLF.
+const MAX_CONTENT_BYTES: usize = 45_000;
 
 /// A server that keeps its mail in memory.
 struct Server {
     session: ServerSession,
     listener: Listener,
-    /// TLS stands, and somebody logged in.
+    /// Whether TLS is established.
     secure: bool,
-    known: bool,
+    /// Whether the client has logged in.
+    authenticated: bool,
     closed: bool,
-    /// The next answers: 0 in the lowest bit is no.
-    answers: u32,
+    /// The outcomes of the next policy checks, one bit each. A 0 bit rejects.
+    decisions: u32,
     body: Vec<u8>,
     stored: Vec<Vec<u8>>,
 }
 
 impl Server {
-    fn new(listener: Listener, answers: u32) -> Self {
+    fn new(listener: Listener, decisions: u32) -> Self {
         let config = ServerConfig {
             hostname: "mx.example".into(),
             listener,
@@ -49,39 +51,40 @@ impl Server {
             session,
             listener,
             secure,
-            known: false,
+            authenticated: false,
             closed: false,
-            answers,
+            decisions,
             body: Vec::new(),
             stored: Vec::new(),
         }
     }
 
-    fn yes(&mut self) -> bool {
-        self.answers = self.answers.rotate_right(1);
-        self.answers & 1 == 1
+    fn next_decision(&mut self) -> bool {
+        self.decisions = self.decisions.rotate_right(1);
+        self.decisions & 1 == 1
     }
 
     fn verdict(&mut self) {
-        let verdict = match self.yes() {
+        let verdict = match self.next_decision() {
             true => Verdict::Accept,
             false => Verdict::Reply(Reply::new(550, (5, 7, 1), "no")),
         };
         self.session.handle(Event::Verdict(verdict));
     }
 
-    /// No question about mail comes before TLS, nor before a login where one is needed.
+    /// Asserts that a mail transaction begins only after TLS, and after AUTH where that is
+    /// required.
     fn assert_admitted(&self) {
-        assert!(self.secure && (self.known || self.listener == Listener::Mx));
+        assert!(self.secure && (self.authenticated || self.listener == Listener::Mx));
     }
 
-    /// Does all that is to be done; the replies.
+    /// Performs all pending actions, and returns the server's replies.
     fn run(&mut self) -> Vec<u8> {
-        let mut said = Vec::new();
+        let mut wire_bytes = Vec::new();
         while let Some(action) = self.session.poll_action() {
             assert!(!self.closed, "{action:?} after the end");
             match action {
-                Action::Send(bytes) => said.extend_from_slice(&bytes),
+                Action::Send(bytes) => wire_bytes.extend_from_slice(&bytes),
                 Action::StartTls => {
                     assert!(!self.secure);
                     self.secure = true;
@@ -91,9 +94,9 @@ impl Server {
                         .handle(Event::Mechanisms(Mechanism::ALL.to_vec()));
                 }
                 Action::Authenticate { .. } | Action::Respond { .. } => {
-                    assert!(self.secure && !self.known);
-                    self.known = self.yes();
-                    let outcome = match self.known {
+                    assert!(self.secure && !self.authenticated);
+                    self.authenticated = self.next_decision();
+                    let outcome = match self.authenticated {
                         true => AuthOutcome::Accepted("ann".into()),
                         false => AuthOutcome::Rejected,
                     };
@@ -108,8 +111,8 @@ impl Server {
                 Action::BodyEnd => {
                     self.assert_admitted();
                     let body = std::mem::take(&mut self.body);
-                    // Clean lines, all of them with their ends: nobody behind us sees an end where
-                    // there is none.
+                    // Every line must end in CRLF, with no bare CR or LF, so that no later server
+                    // can mistake content for the end of the data.
                     assert!(body == clean(&body) && (body.is_empty() || body.ends_with(b"\n")));
                     self.stored.push(body);
                     let id = MessageId::new(ShardId::new(1).unwrap(), 0, [0; 9]);
@@ -120,36 +123,36 @@ impl Server {
                 Action::Close => self.closed = true,
             }
         }
-        for line in said.split_inclusive(|b| *b == b'\n') {
+        for line in wire_bytes.split_inclusive(|b| *b == b'\n') {
             // RFC 5321 section 4.5.3.1.5.
             assert!(line.len() <= 512 && line.ends_with(b"\r\n"), "{line:?}");
             let code = line[..3].iter().all(u8::is_ascii_digit);
             assert!(code && b" -".contains(&line[3]), "{line:?}");
         }
-        said
+        wire_bytes
     }
 
-    fn hear(&mut self, bytes: &[u8]) -> Vec<u8> {
+    fn receive(&mut self, bytes: &[u8]) -> Vec<u8> {
         self.session.input(bytes);
         self.run()
     }
 }
 
-/// The first octet: 0 to 2 are the listeners, 3 to 5 the same inside of TLS. The second one: how
-/// long the pieces are.
+/// Feeds the input to a server session. The first byte selects the listener (0 to 2, or 3 to 5 to
+/// begin with STARTTLS), and the second sets the size of each read.
 pub(crate) fn server(bytes: &[u8]) {
-    let [how, cut, said @ ..] = bytes else {
+    let [mode, cut, wire_bytes @ ..] = bytes else {
         return;
     };
     let listener =
-        [Listener::Mx, Listener::Submission, Listener::Submissions][usize::from(how % 3)];
-    let mut server = Server::new(listener, !0 ^ (u32::from(how / 6) << 3));
+        [Listener::Mx, Listener::Submission, Listener::Submissions][usize::from(mode % 3)];
+    let mut server = Server::new(listener, !0 ^ (u32::from(mode / 6) << 3));
     server.run();
-    if how % 6 > 2 && listener != Listener::Submissions {
-        server.hear(b"EHLO a.example\r\nSTARTTLS\r\n");
+    if mode % 6 > 2 && listener != Listener::Submissions {
+        server.receive(b"EHLO a.example\r\nSTARTTLS\r\n");
     }
-    for piece in said.chunks(usize::from(*cut) + 1) {
-        server.hear(piece);
+    for piece in wire_bytes.chunks(usize::from(*cut) + 1) {
+        server.receive(piece);
     }
     if !server.closed {
         server.session.handle(Event::Timeout);
@@ -211,9 +214,9 @@ impl Client {
         });
     }
 
-    /// Does all that is to be done; what it says.
+    /// Performs all pending actions, and returns the bytes that the client sends.
     fn run(&mut self) -> Vec<u8> {
-        let mut said = BytesMut::new();
+        let mut wire_bytes = BytesMut::new();
         while let Some(action) = self.session.poll_action() {
             assert!(!self.closed, "{action:?} after the end");
             match action {
@@ -221,9 +224,9 @@ impl Client {
                     let text = String::from_utf8_lossy(&bytes);
                     let in_clear =
                         |line: &str| ["EHLO us.example", "STARTTLS", "QUIT"].contains(&line);
-                    // INV-1.
+                    // INV-1: only EHLO, STARTTLS and QUIT may be sent without TLS.
                     assert!(self.secure || text.lines().all(in_clear), "{text}");
-                    said.extend_from_slice(&bytes);
+                    wire_bytes.extend_from_slice(&bytes);
                 }
                 client::Action::StartTls => {
                     self.secure = true;
@@ -233,15 +236,15 @@ impl Client {
                 client::Action::SendBody => {
                     let mut stuffer = DotStuffer::default();
                     for piece in self.content.chunks(7) {
-                        stuffer.stuff(piece, &mut said);
+                        stuffer.stuff(piece, &mut wire_bytes);
                     }
-                    stuffer.finish(&mut said);
+                    stuffer.finish(&mut wire_bytes);
                     self.session.body_sent();
                 }
                 client::Action::SendChunk(command) => {
                     assert!(self.secure, "{command:?}");
-                    said.extend_from_slice(&command);
-                    said.extend_from_slice(&self.content);
+                    wire_bytes.extend_from_slice(&command);
+                    wire_bytes.extend_from_slice(&self.content);
                     self.session.body_sent();
                 }
                 client::Action::Done(outcomes) => {
@@ -251,17 +254,18 @@ impl Client {
                 client::Action::Close(_) => self.closed = true,
             }
         }
-        said.to_vec()
+        wire_bytes.to_vec()
     }
 }
 
-/// The first octet: odd if the client logs in. The second one: how long the pieces are.
+/// Feeds the input to a client session. The client authenticates if the first byte is odd, and the
+/// second byte sets the size of each read.
 pub(crate) fn client(bytes: &[u8]) {
-    let [how, cut, said @ ..] = bytes else {
+    let [mode, cut, wire_bytes @ ..] = bytes else {
         return;
     };
-    let mut client = Client::new(how % 2 == 1, b".x\r\n".to_vec());
-    for piece in said.chunks(usize::from(*cut) + 1) {
+    let mut client = Client::new(mode % 2 == 1, b".x\r\n".to_vec());
+    for piece in wire_bytes.chunks(usize::from(*cut) + 1) {
         client.session.input(piece);
         client.run();
     }
@@ -272,9 +276,9 @@ pub(crate) fn client(bytes: &[u8]) {
     assert!(client.closed && client.done.len() == client.begun);
 }
 
-/// Our client sends it to our server, and it arrives octet for octet.
+/// Sends the input from our client to our server with DATA, and checks that it arrives unchanged.
 pub(crate) fn delivery(bytes: &[u8]) {
-    let mut content = clean(&bytes[..bytes.len().min(MOST)]);
+    let mut content = clean(&bytes[..bytes.len().min(MAX_CONTENT_BYTES)]);
     let cut = bytes.len() % 50 + 1;
     let (mut client, mut server) = (
         Client::new(false, content.clone()),
@@ -283,10 +287,10 @@ pub(crate) fn delivery(bytes: &[u8]) {
     let mut replies = server.run();
     while !replies.is_empty() {
         client.session.input(&replies);
-        let said = client.run();
-        replies = said
+        let wire_bytes = client.run();
+        replies = wire_bytes
             .chunks(cut)
-            .flat_map(|piece| server.hear(piece))
+            .flat_map(|piece| server.receive(piece))
             .collect();
     }
     if !content.is_empty() && !content.ends_with(b"\n") {
@@ -296,21 +300,21 @@ pub(crate) fn delivery(bytes: &[u8]) {
     assert!(server.stored.iter().all(|stored| *stored == content));
 }
 
-/// The same by BDAT, in chunks of any length.
+/// Sends the input to our server in BDAT chunks, and checks that it arrives unchanged.
 pub(crate) fn chunks(bytes: &[u8]) {
-    let mut content = clean(&bytes[..bytes.len().min(MOST)]);
+    let mut content = clean(&bytes[..bytes.len().min(MAX_CONTENT_BYTES)]);
     let mut server = Server::new(Listener::Mx, !0);
     server.run();
-    server.hear(b"EHLO a.example\r\nSTARTTLS\r\n");
-    let mut said = b"EHLO a.example\r\nMAIL FROM:<>\r\nRCPT TO:<bob@b.example>\r\n".to_vec();
+    server.receive(b"EHLO a.example\r\nSTARTTLS\r\n");
+    let mut wire_bytes = b"EHLO a.example\r\nMAIL FROM:<>\r\nRCPT TO:<bob@b.example>\r\n".to_vec();
     let length = bytes.first().map_or(1, |b| usize::from(*b) * 10 + 1);
     for chunk in content.chunks(length) {
-        said.extend(format!("BDAT {}\r\n", chunk.len()).bytes());
-        said.extend_from_slice(chunk);
+        wire_bytes.extend(format!("BDAT {}\r\n", chunk.len()).bytes());
+        wire_bytes.extend_from_slice(chunk);
     }
-    said.extend_from_slice(b"BDAT 0 LAST\r\n");
-    for piece in said.chunks(bytes.len() % 90 + 1) {
-        server.hear(piece);
+    wire_bytes.extend_from_slice(b"BDAT 0 LAST\r\n");
+    for piece in wire_bytes.chunks(bytes.len() % 90 + 1) {
+        server.receive(piece);
     }
     if !content.is_empty() && !content.ends_with(b"\n") {
         content.extend_from_slice(b"\r\n");

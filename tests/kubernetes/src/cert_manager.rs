@@ -1,8 +1,6 @@
-//! What cert-manager does, as far as the operator sees it: a Secret for each Certificate, by an
-//! issuer of type CA.
+//! A stand-in for cert-manager with a CA issuer, which creates a Secret for each Certificate.
 //!
-//! It is not cert-manager: its own checks of a Certificate, its approvals and its renewals are not
-//! here.
+//! It does not implement cert-manager's validation, approvals or renewals.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -16,7 +14,7 @@ use rcgen::{
 use serde_json::{Value, json};
 
 use super::Cluster;
-use super::mail::{NAMESPACE, live, secret};
+use super::mail::{NAMESPACE, secret, set_validity};
 use super::manifests::{items, text};
 use sealane_tests::wait;
 
@@ -41,10 +39,10 @@ fn authority() -> Result<Authority> {
 }
 
 impl CertManager {
-    /// Makes the resource known to the API server.
+    /// Installs the Certificate CRD, and creates a CA.
     ///
     /// # Errors
-    /// When it refuses.
+    /// When the API server rejects the CRD.
     pub async fn install(cluster: &Cluster) -> Result<Self> {
         let anything = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
         let crd = json!({
@@ -76,20 +74,20 @@ impl CertManager {
         self.0.lock().expect("no panic while held").pem()
     }
 
-    /// From now on another CA signs, and all that the old one signed is issued again.
+    /// Switches to a new CA. All certificates of the old one are then reissued.
     ///
     /// # Errors
-    /// When it cannot be made.
-    pub fn exchange(&self) -> Result<()> {
+    /// When the CA cannot be generated.
+    pub fn rotate(&self) -> Result<()> {
         *self.0.lock().expect("no panic while held") = authority()?;
         Ok(())
     }
 
-    /// Issues while something else is done.
+    /// Keeps issuing certificates until `work` completes.
     ///
     /// # Errors
     /// Those of `work`, or when a Certificate cannot be issued.
-    pub async fn beside<T>(
+    pub async fn run_during<T>(
         &self,
         cluster: &Cluster,
         work: impl Future<Output = Result<T>>,
@@ -126,7 +124,7 @@ impl CertManager {
         Ok(())
     }
 
-    /// What the Certificate asks for, and no more.
+    /// Builds the Secret for a Certificate, with exactly the names and usages that it requests.
     fn issue(&self, certificate: &Value) -> Result<Value> {
         ensure!(
             text(certificate, "/spec/issuerRef/name") == ISSUER,
@@ -158,7 +156,7 @@ impl CertManager {
             .strip_suffix('h')
             .context("spec.duration")?
             .parse()?;
-        live(
+        set_validity(
             &mut params,
             Duration::ZERO,
             Duration::from_secs(3600 * hours),

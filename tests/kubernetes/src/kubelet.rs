@@ -1,10 +1,9 @@
-//! A kubelet, scheduler and provisioner of volumes in one, for pods whose containers are our own
-//! binaries.
+//! A combined kubelet, scheduler and volume provisioner, which runs Sealane's binaries as the
+//! containers of pods.
 //!
-//! Every pass reads all pods, claims and Services, compares with what runs here, and acts: nothing
-//! is kept that the API server does not know, but for the processes themselves. As a kubelet does,
-//! it sends SIGTERM when a pod is deleted (after its `preStop` sleep), SIGKILL when the grace
-//! period is over, and only then lets the pod go.
+//! Every pass reads all pods, claims and Services, and reconciles the local processes with them.
+//! Like a real kubelet, it sends SIGTERM to a deleted pod after its `preStop` sleep, and SIGKILL at
+//! the end of the grace period. It removes the pod object only after the processes have exited.
 
 mod claims;
 mod container;
@@ -26,26 +25,26 @@ use tokio::time::sleep;
 
 use super::addresses::{Directory, Name, ReadyPod, Service};
 use super::api::Api;
-use super::cluster::{Cluster, MACHINE};
+use super::cluster::{Cluster, NODE_NAME};
 use super::manifests::{items, text};
 use pod::LocalPod;
 use sealane_tests::tools;
 
-/// Between passes.
+/// The delay between passes.
 const PAUSE: Duration = Duration::from_millis(150);
 
 /// Which pods are run. The others stay pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// All of them.
+    /// All pods.
     Everything,
-    /// Those of the operator.
+    /// Only the operator's pods.
     Operator,
 }
 
-/// What every part of the kubelet needs.
+/// The configuration and services shared by all parts of the kubelet.
 #[derive(Debug)]
-pub(super) struct Setting {
+pub(super) struct KubeletContext {
     pub(super) api: Api,
     /// Folder of the test's Kubernetes.
     pub(super) root: PathBuf,
@@ -60,7 +59,7 @@ pub(super) struct Setting {
 
 #[derive(Debug, Default)]
 struct State {
-    /// By uid.
+    /// The pods that run here, by uid.
     pods: BTreeMap<String, LocalPod>,
     /// Folders of volumes, by the uid of their claim.
     volumes: BTreeMap<String, PathBuf>,
@@ -71,18 +70,18 @@ struct State {
 /// A running kubelet. Dropping it kills every process that it started.
 #[derive(Debug)]
 pub struct Kubelet {
-    setting: Arc<Setting>,
+    context: Arc<KubeletContext>,
     state: Arc<Mutex<State>>,
     task: JoinHandle<()>,
 }
 
 impl Kubelet {
-    /// Begins to make pods run.
+    /// Starts the kubelet, which runs the pods in `scope`.
     ///
     /// # Errors
     /// When our binaries are not built.
     pub fn start(cluster: &Cluster, scope: Scope) -> Result<Self> {
-        let setting = Arc::new(Setting {
+        let context = Arc::new(KubeletContext {
             api: cluster.api.clone(),
             root: cluster.root.clone(),
             binaries: tools::folder()?,
@@ -91,22 +90,22 @@ impl Kubelet {
             ca: cluster.pki.ca(),
         });
         let state = Arc::new(Mutex::new(State::default()));
-        let task = tokio::spawn(run(Arc::clone(&setting), Arc::clone(&state), scope));
+        let task = tokio::spawn(run(Arc::clone(&context), Arc::clone(&state), scope));
         Ok(Self {
-            setting,
+            context,
             state,
             task,
         })
     }
 
-    /// Where pods and Services are.
+    /// Returns the loopback addresses of pods and Services.
     #[must_use]
     pub fn directory(&self) -> &Directory {
-        &self.setting.directory
+        &self.context.directory
     }
 
-    /// SIGKILL to the processes of a pod; they are started again, as after any crash. False: none
-    /// runs.
+    /// Sends SIGKILL to a pod's processes, which are then restarted as after any crash. Returns
+    /// false if none was running.
     pub async fn kill(&self, namespace: &str, pod: &str) -> bool {
         let mut state = self.state.lock().await;
         let named = |p: &&mut LocalPod| p.name.0 == namespace && p.name.1 == pod;
@@ -127,16 +126,16 @@ impl Kubelet {
         here.map(|p| p.name.1.clone()).collect()
     }
 
-    /// Kills every process and makes no pod run any more.
+    /// Stops the kubelet, and kills all its processes.
     pub async fn stop(&self) {
         self.task.abort();
         self.state.lock().await.pods.clear();
     }
 
-    /// What the processes of all pods of that name said, restarts included.
+    /// Returns the output of all pods that have had this name, across restarts.
     #[must_use]
     pub fn log(&self, namespace: &str, pod: &str) -> String {
-        let folder = log_folder(&self.setting.root);
+        let folder = log_folder(&self.context.root);
         let prefix = format!("{namespace}.{pod}.");
         let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
         files
@@ -148,8 +147,7 @@ impl Kubelet {
 
 impl Drop for Kubelet {
     fn drop(&mut self) {
-        // With the task go the last owners of the processes, which are killed when they are
-        // dropped.
+        // Aborting the task drops the last reference to the processes, which kills them.
         self.task.abort();
     }
 }
@@ -158,11 +156,11 @@ pub(super) fn log_folder(root: &Path) -> PathBuf {
     root.join("log")
 }
 
-async fn run(setting: Arc<Setting>, state: Arc<Mutex<State>>, scope: Scope) {
+async fn run(context: Arc<KubeletContext>, state: Arc<Mutex<State>>, scope: Scope) {
     loop {
         {
             let mut state = state.lock().await;
-            let failure = match pass(&setting, &mut state, scope).await {
+            let failure = match pass(&context, &mut state, scope).await {
                 Ok(()) => String::new(),
                 Err(error) => format!("{error:#}"),
             };
@@ -175,10 +173,10 @@ async fn run(setting: Arc<Setting>, state: Arc<Mutex<State>>, scope: Scope) {
     }
 }
 
-async fn pass(setting: &Setting, state: &mut State, scope: Scope) -> Result<()> {
-    let api = &setting.api;
+async fn pass(context: &KubeletContext, state: &mut State, scope: Scope) -> Result<()> {
+    let api = &context.api;
     let claims = api.list("/api/v1/persistentvolumeclaims").await?;
-    claims::tend(setting, &mut state.volumes, &claims).await?;
+    claims::reconcile(context, &mut state.volumes, &claims).await?;
     let services = api.list("/api/v1/services").await?;
     let pods = api.list("/api/v1/pods").await?;
 
@@ -188,7 +186,7 @@ async fn pass(setting: &Setting, state: &mut State, scope: Scope) -> Result<()> 
     for pod in pods.iter().filter(|p| in_scope(p, scope)) {
         let uid = text(pod, "/metadata/uid").to_owned();
         there.insert(uid.clone());
-        if let Err(error) = tend(setting, state, pod, &uid).await {
+        if let Err(error) = reconcile(context, state, pod, &uid).await {
             failures.push(error.context(title(pod)));
         }
         let here = state.pods.get(&uid).is_some_and(LocalPod::is_ready);
@@ -196,9 +194,9 @@ async fn pass(setting: &Setting, state: &mut State, scope: Scope) -> Result<()> 
             ready.push(facts(pod));
         }
     }
-    // Deleted by force: the API server knows them no more.
+    // Kill the pods that were force-deleted, which the API server no longer lists.
     state.pods.retain(|uid, _| there.contains(uid));
-    setting
+    context
         .directory
         .update(ready, services.iter().map(service).collect());
     match failures.into_iter().next() {
@@ -224,26 +222,31 @@ pub(super) fn path(pod: &Value) -> String {
     )
 }
 
-/// One step with one pod.
-async fn tend(setting: &Setting, state: &mut State, pod: &Value, uid: &str) -> Result<()> {
+/// Advances one pod: binds, starts, probes or stops it.
+async fn reconcile(
+    context: &KubeletContext,
+    state: &mut State,
+    pod: &Value,
+    uid: &str,
+) -> Result<()> {
     let phase = text(pod, "/status/phase");
     if matches!(phase, "Succeeded" | "Failed") && !state.pods.contains_key(uid) {
         return Ok(());
     }
     let going = pod.pointer("/metadata/deletionTimestamp").is_some();
     if text(pod, "/spec/nodeName").is_empty() {
-        // A pod without a machine goes at once when it is deleted.
-        return if going || !claims::are_bound(pod, &state.volumes, setting).await? {
+        // The API server removes an unscheduled pod at once, so its deletion needs no action.
+        return if going || !claims::are_bound(pod, &state.volumes, context).await? {
             Ok(())
         } else {
-            bind(setting, pod).await
+            bind(context, pod).await
         };
     }
     let local = match state.pods.entry(uid.to_owned()) {
         Entry::Occupied(known) => known.into_mut(),
-        Entry::Vacant(_) if going => return setting.api.delete_now(&path(pod), uid).await,
+        Entry::Vacant(_) if going => return context.api.delete_now(&path(pod), uid).await,
         Entry::Vacant(free) => {
-            free.insert(LocalPod::new(setting, pod).context("cannot be run here")?)
+            free.insert(LocalPod::new(context, pod).context("cannot be run here")?)
         }
     };
     if going {
@@ -251,32 +254,32 @@ async fn tend(setting: &Setting, state: &mut State, pod: &Value, uid: &str) -> R
             .pointer("/metadata/deletionGracePeriodSeconds")
             .and_then(Value::as_u64);
         if local.stop(pod, Duration::from_secs(grace.unwrap_or(30))) {
-            setting.api.delete_now(&path(pod), uid).await?;
+            context.api.delete_now(&path(pod), uid).await?;
             state.pods.remove(uid);
             return Ok(());
         }
         local.probe().await;
-        return local.say(setting, pod).await;
+        return local.update_status(context, pod).await;
     }
-    let laid = volumes::lay(setting, pod, local, &state.volumes).await;
-    if local.laid_at.is_some() {
-        // What is there stays as it is if its objects cannot be read.
+    let mounted = volumes::mount_all(context, pod, local, &state.volumes).await;
+    if local.mounted_at.is_some() {
+        // If a Secret or ConfigMap cannot be read, the pod keeps running with the files it has.
         local.keep_running()?;
     }
     local.probe().await;
-    local.say(setting, pod).await?;
-    laid
+    local.update_status(context, pod).await?;
+    mounted
 }
 
-async fn bind(setting: &Setting, pod: &Value) -> Result<()> {
+async fn bind(context: &KubeletContext, pod: &Value) -> Result<()> {
     let binding = json!({
         "apiVersion": "v1",
         "kind": "Binding",
         "metadata": { "name": text(pod, "/metadata/name") },
-        "target": { "apiVersion": "v1", "kind": "Node", "name": MACHINE },
+        "target": { "apiVersion": "v1", "kind": "Node", "name": NODE_NAME },
     });
     let path = format!("{}/binding", path(pod));
-    setting.api.post(&path, &binding).await.map(|_| ())
+    context.api.post(&path, &binding).await.map(|_| ())
 }
 
 fn strings(object: Option<&Value>) -> BTreeMap<String, String> {

@@ -9,7 +9,7 @@ use rcgen::{
     KeyPair, KeyUsagePurpose,
 };
 
-/// Files in one folder.
+/// The keys and certificates of one cluster, stored in one folder.
 #[derive(Debug, Clone)]
 pub(super) struct Pki {
     folder: PathBuf,
@@ -36,7 +36,7 @@ impl Pki {
         server.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         pki.issue("server", server, &ca)?;
 
-        // The group whose members may do everything.
+        // Members of `system:masters` bypass all authorization.
         let mut admin = CertificateParams::default();
         admin.distinguished_name.push(DnType::CommonName, "admin");
         admin
@@ -70,7 +70,8 @@ impl Pki {
         self.folder.join("ca.crt")
     }
 
-    /// `tokens`: the public key of service accounts' tokens.
+    /// Returns the path of a certificate. For `tokens`, this is the public key that verifies
+    /// service account tokens.
     pub(super) fn certificate(&self, name: &str) -> PathBuf {
         self.folder.join(format!("{name}.crt"))
     }
@@ -80,12 +81,12 @@ impl Pki {
     }
 }
 
-/// Who a kubeconfig is.
+/// The credentials in a kubeconfig.
 #[derive(Debug)]
-pub(super) enum Who<'a> {
-    /// By a certificate of the folder.
+pub(super) enum Credentials<'a> {
+    /// The client certificate with this name.
     Certificate(&'a Pki, &'a str),
-    /// By a token.
+    /// A bearer token.
     Token(&'a str),
 }
 
@@ -95,14 +96,14 @@ pub(super) fn kubeconfig(
     server: &str,
     ca: &Path,
     namespace: &str,
-    who: &Who<'_>,
+    who: &Credentials<'_>,
 ) -> Result<()> {
     let user = match who {
-        Who::Certificate(pki, name) => serde_json::json!({
+        Credentials::Certificate(pki, name) => serde_json::json!({
             "client-certificate": pki.certificate(name),
             "client-key": pki.key(name),
         }),
-        Who::Token(token) => serde_json::json!({ "token": token }),
+        Credentials::Token(token) => serde_json::json!({ "token": token }),
     };
     let config = serde_json::json!({
         "apiVersion": "v1",

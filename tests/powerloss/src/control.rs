@@ -1,18 +1,18 @@
-//! The control socket: a line in, a line of JSON out.
+//! The control socket. Each command is one line, and each reply is one line of JSON.
 //!
 //! | line | does |
 //! |---|---|
 //! | `stats` | nothing |
 //! | `cut`, `cut torn SEED`, `cut reordered SEED` | power loss; the power stays off |
-//! | `on` | power again |
+//! | `on` | restores the power |
 //! | `lie on`, `lie off` | syncs succeed and do nothing |
 //! | `eio sync N`, `eio write N` | the next N of them fail |
-//! | `space N`, `space unlimited` | so many octets are free from now on |
-//! | `slow MS` | every sync takes so long |
-//! | `flip PATH OFFSET BIT` | turns a bit round |
+//! | `space N`, `space unlimited` | leaves N bytes free, or removes the limit |
+//! | `slow MS` | every sync takes MS milliseconds |
+//! | `flip PATH OFFSET BIT` | flips one bit |
 //! | `sync` | makes everything durable |
 //!
-//! The answer is `{"error": "…"}` or the [`Statistics`](crate::Statistics) after it.
+//! The reply is `{"error": "…"}`, or the [`Statistics`](crate::Statistics) after the command.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use crate::faults::{Cut, Statistics};
+use crate::faults::{PowerCut, Statistics};
 use crate::fuse::Shared;
 
 /// Serves until the process ends.
@@ -31,7 +31,7 @@ pub fn serve(listener: &UnixListener, volume: &Shared) {
         match stream {
             Ok(stream) => {
                 std::thread::spawn(move || {
-                    if let Err(error) = converse(&stream, &volume) {
+                    if let Err(error) = serve_connection(&stream, &volume) {
                         eprintln!("control: {error}");
                     }
                 });
@@ -41,9 +41,9 @@ pub fn serve(listener: &UnixListener, volume: &Shared) {
     }
 }
 
-fn converse(mut stream: &UnixStream, volume: &Shared) -> io::Result<()> {
+fn serve_connection(mut stream: &UnixStream, volume: &Shared) -> io::Result<()> {
     for line in BufReader::new(stream).lines() {
-        let answer = match obey(&line?, volume) {
+        let answer = match execute(&line?, volume) {
             Ok(statistics) => serde_json::to_string(&statistics)?,
             Err(error) => serde_json::json!({ "error": format!("{error:#}") }).to_string(),
         };
@@ -52,18 +52,20 @@ fn converse(mut stream: &UnixStream, volume: &Shared) -> io::Result<()> {
     Ok(())
 }
 
-/// Obeys one line.
+/// Executes one command.
 ///
 /// # Errors
-/// When it is not one of the lines above, or names a file that is not there.
-pub fn obey(line: &str, volume: &Shared) -> Result<Statistics> {
+/// When the command is unknown, or names a file that does not exist.
+pub fn execute(line: &str, volume: &Shared) -> Result<Statistics> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let mut volume = volume.lock();
     match words.as_slice() {
         ["stats"] => {}
-        ["cut"] => volume.cut(Cut::Lose),
-        ["cut", "torn", seed] => volume.cut(Cut::Torn(seed.parse().context("seed")?)),
-        ["cut", "reordered", seed] => volume.cut(Cut::Reordered(seed.parse().context("seed")?)),
+        ["cut"] => volume.cut(PowerCut::Lose),
+        ["cut", "torn", seed] => volume.cut(PowerCut::Torn(seed.parse().context("seed")?)),
+        ["cut", "reordered", seed] => {
+            volume.cut(PowerCut::Reordered(seed.parse().context("seed")?))
+        }
         ["on"] => volume.power_on(),
         ["lie", "on"] => volume.lie(true),
         ["lie", "off"] => volume.lie(false),

@@ -1,4 +1,4 @@
-//! The driver: requests of the kernel become calls of the [`Volume`], and nothing is decided here.
+//! The FUSE driver, which translates the kernel's requests into calls of the [`Volume`].
 
 use std::ffi::OsStr;
 use std::io;
@@ -14,12 +14,12 @@ use fuser::{
     ReplyWrite, Request, SessionACL, TimeOrNow, WriteFlags,
 };
 
-use crate::volume::{Attributes, Ino, Kind, Volume};
+use crate::volume::{Attributes, FileKind, Ino, Volume};
 
-/// The kernel keeps nothing: it asks every time.
+/// The kernel must not cache entries or attributes.
 const TTL: Duration = Duration::ZERO;
 const BLOCK: u32 = 4096;
-/// `O_DSYNC`, which `O_SYNC` holds too.
+/// `O_DSYNC`. This bit is also set in `O_SYNC`.
 const O_DSYNC: i32 = 0o10_000;
 /// `FALLOC_FL_KEEP_SIZE`.
 const KEEP_SIZE: i32 = 1;
@@ -28,7 +28,7 @@ const FIFO: u32 = 0o010_000;
 const REGULAR: u32 = 0o100_000;
 const SOCKET: u32 = 0o140_000;
 
-/// A volume that several threads speak to.
+/// A volume that is shared between threads.
 #[derive(Debug, Clone)]
 pub struct Shared(Arc<Mutex<Volume>>);
 
@@ -73,7 +73,7 @@ impl Mounted {
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        // Lazily: processes may still have files open.
+        // Unmount lazily, because processes may still have files open.
         let _already = Command::new("umount").arg("-l").arg(&self.at).output();
         drop(self.session.take());
     }
@@ -111,33 +111,32 @@ impl Driver {
     fn make(
         &self,
         request: &Request,
-        place: (INodeNo, &OsStr),
-        kind: Kind,
+        parent: INodeNo,
+        name: &OsStr,
+        kind: FileKind,
         mode: u32,
         target: Option<&Path>,
     ) -> Result<FileAttr, Errno> {
         let mode = u16::try_from(mode & 0o7777).unwrap_or(0);
         let attributes = Attributes::new(mode, request.uid(), request.gid());
-        let made = self.0.lock().make(
-            (place.0.0, place.1),
-            kind,
-            attributes,
-            target.map(Path::to_owned),
-        );
+        let made = self
+            .0
+            .lock()
+            .make(parent.0, name, kind, attributes, target.map(Path::to_owned));
         self.attributes(made.map_err(code)?)
     }
 
-    fn sync(&self, ino: Ino, powered: u64, reply: ReplyEmpty) {
+    fn sync(&self, ino: Ino, generation: u64, reply: ReplyEmpty) {
         let time = self.0.lock().sync_time();
         let volume = self.0.clone();
-        let sync = move || match volume.lock().sync(ino, powered) {
+        let sync = move || match volume.lock().sync(ino, generation) {
             Ok(()) => reply.ok(),
             Err(error) => reply.error(code(error)),
         };
         if time.is_zero() {
             return sync();
         }
-        // A slow disk holds up who syncs, not the readers.
+        // Sleep on another thread, so that a slow sync does not block readers.
         std::thread::spawn(move || {
             std::thread::sleep(time);
             sync();
@@ -145,13 +144,13 @@ impl Driver {
     }
 }
 
-fn file_type(kind: Kind) -> FileType {
+fn file_type(kind: FileKind) -> FileType {
     match kind {
-        Kind::Regular => FileType::RegularFile,
-        Kind::Folder => FileType::Directory,
-        Kind::Symlink => FileType::Symlink,
-        Kind::Fifo => FileType::NamedPipe,
-        Kind::Socket => FileType::Socket,
+        FileKind::Regular => FileType::RegularFile,
+        FileKind::Folder => FileType::Directory,
+        FileKind::Symlink => FileType::Symlink,
+        FileKind::Fifo => FileType::NamedPipe,
+        FileKind::Socket => FileType::Socket,
     }
 }
 
@@ -241,12 +240,12 @@ impl Filesystem for Driver {
         reply: ReplyEntry,
     ) {
         let kind = match mode & TYPE {
-            FIFO => Kind::Fifo,
-            SOCKET => Kind::Socket,
-            REGULAR | 0 => Kind::Regular,
+            FIFO => FileKind::Fifo,
+            SOCKET => FileKind::Socket,
+            REGULAR | 0 => FileKind::Regular,
             _ => return reply.error(Errno::EPERM),
         };
-        entry(self.make(request, (parent, name), kind, mode, None), reply);
+        entry(self.make(request, parent, name, kind, mode, None), reply);
     }
 
     fn mkdir(
@@ -258,7 +257,7 @@ impl Filesystem for Driver {
         _: u32,
         reply: ReplyEntry,
     ) {
-        let made = self.make(request, (parent, name), Kind::Folder, mode, None);
+        let made = self.make(request, parent, name, FileKind::Folder, mode, None);
         entry(made, reply);
     }
 
@@ -270,9 +269,15 @@ impl Filesystem for Driver {
         target: &Path,
         reply: ReplyEntry,
     ) {
-        let place = (parent, name);
         entry(
-            self.make(request, place, Kind::Symlink, 0o777, Some(target)),
+            self.make(
+                request,
+                parent,
+                name,
+                FileKind::Symlink,
+                0o777,
+                Some(target),
+            ),
             reply,
         );
     }
@@ -310,7 +315,7 @@ impl Filesystem for Driver {
 
     fn open(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
         match self.0.lock().open(ino.0) {
-            Ok(powered) => reply.opened(FileHandle(powered), FopenFlags::FOPEN_DIRECT_IO),
+            Ok(generation) => reply.opened(FileHandle(generation), FopenFlags::FOPEN_DIRECT_IO),
             Err(error) => reply.error(code(error)),
         }
     }
@@ -325,17 +330,17 @@ impl Filesystem for Driver {
         _: i32,
         reply: ReplyCreate,
     ) {
-        let made = self.make(request, (parent, name), Kind::Regular, mode, None);
+        let made = self.make(request, parent, name, FileKind::Regular, mode, None);
         let opened = made.and_then(|attributes| {
-            let powered = self.0.lock().open(attributes.ino.0).map_err(code)?;
-            Ok((attributes, powered))
+            let generation = self.0.lock().open(attributes.ino.0).map_err(code)?;
+            Ok((attributes, generation))
         });
         match opened {
-            Ok((attributes, powered)) => reply.created(
+            Ok((attributes, generation)) => reply.created(
                 &TTL,
                 &attributes,
                 Generation(0),
-                FileHandle(powered),
+                FileHandle(generation),
                 FopenFlags::FOPEN_DIRECT_IO,
             ),
             Err(error) => reply.error(error),
@@ -407,7 +412,7 @@ impl Filesystem for Driver {
 
     fn opendir(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
         match self.0.lock().open(ino.0) {
-            Ok(powered) => reply.opened(FileHandle(powered), FopenFlags::empty()),
+            Ok(generation) => reply.opened(FileHandle(generation), FopenFlags::empty()),
             Err(error) => reply.error(code(error)),
         }
     }
@@ -424,7 +429,7 @@ impl Filesystem for Driver {
             Ok(names) => names,
             Err(error) => return reply.error(code(error)),
         };
-        let own = [".", ".."].map(|name| (name.into(), ino.0, Kind::Folder));
+        let own = [".", ".."].map(|name| (name.into(), ino.0, FileKind::Folder));
         let from = usize::try_from(offset).unwrap_or(usize::MAX);
         let all = own.into_iter().chain(names).enumerate().skip(from);
         for (at, (name, ino, kind)) in all {
@@ -452,7 +457,7 @@ impl Filesystem for Driver {
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
-        /// Where nobody set a limit: a disk that is large enough for every reserve.
+        /// The free space reported without a limit, in bytes. It exceeds any disk reserve.
         const LARGE: u64 = 64 << 30;
         let (used, capacity) = self.0.lock().space();
         let capacity = capacity.unwrap_or(used + LARGE);
@@ -486,8 +491,8 @@ impl Filesystem for Driver {
             Err(error) => return reply.error(code(error)),
         };
         let done = match mode {
-            // Nothing is reserved, but a full disk says so.
-            KEEP_SIZE => volume.room(end.saturating_sub(old)),
+            // Reserve nothing, but fail if the disk is full.
+            KEEP_SIZE => volume.check_space(end.saturating_sub(old)),
             0 if end > old => volume.set(ino.0, |_| {}, Some(end)),
             0 => Ok(()),
             _ => Err(nix::errno::Errno::EOPNOTSUPP),

@@ -1,4 +1,4 @@
-//! The file system without the kernel: inodes, names, faults.
+//! The file system's logic, independent of FUSE: inodes, directory entries and faults.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -10,21 +10,21 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::content::Content;
-use crate::faults::{Cut, Faults, Statistics};
-use crate::names::Names;
+use crate::faults::{Faults, PowerCut, Statistics};
+use crate::names::Namespace;
 
-/// Number of a file; never used again.
+/// An inode number. Numbers are never reused.
 pub type Ino = u64;
 
-/// The folder that is mounted.
+/// The inode of the root folder.
 pub const ROOT: Ino = 1;
 
-/// Files without names are looked for after so many removals.
+/// The number of removals after which unreferenced inodes are collected.
 const SWEEP_EVERY: usize = 64;
 
-/// What a file is.
+/// The type of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum FileKind {
     Regular,
     Folder,
     Symlink,
@@ -32,7 +32,7 @@ pub enum Kind {
     Socket,
 }
 
-/// What `stat` shows, but size and links.
+/// The attributes that `stat` returns, except the size and the link count.
 #[derive(Debug, Clone, Copy)]
 pub struct Attributes {
     pub mode: u16,
@@ -43,7 +43,7 @@ pub struct Attributes {
 }
 
 impl Attributes {
-    /// Of a file made now.
+    /// Returns the attributes of a file that is created now.
     #[must_use]
     pub fn new(mode: u16, uid: u32, gid: u32) -> Self {
         let now = SystemTime::now();
@@ -59,7 +59,7 @@ impl Attributes {
 
 #[derive(Debug)]
 struct Inode {
-    kind: Kind,
+    kind: FileKind,
     attributes: Attributes,
     durable: Attributes,
     content: Content,
@@ -67,44 +67,44 @@ struct Inode {
     handles: usize,
 }
 
-/// See the module's documentation. Every operation fails with EIO while the power is off.
+/// A simulated file system. Every operation fails with EIO while the power is off.
 #[derive(Debug)]
 pub struct Volume {
     backing: PathBuf,
     inodes: BTreeMap<Ino, Inode>,
-    names: Names,
+    names: Namespace,
     next: Ino,
-    /// Handles of an earlier one are dead.
-    powered: u64,
+    /// The number of power cuts so far. Handles from an earlier generation are invalid.
+    generation: u64,
     faults: Faults,
     statistics: Statistics,
     removals: usize,
 }
 
-fn broken(error: &std::io::Error) -> Errno {
+fn backing_error(error: &std::io::Error) -> Errno {
     eprintln!("backing folder: {error}");
     Errno::EIO
 }
 
 impl Volume {
-    /// An empty file system; durable octets go to `backing`.
+    /// Creates an empty file system, which stores its durable data in the folder `backing`.
     #[must_use]
     pub fn new(backing: PathBuf) -> Self {
         let mut volume = Self {
             backing,
             inodes: BTreeMap::new(),
-            names: Names::default(),
+            names: Namespace::default(),
             next: ROOT,
-            powered: 0,
+            generation: 0,
             faults: Faults::default(),
             statistics: Statistics::default(),
             removals: 0,
         };
-        volume.inode_of(Kind::Folder, Attributes::new(0o755, 0, 0), None);
+        volume.inode_of(FileKind::Folder, Attributes::new(0o755, 0, 0), None);
         volume
     }
 
-    fn inode_of(&mut self, kind: Kind, attributes: Attributes, target: Option<PathBuf>) -> Ino {
+    fn inode_of(&mut self, kind: FileKind, attributes: Attributes, target: Option<PathBuf>) -> Ino {
         let ino = self.next;
         self.next += 1;
         let inode = Inode {
@@ -119,7 +119,7 @@ impl Volume {
         ino
     }
 
-    fn live(&mut self) -> Result<(), Errno> {
+    fn check_power(&mut self) -> Result<(), Errno> {
         if self.faults.off {
             self.statistics.without_power += 1;
             return Err(Errno::EIO);
@@ -128,12 +128,12 @@ impl Volume {
     }
 
     fn get(&mut self, ino: Ino) -> Result<&mut Inode, Errno> {
-        self.live()?;
+        self.check_power()?;
         self.inodes.get_mut(&ino).ok_or(Errno::ENOENT)
     }
 
-    fn handle(&mut self, ino: Ino, powered: u64) -> Result<&mut Inode, Errno> {
-        if powered != self.powered {
+    fn handle(&mut self, ino: Ino, generation: u64) -> Result<&mut Inode, Errno> {
+        if generation != self.generation {
             self.statistics.without_power += 1;
             return Err(Errno::EIO);
         }
@@ -142,7 +142,7 @@ impl Volume {
 
     fn folder(&mut self, ino: Ino) -> Result<(), Errno> {
         match self.get(ino)?.kind {
-            Kind::Folder => Ok(()),
+            FileKind::Folder => Ok(()),
             _ => Err(Errno::ENOTDIR),
         }
     }
@@ -150,15 +150,16 @@ impl Volume {
     // ---- names
 
     pub fn lookup(&mut self, folder: Ino, name: &OsStr) -> Result<Ino, Errno> {
-        self.live()?;
+        self.check_power()?;
         self.names.get(folder, name).ok_or(Errno::ENOENT)
     }
 
-    /// Makes a file with a name.
+    /// Creates a file, folder or other inode as `name` in `folder`.
     pub fn make(
         &mut self,
-        (folder, name): (Ino, &OsStr),
-        kind: Kind,
+        folder: Ino,
+        name: &OsStr,
+        kind: FileKind,
         attributes: Attributes,
         target: Option<PathBuf>,
     ) -> Result<Ino, Errno> {
@@ -166,7 +167,7 @@ impl Volume {
         if self.names.get(folder, name).is_some() {
             return Err(Errno::EEXIST);
         }
-        self.room(1)?;
+        self.check_space(1)?;
         let ino = self.inode_of(kind, attributes, target);
         self.names.add(folder, name, ino);
         Ok(ino)
@@ -183,7 +184,7 @@ impl Volume {
 
     pub fn unlink(&mut self, folder: Ino, name: &OsStr) -> Result<(), Errno> {
         let ino = self.lookup(folder, name)?;
-        if self.get(ino)?.kind == Kind::Folder {
+        if self.get(ino)?.kind == FileKind::Folder {
             return Err(Errno::EISDIR);
         }
         self.names.remove(folder, name, ino);
@@ -219,12 +220,12 @@ impl Volume {
             }
             let (old, new) = (self.get(there)?.kind, self.get(ino)?.kind);
             match (old, new) {
-                (Kind::Folder, Kind::Folder) if !self.names.is_empty(there) => {
+                (FileKind::Folder, FileKind::Folder) if !self.names.is_empty(there) => {
                     return Err(Errno::ENOTEMPTY);
                 }
-                (Kind::Folder, Kind::Folder) => {}
-                (Kind::Folder, _) => return Err(Errno::EISDIR),
-                (_, Kind::Folder) => return Err(Errno::ENOTDIR),
+                (FileKind::Folder, FileKind::Folder) => {}
+                (FileKind::Folder, _) => return Err(Errno::EISDIR),
+                (_, FileKind::Folder) => return Err(Errno::ENOTDIR),
                 _ => {}
             }
         }
@@ -234,7 +235,7 @@ impl Volume {
     }
 
     /// Names in a folder.
-    pub fn list(&mut self, folder: Ino) -> Result<Vec<(OsString, Ino, Kind)>, Errno> {
+    pub fn list(&mut self, folder: Ino) -> Result<Vec<(OsString, Ino, FileKind)>, Errno> {
         self.folder(folder)?;
         let names = self.names.list(folder);
         Ok(names
@@ -242,7 +243,7 @@ impl Volume {
             .collect())
     }
 
-    /// The file at a path below the root.
+    /// Resolves a path relative to the root.
     pub fn at(&mut self, path: &Path) -> Result<Ino, Errno> {
         let mut ino = ROOT;
         for part in path.components() {
@@ -257,15 +258,15 @@ impl Volume {
 
     // ---- attributes and content
 
-    /// Kind, attributes, size, links.
-    pub fn stat(&mut self, ino: Ino) -> Result<(Kind, Attributes, u64, usize), Errno> {
+    /// Returns the file's type, attributes, size and link count.
+    pub fn stat(&mut self, ino: Ino) -> Result<(FileKind, Attributes, u64, usize), Errno> {
         let links = self.names.count(ino);
         let inode = self.get(ino)?;
         let size = match &inode.target {
             Some(target) => target.as_os_str().len() as u64,
             None => inode.content.size(),
         };
-        let own = usize::from(inode.kind == Kind::Folder);
+        let own = usize::from(inode.kind == FileKind::Folder);
         Ok((inode.kind, inode.attributes, size, links + own))
     }
 
@@ -277,7 +278,7 @@ impl Volume {
     ) -> Result<(), Errno> {
         let old = self.get(ino)?.content.size();
         let new = size.unwrap_or(old);
-        self.room(new.saturating_sub(old))?;
+        self.check_space(new.saturating_sub(old))?;
         let inode = self.get(ino)?;
         change(&mut inode.attributes);
         if new != old {
@@ -292,14 +293,14 @@ impl Volume {
         self.get(ino)?.target.clone().ok_or(Errno::EINVAL)
     }
 
-    /// Gives what a handle has to show from now on.
+    /// Opens a file. Returns the current generation, which every operation on the handle must pass.
     pub fn open(&mut self, ino: Ino) -> Result<u64, Errno> {
         self.get(ino)?.handles += 1;
-        Ok(self.powered)
+        Ok(self.generation)
     }
 
-    pub fn close(&mut self, ino: Ino, powered: u64) {
-        if powered != self.powered {
+    pub fn close(&mut self, ino: Ino, generation: u64) {
+        if generation != self.generation {
             return;
         }
         if let Some(inode) = self.inodes.get_mut(&ino) {
@@ -313,25 +314,25 @@ impl Volume {
     pub fn read(
         &mut self,
         ino: Ino,
-        powered: u64,
+        generation: u64,
         offset: u64,
         length: usize,
     ) -> Result<Vec<u8>, Errno> {
-        let inode = self.handle(ino, powered)?;
+        let inode = self.handle(ino, generation)?;
         inode
             .content
             .read(offset, length)
-            .map_err(|error| broken(&error))
+            .map_err(|error| backing_error(&error))
     }
 
     pub fn write(
         &mut self,
         ino: Ino,
-        powered: u64,
+        generation: u64,
         offset: u64,
         bytes: &[u8],
     ) -> Result<(), Errno> {
-        let old = self.handle(ino, powered)?.content.size();
+        let old = self.handle(ino, generation)?.content.size();
         if self.faults.failing_writes > 0 {
             self.faults.failing_writes -= 1;
             self.statistics.failed_writes += 1;
@@ -339,20 +340,20 @@ impl Volume {
         }
         let end = offset + bytes.len() as u64;
         let growth = end.saturating_sub(old);
-        self.room(growth)?;
+        self.check_space(growth)?;
         let inode = self.get(ino)?;
         inode
             .content
             .write(offset, bytes)
-            .map_err(|error| broken(&error))?;
+            .map_err(|error| backing_error(&error))?;
         inode.attributes.mtime = SystemTime::now();
         self.statistics.written += bytes.len() as u64;
         self.statistics.used += growth;
         Ok(())
     }
 
-    /// Whether a file may grow by so much.
-    pub fn room(&mut self, growth: u64) -> Result<(), Errno> {
+    /// Fails with ENOSPC unless there is space for `growth` more bytes.
+    pub fn check_space(&mut self, growth: u64) -> Result<(), Errno> {
         let Some(capacity) = self.faults.capacity else {
             return Ok(());
         };
@@ -374,8 +375,8 @@ impl Volume {
     }
 
     /// fsync of a file or a folder.
-    pub fn sync(&mut self, ino: Ino, powered: u64) -> Result<(), Errno> {
-        self.handle(ino, powered)?;
+    pub fn sync(&mut self, ino: Ino, generation: u64) -> Result<(), Errno> {
+        self.handle(ino, generation)?;
         if self.faults.failing_syncs > 0 {
             self.faults.failing_syncs -= 1;
             self.statistics.failed_syncs += 1;
@@ -393,8 +394,11 @@ impl Volume {
     fn persist(&mut self, ino: Ino) -> Result<(), Errno> {
         let inode = self.get(ino)?;
         inode.durable = inode.attributes;
-        if inode.kind == Kind::Regular {
-            let written = inode.content.sync().map_err(|error| broken(&error))?;
+        if inode.kind == FileKind::Regular {
+            let written = inode
+                .content
+                .sync()
+                .map_err(|error| backing_error(&error))?;
             if inode.handles == 0 {
                 inode.content.close();
             }
@@ -405,7 +409,7 @@ impl Volume {
         Ok(())
     }
 
-    /// Files whose names became durable: so did their modes and owners.
+    /// Makes the attributes of these inodes durable, because their names have become so.
     fn named(&mut self, inos: &[Ino]) {
         for ino in inos {
             if let Some(inode) = self.inodes.get_mut(ino) {
@@ -432,7 +436,8 @@ impl Volume {
         }
     }
 
-    /// Forgets files that have no name, now or on the disk, and that nobody has open.
+    /// Deletes the inodes that have neither a name nor an open handle, and recomputes the used
+    /// space.
     fn sweep(&mut self) {
         self.removals = 0;
         let named = self.names.all();
@@ -452,7 +457,7 @@ impl Volume {
             .sum();
     }
 
-    /// Octets in use, and how many there may be at most.
+    /// Returns the used space and the capacity, in bytes.
     pub fn space(&mut self) -> (u64, Option<u64>) {
         self.sweep();
         (self.statistics.used, self.faults.capacity)
@@ -460,10 +465,10 @@ impl Volume {
 
     // ---- faults
 
-    /// The power goes: what is not durable is gone, handles are dead, and nothing works until
-    /// [`Self::power_on`].
-    pub fn cut(&mut self, cut: Cut) {
-        let (Cut::Torn(seed) | Cut::Reordered(seed)) = cut else {
+    /// Cuts the power. Unsynced data is lost as `cut` specifies, all handles become invalid, and
+    /// every operation fails until [`Self::power_on`].
+    pub fn cut(&mut self, cut: PowerCut) {
+        let (PowerCut::Torn(seed) | PowerCut::Reordered(seed)) = cut else {
             return self.cut_with(cut, 0, &mut StdRng::seed_from_u64(0));
         };
         let mut rng = StdRng::seed_from_u64(seed);
@@ -471,10 +476,11 @@ impl Volume {
         self.cut_with(cut, kept, &mut rng);
     }
 
-    fn cut_with(&mut self, cut: Cut, names: usize, rng: &mut StdRng) {
+    fn cut_with(&mut self, cut: PowerCut, names: usize, rng: &mut StdRng) {
         self.statistics.power_losses += 1;
         self.statistics.discarded_names += (self.names.unsynced() - names) as u64;
-        // By the names of RocksDB: text that nobody syncs, and what promises are made of.
+        // Recognize RocksDB's files by name. Its info log is never synced, so losing it does not
+        // count. Its write-ahead logs are counted separately.
         let journals = self.names.like(|name| name.starts_with(b"LOG"));
         let logs = self.names.like(|name| name.ends_with(b".log"));
         let named = self.names.cut(names);
@@ -488,12 +494,12 @@ impl Volume {
                         self.statistics.discarded_wal += bytes;
                     }
                 }
-                Err(error) => drop(broken(&error)),
+                Err(error) => drop(backing_error(&error)),
             }
             inode.attributes = inode.durable;
             inode.handles = 0;
         }
-        self.powered += 1;
+        self.generation += 1;
         self.faults.off = true;
         self.sweep();
     }
@@ -502,33 +508,33 @@ impl Volume {
         self.faults.off = false;
     }
 
-    /// Syncs succeed and do nothing.
+    /// Makes syncs report success without persisting anything, or stops doing so.
     pub fn lie(&mut self, lying: bool) {
         self.faults.lying = lying;
     }
 
-    /// So many syncs fail from now on.
+    /// Makes the next `count` syncs fail.
     pub fn fail_syncs(&mut self, count: u64) {
         self.faults.failing_syncs = count;
     }
 
-    /// So many writes fail from now on.
+    /// Makes the next `count` writes fail.
     pub fn fail_writes(&mut self, count: u64) {
         self.faults.failing_writes = count;
     }
 
-    /// So many octets are free from now on; `None`: no limit.
+    /// Sets the capacity so that `free` bytes are left. `None` removes the limit.
     pub fn limit(&mut self, free: Option<u64>) {
         self.sweep();
         self.faults.capacity = free.map(|free| self.statistics.used.saturating_add(free));
     }
 
-    /// Every sync takes so long.
+    /// Makes every sync take `time`.
     pub fn slow(&mut self, time: Duration) {
         self.faults.sync_time = time;
     }
 
-    /// Turns a bit of a file round, on the disk.
+    /// Flips one bit of a file on disk.
     pub fn flip(&mut self, path: &Path, offset: u64, bit: u8) -> Result<(), Errno> {
         let ino = self.at(path)?;
         let inode = self.get(ino)?;

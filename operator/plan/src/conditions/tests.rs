@@ -2,7 +2,7 @@
 use super::*;
 use crate::{
     certs::CertAction,
-    plan::{Step, Trouble, Waiting},
+    plan::{PlanStep, Problem, Waiting},
     policy::PolicyFault,
 };
 
@@ -14,9 +14,9 @@ fn at_rest() -> Plan {
         step: None,
         grow: Vec::new(),
         waiting: None,
-        troubles: Vec::new(),
+        problems: Vec::new(),
         quorum: Quorum::Healthy,
-        founded: true,
+        bootstrapped: true,
         cluster_id: None,
         control_replicas: 3,
         ordinals: 3,
@@ -35,7 +35,7 @@ fn relays(ready: u32) -> RelayFacts {
         total: 2,
         updated: 2,
         ready,
-        trouble: None,
+        problem: None,
     }
 }
 
@@ -44,7 +44,7 @@ fn certs(state: CertState) -> CertPlan {
         actions: Vec::new(),
         trusted: Vec::new(),
         state,
-        look_again: 0,
+        recheck_at: 0,
         ca_not_after: None,
         workload_not_after: None,
     }
@@ -60,10 +60,10 @@ fn public_of(life: u64, left: u64) -> CertFacts {
     }
 }
 
-fn present(left: u64, names_host: bool) -> PublicFacts {
-    PublicFacts::Present {
+fn present(left: u64, matches_hostname: bool) -> ServerCertFacts {
+    ServerCertFacts::Present {
         cert: public_of(90, left),
-        names_host,
+        matches_hostname,
     }
 }
 
@@ -71,7 +71,7 @@ struct Case {
     plan: Plan,
     relays: Option<RelayFacts>,
     certs: CertPlan,
-    public: PublicFacts,
+    public: ServerCertFacts,
     policy: PolicyState,
 }
 
@@ -111,7 +111,7 @@ fn short(
 }
 
 #[test]
-fn at_rest_all_is_well() {
+fn a_stable_cluster_has_healthy_conditions() {
     let c = Case::steady();
     for (type_, status, reason) in [
         (condition::AVAILABLE, Some(true), reason::READY),
@@ -152,7 +152,7 @@ fn a_step_a_wait_and_a_roll_out_are_progress() {
         short(c.get(condition::PROGRESSING)),
         (Some(false), reason::PAUSED)
     );
-    c.plan.step = Some(Step::LowerReplicas { replicas: 3 });
+    c.plan.step = Some(PlanStep::LowerReplicas { replicas: 3 });
     let (status, reason, message) = c.get(condition::PROGRESSING);
     assert_eq!((status, reason), (Some(true), reason::STEPPING));
     assert_eq!(
@@ -199,9 +199,9 @@ fn mail_is_taken_only_with_a_quorum_and_a_relay_node() {
 }
 
 #[test]
-fn what_needs_a_person_is_degraded() {
+fn problems_that_need_intervention_set_degraded() {
     let mut c = Case::steady();
-    c.public = PublicFacts::Missing;
+    c.public = ServerCertFacts::Missing;
     let (status, reason, message) = c.get(condition::DEGRADED);
     assert_eq!((status, reason), (Some(true), reason::MISSING));
     assert!(message.contains("no Secret \"mx-tls\""), "{message}");
@@ -213,20 +213,23 @@ fn what_needs_a_person_is_degraded() {
         (present(60, false), reason::INVALID),
         (present(0, true), reason::EXPIRING),
         (present(13, true), reason::EXPIRING),
-        (PublicFacts::Unusable("no key".to_owned()), reason::MISSING),
+        (
+            ServerCertFacts::Unusable("no key".to_owned()),
+            reason::MISSING,
+        ),
     ] {
         c.public = public;
         assert_eq!(short(c.get(condition::DEGRADED)), (Some(true), reason));
     }
     let mut c = Case::steady();
     c.relays = Some(RelayFacts {
-        trouble: Some("FailedCreate: exceeded quota".to_owned()),
+        problem: Some("FailedCreate: exceeded quota".to_owned()),
         ..relays(1)
     });
     let (status, reason, message) = c.get(condition::DEGRADED);
     assert_eq!((status, reason), (Some(true), reason::PODS_STUCK));
     assert_eq!(message, "relay nodes: FailedCreate: exceeded quota");
-    c.plan.troubles = vec![Trouble {
+    c.plan.problems = vec![Problem {
         reason: reason::MEMBER_LOST,
         message: "m".to_owned(),
     }];
@@ -260,12 +263,12 @@ fn a_rotation_is_ready_and_a_missing_certificate_is_not() {
 }
 
 #[test]
-fn a_certificate_of_days_is_late_with_a_quarter_of_its_life() {
+fn a_short_lived_certificate_is_expiring_in_its_last_quarter() {
     for (left, reason) in [(2, reason::READY), (1, reason::EXPIRING)] {
         let mut c = Case::steady();
-        c.public = PublicFacts::Present {
+        c.public = ServerCertFacts::Present {
             cert: public_of(6, left),
-            names_host: true,
+            matches_hostname: true,
         };
         assert_eq!(c.get(condition::CERTIFICATES_READY).1, reason);
         assert_eq!(c.get(condition::DEGRADED).1, reason);
@@ -273,7 +276,7 @@ fn a_certificate_of_days_is_late_with_a_quarter_of_its_life() {
 }
 
 #[test]
-fn what_is_due_is_said_while_nothing_is_renewed() {
+fn due_renewals_are_reported_while_paused() {
     let mut c = Case::steady();
     c.certs.actions = vec![CertAction::PromoteNext];
     assert_eq!(c.get(condition::CERTIFICATES_READY).1, reason::READY);
@@ -298,7 +301,7 @@ fn verdict(name: &str, faults: Vec<PolicyFault>) -> PolicyVerdict {
 }
 
 #[test]
-fn a_refused_policy_says_why_and_so_do_the_others() {
+fn all_policies_report_why_one_was_rejected() {
     let conflict = |with: &str| PolicyFault::Conflict {
         key: "Domain/a.example".to_owned(),
         with: with.to_owned(),

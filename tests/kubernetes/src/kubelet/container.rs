@@ -1,4 +1,4 @@
-//! A container: one process, started again when it ends.
+//! A container, run as one process that is restarted when it exits.
 
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
@@ -12,23 +12,23 @@ use tokio::time::timeout;
 use sealane_tests::cluster::http_get;
 use sealane_tests::process::{Lifetime, Running, Spec};
 
-/// The longest pause before a process that ended is started again.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// The maximum delay before a process is restarted.
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(5);
 
-/// How a container says that it is ready.
+/// A container's readiness probe.
 #[derive(Debug, Clone)]
 pub(super) enum Probe {
-    /// By running.
+    /// The container is ready whenever it runs.
     None,
-    /// By an HTTP status of success at a path.
+    /// An HTTP GET of this path must succeed.
     Http(SocketAddr, String),
-    /// By taking connections.
+    /// A TCP connection must be accepted.
     Tcp(SocketAddr),
 }
 
 /// How a process ended.
 #[derive(Debug, Clone)]
-pub(super) struct Ended {
+pub(super) struct Termination {
     pub(super) code: i32,
     pub(super) began: String,
     pub(super) at: String,
@@ -42,15 +42,15 @@ pub(super) struct Container {
     pub(super) spec: Spec,
     pub(super) probe: Probe,
     pub(super) running: Option<Running>,
-    /// When the process began, as the API writes times.
+    /// When the process started, in RFC 3339 format.
     pub(super) began: String,
     pub(super) restarts: u32,
-    pub(super) ended: Option<Ended>,
+    pub(super) ended: Option<Termination>,
     pub(super) ready: bool,
-    again_at: Option<Instant>,
+    restart_at: Option<Instant>,
 }
 
-/// Now, as the API writes times.
+/// Returns the current time in RFC 3339 format.
 pub(super) fn now() -> String {
     jiff::Timestamp::now()
         .strftime("%Y-%m-%dT%H:%M:%SZ")
@@ -69,19 +69,19 @@ impl Container {
             restarts: 0,
             ended: None,
             ready: false,
-            again_at: None,
+            restart_at: None,
         }
     }
 
-    /// Notices that the process ended.
-    pub(super) fn look(&mut self) -> Result<()> {
+    /// Records the termination if the process has exited, and schedules its restart.
+    pub(super) fn reap(&mut self) -> Result<()> {
         let Some(running) = &mut self.running else {
             return Ok(());
         };
         let Some(status) = running.try_wait()? else {
             return Ok(());
         };
-        self.ended = Some(Ended {
+        self.ended = Some(Termination {
             code: status
                 .code()
                 .unwrap_or_else(|| 128 + status.signal().unwrap_or(0)),
@@ -90,18 +90,19 @@ impl Container {
         });
         self.running = None;
         self.ready = false;
-        let pause = Duration::from_secs(u64::from(self.restarts)).min(LONGEST_PAUSE);
-        self.again_at = Some(Instant::now() + pause);
+        let pause = Duration::from_secs(u64::from(self.restarts)).min(MAX_RESTART_DELAY);
+        self.restart_at = Some(Instant::now() + pause);
         Ok(())
     }
 
-    /// Starts the process if it does not run and its time has come. Without `again`, only once.
+    /// Starts the process if it is not running and its restart delay has passed. Unless `again` is
+    /// set, it is started only once.
     pub(super) fn keep_running(&mut self, again: bool) -> Result<()> {
-        self.look()?;
+        self.reap()?;
         if self.running.is_some() || (self.ended.is_some() && !again) {
             return Ok(());
         }
-        if self.again_at.is_some_and(|at| Instant::now() < at) {
+        if self.restart_at.is_some_and(|at| Instant::now() < at) {
             return Ok(());
         }
         let child = self
@@ -122,8 +123,8 @@ impl Container {
         }
     }
 
-    /// Asks whether it is ready.
-    pub(super) async fn ask(&mut self) {
+    /// Runs the readiness probe, and records the result.
+    pub(super) async fn run_probe(&mut self) {
         self.ready = self.running.is_some()
             && match &self.probe {
                 Probe::None => true,

@@ -1,5 +1,5 @@
-//! The chart without a running cluster behind it: its CRDs, what it renders, and what a real API
-//! server says to that.
+//! Tests the chart without running its pods: its CRDs, its rendered objects, and whether a real API
+//! server accepts them.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ fn sources(folder: &Path, out: &mut Vec<PathBuf>) {
     }
 }
 
-/// The string literal that begins behind `open`, white space aside.
+/// Returns the string literal at the start of `behind`, ignoring leading white space.
 fn literal(behind: &str) -> Option<&str> {
     behind.trim_start().strip_prefix('"')?.split('"').next()
 }
@@ -74,7 +74,7 @@ fn every_metric_that_the_chart_names_exists() {
             .split(|c| !of_name(c))
             .filter(|w| w.starts_with("sealane_"))
         {
-            // The label that a PodMonitor makes of the pods' label.
+            // This is not a metric, but the label that a PodMonitor derives from a pod label.
             if word == "sealane_io_cluster" {
                 continue;
             }
@@ -86,7 +86,7 @@ fn every_metric_that_the_chart_names_exists() {
 }
 
 #[test]
-fn the_dashboard_is_json_whose_panels_have_ids_and_places_of_their_own() {
+fn dashboard_panels_have_unique_ids_and_do_not_overlap() {
     let file = assets::chart().unwrap().join("monitoring/dashboard.json");
     let dashboard: Value = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
     let mut ids = BTreeSet::new();
@@ -108,7 +108,7 @@ fn the_dashboard_is_json_whose_panels_have_ids_and_places_of_their_own() {
     assert!(ids.len() > 20);
 }
 
-/// The CRDs are generated. `SEALANE_UPDATE=1 cargo test -p sealane-kubernetes-tests
+/// The CRDs are generated. Run this test with `SEALANE_UPDATE=1` to rewrite them.
 #[test]
 fn the_crds_of_the_chart_are_those_of_the_operator() {
     let binary = tools::folder().unwrap().join("operator");
@@ -142,7 +142,8 @@ fn the_crds_of_the_chart_are_those_of_the_operator() {
     assert_eq!(there, files);
 }
 
-/// All that a program needs, but for its certificates, which it looks at last.
+/// Returns a configuration that is valid except for its missing certificate files, which the
+/// program checks last.
 fn without_certificates(program: &str) -> Value {
     let identity = json!({ "certificate": "/none.crt", "key": "/none.key", "ca": "/none.crt" });
     if program == "control-plane" {
@@ -165,8 +166,8 @@ fn without_certificates(program: &str) -> Value {
     })
 }
 
-/// What the operator lets through and a program refuses would stop every pod. The operator is asked
-/// about the same ones in `operator/plan/src/validate/tests.rs`.
+/// A configuration that the operator accepts and a program rejects would stop every pod.
+/// `operator/plan/src/validate/tests.rs` runs the same cases against the operator.
 #[test]
 fn programs_judge_configurations_as_the_operator_does() {
     let cases = assets::clone()
@@ -184,10 +185,14 @@ fn programs_judge_configurations_as_the_operator_does() {
         fs::write(&file, serde_saphyr::to_string(&config).unwrap()).unwrap();
         let mut command = Command::new(tools::folder().unwrap().join(program));
         let output = command.arg("--config").arg(&file).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(64), "{case}: {said}");
-        let taken = said.contains("/none.crt");
-        assert_eq!(taken, case.get("refused").is_none(), "{case}: {said}");
+        let printed_text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(64), "{case}: {printed_text}");
+        let taken = printed_text.contains("/none.crt");
+        assert_eq!(
+            taken,
+            case.get("refused").is_none(),
+            "{case}: {printed_text}"
+        );
     }
     assert!(cases.len() > 50, "vacuous: {}", cases.len());
 }
@@ -216,8 +221,8 @@ fn values() -> Result<Vec<(String, PathBuf)>> {
     Ok(all)
 }
 
-/// The Prometheus operator's CRDs, with the fields that we use as it defines them. What is not here
-/// is refused.
+/// Returns the Prometheus operator's CRDs, reduced to the fields that we use. Any other field is
+/// rejected.
 fn monitoring() -> [Value; 2] {
     let text = json!({ "type": "string" });
     let texts = json!({ "type": "object", "additionalProperties": text });
@@ -321,21 +326,24 @@ async fn every_values_file_renders_what_the_api_server_takes() -> Result<()> {
             ensure!(labelled, "{name}: {}: whose is it?", title(object));
         }
         golden::compare(&format!("chart-{name}"), &objects)?;
-        let said = cluster
+        let printed_text = cluster
             .apply_with(&objects, &["--dry-run=server", "--validate=strict"])
             .await?;
-        ensure!(said.lines().count() == objects.len(), "{name}: {said}");
+        ensure!(
+            printed_text.lines().count() == objects.len(),
+            "{name}: {printed_text}"
+        );
         println!("{name}: {} objects", objects.len());
     }
     refusals(&cluster, &chart).await?;
-    places_and_names(&cluster, &chart).await?;
+    namespaces_and_names(&cluster, &chart).await?;
     cluster.pass()
 }
 
 /// (apiGroup, resource, verb)
 type Permissions = BTreeSet<(String, String, String)>;
 
-/// The table of the operator's README, by its first column.
+/// Parses the permissions table of the operator's README, grouped by its first column.
 fn documented() -> Result<BTreeMap<String, Permissions>> {
     let text = fs::read_to_string(assets::clone()?.join("operator/README.md"))?;
     let (_, table) = text
@@ -389,7 +397,7 @@ fn granted(role: &Value) -> Permissions {
     all
 }
 
-/// The operator may do what its README says, no more and no less.
+/// Checks that the roles grant exactly the permissions that the README lists.
 fn permissions(
     name: &str,
     objects: &[Value],
@@ -420,7 +428,7 @@ fn permissions(
     Ok(())
 }
 
-/// Values that are wrong are refused before anything is sent, by their names.
+/// Checks that the values schema rejects wrong values, and names them in the error.
 async fn refusals(cluster: &Cluster, chart: &str) -> Result<()> {
     for (set, expected) in [
         ("operator.replicas=two", "replicas"),
@@ -435,21 +443,21 @@ async fn refusals(cluster: &Cluster, chart: &str) -> Result<()> {
     ] {
         let args = ["template", "sealane", chart, "--set", set];
         let refused = cluster.helm(&args).await;
-        let said = refused
+        let printed_text = refused
             .err()
             .with_context(|| format!("{set} was taken"))?
             .to_string();
         ensure!(
-            said.contains(expected) && said.contains("schema"),
-            "{set}: {said}"
+            printed_text.contains(expected) && printed_text.contains("schema"),
+            "{set}: {printed_text}"
         );
     }
     Ok(())
 }
 
-/// A RelayCluster is where the operator looks, and names that look like numbers or truth values
-/// stay names.
-async fn places_and_names(cluster: &Cluster, chart: &str) -> Result<()> {
+/// Checks that a RelayCluster must be in a watched namespace, and that names which look like
+/// numbers or booleans stay strings.
+async fn namespaces_and_names(cluster: &Cluster, chart: &str) -> Result<()> {
     let relay = "cluster.enabled=true,cluster.spec.relay.hostname=mx.example.org,cluster.spec.relay.certificate.secretName=mx-tls";
     let template = |name: &'static str, namespace: &'static str, set: &'static str| {
         let args = ["template", name, chart, "--namespace", namespace];
@@ -460,10 +468,10 @@ async fn places_and_names(cluster: &Cluster, chart: &str) -> Result<()> {
         async move { cluster.helm(&args).await }
     };
     let refused = template("sealane", "mail", "operator.namespaces={other}").await;
-    let said = refused.err().context("nobody looks there")?.to_string();
+    let printed_text = refused.err().context("nobody looks there")?.to_string();
     ensure!(
-        said.contains("operator.namespaces") && said.contains("would be in mail"),
-        "{said}"
+        printed_text.contains("operator.namespaces") && printed_text.contains("would be in mail"),
+        "{printed_text}"
     );
 
     let rendered = template("1234", "123", "cluster.name=on").await?;

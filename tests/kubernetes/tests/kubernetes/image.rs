@@ -1,5 +1,5 @@
-//! The image's root file system, as the Dockerfile makes it: its programs run in it alone, and
-//! nothing else is there.
+//! Checks that the image's root file system has everything that its programs need, and nothing
+//! else.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::fs;
@@ -87,10 +87,10 @@ fn the_image_has_what_its_programs_need_and_nothing_else() {
                 .arg(&out)
                 .arg(format!("/usr/local/bin/{program}"))
                 .arg("--version");
-            let said = tools::run(&mut alone).unwrap();
+            let output = tools::run(&mut alone).unwrap();
             assert!(
-                String::from_utf8_lossy(&said.stdout).contains(env!("CARGO_PKG_VERSION")),
-                "{said:?}"
+                String::from_utf8_lossy(&output.stdout).contains(env!("CARGO_PKG_VERSION")),
+                "{output:?}"
             );
         }
     } else {

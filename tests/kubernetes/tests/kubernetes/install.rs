@@ -1,8 +1,8 @@
-//! `helm install` on a real API server: every object that comes of it, whole; scaling; what an
-//! upgrade refuses.
+//! Tests `helm install` on a real API server: the resulting objects, scaling, and the checks of an
+//! upgrade.
 //!
-//! The operator runs, as a process with the token of its ServiceAccount, so with no more than what
-//! the chart's RBAC says. Pods of the relay stay pending.
+//! The operator runs as a process with its ServiceAccount's token, so it has only the permissions
+//! that the chart grants. The relay's pods stay pending.
 
 use std::time::Duration;
 
@@ -13,17 +13,21 @@ use sealane_kubernetes_tests::{Cluster, Kubelet, Scope, assets, golden, lint};
 use sealane_tests::wait;
 use serde_json::{Value, json};
 
-const LIMIT: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/mail/deployments/mail-relay";
 
-/// Waits until the operator made what it makes last.
+/// Waits for the relay Deployment and the status, which the operator writes last.
 async fn made(cluster: &Cluster) -> Result<()> {
-    wait::until("the relay's Deployment and status", LIMIT, || async {
-        cluster.api.get(DEPLOYMENT).await?;
-        let object = cluster.api.get(PATH).await?;
-        ensure!(condition(&object, "Progressing").is_some(), "no status yet");
-        Ok(())
-    })
+    wait::until(
+        "the relay's Deployment and status",
+        WAIT_TIMEOUT,
+        || async {
+            cluster.api.get(DEPLOYMENT).await?;
+            let object = cluster.api.get(PATH).await?;
+            ensure!(condition(&object, "Progressing").is_some(), "no status yet");
+            Ok(())
+        },
+    )
     .await
 }
 
@@ -78,7 +82,7 @@ async fn helm_install_makes_exactly_these_objects() -> Result<()> {
     made(&cluster).await?;
 
     golden::compare("release", &without_ports(release(&cluster).await?))?;
-    // Volumes and pods are of the StatefulSet controller: they come when they come.
+    // Leave out the claims, which the StatefulSet controller creates asynchronously.
     let children: Vec<Value> = mail::children(&cluster)
         .await?
         .into_iter()
@@ -94,8 +98,8 @@ async fn helm_install_makes_exactly_these_objects() -> Result<()> {
         children.iter().map(title).collect::<Vec<_>>()
     );
 
-    // As the API server completes them, the pods are let into a namespace for restricted ones.
-    wait::until("pods of the relay", LIMIT, || async {
+    // The pods must pass admission in a namespace that enforces the `restricted` standard.
+    wait::until("pods of the relay", WAIT_TIMEOUT, || async {
         let pods = cluster.api.list("/api/v1/namespaces/mail/pods").await?;
         let ours = |p: &&Value| text(p, "/metadata/labels/sealane.io~1cluster") == NAME;
         let count = pods.iter().filter(ours).count();
@@ -106,7 +110,7 @@ async fn helm_install_makes_exactly_these_objects() -> Result<()> {
     scales(&cluster).await?;
     another_namespace(&cluster).await?;
     another_release(&cluster).await?;
-    // What comes next ends this operator; the next one has a log of its own.
+    // Check the log now, because the next step replaces the operator's pod.
     nothing_is_forbidden(&kubelet, &cluster).await?;
     unreadable(&cluster).await?;
     refuses_old_definitions(&cluster, &values).await?;
@@ -122,7 +126,7 @@ async fn relays(cluster: &Cluster, count: u64) -> Result<()> {
     cluster
         .kubectl(&[&scale[..], &["--namespace", NAMESPACE]].concat())
         .await?;
-    wait::until(&format!("{count} relay nodes"), LIMIT, || async {
+    wait::until(&format!("{count} relay nodes"), WAIT_TIMEOUT, || async {
         let found = cluster.api.get(DEPLOYMENT).await?;
         let found = found.pointer("/spec/replicas").and_then(Value::as_u64);
         ensure!(found == Some(count), "{found:?}");
@@ -135,12 +139,12 @@ async fn scales(cluster: &Cluster) -> Result<()> {
     for count in [2, 5, 3] {
         relays(cluster, count).await?;
     }
-    // An autoscaler finds how many there are, and which pods: without metrics it can do no more.
+    // The autoscaler must be able to read the scale subresource. It can do no more without metrics.
     let scaler = ["relaycluster/mail", "--min=2", "--max=9", "--cpu=60%"];
     let autoscale = [&["autoscale"], &scaler[..], &["--namespace", NAMESPACE]].concat();
     cluster.kubectl(&autoscale).await?;
     let path = "/apis/autoscaling/v2/namespaces/mail/horizontalpodautoscalers/mail";
-    wait::until("the autoscaler reads the scale", LIMIT, || async {
+    wait::until("the autoscaler reads the scale", WAIT_TIMEOUT, || async {
         let scaler = cluster.api.get(path).await?;
         let able = condition(&scaler, "AbleToScale");
         ensure!(able.is_some_and(|c| c.0 == "True"), "{scaler}");
@@ -155,8 +159,8 @@ async fn scales(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// A RelayCluster of the same name in another namespace is another one, and goes without the first.
-/// It has what the first one does without, and a rule that lets none of its pods in.
+/// Checks that a RelayCluster of the same name in another namespace is independent of the first. It
+/// uses options that the first does not, and a LimitRange rejects all its pods.
 async fn another_namespace(cluster: &Cluster) -> Result<()> {
     const OTHER: &str = "other";
     const SCALER: &str = "/apis/autoscaling/v2/namespaces/mail/horizontalpodautoscalers/mail-relay";
@@ -189,22 +193,26 @@ async fn another_namespace(cluster: &Cluster) -> Result<()> {
         "spec": { "limits": [{ "type": "Pod", "max": { "memory": "1Mi" } }] },
     });
     cluster.apply(&[rule, certificate, relay]).await?;
-    wait::until("the other Deployment and its autoscaler", LIMIT, || async {
-        cluster.api.get(&there(DEPLOYMENT)).await?;
-        let scaler = cluster.api.get(&there(SCALER)).await?;
-        ensure!(
-            scaler.pointer("/spec/maxReplicas") == Some(&json!(12)),
-            "{scaler}"
-        );
-        let relay = cluster.api.get(&there(PATH)).await?;
-        let (_, reason, message) = condition(&relay, "Degraded").context("no status yet")?;
-        let whose = message.contains(" Pod mail-control-");
-        ensure!(
-            reason == "PodsStuck" && whose && message.contains("maximum memory usage per Pod"),
-            "{relay}"
-        );
-        Ok(())
-    })
+    wait::until(
+        "the other Deployment and its autoscaler",
+        WAIT_TIMEOUT,
+        || async {
+            cluster.api.get(&there(DEPLOYMENT)).await?;
+            let scaler = cluster.api.get(&there(SCALER)).await?;
+            ensure!(
+                scaler.pointer("/spec/maxReplicas") == Some(&json!(12)),
+                "{scaler}"
+            );
+            let relay = cluster.api.get(&there(PATH)).await?;
+            let (_, reason, message) = condition(&relay, "Degraded").context("no status yet")?;
+            let whose = message.contains(" Pod mail-control-");
+            ensure!(
+                reason == "PodsStuck" && whose && message.contains("maximum memory usage per Pod"),
+                "{relay}"
+            );
+            Ok(())
+        },
+    )
     .await?;
     let ca = "/api/v1/namespaces/mail/secrets/mail-ca";
     let (one, two) = (
@@ -226,19 +234,23 @@ async fn another_namespace(cluster: &Cluster) -> Result<()> {
             "--timeout=120s",
         ])
         .await?;
-    wait::until("the other cluster's objects are gone", LIMIT, || async {
-        for path in [
-            DEPLOYMENT,
-            SCALER,
-            "/apis/apps/v1/namespaces/mail/statefulsets/mail-control",
-            "/api/v1/namespaces/mail/services/mail-smtp",
-            "/api/v1/namespaces/mail/secrets/mail-relay-identity",
-        ] {
-            let left = cluster.api.find(&there(path)).await?;
-            ensure!(left.is_none(), "{}", there(path));
-        }
-        Ok(())
-    })
+    wait::until(
+        "the other cluster's objects are gone",
+        WAIT_TIMEOUT,
+        || async {
+            for path in [
+                DEPLOYMENT,
+                SCALER,
+                "/apis/apps/v1/namespaces/mail/statefulsets/mail-control",
+                "/api/v1/namespaces/mail/services/mail-smtp",
+                "/api/v1/namespaces/mail/secrets/mail-relay-identity",
+            ] {
+                let left = cluster.api.find(&there(path)).await?;
+                ensure!(left.is_none(), "{}", there(path));
+            }
+            Ok(())
+        },
+    )
     .await?;
     cluster
         .api
@@ -253,16 +265,17 @@ async fn another_namespace(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Two operators would act on the same RelayClusters: a second release is refused, unless it has
-/// none.
+/// Checks that a second release is refused unless it runs no operator, because two operators would
+/// act on the same RelayClusters.
 async fn another_release(cluster: &Cluster) -> Result<()> {
     let chart = assets::chart()?.display().to_string();
     let second = ["install", "second", &chart, "--namespace", "other"];
     let refused = cluster.helm(&second).await;
-    let said = refused.err().context("it was installed")?.to_string();
+    let printed_text = refused.err().context("it was installed")?.to_string();
     ensure!(
-        said.contains("mail/mail-sealane-operator") && said.contains("operator.replicas=0"),
-        "{said}"
+        printed_text.contains("mail/mail-sealane-operator")
+            && printed_text.contains("operator.replicas=0"),
+        "{printed_text}"
     );
     let without: Vec<&str> = second
         .into_iter()
@@ -270,7 +283,7 @@ async fn another_release(cluster: &Cluster) -> Result<()> {
         .collect();
     let notes = cluster.helm(&without).await?;
     ensure!(notes.contains("runs no operator"), "{notes}");
-    // Nobody in that namespace gets what only an operator may.
+    // A release without an operator must not get the operator's permissions.
     let rights = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
     let bound = cluster.api.list(rights).await?;
     let left = bound
@@ -280,8 +293,8 @@ async fn another_release(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Resources that other definitions let in are left alone, and said; a new operator works on all
-/// others.
+/// Checks that resources stored under another schema are reported and left alone, and that a
+/// restarted operator still reconciles all others.
 async fn unreadable(cluster: &Cluster) -> Result<()> {
     const SPEC: &str = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties";
     let mut cluster_spec = mail::spec();
@@ -311,7 +324,7 @@ async fn unreadable(cluster: &Cluster) -> Result<()> {
             "metadata": { "name": "old", "namespace": "other" },
             "spec": spec,
         });
-        wait::until("the loose schema is in force", LIMIT, || async {
+        wait::until("the loose schema is in force", WAIT_TIMEOUT, || async {
             cluster.apply(std::slice::from_ref(&old)).await
         })
         .await?;
@@ -326,13 +339,20 @@ async fn unreadable(cluster: &Cluster) -> Result<()> {
     ];
     cluster.kubectl(&operator).await?;
     relays(cluster, 4).await?;
-    wait::until("an Event about the one that is old", LIMIT, || async {
-        let said = cluster
-            .kubectl(&["events", "--for=relaycluster/old", "--namespace", "other"])
-            .await?;
-        ensure!(said.contains("read the RelayCluster"), "{said}");
-        Ok(())
-    })
+    wait::until(
+        "an Event about the one that is old",
+        WAIT_TIMEOUT,
+        || async {
+            let printed_text = cluster
+                .kubectl(&["events", "--for=relaycluster/old", "--namespace", "other"])
+                .await?;
+            ensure!(
+                printed_text.contains("read the RelayCluster"),
+                "{printed_text}"
+            );
+            Ok(())
+        },
+    )
     .await?;
     let gone = ["delete", "relaycluster/old", "relaypolicy/old"];
     cluster
@@ -341,7 +361,8 @@ async fn unreadable(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The cluster has definitions of another version: an upgrade says so, and says what to run.
+/// Checks that an upgrade is refused while the installed CRDs differ from the chart's, and that the
+/// error gives the command to run.
 async fn refuses_old_definitions(cluster: &Cluster, values: &Value) -> Result<()> {
     mail::install(cluster, values).await?;
     let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/relaypolicies.sealane.io";
@@ -355,10 +376,10 @@ async fn refuses_old_definitions(cluster: &Cluster, values: &Value) -> Result<()
         .merge(path, &json!({ "spec": { "versions": versions } }))
         .await?;
     let refused = mail::install(cluster, values).await;
-    let said = refused.err().context("it was upgraded")?.to_string();
+    let printed_text = refused.err().context("it was upgraded")?.to_string();
     ensure!(
-        said.contains("helm show crds") && said.contains("relaypolicies"),
-        "{said}"
+        printed_text.contains("helm show crds") && printed_text.contains("relaypolicies"),
+        "{printed_text}"
     );
 
     let chart = assets::chart()?.display().to_string();
@@ -371,7 +392,7 @@ async fn refuses_old_definitions(cluster: &Cluster, values: &Value) -> Result<()
     Ok(())
 }
 
-/// RBAC is enough for what the operator did so far.
+/// Checks in the operator's log that RBAC has denied none of its requests.
 async fn nothing_is_forbidden(kubelet: &Kubelet, cluster: &Cluster) -> Result<()> {
     let pods = cluster.api.list("/api/v1/namespaces/mail/pods").await?;
     let operator = pods

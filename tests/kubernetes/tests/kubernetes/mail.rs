@@ -1,12 +1,12 @@
-//! A relay that helm installed, with real processes for its pods: mail, policy, conflicts,
-//! certificates, `helm test`.
+//! Tests a cluster installed by helm, with real processes as its pods: mail, policies, conflicts,
+//! certificates and `helm test`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use sealane_kubernetes_tests::mail::{
-    self, Admin, Exchange, NAMESPACE, PATH, POLICIES, pem_body, secret_value,
+    self, Admin, NAMESPACE, PATH, POLICIES, Rotation, pem_body, secret_value,
 };
 use sealane_kubernetes_tests::manifests::{condition, text};
 use sealane_kubernetes_tests::{Cluster, Kubelet, Scope};
@@ -16,19 +16,19 @@ use sealane_tests::sink::Sink;
 use sealane_tests::wait;
 use serde_json::{Value, json};
 
-const START: Duration = Duration::from_secs(240);
-const LIMIT: Duration = Duration::from_secs(120);
-/// Less than the minute after which the operator looks without being told.
-const PROMPT: Duration = Duration::from_secs(30);
-/// Until another one signs.
-const ROTATION: Duration = Duration::from_secs(400);
+const START_TIMEOUT: Duration = Duration::from_secs(240);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+/// A timeout below the operator's one-minute polling interval, which only a watch can meet.
+const PROMPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for the next CA to become the signing one.
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(400);
 
 async fn policy(cluster: &Cluster, name: &str) -> Result<Value> {
     cluster.api.get(&format!("{POLICIES}/{name}")).await
 }
 
 async fn until(cluster: &Cluster, name: &str, kind: &str, status: &str) -> Result<(Value, String)> {
-    wait::until(&format!("{name} {kind}={status}"), LIMIT, || async {
+    wait::until(&format!("{name} {kind}={status}"), WAIT_TIMEOUT, || async {
         let object = policy(cluster, name).await?;
         let (now, _, message) = condition(&object, kind).context("no such condition yet")?;
         ensure!(now == status, "{kind}={now}: {message}");
@@ -41,7 +41,7 @@ fn revision(object: &Value, path: &str) -> u64 {
     object.pointer(path).and_then(Value::as_u64).unwrap_or(0)
 }
 
-/// The names of the live policy's documents, as the control plane says them.
+/// Returns the sorted keys of the documents in the control plane's live policy.
 async fn live(admin: &Admin) -> Result<Vec<String>> {
     let policy = admin.json(&["policy", "get"]).await?;
     let documents = policy
@@ -58,16 +58,16 @@ async fn live(admin: &Admin) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Writes `status.clusterId`, and waits until the operator says what it thinks of it.
+/// Sets `status.clusterId`, and waits until the condition Degraded has the reason `degraded`.
 async fn known_as(cluster: &Cluster, id: &str, degraded: &str) -> Result<()> {
-    wait::until(&format!("Degraded: {degraded}"), LIMIT, || async {
+    wait::until(&format!("Degraded: {degraded}"), WAIT_TIMEOUT, || async {
         let object = cluster.api.get(PATH).await?;
         // A pass that is under way may write the old one again.
         if text(&object, "/status/clusterId") != id {
             let status = json!({ "status": { "clusterId": id } });
             let path = format!("{PATH}/status");
             cluster.api.merge(&path, &status).await?;
-            // Nobody watches statuses, but annotations.
+            // A status change triggers no pass, so change an annotation too.
             let look = json!({ "look": format!("{:?}", Instant::now()) });
             let look = json!({ "metadata": { "annotations": look } });
             cluster.api.merge(PATH, &look).await?;
@@ -81,8 +81,8 @@ async fn known_as(cluster: &Cluster, id: &str, degraded: &str) -> Result<()> {
 
 async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
     let before = ["Destination/*", "Domain/served.example", "Submitter/demo"];
-    // What `helm test` took in goes out again.
-    wait::until("only the first is live", LIMIT, || async {
+    // Wait until the policy that `helm test` added is removed again.
+    wait::until("only the first is live", WAIT_TIMEOUT, || async {
         let names = live(admin).await?;
         ensure!(names == before, "{names:?}");
         Ok(())
@@ -91,15 +91,19 @@ async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
     let base = until(cluster, "base", "Synced", "True").await?.0;
     let first = revision(&base, "/status/revision");
     ensure!(first > 0, "{base}");
-    wait::until("the RelayCluster says the same revision", LIMIT, || async {
-        let object = cluster.api.get(PATH).await?;
-        let said = revision(&object, "/status/policyRevision");
-        ensure!(said == first, "{said}, not {first}");
-        Ok(())
-    })
+    wait::until(
+        "the RelayCluster says the same revision",
+        WAIT_TIMEOUT,
+        || async {
+            let object = cluster.api.get(PATH).await?;
+            let printed_text = revision(&object, "/status/policyRevision");
+            ensure!(printed_text == first, "{printed_text}, not {first}");
+            Ok(())
+        },
+    )
     .await?;
 
-    // Another control plane than the one of before keeps its policy.
+    // The operator must not change the policy of a control plane with another cluster id.
     let own = cluster.api.get(PATH).await?;
     known_as(cluster, "another", "OtherCluster").await?;
     let more = json!([{ "kind": "Domain", "name": "more.example", "recipients": ["info"] }]);
@@ -109,13 +113,13 @@ async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
     ensure!(live(admin).await? == before, "it was changed");
     known_as(cluster, text(&own, "/status/clusterId"), "Ready").await?;
 
-    // A second one is joined with the first.
+    // A second RelayPolicy is merged with the first.
     let more = until(cluster, "more", "Synced", "True").await?.0;
     let second = revision(&more, "/status/revision");
     ensure!(second > first, "{more}");
     wait::until(
         "the first is live in the second revision",
-        LIMIT,
+        WAIT_TIMEOUT,
         || async {
             let base = policy(cluster, "base").await?;
             ensure!(revision(&base, "/status/revision") == second, "{base}");
@@ -124,7 +128,7 @@ async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
     )
     .await?;
 
-    // Two that say something about the same domain: both names, and nothing changes.
+    // Two RelayPolicies define the same domain. Each names the other, and nothing is applied.
     let rival = json!([
         { "kind": "Domain", "name": "more.example", "recipients": "any" },
         { "kind": "Domain", "name": "other.example", "recipients": "any" },
@@ -143,18 +147,18 @@ async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
         message.contains("more") && message.contains("rival"),
         "{message}"
     );
-    let object = mail::until(cluster, "PolicySynced", "False", LIMIT).await?;
+    let object = mail::until(cluster, "PolicySynced", "False", WAIT_TIMEOUT).await?;
     ensure!(
         revision(&object, "/status/policyRevision") == second,
         "{object}"
     );
     ensure!(live(admin).await?.len() == 4, "something was applied");
 
-    // Without the rival everything is well again.
+    // Deleting one of them resolves the conflict.
     cluster
         .kubectl(&["delete", "relaypolicy", "rival", "--namespace", NAMESPACE])
         .await?;
-    mail::until(cluster, "PolicySynced", "True", PROMPT).await?;
+    mail::until(cluster, "PolicySynced", "True", PROMPT_TIMEOUT).await?;
     until(cluster, "more", "Conflict", "False").await?;
     until(cluster, "base", "Synced", "True").await?;
 
@@ -173,27 +177,31 @@ async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
             NAMESPACE,
         ])
         .await?;
-    wait::until("what was taken out is not live any more", LIMIT, || async {
-        let names = live(admin).await?;
-        ensure!(names == before, "{names:?}");
-        Ok(())
-    })
+    wait::until(
+        "what was taken out is not live any more",
+        WAIT_TIMEOUT,
+        || async {
+            let names = live(admin).await?;
+            ensure!(names == before, "{names:?}");
+            Ok(())
+        },
+    )
     .await
 }
 
-/// While mail flows, the CA is replaced, and with it all identities; and a user renews the public
-/// certificate.
+/// Rotates the CA and all workload certificates, and renews the SMTP server certificate, while mail
+/// flows.
 async fn certificates(cluster: &Cluster, kubelet: &Kubelet, sink: &Sink) -> Result<()> {
-    let exchange = Exchange::begin(kubelet).await?;
+    let rotation = Rotation::begin(kubelet).await?;
     let old = mail::age_authority(cluster).await?;
-    wait::until("another CA signs", ROTATION, || async {
+    wait::until("another CA signs", PROMOTION_TIMEOUT, || async {
         let signs = secret_value(cluster, "mail-ca", "tls.crt").await?;
         ensure!(pem_body(&signs) != pem_body(&old), "still the old one");
         Ok(())
     })
     .await?;
     cluster.apply(&[mail::certificate()?]).await?;
-    exchange.end(cluster, kubelet, sink, &old).await
+    rotation.end(cluster, kubelet, sink, &old).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -206,7 +214,7 @@ async fn an_installed_relay_takes_mail_and_follows_its_policies() -> Result<()> 
     let values = mail::values(&kubelet, Some(sink.address()))?;
     mail::install(&cluster, &values).await?;
     let began = Instant::now();
-    let object = mail::settled(&cluster, START).await?;
+    let object = mail::settled(&cluster, START_TIMEOUT).await?;
     println!("settled after {:.1} s", began.elapsed().as_secs_f32());
     ensure!(text(&object, "/status/membersReady") == "3/3", "{object}");
     ensure!(
@@ -226,7 +234,7 @@ async fn an_installed_relay_takes_mail_and_follows_its_policies() -> Result<()> 
 
     certificates(&cluster, &kubelet, &sink).await?;
 
-    let said = cluster
+    let printed_text = cluster
         .helm(&[
             "test",
             mail::NAME,
@@ -236,8 +244,8 @@ async fn an_installed_relay_takes_mail_and_follows_its_policies() -> Result<()> 
             "3m",
         ])
         .await?;
-    ensure!(said.contains("Succeeded"), "{said}");
-    wait::until("what the test made is gone", LIMIT, || async {
+    ensure!(printed_text.contains("Succeeded"), "{printed_text}");
+    wait::until("what the test made is gone", WAIT_TIMEOUT, || async {
         let left = cluster
             .api
             .find(&format!("{POLICIES}/mail-sealane-test"))
