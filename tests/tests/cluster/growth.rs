@@ -8,7 +8,9 @@ use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::{Cluster, http_ok};
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, Load};
-use sealane_tests::membership::{LONG, balanced, ids, joined, nodes, state, three_five_three};
+use sealane_tests::membership::{
+    STEP_TIMEOUT, balanced, ids, joined, nodes, state, three_five_three,
+};
 use sealane_tests::wait;
 
 async fn mail_flows(cluster: &Cluster) -> Result<()> {
@@ -17,7 +19,7 @@ async fn mail_flows(cluster: &Cluster) -> Result<()> {
     let verdict = ledger
         .settle(cluster.sink.store(), Duration::from_secs(60))
         .await?;
-    // The sink holds earlier mail too.
+    // Ignore phantoms, because the sink also holds the mail of earlier calls.
     ensure!(
         verdict.lost.is_empty() && verdict.damaged.is_empty() && verdict.accepted == 40,
         "{verdict}"
@@ -37,7 +39,7 @@ async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -
     let mut cluster = Cluster::builder()
         .alone()
         .control_planes(4)
-        .founders(3)
+        .initial_nodes(3)
         .relays(1)
         .start()
         .await?;
@@ -47,7 +49,7 @@ async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -
         anyhow::bail!("one id");
     };
 
-    // An empty volume is a new node, which takes the places of the old one.
+    // With an empty volume it is a new node, which takes over the replicas of the old one.
     let (data, kept) = (
         cluster.layout.data(name),
         cluster.layout.root.join("old-volume"),
@@ -56,7 +58,7 @@ async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -
     std::fs::rename(&data, &kept)?;
     cluster.start(name)?;
     let new = joined(&cluster, name, "active").await?;
-    wait::until("a new id", LONG, || async {
+    wait::until("a new id", STEP_TIMEOUT, || async {
         let known = ids(&cluster, name).await?;
         ensure!(known.len() == 2 && known[1] > old, "{known:?}");
         Ok(())
@@ -67,7 +69,7 @@ async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -
     balanced(&cluster, &["control-plane-1", "control-plane-2", name]).await?;
     mail_flows(&cluster).await?;
 
-    // The old volume is put back: nobody listens to it, and it says so.
+    // With the old volume put back, the node is rejected by the cluster and logs what to do.
     cluster.kill(name)?;
     let newer = cluster.layout.root.join("new-volume");
     std::fs::rename(&data, &newer)?;
@@ -75,7 +77,7 @@ async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -
     let before = nodes(&cluster).await?.len();
     let lines = cluster.log(name).len();
     cluster.start(name)?;
-    wait::until("it says that it was removed", LONG, || async {
+    wait::until("it says that it was removed", STEP_TIMEOUT, || async {
         let log = cluster.log(name);
         let log = log.get(lines..).unwrap_or_default();
         ensure!(
@@ -101,10 +103,10 @@ async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -
     std::fs::remove_dir_all(&data)?;
     std::fs::rename(&newer, &data)?;
     cluster.start(name)?;
-    cluster.ready(name, LONG).await?;
+    cluster.ready(name, STEP_TIMEOUT).await?;
     ensure!(state(&cluster, new).await? == "active");
 
-    // A volume is lost for good: a node of another name heals it.
+    // A volume is lost permanently, and a node with another name replaces it.
     cluster.start("control-plane-4")?;
     joined(&cluster, "control-plane-4", "spare").await?;
     let [lost] = ids(&cluster, "control-plane-2").await?[..] else {
@@ -125,13 +127,13 @@ async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -
     balanced(&cluster, &["control-plane-1", name, "control-plane-4"]).await?;
     mail_flows(&cluster).await?;
 
-    // The next failure is survived too.
+    // The cluster survives the next failure too.
     cluster.kill("control-plane-1")?;
     mail_flows(&cluster).await?;
     cluster.start("control-plane-1")?;
-    cluster.ready("control-plane-1", LONG).await?;
+    cluster.ready("control-plane-1", STEP_TIMEOUT).await?;
 
-    // And what was lost may come back, as a new node.
+    // The lost node may rejoin under a new id.
     cluster.start("control-plane-2")?;
     let again = joined(&cluster, "control-plane-2", "spare").await?;
     ensure!(again > lost, "an old id was given again");

@@ -1,5 +1,5 @@
-//! Limits of destinations hold for the whole cluster, as the destinations themselves measure them:
-//! three nodes lead the shards, two relays deliver, and the node that deals the shares is killed.
+//! Checks that destination limits hold across the cluster, as measured by the destinations. Three
+//! nodes lead the shards, two relays deliver, and the quota coordinator is killed.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, Kind, Load};
-use sealane_tests::sink::{Act, Rule, Sink, SinkConfig, Stage, most_within};
+use sealane_tests::sink::{Action, Rule, Sink, SinkConfig, Stage, max_in_window};
 use sealane_tests::wait;
 
 const NARROW: &str = "narrow.example";
@@ -17,18 +17,18 @@ const PACED: &str = "paced.example";
 const DIALED: &str = "dialed.example";
 const HOLE: &str = "hole.example";
 
-/// Connections at once to [`NARROW`].
-const PLACES: usize = 3;
-/// To [`PACED`].
+/// The limit on concurrent connections to [`NARROW`].
+const MAX_CONNECTIONS: usize = 3;
+/// The message rate limit of [`PACED`].
 const MESSAGES_PER_MINUTE: u64 = 120;
-/// To [`DIALED`].
+/// The connection rate limit of [`DIALED`].
 const CONNECTIONS_PER_MINUTE: u64 = 40;
 
-/// docs/policy.md, Limits: in any time, what the rate gives for it and for so many seconds more,
-/// and one.
+/// Rates allow a burst of this many seconds' worth, plus one (docs/policy.md, Limits).
 const BURST: u64 = 3;
-/// From a decision of ours to the sink's note of it, on a machine that has much to do.
-const NOTED: u64 = 1;
+/// The allowance in seconds for the delay between a relay's decision and its observation by the
+/// sink, on a busy machine.
+const OBSERVATION_DELAY: u64 = 1;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -45,15 +45,15 @@ fn destination(name: &str, at: SocketAddr, limits: &str) -> String {
     )
 }
 
-/// Every stretch of time has what the rate gives for it, and the burst.
+/// Checks that windows of various lengths hold no more events than the rate and its burst allow.
 fn within_rate(what: &str, moments: &[Instant], per_minute: u64) -> Result<()> {
     for seconds in [1, 2, 5, 10, 20, 60] {
-        let most = per_minute * (seconds + BURST + NOTED) / 60 + 1;
-        let found = most_within(moments, Duration::from_secs(seconds));
-        println!("{what}: {found} of at most {most} in {seconds} s");
+        let allowed = per_minute * (seconds + BURST + OBSERVATION_DELAY) / 60 + 1;
+        let found = max_in_window(moments, Duration::from_secs(seconds));
+        println!("{what}: {found} of at most {allowed} in {seconds} s");
         ensure!(
-            found as u64 <= most,
-            "{what}: {found} in {seconds} s, {most} are allowed"
+            found as u64 <= allowed,
+            "{what}: {found} in {seconds} s, {allowed} are allowed"
         );
     }
     Ok(())
@@ -76,23 +76,27 @@ fn flow(cluster: &Cluster, domain: &str, connections: usize, messages: usize) ->
 async fn limits_hold_across_the_cluster_and_when_the_coordinator_dies() -> Result<()> {
     let mut cluster = Cluster::builder().alone().start().await?;
     let narrow = sink(&cluster, "narrow").await?;
-    // It takes its time, so that everybody wants more of it.
+    // Slow this destination down, so that the relays compete for its connection slots.
     narrow.script().add(Rule {
         stage: Stage::Data,
         containing: String::new(),
-        act: Act::Delay(Duration::from_millis(40)),
+        act: Action::Delay(Duration::from_millis(40)),
         times: None,
     });
     let paced = sink(&cluster, "paced").await?;
     let dialed = sink(&cluster, "dialed").await?;
-    // It takes connections and says nothing.
+    // This destination accepts connections but never responds.
     let hole = std::net::TcpListener::bind("127.0.0.1:0")?;
     let pace = format!("connections: 6, messagesPerMinute: {MESSAGES_PER_MINUTE}");
     let dials = format!(
         "connections: 6, messagesPerConnection: 2, connectionsPerMinute: {CONNECTIONS_PER_MINUTE}"
     );
     let policy = [
-        destination(NARROW, narrow.address(), &format!("connections: {PLACES}")),
+        destination(
+            NARROW,
+            narrow.address(),
+            &format!("connections: {MAX_CONNECTIONS}"),
+        ),
         destination(PACED, paced.address(), &pace),
         destination(DIALED, dialed.address(), &dials),
         destination(HOLE, hole.local_addr()?, "connections: 5"),
@@ -144,8 +148,11 @@ async fn limits_hold_across_the_cluster_and_when_the_coordinator_dies() -> Resul
     }
 
     let peak = narrow.traffic().peak();
-    println!("{NARROW}: {peak} connections at once, {PLACES} are allowed");
-    ensure!(peak <= PLACES, "{peak} connections, {PLACES} are allowed");
+    println!("{NARROW}: {peak} connections at once, {MAX_CONNECTIONS} are allowed");
+    ensure!(
+        peak <= MAX_CONNECTIONS,
+        "{peak} connections, {MAX_CONNECTIONS} are allowed"
+    );
     ensure!(peak > 1, "both relays deliver there");
     for (name, sink) in [(PACED, &paced), (DIALED, &dialed)] {
         let peak = sink.traffic().peak();
@@ -161,7 +168,7 @@ async fn limits_hold_across_the_cluster_and_when_the_coordinator_dies() -> Resul
         &paced.traffic().messages(),
         MESSAGES_PER_MINUTE,
     )?;
-    // Warm connections are not kept for ever.
+    // Idle connections must be closed eventually.
     wait::until("connections closed", TIMEOUT, || async {
         let open = narrow.traffic().open() + paced.traffic().open();
         ensure!(open == 0, "{open} are open");

@@ -1,4 +1,5 @@
-//! Show 1: mail goes in by every listener and arrives byte for byte behind our trace headers.
+//! End-to-end mail flows. Mail enters through every listener and arrives unchanged, apart from the
+//! trace header fields in front of it.
 
 mod access;
 mod certified;
@@ -8,16 +9,16 @@ mod dane;
 mod evidence;
 mod extensions;
 mod history;
+mod interop;
+mod lenient_clients;
 mod log;
 mod machines;
-mod ordinary;
 mod policy_history;
 mod protected;
+mod queue_management;
 mod reasons;
 mod senders;
 mod signed;
-mod steered;
-mod strangers;
 
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use sealane_tests::cluster::Cluster;
 use sealane_tests::ledger::{self, Ledger, Offer, Outcome};
 use sealane_tests::load::{self, Kind, Load};
 use sealane_tests::policy::{PASSWORD, SERVED, SUBMITTER};
-use sealane_tests::sink::{Act, Received, Rule, Stage};
+use sealane_tests::sink::{Action, Received, Rule, Stage};
 use sealane_tests::smtp::Client;
 use sealane_tests::{tools, wait};
 
@@ -48,7 +49,8 @@ async fn arrived(cluster: &Cluster, token: &str) -> Result<Received> {
     .await
 }
 
-/// What a submission would get if it lacked it (RFC 6409 section 8).
+/// Returns the header fields that the relay would add to a submission that lacks them (RFC 6409
+/// section 8).
 fn complete(token: &str) -> String {
     format!("Date: Mon, 23 Nov 2026 12:00:00 +0000\r\nMessage-ID: <{token}@client.example>\r\n")
 }
@@ -84,7 +86,7 @@ async fn every_listener_delivers_byte_for_byte() -> Result<()> {
                 received.envelope
             );
             let bytes = received.bytes()?;
-            ledger::behind_trace(&bytes, &offer)?;
+            ledger::check_content_after_trace(&bytes, &offer)?;
             let trace = String::from_utf8_lossy(&bytes[..bytes.len() - content.len()]).into_owned();
             println!("{kind:?} via {}:\n{trace}", target.address);
             let protocol = if kind == Kind::Mx {
@@ -129,8 +131,8 @@ async fn swaks_and_openssl_deliver() -> Result<()> {
             "Hello over STARTTLS",
         ]);
     let output = tools::run(command.stdin(Stdio::null()))?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    ensure!(said.contains("250 2.0.0"), "{said}");
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    ensure!(stdout.contains("250 2.0.0"), "{stdout}");
     let received = arrived(&cluster, &token).await?;
     ensure!(
         String::from_utf8_lossy(&received.bytes()?).contains("\r\nHello over STARTTLS\r\n"),
@@ -154,11 +156,11 @@ async fn swaks_and_openssl_deliver() -> Result<()> {
     let file = cluster.layout.root.join("message");
     std::fs::write(&file, sent)?;
     let output = tools::run(Command::new("bash").arg("-c").arg(script).arg(&file))?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    ensure!(said.contains("250 2.0.0"), "{said}");
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    ensure!(stdout.contains("250 2.0.0"), "{stdout}");
     let received = arrived(&cluster, &token).await?;
     let offer = Offer::of(&token, "", &[], content.as_bytes());
-    ledger::behind_trace(&received.bytes()?, &offer)?;
+    ledger::check_content_after_trace(&received.bytes()?, &offer)?;
     println!("openssl s_client: {}", received.envelope.bytes);
     cluster.pass()
 }
@@ -188,7 +190,7 @@ async fn without_faults_nothing_is_lost_and_nothing_comes_twice() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_of_the_next_hop_are_retried_or_reported() -> Result<()> {
+async fn refusals_of_the_next_hop_are_retried_or_bounced() -> Result<()> {
     let cluster = Cluster::builder().delays("[1s, 1s, 1s]").start().await?;
     let always = |stage, containing: &str, act| Rule {
         stage,
@@ -206,27 +208,27 @@ async fn refusals_of_the_next_hop_are_retried_or_reported() -> Result<()> {
     script.add(always(
         Stage::Rcpt,
         "nobody@",
-        Act::Reply("550 5.1.1 no such user".to_owned()),
+        Action::Reply("550 5.1.1 no such user".to_owned()),
     ));
     script.add(once(
         Stage::Mail,
         "",
-        Act::Reply("451 4.3.2 come back".to_owned()),
+        Action::Reply("451 4.3.2 come back".to_owned()),
     ));
     script.add(once(
         Stage::Rcpt,
         "grey@",
-        Act::Reply("450 4.2.0 greylisted".to_owned()),
+        Action::Reply("450 4.2.0 greylisted".to_owned()),
     ));
     script.add(once(
         Stage::Data,
         "",
-        Act::Reply("451 4.3.2 not now".to_owned()),
+        Action::Reply("451 4.3.2 not now".to_owned()),
     ));
     script.add(once(
         Stage::Dot,
         "grey@",
-        Act::Reply("452 4.2.2 full".to_owned()),
+        Action::Reply("452 4.2.2 full".to_owned()),
     ));
 
     let ledger = Ledger::default();
@@ -255,7 +257,7 @@ async fn refusals_of_the_next_hop_are_retried_or_reported() -> Result<()> {
     ensure!(reply.code == 250, "{reply}");
     ledger.outcome(&token, Outcome::Accepted);
 
-    // The null reverse-path gets no report: the message ends, and nothing is made in its place.
+    // A failed message with a null reverse-path is dropped without a bounce.
     let mut peer = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
     let reply = peer
         .transaction(
@@ -271,16 +273,17 @@ async fn refusals_of_the_next_hop_are_retried_or_reported() -> Result<()> {
         .await?;
     verdict.holds()?;
     let dsn = wait::until("the report", TIMEOUT, || async {
-        let mut reports = cluster
+        let mut bounces = cluster
             .sink
             .store()
             .list()?
             .into_iter()
             .filter(|one| one.envelope.reverse_path.is_empty());
-        reports.next_back().context("none")
+        bounces.next_back().context("none")
     })
     .await?;
-    // A report to nobody would stay there. Once the queue is empty, no other report can come.
+    // A bounce without a recipient would stay queued. Once the queue is empty, no further bounce
+    // can arrive.
     cluster.drained(TIMEOUT).await?;
     let verdict = ledger.judge(cluster.sink.store())?;
     println!("{verdict} scripted={:?}", cluster.sink.counts().scripted);
@@ -329,7 +332,8 @@ async fn a_next_hop_without_tls_gets_nothing_in_clear_until_it_offers_tls() -> R
     .await?;
     tokio::time::sleep(Duration::from_secs(2)).await;
     ensure!(cluster.sink.store().count()? == 0, "delivered without TLS");
-    // A peer that answers STARTTLS and slips in octets before the handshake is not believed either.
+    // A next hop that injects plaintext between its reply to STARTTLS and the handshake gets no
+    // mail either.
     cluster.sink.script().clear();
     cluster
         .sink
@@ -391,10 +395,10 @@ async fn capabilities_are_those_of_the_listener() -> Result<()> {
     cluster.pass()
 }
 
-/// What expires while its next hop keeps a relay waiting is reported when the relay hears that its
-/// lease is not renewed, a third of the lease later at most, and not when the lease ends.
+/// A message that expires during a slow attempt bounces as soon as the relay learns that its lease
+/// was not renewed. That takes at most a third of the lease duration.
 #[tokio::test(flavor = "multi_thread")]
-async fn mail_that_expires_under_an_attempt_is_reported_before_its_lease_ends() -> Result<()> {
+async fn mail_that_expires_during_an_attempt_bounces_before_its_lease_ends() -> Result<()> {
     let cluster = Cluster::builder()
         .settings(|s| s.lease = "60s".to_owned())
         .relays(1)
@@ -412,7 +416,7 @@ async fn mail_that_expires_under_an_attempt_is_reported_before_its_lease_ends() 
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
         containing: "@silent.example".to_owned(),
-        act: Act::Delay(Duration::from_secs(300)),
+        act: Action::Delay(Duration::from_secs(300)),
         times: None,
     });
     let mut client =
@@ -423,23 +427,25 @@ async fn mail_that_expires_under_an_attempt_is_reported_before_its_lease_ends() 
         .await?;
     ensure!(reply.code == 250, "{reply}");
     client.quit().await;
-    // A third of the lease, and some. It would be 60 s and more.
-    let report = wait::until("the report", Duration::from_secs(45), || async {
+    // Allow a third of the lease plus a margin. Waiting for the end of the lease would take at
+    // least 60 s.
+    let bounce = wait::until("the report", Duration::from_secs(45), || async {
         cluster.sink.store().list()?.pop().context("none")
     })
     .await?;
-    let text = String::from_utf8_lossy(&report.bytes()?).into_owned();
+    let text = String::from_utf8_lossy(&bounce.bytes()?).into_owned();
     ensure!(
-        report.envelope.reverse_path.is_empty() && text.contains("Status: 4.4.7"),
+        bounce.envelope.reverse_path.is_empty() && text.contains("Status: 4.4.7"),
         "{text}"
     );
     cluster.drained(TIMEOUT).await?;
     cluster.pass()
 }
 
-/// What cannot be delivered in time comes back: refused all the time, or never secure enough.
+/// Mail bounces when it expires, whether the next hop kept deferring it or never met the TLS
+/// policy.
 #[tokio::test(flavor = "multi_thread")]
-async fn expired_mail_is_reported() -> Result<()> {
+async fn expired_mail_is_bounced() -> Result<()> {
     let cluster = Cluster::builder().delays("[1s]").relays(1).start().await?;
     let sink = cluster.sink.address();
     cluster
@@ -455,7 +461,7 @@ async fn expired_mail_is_reported() -> Result<()> {
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
         containing: "@slow.example".to_owned(),
-        act: Act::Reply("450 4.2.0 not now".to_owned()),
+        act: Action::Reply("450 4.2.0 not now".to_owned()),
         times: None,
     });
     let mut client =
@@ -471,7 +477,7 @@ async fn expired_mail_is_reported() -> Result<()> {
         ensure!(reply.code == 250, "{reply}");
     }
     client.quit().await;
-    let reports = wait::until("two reports", TIMEOUT, || async {
+    let bounces = wait::until("two reports", TIMEOUT, || async {
         let all = cluster.sink.store().list()?;
         ensure!(all.len() == 2, "{} messages", all.len());
         Ok(all)
@@ -482,9 +488,9 @@ async fn expired_mail_is_reported() -> Result<()> {
         ("strict.example", "Status: 4.7."),
     ] {
         let mut found = false;
-        for report in &reports {
-            let text = String::from_utf8_lossy(&report.bytes()?).into_owned();
-            found |= report.envelope.reverse_path.is_empty()
+        for bounce in &bounces {
+            let text = String::from_utf8_lossy(&bounce.bytes()?).into_owned();
+            found |= bounce.envelope.reverse_path.is_empty()
                 && text.contains(&format!("Final-Recipient: rfc822; a@{domain}"))
                 && text.contains(status);
         }
@@ -494,8 +500,8 @@ async fn expired_mail_is_reported() -> Result<()> {
     cluster.pass()
 }
 
-/// What an operator does when a partner's server is mended: look, hold, release, try now; and who
-/// did it stays known.
+/// While a partner's server is being repaired, an operator lists, holds, retries and releases mail.
+/// The audit log records who did it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_holds_releases_and_retries() -> Result<()> {
     let cluster = Cluster::builder().delays("[1h]").relays(1).start().await?;
@@ -517,7 +523,7 @@ async fn an_operator_holds_releases_and_retries() -> Result<()> {
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
         containing: "@".to_owned(),
-        act: Act::Reply("450 4.2.0 not now".to_owned()),
+        act: Action::Reply("450 4.2.0 not now".to_owned()),
         times: None,
     });
     let mut client =

@@ -1,4 +1,5 @@
-//! Two clusters: mail between them takes the port for relays, and who has no TLS is remembered.
+//! Two clusters exchange mail through the `smtpsRelay` listener. Clients that were refused for lack
+//! of TLS are recorded.
 
 mod trace;
 
@@ -17,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const RELAY: &str = "relay-node-1";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new1_mail_goes_from_cluster_to_cluster_by_the_port_for_relays() -> Result<()> {
+async fn mail_between_clusters_uses_the_smtps_relay_listener() -> Result<()> {
     let port = ports::free()?;
     let there = Cluster::builder().control_planes(1).relays(1).name("there");
     let there = there.settings(|s| s.listener_lines = format!("  smtpsRelay: \"{port}\"\n"));
@@ -54,15 +55,15 @@ async fn new1_mail_goes_from_cluster_to_cluster_by_the_port_for_relays() -> Resu
     let counted = "sealane_relay_accepted_total{listener=\"smtps-relay\"} 1";
     ensure!(metrics.contains(counted), "{metrics}");
 
-    trace::trc4_a_message_through_two_clusters_verifies_with_two_keys(&here, &there).await?;
-    trace::trc5_a_host_between_them_is_seen(&here, &there).await?;
+    trace::a_message_through_two_clusters_verifies_with_two_keys(&here, &there).await?;
+    trace::tampering_by_an_intermediate_host_is_detected(&here, &there).await?;
 
     let mut old = Client::connect(target.address).await?;
     old.expect(220).await?;
     old.command_expecting("MAIL FROM:<scan@own.example>", 530)
         .await?;
     drop(old);
-    // Its last words are what it counted since the last minute.
+    // The relay reports its latest refusals when it shuts down, instead of at the next full minute.
     here.terminate(RELAY, TIMEOUT).await?;
     let log = here.log(RELAY);
     let line = log.lines().rfind(|line| line.contains("command refused"));

@@ -1,5 +1,5 @@
-//! The file system that loses power is judged before it judges: what is known to be wrong loses
-//! there, what is known to be right does not.
+//! Calibrates the power-loss file system: programs that are known to be unsafe must lose data on
+//! it, and programs that are known to be safe must not.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
@@ -15,23 +15,24 @@ use sealane_tests::ledger::{Ledger, Verdict};
 use sealane_tests::load::{self, Kind, Load, Target};
 use sealane_tests::postfix::Postfix;
 use sealane_tests::powerloss::{Disk, PowerLoss};
-use sealane_tests::sink::{Act, Rule, Sink, SinkConfig, Stage};
+use sealane_tests::sink::{Action, Rule, Sink, SinkConfig, Stage};
 use sealane_tests::wait;
 
 const RECORDS: usize = 200;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Program {
-    /// Writes and acknowledges.
-    Careless,
-    /// Syncs the file it renames, but not what the rename did: the classic of atomic replacement.
-    ForgetsTheFolder,
+    /// Writes without syncing.
+    NeverSyncs,
+    /// Syncs a file and renames it, but does not sync the folder. This is the classic mistake in
+    /// atomic replacement.
+    RenamesWithoutFolderSync,
     SyncsFile,
     SyncsFileAndFolder,
     WritesSynchronously,
 }
 
-/// Keeps `RECORDS` numbers as `program` does; gives those that are not there after a power loss.
+/// Writes `RECORDS` files as `program` would, and returns how many are lost in a power loss.
 fn acknowledged_and_lost(program: Program) -> Result<usize> {
     let scratch = tempfile::tempdir()?;
     let disk = Disk::mount(&scratch.path().join("disk"))?;
@@ -45,7 +46,7 @@ fn acknowledged_and_lost(program: Program) -> Result<usize> {
             options.custom_flags(O_SYNC);
         }
         let new = root.join(format!("{number}.new"));
-        let first = if program == Program::ForgetsTheFolder {
+        let first = if program == Program::RenamesWithoutFolderSync {
             File::create(&path)?.sync_all()?;
             &new
         } else {
@@ -54,13 +55,13 @@ fn acknowledged_and_lost(program: Program) -> Result<usize> {
         let mut file = options.open(first)?;
         file.write_all(text.as_bytes())?;
         match program {
-            Program::Careless | Program::WritesSynchronously => {}
+            Program::NeverSyncs | Program::WritesSynchronously => {}
             Program::SyncsFile => file.sync_data()?,
             Program::SyncsFileAndFolder => {
                 file.sync_all()?;
                 File::open(root)?.sync_all()?;
             }
-            Program::ForgetsTheFolder => {
+            Program::RenamesWithoutFolderSync => {
                 file.sync_all()?;
                 fs::rename(&new, &path)?;
             }
@@ -78,10 +79,10 @@ fn acknowledged_and_lost(program: Program) -> Result<usize> {
 }
 
 #[test]
-fn who_does_not_sync_loses_and_who_syncs_does_not() -> Result<()> {
+fn a_power_loss_discards_exactly_the_unsynced_files() -> Result<()> {
     for (program, lost) in [
-        (Program::Careless, RECORDS),
-        (Program::ForgetsTheFolder, RECORDS),
+        (Program::NeverSyncs, RECORDS),
+        (Program::RenamesWithoutFolderSync, RECORDS),
         (Program::SyncsFile, 0),
         (Program::SyncsFileAndFolder, 0),
         (Program::WritesSynchronously, 0),
@@ -99,25 +100,25 @@ fn database(at: &Path) -> Result<DB> {
     Ok(DB::open(&options, at)?)
 }
 
-/// Keeps numbers in a RocksDB until the power goes; gives those that are not there afterwards.
+/// Writes records to a RocksDB, and returns how many are lost in a power loss.
 fn rocksdb_lost(sync: bool, how: PowerLoss) -> Result<usize> {
     let scratch = tempfile::tempdir()?;
     let disk = Disk::mount(&scratch.path().join("disk"))?;
     let folder = disk.path().join("db");
     let db = database(&folder)?;
-    // The database itself is there before the work begins.
-    disk.tell("sync")?;
+    // Make the empty database durable, so that only the records are at stake.
+    disk.command("sync")?;
     let mut options = WriteOptions::default();
     options.set_sync(sync);
     for number in 0..RECORDS * 5 {
         let value = number.to_string().repeat(500);
         db.put_opt(number.to_string(), value, &options)?;
     }
-    disk.tell("cut")?;
+    disk.command("cut")?;
     drop(db);
-    disk.tell("on")?;
+    disk.command("on")?;
     let mut keys: Vec<String> = (0..RECORDS * 5).map(|n| n.to_string()).collect();
-    // The first power loss took everything; the other kinds are of what comes now.
+    // The first power loss was a clean one. Write more records for a torn or reordered one.
     if !matches!(how, PowerLoss::Clean) {
         let db = database(&folder)?;
         for number in 0..RECORDS {
@@ -157,7 +158,8 @@ fn a_rocksdb_that_syncs_keeps_all_and_one_that_does_not_loses() -> Result<()> {
     Ok(())
 }
 
-/// Debian's Postfix takes mail, cannot deliver it, and loses power while more comes in.
+/// Lets Debian's Postfix queue mail that it cannot deliver, and cuts its power while more arrives.
+/// `line` is a command for the disk.
 async fn postfix_after_a_power_loss(line: &str) -> Result<Verdict> {
     let scratch = tempfile::tempdir()?;
     let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -165,15 +167,15 @@ async fn postfix_after_a_power_loss(line: &str) -> Result<Verdict> {
     sink.script().add(Rule {
         stage: Stage::Mail,
         containing: String::new(),
-        act: Act::Reply("451 4.3.0 not now".to_owned()),
+        act: Action::Reply("451 4.3.0 not now".to_owned()),
         times: None,
     });
     let folder = scratch.path().join("postfix");
     fs::create_dir_all(&folder)?;
     let disk = Disk::mount(&folder.join("queue"))?;
     let postfix = Postfix::start(&folder, sink.address(), "")?;
-    disk.tell("sync")?;
-    disk.tell(line)?;
+    disk.command("sync")?;
+    disk.command(line)?;
 
     let ledger = Arc::new(Ledger::default());
     let target = Target {
@@ -191,15 +193,15 @@ async fn postfix_after_a_power_loss(line: &str) -> Result<Verdict> {
     .await
     .with_context(|| postfix.log())?;
     let master = postfix.master()?;
-    disk.tell("cut")?;
+    disk.command("cut")?;
     postfix.crash(master)?;
     let before = ledger.accepted();
     ensure!(
         sink.store().count()? == 0,
         "delivered before the power loss"
     );
-    disk.tell("lie off")?;
-    disk.tell("on")?;
+    disk.command("lie off")?;
+    disk.command("on")?;
     sink.script().clear();
     postfix.start_again()?;
     wait::until("mail accepted again", Duration::from_secs(60), || async {

@@ -1,5 +1,5 @@
-//! The judge of power losses is judged: it has to see what disks that lie lose. `make chaos LIE=1`
-//! runs the same.
+//! Checks that the power-loss test detects the mail that is lost when disks ignore syncs.
+//! `make chaos LIE=1` does the same.
 
 use std::process::Command;
 
@@ -7,16 +7,16 @@ use anyhow::{Result, ensure};
 use sealane_tests::tools;
 
 #[test]
-fn where_syncs_lie_the_run_reports_losses_and_fails() -> Result<()> {
+fn the_run_reports_losses_and_fails_if_disks_ignore_syncs() -> Result<()> {
     let mut chaos = Command::new(tools::folder()?.join("sealane-chaos"));
     let ended = chaos
         .args(["--plan", "powerloss", "--rounds", "1", "--lie"])
         .output()?;
-    let said = String::from_utf8_lossy(&ended.stderr);
-    println!("{}{said}", String::from_utf8_lossy(&ended.stdout));
+    let stderr = String::from_utf8_lossy(&ended.stderr);
+    println!("{}{stderr}", String::from_utf8_lossy(&ended.stdout));
     ensure!(
-        ended.status.code() == Some(1) && said.contains("are lost after 250"),
-        "{}: {said}",
+        ended.status.code() == Some(1) && stderr.contains("are lost after 250"),
+        "{}: {stderr}",
         ended.status
     );
     Ok(())

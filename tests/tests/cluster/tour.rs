@@ -1,4 +1,4 @@
-//! docs/tour.md is true: each of its commands runs here, and prints what the page shows.
+//! Runs every command of docs/tour.md, and checks that it prints what the page shows.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -15,25 +15,26 @@ use tokio::time::timeout;
 
 use super::make_run::{PORTS, free_range};
 
-/// How long commands may take together, and how long mail may be on its way.
+/// The timeout for a command's output, and the time that mail may take to reach the expected state.
 const TIMEOUT: Duration = Duration::from_secs(60);
-const ON_ITS_WAY: Duration = Duration::from_secs(15);
-/// Commands that change nothing. People run them again until the mail is where it should be.
-const LOOKS: [&str; 3] = [
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Read-only commands. They are retried until the mail is in the expected state, as a reader would
+/// do.
+const READ_ONLY_COMMANDS: [&str; 3] = [
     "sealane message show",
     "sealane queue list",
     "sealane queue summary",
 ];
 
-/// A block of commands, and what the page says that they print.
+/// A block of commands, with the output that the page shows for it.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Step {
+struct CodeBlock {
     commands: String,
     shown: Option<String>,
 }
 
-fn steps(page: &str) -> Vec<Step> {
-    let mut steps: Vec<Step> = Vec::new();
+fn steps(page: &str) -> Vec<CodeBlock> {
+    let mut steps: Vec<CodeBlock> = Vec::new();
     let mut lines = page.lines();
     while let Some(line) = lines.next() {
         if !line.starts_with("```") {
@@ -42,7 +43,7 @@ fn steps(page: &str) -> Vec<Step> {
         let inside = lines.by_ref().take_while(|l| *l != "```");
         let block = inside.collect::<Vec<_>>().join("\n");
         match (line, steps.last_mut()) {
-            ("```sh", _) => steps.push(Step {
+            ("```sh", _) => steps.push(CodeBlock {
                 commands: block,
                 shown: None,
             }),
@@ -53,8 +54,8 @@ fn steps(page: &str) -> Vec<Step> {
     steps
 }
 
-/// Ids, times and spans are different each time: one stands for any other.
-fn kind(word: &str) -> &str {
+/// Replaces an id, a timestamp or a duration with a placeholder, because these differ in every run.
+fn normalise(word: &str) -> &str {
     let letters = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let digits = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_digit());
     if word.len() == 26 && word.chars().all(letters) {
@@ -68,10 +69,10 @@ fn kind(word: &str) -> &str {
     }
 }
 
-/// `…` stands for anything.
+/// Compares one line. `…` in `shown` matches any text.
 fn same_line(shown: &str, printed: &str) -> bool {
     let plain = |line: &str| {
-        let words: Vec<_> = line.split_whitespace().map(kind).collect();
+        let words: Vec<_> = line.split_whitespace().map(normalise).collect();
         words.join(" ")
     };
     let (shown, printed) = (plain(shown), plain(printed));
@@ -91,7 +92,7 @@ fn same_line(shown: &str, printed: &str) -> bool {
     rest.ends_with(end)
 }
 
-/// A line that is only `…` stands for any number of lines.
+/// Compares the output. A line that is only `…` matches any number of lines.
 fn same(shown: &[&str], printed: &[&str]) -> bool {
     match (shown.split_first(), printed.split_first()) {
         (None, _) => printed.is_empty(),
@@ -103,7 +104,7 @@ fn same(shown: &[&str], printed: &[&str]) -> bool {
     }
 }
 
-/// One shell for the whole page: variables stay.
+/// A single shell for the whole page, so that variables persist between blocks.
 struct Shell {
     _process: Child,
     input: ChildStdin,
@@ -111,7 +112,7 @@ struct Shell {
 }
 
 impl Shell {
-    /// `make` is what the Makefile does after the build, with ports that are free.
+    /// Starts the shell with a stand-in for `make`, which skips the build and uses free ports.
     async fn open(home: &Path) -> Result<Self> {
         let programs = tools::folder()?;
         let dev = programs.join("sealane-dev");
@@ -132,7 +133,7 @@ impl Shell {
         let mut process = Command::new("sh")
             .current_dir(home)
             .env("PATH", format!("{}:{path}", tools.display()))
-            // As on a terminal.
+            // Select the format that a terminal would get.
             .env("SEALANE_OUTPUT", "table")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -164,10 +165,10 @@ impl Shell {
     }
 }
 
-/// Ends the cluster when the test fails on its way.
-struct Stop<'a>(&'a Path);
+/// A guard that stops the cluster, even if the test fails.
+struct StopGuard<'a>(&'a Path);
 
-impl Drop for Stop<'_> {
+impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
         let mut make = std::process::Command::new(self.0.join("tools/make"));
         let _over = make.arg("stop").current_dir(self.0).output();
@@ -184,12 +185,16 @@ async fn the_tour_of_the_manual_is_true() -> Result<()> {
     );
     let home = tempfile::tempdir()?;
     let shell = Mutex::new(Shell::open(home.path()).await?);
-    let _stop = Stop(home.path());
-    for Step { commands, shown } in &steps {
-        let looks = commands
+    let _stop = StopGuard(home.path());
+    for CodeBlock { commands, shown } in &steps {
+        let is_read_only = commands
             .lines()
-            .all(|line| LOOKS.iter().any(|look| line.starts_with(look)));
-        let timeout = if looks { ON_ITS_WAY } else { Duration::ZERO };
+            .all(|line| READ_ONLY_COMMANDS.iter().any(|look| line.starts_with(look)));
+        let timeout = if is_read_only {
+            DELIVERY_TIMEOUT
+        } else {
+            Duration::ZERO
+        };
         wait::until("docs/tour.md is true", timeout, || async {
             let printed = shell.lock().await.run(commands).await?;
             let Some(shown) = shown else { return Ok(()) };
@@ -207,7 +212,7 @@ async fn the_tour_of_the_manual_is_true() -> Result<()> {
 }
 
 #[test]
-fn only_ids_times_and_what_is_left_out_may_differ() {
+fn only_ids_times_and_elided_text_may_differ() {
     let shown = [
         "revision 3",
         "…",

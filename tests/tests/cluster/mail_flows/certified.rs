@@ -1,17 +1,17 @@
-//! A certified message, from its submission to a receipt that a stranger checks.
+//! A certified message, from its submission to a receipt that a third party verifies.
 mod people;
 
 use super::*;
 use serde_json::Value;
 
 const PARTNER: &str = "partner.example";
-const STRANGER: &str = concat!(
+const VERIFIER_SCRIPT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../proto/evidence/tests/certified.py"
 );
 
 #[tokio::test(flavor = "multi_thread")]
-async fn certm1_a_domain_accepts_and_a_stranger_checks_the_receipt() -> Result<()> {
+async fn a_domain_accepts_certified_mail_and_a_third_party_verifies_the_receipt() -> Result<()> {
     let cluster = Cluster::builder()
         .control_planes(1)
         .relays(1)
@@ -90,8 +90,8 @@ async fn certm1_a_domain_accepts_and_a_stranger_checks_the_receipt() -> Result<(
         verified["outcome"] == "received" && verified["messageMatches"] == true,
         "{verified}"
     );
-    let mut stranger = Command::new("python3");
-    stranger.arg(STRANGER);
-    tools::run(stranger.args(["receipt.json", "KEYS", "letter.eml"].map(file)))?;
+    let mut verifier = Command::new("python3");
+    verifier.arg(VERIFIER_SCRIPT);
+    tools::run(verifier.args(["receipt.json", "KEYS", "letter.eml"].map(file)))?;
     cluster.pass()
 }

@@ -1,4 +1,5 @@
-//! What senders ask for in MAIL and RCPT: next hops hear it, or the sender hears what became of it.
+//! ESMTP parameters of MAIL and RCPT. Either they are passed on to the next hop, or the sender gets
+//! a DSN.
 
 use anyhow::{Context, Result, ensure};
 use sealane_tests::clocks;
@@ -6,7 +7,7 @@ use sealane_tests::cluster::Cluster;
 use sealane_tests::load::{self, Kind};
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
 use sealane_tests::postfix::Postfix;
-use sealane_tests::sink::{Act, Rule, Stage};
+use sealane_tests::sink::{Action, Rule, Stage};
 use sealane_tests::smtp::Client;
 use sealane_tests::wait;
 
@@ -14,12 +15,12 @@ use super::{TIMEOUT, arrived};
 
 const FROM: &str = "demo@served.example";
 
-/// Hands in a message with these parameters.
+/// Submits a message with these MAIL and RCPT parameters, and returns its token.
 async fn submit(cluster: &Cluster, mail: &str, rcpt: &str) -> Result<String> {
     submit_with(cluster, mail, rcpt, "\r\n.\r\nend\r\n").await
 }
 
-/// The same in two chunks: its header, and what is behind it.
+/// Like [`submit`], but with the given body. Header and body are sent as two BDAT chunks.
 async fn submit_with(cluster: &Cluster, mail: &str, rcpt: &str, body: &str) -> Result<String> {
     let token = load::token();
     let target = cluster.targets(Kind::Submission)[0];
@@ -40,12 +41,12 @@ async fn submit_with(cluster: &Cluster, mail: &str, rcpt: &str, body: &str) -> R
     Ok(token)
 }
 
-/// The report about a message, once the sender has it.
-async fn report(cluster: &Cluster, token: &str) -> Result<String> {
+/// Waits for the DSN about a message, and returns its text.
+async fn dsn(cluster: &Cluster, token: &str) -> Result<String> {
     wait::until(&format!("a report about {token}"), TIMEOUT, || async {
         let all = cluster.sink.store().list()?;
-        let reports = all.iter().filter(|m| m.envelope.reverse_path.is_empty());
-        let mut texts = reports.filter_map(|m| m.bytes().ok());
+        let dsns = all.iter().filter(|m| m.envelope.reverse_path.is_empty());
+        let mut texts = dsns.filter_map(|m| m.bytes().ok());
         texts
             .find_map(|bytes| {
                 let text = String::from_utf8_lossy(&bytes).into_owned();
@@ -57,9 +58,9 @@ async fn report(cluster: &Cluster, token: &str) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_sender_asks_for_is_done_by_the_next_hop_or_answered_for() -> Result<()> {
+async fn esmtp_parameters_are_passed_on_or_answered_with_a_dsn() -> Result<()> {
     let cluster = Cluster::builder().relays(1).start().await?;
-    // Each message finds out anew what the host offers.
+    // Use a new connection for each message, so that the relay sees the sink's current extensions.
     cluster
         .apply_policy("kind: Destination\nname: .example\nlimits: { messagesPerConnection: 1 }\n")
         .await?;
@@ -80,16 +81,13 @@ async fn what_a_sender_asks_for_is_done_by_the_next_hop_or_answered_for() -> Res
         ),
     ] {
         let token = submit(&cluster, mail, rcpt).await?;
-        let report = report(&cluster, &token).await?;
+        let dsn = dsn(&cluster, &token).await?;
         for line in expected {
-            ensure!(
-                report.contains(&format!("\r\n{line}\r\n")),
-                "{line}:\n{report}"
-            );
+            ensure!(dsn.contains(&format!("\r\n{line}\r\n")), "{line}:\n{dsn}");
         }
     }
 
-    // Nobody vouches for the host's certificate, so it gets nothing that requires verified TLS.
+    // The host's certificate is not trusted, so it gets no mail that requires verified TLS.
     submit(&cluster, " REQUIRETLS", "<strict@remote.example>").await?;
     wait::until("the reason why it waits", TIMEOUT, || async {
         let list = cluster.admin_json(&["queue", "list"]).await?.to_string();
@@ -105,8 +103,8 @@ async fn what_a_sender_asks_for_is_done_by_the_next_hop_or_answered_for() -> Res
     let received = arrived(&cluster, &token).await?;
     let envelope = &received.envelope;
     for parameter in ["SMTPUTF8", "RET=HDRS", "ENVID=a+20b"] {
-        let said = envelope.mail_parameters.iter().any(|p| p == parameter);
-        ensure!(said, "{parameter}: {envelope:?}");
+        let passed_on = envelope.mail_parameters.iter().any(|p| p == parameter);
+        ensure!(passed_on, "{parameter}: {envelope:?}");
     }
     ensure!(
         envelope.recipients == ["j\u{fc}rgen@remote.example"]
@@ -121,7 +119,7 @@ async fn what_a_sender_asks_for_is_done_by_the_next_hop_or_answered_for() -> Res
 
 /// BINARYMIME, DELIVERBY, FUTURERELEASE and MT-PRIORITY, from the submission to the next hop.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_binary_message_waits_for_its_release_and_keeps_its_wishes() -> Result<()> {
+async fn a_binary_message_waits_for_its_release_and_keeps_its_parameters() -> Result<()> {
     let cluster = Cluster::builder().relays(1).start().await?;
     let offers = ["CHUNKING", "BINARYMIME", "DELIVERBY 60", "MT-PRIORITY"];
     cluster.sink.script().offer(&offers);
@@ -135,19 +133,19 @@ async fn a_binary_message_waits_for_its_release_and_keeps_its_wishes() -> Result
         id.with_context(|| list.to_string())
     })
     .await?;
-    // An operator may let it go before.
+    // An operator may send the message before its release time.
     cluster.admin_json(&["queue", "retry", &id]).await?;
     let received = arrived(&cluster, &token).await?;
-    let said = received.envelope.mail_parameters.join(" ");
+    let passed_on = received.envelope.mail_parameters.join(" ");
     for parameter in ["BODY=BINARYMIME", "MT-PRIORITY=4", " BY=7", ";R"] {
-        ensure!(said.contains(parameter), "{parameter}: {said}");
+        ensure!(passed_on.contains(parameter), "{parameter}: {passed_on}");
     }
     ensure!(received.bytes()?.ends_with(body.as_bytes()));
     cluster.pass()
 }
 
-/// All clocks go on by so many minutes at once.
-fn later(cluster: &Cluster, minutes: i64) -> Result<()> {
+/// Sets the clocks of all processes `minutes` ahead of the real time.
+fn advance_clocks(cluster: &Cluster, minutes: i64) -> Result<()> {
     for name in cluster.layout.names() {
         clocks::set(&cluster.layout.clock(&name), minutes * 60)?;
     }
@@ -155,7 +153,7 @@ fn later(cluster: &Cluster, minutes: i64) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sender_hears_once_that_mail_waits_whoever_leads() -> Result<()> {
+async fn a_delay_notice_is_sent_once_despite_a_leader_change() -> Result<()> {
     let builder = Cluster::builder().relays(1).settings(|s| {
         s.clocks = true;
         s.shards = 1;
@@ -169,12 +167,12 @@ async fn a_sender_hears_once_that_mail_waits_whoever_leads() -> Result<()> {
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
         containing: "remote.example".to_owned(),
-        act: Act::Reply("450 4.2.0 not yet".to_owned()),
+        act: Action::Reply("450 4.2.0 not yet".to_owned()),
         times: None,
     });
     let first = submit(&cluster, "", "<one@remote.example>").await?;
-    later(&cluster, 15)?;
-    let notice = report(&cluster, &first).await?;
+    advance_clocks(&cluster, 15)?;
+    let notice = dsn(&cluster, &first).await?;
     for line in [
         "Action: delayed",
         "Final-Recipient: rfc822; one@remote.example",
@@ -185,9 +183,9 @@ async fn a_sender_hears_once_that_mail_waits_whoever_leads() -> Result<()> {
     let (leader, _) = cluster.leader_and_follower(1).await?;
     cluster.kill(&leader)?;
     let second = submit(&cluster, "", "<two@remote.example>").await?;
-    later(&cluster, 30)?;
-    // The next leader looked at both messages by then.
-    report(&cluster, &second).await?;
+    advance_clocks(&cluster, 30)?;
+    // Once the second notice has arrived, the new leader has examined both messages.
+    dsn(&cluster, &second).await?;
     let all = cluster.sink.store().list()?;
     let texts = all.iter().filter_map(|m| m.bytes().ok());
     let notices = texts.filter(|o| String::from_utf8_lossy(o).contains(&first));
@@ -197,9 +195,9 @@ async fn a_sender_hears_once_that_mail_waits_whoever_leads() -> Result<()> {
     cluster.pass()
 }
 
-/// Postfix knows DSN: the report of success is its own.
+/// Postfix supports the DSN extension, so it sends the success notification itself.
 #[tokio::test(flavor = "multi_thread")]
-async fn postfix_reports_what_the_sender_wants_to_hear() -> Result<()> {
+async fn postfix_sends_the_success_dsn_that_the_sender_requested() -> Result<()> {
     let cluster = Cluster::builder().relays(1).start().await?;
     let mx = cluster.layout.relays[0].mx;
     let postfix = Postfix::start(&cluster.layout.root.join("postfix"), mx, "")?;
@@ -215,17 +213,15 @@ async fn postfix_reports_what_the_sender_wants_to_hear() -> Result<()> {
         "<inbox@postfix.example> NOTIFY=SUCCESS",
     )
     .await?;
-    let report = report(&cluster, &token)
-        .await
-        .with_context(|| postfix.log())?;
+    let dsn = dsn(&cluster, &token).await.with_context(|| postfix.log())?;
     for line in [
         "Reporting-MTA: dns; postfix.example",
         "Original-Envelope-Id: one",
         "Action: delivered",
     ] {
-        ensure!(report.contains(line), "{line}:\n{report}");
+        ensure!(dsn.contains(line), "{line}:\n{dsn}");
     }
-    // Postfix stops by its files, which go with the cluster's folder.
+    // Stop Postfix first, because that needs its files in the cluster's folder.
     drop(postfix);
     cluster.pass()
 }

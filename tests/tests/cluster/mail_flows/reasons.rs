@@ -1,5 +1,5 @@
-//! Two thousand messages to thirty destinations, of which most are ill: nobody waits without a
-//! reason.
+//! Queues two thousand messages for thirty destinations, most of which are failing. Every queued
+//! recipient must show why it is not delivered yet.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::load::{self, Kind};
 use sealane_tests::policy::{self, PASSWORD, SUBMITTER};
-use sealane_tests::sink::{Act, Rule, Sink, SinkConfig, Stage};
+use sealane_tests::sink::{Action, Rule, Sink, SinkConfig, Stage};
 use sealane_tests::{ports, wait};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -18,12 +18,13 @@ use super::TIMEOUT;
 
 const DESTINATIONS: usize = 30;
 const MESSAGES: usize = 2010;
-/// Numbers of two destinations, by the order of the next hops.
+/// The numbers of the greylisting and the slow destination, which follow the order of the next
+/// hops.
 const GREYLISTS: usize = 1;
 const SLOW: usize = 3;
 
-/// A next hop that has `act` for everybody who comes to `stage`.
-async fn ill(stage: Stage, act: Act) -> Result<(Sink, TempDir)> {
+/// Starts a next hop that always performs `act` at `stage`.
+async fn faulty_next_hop(stage: Stage, act: Action) -> Result<(Sink, TempDir)> {
     let folder = tempfile::tempdir()?;
     let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));
     let sink = Sink::start(SinkConfig::at(anywhere, folder.path().join("sink"))).await?;
@@ -36,7 +37,7 @@ async fn ill(stage: Stage, act: Act) -> Result<(Sink, TempDir)> {
     Ok((sink, folder))
 }
 
-/// `share` of the messages, one to each destination in turn.
+/// Sends the messages with the numbers in `share`, to each destination in turn.
 async fn send(target: load::Target, share: std::ops::Range<usize>) -> Result<()> {
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     for n in share {
@@ -50,7 +51,7 @@ async fn send(target: load::Target, share: std::ops::Range<usize>) -> Result<()>
     Ok(())
 }
 
-/// Recipients that wait, and those of them without a reason.
+/// Returns the number of queued recipients, and those among them that show no reason.
 fn waiting(list: &Value) -> (usize, Vec<&Value>) {
     let messages = list["messages"].as_array().into_iter().flatten();
     let all = messages.flat_map(|m| m["recipients"].as_array().into_iter().flatten());
@@ -64,7 +65,7 @@ fn waiting(list: &Value) -> (usize, Vec<&Value>) {
     (all.len(), unexplained.copied().collect())
 }
 
-/// The id of a message to the destination `n` whose reason has these words.
+/// Returns the id of a message to destination `n` whose reason contains `words`.
 fn waits_for<'a>(list: &'a Value, n: usize, words: &str) -> Result<&'a str> {
     let mut messages = list["messages"].as_array().into_iter().flatten();
     let found = messages.find(|m| {
@@ -78,18 +79,19 @@ fn waits_for<'a>(list: &'a Value, n: usize, words: &str) -> Result<&'a str> {
     id.with_context(|| format!("no mail for d{n}.example has the reason {words:?}"))
 }
 
-/// The commands about one message agree with the list, and the policy names the slow host's limit.
+/// Checks that the commands about a single message agree with the list, and that `policy explain`
+/// shows the slow host's limit.
 async fn ask_about_one(cluster: &Cluster, list: &Value, slow: SocketAddr) -> Result<()> {
     let id = waits_for(list, GREYLISTS, "next try")?;
     let shown = cluster.admin_json(&["queue", "show", id]).await?;
     let reason = shown["message"]["recipients"][0]["reason"].to_string();
     ensure!(reason.contains("450 4.7.1 greylisted"), "{shown}");
 
-    let told = cluster.admin_json(&["message", "show", id]).await?;
-    let message = &told["messages"][0];
-    ensure!(message["recipients"][0]["state"] == "waiting", "{told}");
+    let history = cluster.admin_json(&["message", "show", id]).await?;
+    let message = &history["messages"][0];
+    ensure!(message["recipients"][0]["state"] == "waiting", "{history}");
     let refusals = message["notDelivered"].to_string();
-    ensure!(refusals.contains("greylisted"), "{told}");
+    ensure!(refusals.contains("greylisted"), "{history}");
 
     let to = format!("a@d{SLOW}.example");
     let from = "sender@client.example";
@@ -106,11 +108,19 @@ async fn ask_about_one(cluster: &Cluster, list: &Value, slow: SocketAddr) -> Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_waits_without_a_reason() -> Result<()> {
+async fn every_queued_recipient_shows_a_reason() -> Result<()> {
     let cluster = Cluster::builder().delays("[1h]").start().await?;
-    let greylists = ill(Stage::Rcpt, Act::Reply("450 4.7.1 greylisted".to_owned())).await?;
-    let without_tls = ill(Stage::StartTls, Act::Reply("454 4.7.0 no TLS".to_owned())).await?;
-    let slow = ill(Stage::Mail, Act::Delay(Duration::from_secs(600))).await?;
+    let greylists = faulty_next_hop(
+        Stage::Rcpt,
+        Action::Reply("450 4.7.1 greylisted".to_owned()),
+    )
+    .await?;
+    let without_tls = faulty_next_hop(
+        Stage::StartTls,
+        Action::Reply("454 4.7.0 no TLS".to_owned()),
+    )
+    .await?;
+    let slow = faulty_next_hop(Stage::Mail, Action::Delay(Duration::from_secs(600))).await?;
     let hops = [
         ports::free()?, // nobody listens
         greylists.0.address(),
@@ -140,14 +150,17 @@ async fn nobody_waits_without_a_reason() -> Result<()> {
         ended??;
     }
 
-    // One destination of five takes its mail.
-    let ill = MESSAGES / hops.len() * (hops.len() - 1);
+    // Only one destination in five accepts its mail.
+    let undeliverable = MESSAGES / hops.len() * (hops.len() - 1);
     let list = wait::until("a reason for everybody", TIMEOUT, || async {
         let list = cluster
             .admin_json(&["queue", "list", "--limit", "5000"])
             .await?;
         let (count, unexplained) = waiting(&list);
-        ensure!(count == ill, "{count} wait, and not {ill}");
+        ensure!(
+            count == undeliverable,
+            "{count} wait, and not {undeliverable}"
+        );
         let first = unexplained.first().map(ToString::to_string);
         ensure!(
             unexplained.is_empty(),
@@ -174,7 +187,7 @@ async fn nobody_waits_without_a_reason() -> Result<()> {
         "{summary}"
     );
     let counted: u64 = all.iter().filter_map(|d| d["waiting"].as_u64()).sum();
-    ensure!(counted == u64::try_from(ill)?, "{summary}");
+    ensure!(counted == u64::try_from(undeliverable)?, "{summary}");
     cluster.pass()
 }
 

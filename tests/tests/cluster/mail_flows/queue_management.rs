@@ -1,10 +1,11 @@
-//! An operator sees why mail waits, and decides what becomes of which part of it.
+//! Queue management: an operator sees why mail is queued, and holds, bounces, deletes or releases
+//! parts of it.
 
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::load::{self, Kind};
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
-use sealane_tests::sink::{Act, Rule, Stage};
+use sealane_tests::sink::{Action, Rule, Stage};
 use sealane_tests::{tools, wait};
 use serde_json::Value;
 
@@ -28,7 +29,7 @@ fn number(list: &Value) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_sees_why_mail_waits_and_steers_each_part_of_it() -> Result<()> {
+async fn an_operator_sees_why_mail_is_queued_and_acts_on_parts_of_it() -> Result<()> {
     let cluster = Cluster::builder().delays("[1h]").relays(1).start().await?;
     let sink = cluster.sink.address();
     let domains = ["one.example", "two.example", "three.example"].map(|name| {
@@ -43,13 +44,13 @@ async fn an_operator_sees_why_mail_waits_and_steers_each_part_of_it() -> Result<
         cluster.sink.script().add(Rule {
             stage: Stage::Rcpt,
             containing: domain.to_owned(),
-            act: Act::Reply("450 4.2.0 not now".to_owned()),
+            act: Action::Reply("450 4.2.0 not now".to_owned()),
             times: None,
         });
     }
     let queue = async |args: &[&str]| cluster.admin_json(&[&["queue"], args].concat()).await;
 
-    // What comes for a destination that is held waits for the operator.
+    // With `--new`, the hold also applies to mail that arrives later.
     let held = ["hold", "--destination", "three.example", "--new"];
     queue(&[&held[..], &["--reason", "look first"]].concat()).await?;
     send(&cluster, &["a@one.example"]).await?;
@@ -99,17 +100,17 @@ async fn an_operator_sees_why_mail_waits_and_steers_each_part_of_it() -> Result<
         );
     }
 
-    // Only one of the two recipients is returned.
-    let returned = queue(&["return", "--destination", "two.example"]).await?;
-    ensure!(number(&returned["changed"]) == 1, "{returned}");
-    let report = wait::until("the report", TIMEOUT, || async {
+    // Only one of the message's two recipients is bounced.
+    let bounced = queue(&["return", "--destination", "two.example"]).await?;
+    ensure!(number(&bounced["changed"]) == 1, "{bounced}");
+    let bounce = wait::until("the report", TIMEOUT, || async {
         cluster.sink.store().list()?.pop().context("none")
     })
     .await?;
-    let report = String::from_utf8_lossy(&report.bytes()?).into_owned();
+    let bounce = String::from_utf8_lossy(&bounce.bytes()?).into_owned();
     ensure!(
-        report.contains("b@two.example") && !report.contains("rfc822; a@one.example"),
-        "{report}"
+        bounce.contains("b@two.example") && !bounce.contains("rfc822; a@one.example"),
+        "{bounce}"
     );
     let left = queue(&["list", "--destination", "one.example"]).await?;
     ensure!(number(&left["messages"]) == 2, "{left}");

@@ -1,4 +1,4 @@
-//! Mail as ordinary machines bring it: each speaks SMTP its own way, and each message arrives.
+//! Checks that mail is accepted from everyday clients that deviate from the SMTP standard.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,8 @@ use sealane_tests::{ledger, load, wait};
 
 use super::{TIMEOUT, arrived};
 
-/// Two people, an alias for one of them and a partner, and devices that cannot log in.
+/// A policy with two mailboxes, an alias for one of them and a partner, and devices that cannot
+/// authenticate.
 const POLICY: &str = r#"
 kind: Domain
 name: served.example
@@ -24,8 +25,8 @@ networks: [127.0.0.0/8]
 senders: [scanner@served.example]
 "#;
 
-/// Says each line with this end, and wants its code.
-async fn say(client: &mut Client, end: &str, lines: &[(&str, u16)]) -> Result<()> {
+/// Sends each line with the line ending `end`, and checks its reply code.
+async fn converse(client: &mut Client, end: &str, lines: &[(&str, u16)]) -> Result<()> {
     for (line, code) in lines {
         client.send(format!("{line}{end}").as_bytes()).await?;
         let reply = client.reply().await?;
@@ -39,8 +40,8 @@ async fn text(cluster: &Cluster, token: &str) -> Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// A name that is no ASCII, addresses with dots in odd places, an mbox line, a Bcc field and a long
-/// line.
+/// A mail client with a non-ASCII EHLO name, misplaced dots in addresses, an mbox `From ` line, a
+/// Bcc field and an overlong line.
 async fn a_mail_program(cluster: &Cluster) -> Result<()> {
     let token = load::token();
     let long = "lorem ipsum ".repeat(400);
@@ -75,13 +76,13 @@ async fn a_mail_program(cluster: &Cluster) -> Result<()> {
         text.lines().all(|line| line.len() <= 998),
         "an overlong line"
     );
-    // Quoted-printable, without its soft line ends.
+    // Remove the soft line breaks of quoted-printable.
     let read = text.replace("=\r\n", "");
     ensure!(read.contains(&format!("<p>{long}</p>")), "{text}");
     Ok(())
 }
 
-/// It writes no brackets.
+/// A script that omits the angle brackets around addresses.
 async fn a_script(cluster: &Cluster) -> Result<()> {
     let token = load::token();
     let (mut client, _) = Client::starttls(cluster.layout.relays[0].submission).await?;
@@ -93,7 +94,7 @@ async fn a_script(cluster: &Cluster) -> Result<()> {
         ("DATA", 354),
         (content.as_str(), 250),
     ];
-    say(&mut client, "\r\n", &lines).await?;
+    converse(&mut client, "\r\n", &lines).await?;
     client.quit().await;
     let envelope = arrived(cluster, &token).await?.envelope;
     ensure!(
@@ -103,7 +104,7 @@ async fn a_script(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// It cannot log in, and ends its lines with LF.
+/// A scanner that cannot authenticate, and ends its lines with a bare LF.
 async fn a_scanner(cluster: &Cluster) -> Result<()> {
     let token = load::token();
     let address = cluster.layout.relays[0].submissions;
@@ -119,14 +120,14 @@ async fn a_scanner(cluster: &Cluster) -> Result<()> {
         (content.as_str(), 250),
         ("QUIT", 221),
     ];
-    say(&mut client, "\n", &lines).await?;
+    converse(&mut client, "\n", &lines).await?;
     let text = text(cluster, &token).await?;
     ensure!(text.ends_with("\r\n\r\nline\r\n.dot\r\n"), "{text:?}");
     Ok(())
 }
 
-/// Strangers reach the people of the domain and nobody else.
-async fn a_stranger(cluster: &Cluster) -> Result<()> {
+/// An unauthenticated client, which may reach the domain's mailboxes and aliases but may not relay.
+async fn an_unauthenticated_client(cluster: &Cluster) -> Result<()> {
     let token = load::token();
     let (mut client, _) = Client::starttls(cluster.layout.relays[0].mx).await?;
     let content = format!("X-Ledger: {token}\r\n\r\nx\r\n.");
@@ -140,7 +141,7 @@ async fn a_stranger(cluster: &Cluster) -> Result<()> {
         ("DATA", 354),
         (content.as_str(), 250),
     ];
-    say(&mut client, "\r\n", &lines).await?;
+    converse(&mut client, "\r\n", &lines).await?;
     client.quit().await;
     wait::until("everybody has it", TIMEOUT, || async {
         let mut readers = BTreeSet::new();
@@ -161,7 +162,7 @@ async fn a_stranger(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ordinary_machines_are_understood() -> Result<()> {
+async fn mail_from_nonconforming_clients_is_accepted() -> Result<()> {
     let cluster = Cluster::builder()
         .control_planes(1)
         .relays(1)
@@ -180,6 +181,6 @@ async fn ordinary_machines_are_understood() -> Result<()> {
     a_mail_program(&cluster).await?;
     a_script(&cluster).await?;
     a_scanner(&cluster).await?;
-    a_stranger(&cluster).await?;
+    an_unauthenticated_client(&cluster).await?;
     cluster.pass()
 }
