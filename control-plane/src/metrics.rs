@@ -251,8 +251,8 @@ impl Metrics {
     }
     /// Sets the local clock's offset from the majority's, in milliseconds; 0 means that the local
     /// clock is trusted.
-    pub(crate) fn clock(&self, wrong_by_ms: i64) {
-        self.clock_wrong.set(wrong_by_ms);
+    pub(crate) fn clock(&self, skew_ms: i64) {
+        self.clock_wrong.set(skew_ms);
     }
     /// Sets the number of certificates, revocation lists and keys in the policy that have expired
     /// or will soon.

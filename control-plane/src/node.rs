@@ -249,7 +249,7 @@ async fn check_with_peers(
     if let Err(e) = peer_check.check(store) {
         // Mark the volume as damaged, because the peer that knows may be unreachable at the next
         // start.
-        store.give_up(&e);
+        store.poison(&e);
         return Err(e).with_context(|| format!("dataDir: {}", config.data_dir.display()));
     }
     Ok(Some(Arc::new(peer_check.checked_peers(store)?)))

@@ -5,7 +5,7 @@
 //! certificate takes effect at once.
 use futures_util::future::join_all;
 use sealane_plan::observed::MemberState;
-use sealane_policy::MAX_ANSWER;
+use sealane_policy::MAX_RESPONSE_BYTES;
 use sealane_runtime::{
     grpc,
     identity::{Identity, IdentityConfig},
@@ -203,7 +203,7 @@ impl ControlPlane {
     pub(crate) async fn policy(&self) -> Result<v1::PolicySet, CallError> {
         self.call_any_node(POLICY_FETCH_TIMEOUT, |channel| async move {
             PolicyClient::new(channel)
-                .max_decoding_message_size(MAX_ANSWER)
+                .max_decoding_message_size(MAX_RESPONSE_BYTES)
                 .get(v1::PolicyGetRequest {})
                 .await
         })
@@ -216,12 +216,12 @@ impl ControlPlane {
         &self,
         request: v1::PolicyApplyRequest,
     ) -> Result<v1::PolicyApplyReply, CallError> {
-        let allowance = sealane_policy::allowance(sealane_policy::size(&request.documents));
-        self.call_any_node(CHANGE_TIMEOUT + allowance, |channel| {
+        let extra_timeout = sealane_policy::extra_timeout(sealane_policy::size(&request.documents));
+        self.call_any_node(CHANGE_TIMEOUT + extra_timeout, |channel| {
             let request = request.clone();
             async move {
                 PolicyClient::new(channel)
-                    .max_decoding_message_size(MAX_ANSWER)
+                    .max_decoding_message_size(MAX_RESPONSE_BYTES)
                     .apply(request)
                     .await
             }

@@ -14,7 +14,7 @@ use sealane_runtime::{
     config::{ByteSize, ConfigError, ConfigSpan, Validate},
     identity::{self, IdentityConfig},
     pem,
-    reload::CertificateFigures,
+    reload::CertificateMetrics,
     telemetry::TelemetryConfig,
 };
 use sealane_types::Network;
@@ -374,7 +374,7 @@ impl Validate for RelayNodeConfig {
             identity::private_key(&shown.key)
                 .map_err(|e| ConfigError::field("certificate.key", format!("{e:#}")))?;
         }
-        crate::ingress::public_tls(&self.certificate, CertificateFigures::default())
+        crate::ingress::public_tls(&self.certificate, CertificateMetrics::default())
             .map_err(|e| ConfigError::field("certificate.certificate", format!("{e:#}")))?;
         self.identity.validate()
     }

@@ -1,6 +1,6 @@
 //! Stores fetched MTA-STS policies in the control plane, so that they survive a restart of the
 //! relay.
-use crate::resolve::sts::{Keeps, Mode, StsPolicy};
+use crate::resolve::sts::{Mode, StsPolicy, StsPolicyStore};
 use futures_util::future::BoxFuture;
 use sealane_client::{Members, TransportClient};
 use sealane_wire::v1::{StsPolicyRecord, sts_policy_record};
@@ -16,12 +16,15 @@ impl StsPolicyCache {
     }
 }
 
-impl Keeps for StsPolicyCache {
-    fn kept<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
+impl StsPolicyStore for StsPolicyCache {
+    fn stored_policy<'a>(
+        &'a self,
+        domain: &'a str,
+    ) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
         Box::pin(async move { from_answer(self.0.sts_policy(domain).await) })
     }
 
-    fn keep<'a>(&'a self, domain: &'a str, policy: &'a StsPolicy) -> BoxFuture<'a, ()> {
+    fn save_policy<'a>(&'a self, domain: &'a str, policy: &'a StsPolicy) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             if let Err(error) = self.0.keep_sts_policy(domain, to_record(policy)).await {
                 let error = format!("{error:#}");

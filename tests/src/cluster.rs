@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::layout::Layout;
 use crate::links::Links;
-use crate::load::{Kind, Target};
+use crate::load::{ListenerKind, Target};
 use crate::powerloss::Disk;
 use crate::process::{Lifetime, Running};
 use crate::sink::Sink;
@@ -275,16 +275,16 @@ impl Cluster {
 
     /// All listeners of one kind.
     #[must_use]
-    pub fn targets(&self, kind: Kind) -> Vec<Target> {
+    pub fn targets(&self, kind: ListenerKind) -> Vec<Target> {
         self.layout
             .relays
             .iter()
             .map(|relay| Target {
                 kind,
                 address: match kind {
-                    Kind::Mx => relay.mx,
-                    Kind::Submission => relay.submission,
-                    Kind::Submissions => relay.submissions,
+                    ListenerKind::Mx => relay.mx,
+                    ListenerKind::Submission => relay.submission,
+                    ListenerKind::Submissions => relay.submissions,
                 },
             })
             .collect()
@@ -293,10 +293,14 @@ impl Cluster {
     /// All listeners.
     #[must_use]
     pub fn all_targets(&self) -> Vec<Target> {
-        [Kind::Mx, Kind::Submission, Kind::Submissions]
-            .into_iter()
-            .flat_map(|kind| self.targets(kind))
-            .collect()
+        [
+            ListenerKind::Mx,
+            ListenerKind::Submission,
+            ListenerKind::Submissions,
+        ]
+        .into_iter()
+        .flat_map(|kind| self.targets(kind))
+        .collect()
     }
 
     /// Ends a test that has passed: checks that all processes are still running, then kills them

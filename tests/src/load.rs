@@ -29,7 +29,7 @@ pub const AT_THE_DOT: &str = "at the dot: ";
 
 /// The role of a listener, which determines how the client connects to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum ListenerKind {
     /// STARTTLS, no authentication.
     Mx,
     /// STARTTLS, then AUTH PLAIN.
@@ -42,7 +42,7 @@ pub enum Kind {
 #[derive(Debug, Clone, Copy)]
 pub struct Target {
     pub address: SocketAddr,
-    pub kind: Kind,
+    pub kind: ListenerKind,
 }
 
 /// The configuration of the load generator.
@@ -268,10 +268,10 @@ impl Worker {
 /// When any step is refused.
 pub async fn connect(target: Target, user: &str, password: &str) -> Result<Client> {
     let (mut client, _) = match target.kind {
-        Kind::Mx | Kind::Submission => Client::starttls(target.address).await?,
-        Kind::Submissions => Client::implicit_tls(target.address).await?,
+        ListenerKind::Mx | ListenerKind::Submission => Client::starttls(target.address).await?,
+        ListenerKind::Submissions => Client::implicit_tls(target.address).await?,
     };
-    if target.kind != Kind::Mx {
+    if target.kind != ListenerKind::Mx {
         let reply = client.auth_plain(user, password).await?;
         anyhow::ensure!(reply.code == 235, "AUTH: {reply}");
     }

@@ -175,7 +175,7 @@ pub struct ResizeResult {
 /// # Errors
 /// When mail is lost, damaged, doubled, refused for good or of unknown outcome; when replicas and
 /// leaders are not spread evenly after a step.
-pub async fn three_five_three(connections: usize, pause: Duration) -> Result<ResizeResult> {
+pub async fn grow_and_shrink(connections: usize, pause: Duration) -> Result<ResizeResult> {
     let names: Vec<String> = (1..=5).map(|n| short(&n.to_string())).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut cluster = Cluster::builder()

@@ -74,7 +74,7 @@ fn tls_config() -> Result<Arc<ClientConfig>> {
     if let Some(config) = CONFIG.get() {
         return Ok(Arc::clone(config));
     }
-    let config = crate::tls::blind_client()?;
+    let config = crate::tls::unverified_client()?;
     Ok(Arc::clone(CONFIG.get_or_init(|| config)))
 }
 

@@ -39,7 +39,7 @@ pub fn self_signed_server(name: &str) -> Result<Arc<ServerConfig>> {
 ///
 /// # Errors
 /// When the crypto provider supports no protocol version.
-pub fn blind_client() -> Result<Arc<ClientConfig>> {
+pub fn unverified_client() -> Result<Arc<ClientConfig>> {
     let provider = provider();
     let verifier = Arc::new(AnyCertificate(Arc::clone(&provider)));
     let config = ClientConfig::builder_with_provider(provider)

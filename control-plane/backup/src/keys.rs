@@ -25,19 +25,19 @@ pub const SALT_LEN: usize = 16;
 const SECRET_LEN: usize = 64;
 
 /// The keys that encrypt and decrypt policy documents in a backup.
-pub struct Seal {
+pub struct BackupCipher {
     salt: [u8; SALT_LEN],
     secret: [u8; SECRET_LEN],
 }
 
-impl std::fmt::Debug for Seal {
+impl std::fmt::Debug for BackupCipher {
     /// Omits the secret, so that it cannot end up in a log.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Seal").finish_non_exhaustive()
     }
 }
 
-impl Seal {
+impl BackupCipher {
     /// Derives the keys from a passphrase with Argon2id, which is deliberately slow.
     pub fn new(passphrase: &[u8], salt: [u8; SALT_LEN]) -> Result<Self, BackupError> {
         let mut secret = [0; SECRET_LEN];
@@ -103,7 +103,7 @@ impl Seal {
 /// Converts a stored policy document to its form in a backup: the private keys are removed and, if
 /// `seal` is given, an encrypted copy of the whole document is appended. Returns `None` if the
 /// document has no private keys and can be written unchanged.
-pub fn without_private_keys(stored: &[u8], seal: Option<&Seal>) -> Option<Vec<u8>> {
+pub fn without_private_keys(stored: &[u8], seal: Option<&BackupCipher>) -> Option<Vec<u8>> {
     let document = v1::Document::decode(stored).ok()?;
     let mut redacted = document.clone();
     sealane_policy::hide_private_keys(&mut redacted);
@@ -144,13 +144,13 @@ pub fn keys(value: &Bytes) -> PrivateKeys {
 /// Decrypts sealed documents, with their private keys. Returns `None` if the passphrase is wrong or
 /// a document is malformed.
 pub fn decrypt_documents(sealed: &[&Bytes], passphrase: &[u8]) -> Option<Vec<v1::Document>> {
-    let mut seal: Option<Seal> = None;
+    let mut seal: Option<BackupCipher> = None;
     let mut out = Vec::new();
     for bytes in sealed {
         let salt: &[u8; SALT_LEN] = bytes.first_chunk()?;
         // All documents of one backup share a salt, so the slow key derivation normally runs once.
         if seal.as_ref().is_none_or(|seal| seal.salt != *salt) {
-            seal = Some(Seal::new(passphrase, *salt).ok()?);
+            seal = Some(BackupCipher::new(passphrase, *salt).ok()?);
         }
         let stored = seal.as_ref()?.open(bytes)?;
         out.push(v1::Document::decode(stored.as_slice()).ok()?);
@@ -184,8 +184,8 @@ mod tests {
     #[test]
     fn private_keys_decrypt_only_with_the_right_passphrase() {
         let stored = key("SECRET").encode_to_vec();
-        let seal = Seal::new(b"horse", [7; SALT_LEN]).unwrap();
-        let sent = Seal::from_bytes(&seal.to_bytes()).unwrap();
+        let seal = BackupCipher::new(b"horse", [7; SALT_LEN]).unwrap();
+        let sent = BackupCipher::from_bytes(&seal.to_bytes()).unwrap();
         let value: Bytes = without_private_keys(&stored, Some(&sent)).unwrap().into();
         assert!(has_secret(&stored) && !has_secret(&value));
         assert_eq!(v1::Document::decode(value.clone()).unwrap(), key(""));

@@ -34,7 +34,9 @@ mod writer;
 pub use archive::{Archive, Message, Messages, Scan};
 pub use catalog::{Catalog, Group};
 pub use frame::MAX_FRAME_BYTES;
-pub use keys::{PrivateKeys, SALT_LEN, Seal, decrypt_documents, keys, without_private_keys};
+pub use keys::{
+    BackupCipher, PrivateKeys, SALT_LEN, decrypt_documents, keys, without_private_keys,
+};
 pub use rows::Row;
 pub use sealane_state::Table;
 pub use writer::{RewindPoint, Writer};

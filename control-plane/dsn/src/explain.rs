@@ -81,7 +81,7 @@ fn group_by_explanation<'a>(r: &Dsn<'a>) -> Vec<(Vec<&'a str>, Explanation)> {
 fn explain(f: &Outcome<'_>, r: &Dsn<'_>) -> String {
     let problem_and_advice = f
         .reply
-        .map(|reply| problem_and_advice(status(f), reply.word_of()));
+        .map(|reply| problem_and_advice(status(f), reply.effective_origin()));
     let (what, advice) = problem_and_advice.unwrap_or((
         "This mail system had no opportunity to send the message on.",
         LATER,

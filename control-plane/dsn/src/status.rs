@@ -70,7 +70,10 @@ fn recipient(out: &mut String, f: &Outcome<'_>, r: &Dsn<'_>) {
         _ => status(f),
     };
     line(out, &format!("Status: {status}"));
-    match f.reply.filter(|reply| reply.word_of() == Origin::Host) {
+    match f
+        .reply
+        .filter(|reply| reply.effective_origin() == Origin::Host)
+    {
         // Remote-MTA marks the Diagnostic-Code as the remote host's, so it is omitted for errors
         // that we generated (RFC 3464 section 2.3.6).
         Some(reply) => {
@@ -141,7 +144,7 @@ pub(crate) fn diagnostic(f: &Outcome<'_>) -> String {
         return end.to_owned();
     };
     let (remote, text) = (&reply.remote, format_reply(reply));
-    match reply.word_of() {
+    match reply.effective_origin() {
         _ if remote.is_empty() => text,
         Origin::Host => format!("{remote} said: {text}"),
         Origin::Unreachable => format!("could not reach {remote}: {text}"),

@@ -9,7 +9,7 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use clap::Subcommand;
 use data_encoding::HEXLOWER;
-use sealane_backup::{Digest, PrivateKeys, RewindPoint, Seal, Table, Writer};
+use sealane_backup::{BackupCipher, Digest, PrivateKeys, RewindPoint, Table, Writer};
 use sealane_wire::v1::{self, backup_client::BackupClient, export_frame::Frame};
 use serde_json::json;
 use std::{
@@ -276,7 +276,7 @@ async fn create(
     connection: &Connection,
     output: Output,
     to: &Path,
-    seal: Option<Seal>,
+    seal: Option<BackupCipher>,
 ) -> anyhow::Result<()> {
     let nodes = Nodes::find(connection).await?;
     let (temp, file) = TempFile::open(to)?;

@@ -1,7 +1,7 @@
 //! Handles the passphrase that protects the private keys in a backup.
 use crate::{backup_summary::BackupSummary, input};
 use anyhow::{Context, bail, ensure};
-use sealane_backup::{SALT_LEN, Seal, decrypt_documents};
+use sealane_backup::{BackupCipher, SALT_LEN, decrypt_documents};
 use sealane_policy::document_key;
 use std::path::Path;
 
@@ -24,10 +24,10 @@ fn passphrase(file: &Path) -> anyhow::Result<Vec<u8>> {
 
 /// Derives the encryption keys for a new backup. Returns `None` without a passphrase file, in which
 /// case private keys are omitted.
-pub(crate) fn seal(file: Option<&Path>) -> anyhow::Result<Option<Seal>> {
+pub(crate) fn seal(file: Option<&Path>) -> anyhow::Result<Option<BackupCipher>> {
     let seal = file.map(|file| {
         let salt: [u8; SALT_LEN] = rand::random();
-        anyhow::Ok(Seal::new(&passphrase(file)?, salt)?)
+        anyhow::Ok(BackupCipher::new(&passphrase(file)?, salt)?)
     });
     seal.transpose()
 }

@@ -111,7 +111,7 @@ impl Connection {
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        let deadline = REQUEST_TIMEOUT + sealane_policy::allowance(bytes);
+        let deadline = REQUEST_TIMEOUT + sealane_policy::extra_timeout(bytes);
         first_within(deadline, self.channels()?, call).await
     }
 }

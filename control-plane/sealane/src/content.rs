@@ -162,7 +162,7 @@ fn table_of(findings: &[Finding]) -> String {
 }
 
 /// What a Content document found: "court: smime signed by ann@law.example, encrypted".
-pub(crate) fn found_text(c: &v1::ContentCheck) -> String {
+pub(crate) fn content_check_text(c: &v1::ContentCheck) -> String {
     let mut found = Vec::new();
     match c.signed.as_str() {
         "pass" => found.push(format!("{} signed by {}", c.kind, c.signer)),
@@ -194,12 +194,12 @@ fn status(findings: &[Finding]) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sealane_content::Kind;
+    use sealane_content::ContentFormat;
 
     #[test]
     fn what_a_rule_found_is_one_line() {
         let found = |signed: &str, encrypted| {
-            found_text(&v1::ContentCheck {
+            content_check_text(&v1::ContentCheck {
                 rule: "court".to_owned(),
                 kind: "smime".to_owned(),
                 signed: signed.to_owned(),
@@ -241,7 +241,7 @@ mod tests {
     #[test]
     fn the_exit_status_distinguishes_pass_failure_and_no_result() {
         let finding = |signed, encrypted| Finding {
-            kind: Kind::Smime,
+            kind: ContentFormat::Smime,
             signed,
             signer: None,
             encrypted,

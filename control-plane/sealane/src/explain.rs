@@ -10,10 +10,10 @@ use rustls::RootCertStore;
 use sealane_next_hop::{
     AddressGuard, Dnssec, PRIVATE_ZONES, Resolved, Resolver, ResolverOptions, StaticRoute, anchors,
     hop_facts,
-    sts::{HTTPS, Keeps, Mode, StsPolicies, StsPolicy, WebClient},
+    sts::{HTTPS, Mode, StsPolicies, StsPolicy, StsPolicyStore, WebClient},
     zone,
 };
-use sealane_policy::{Destination, MAX_ANSWER, PolicySnapshot};
+use sealane_policy::{Destination, MAX_RESPONSE_BYTES, PolicySnapshot};
 use sealane_runtime::pem;
 use sealane_tls_policy::{HopRequirement, HostSecurity, MxSecurity, Tlsa, decide};
 use sealane_types::{DomainName, Mailbox};
@@ -66,8 +66,11 @@ pub(crate) struct DestinationArgs {
 #[derive(Debug)]
 struct StsCache(Connection);
 
-impl Keeps for StsCache {
-    fn kept<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
+impl StsPolicyStore for StsCache {
+    fn stored_policy<'a>(
+        &'a self,
+        domain: &'a str,
+    ) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
         Box::pin(async move {
             let domain = domain.to_owned();
             let reply = self.0.first(|c| {
@@ -76,8 +79,8 @@ impl Keeps for StsCache {
                 };
                 async move { TransportClient::new(c).get_sts_policy(request).await }
             });
-            let kept = reply.await.map_err(|e| format!("{e:#}"))?.policy;
-            Ok(kept
+            let stored_policy = reply.await.map_err(|e| format!("{e:#}"))?.policy;
+            Ok(stored_policy
                 .filter(|p| p.mode() == sts_policy_record::Mode::Enforce)
                 .map(|p| StsPolicy {
                     id: p.id,
@@ -88,7 +91,7 @@ impl Keeps for StsCache {
                 }))
         })
     }
-    fn keep<'a>(&'a self, _: &'a str, _: &'a StsPolicy) -> BoxFuture<'a, ()> {
+    fn save_policy<'a>(&'a self, _: &'a str, _: &'a StsPolicy) -> BoxFuture<'a, ()> {
         Box::pin(async {})
     }
 }
@@ -133,7 +136,7 @@ fn resolver(args: &DestinationArgs, connection: &Connection) -> anyhow::Result<R
 async fn policy_in_force(connection: &Connection) -> anyhow::Result<PolicySnapshot> {
     let set = connection
         .first(|c| async move {
-            let mut client = PolicyClient::new(c).max_decoding_message_size(MAX_ANSWER);
+            let mut client = PolicyClient::new(c).max_decoding_message_size(MAX_RESPONSE_BYTES);
             client.get(v1::PolicyGetRequest::default()).await
         })
         .await?;
@@ -151,7 +154,7 @@ struct Row {
 
 fn rows(resolved: &Resolved, destination: &Destination) -> Vec<Row> {
     let row = |hop: &sealane_next_hop::Hop| {
-        let evidence = resolved.evidence(&hop.place());
+        let evidence = resolved.evidence(&hop.evidence_key());
         let facts = hop_facts(&destination.tls, resolved, hop, false, false);
         let (dnssec, tlsa) = match evidence.security {
             HostSecurity::Failed => ("failed", "-"),
@@ -203,7 +206,14 @@ fn meaning(decision: HopRequirement) -> String {
 fn sts(policy: Option<&StsPolicy>) -> String {
     policy.map_or_else(
         || "none".to_owned(),
-        |p| format!("{}, {} (until {})", p.mode, p.mx.join(" "), date(p.ends())),
+        |p| {
+            format!(
+                "{}, {} (until {})",
+                p.mode,
+                p.mx.join(" "),
+                date(p.expires_at())
+            )
+        },
     )
 }
 

@@ -377,7 +377,7 @@ fn format_text(m: &v1::MessageHistory) -> String {
     };
     let checks: Vec<String> = entry.checks.iter().map(check).collect();
     fact("checks", checks.join(", "));
-    let content = entry.content.iter().map(content::found_text);
+    let content = entry.content.iter().map(content::content_check_text);
     fact("content", content.collect::<Vec<_>>().join("\n"));
     fact("state", summary(m));
     fact("ended", when(m.ended_at_ms));

@@ -10,7 +10,7 @@ mod wait;
 use crate::{Connection, Output};
 use clap::Subcommand;
 pub(crate) use expiry::expiring;
-use sealane_policy::{MAX_ANSWER, MAX_POLICY};
+use sealane_policy::{MAX_POLICY, MAX_RESPONSE_BYTES};
 use sealane_wire::v1::{self, policy_client::PolicyClient};
 use tonic::transport::Channel;
 pub(crate) use wait::with_revisions;
@@ -75,7 +75,7 @@ pub(crate) enum PolicyCommand {
 }
 
 fn client(channel: Channel) -> PolicyClient<Channel> {
-    PolicyClient::new(channel).max_decoding_message_size(MAX_ANSWER)
+    PolicyClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
 }
 
 pub(crate) async fn current(connection: &Connection) -> anyhow::Result<v1::PolicySet> {

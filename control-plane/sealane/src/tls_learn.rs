@@ -8,9 +8,9 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use sealane_policy::{MAX_ANSWER, PolicySnapshot, to_yaml};
-use sealane_types::DomainName;
+use sealane_policy::{MAX_RESPONSE_BYTES, PolicySnapshot, to_yaml};
 use sealane_tls_policy::{DecidedBy, Row};
+use sealane_types::DomainName;
 use sealane_wire::v1::{
     self, document::Kind, history_client::HistoryClient, policy_client::PolicyClient,
     tls_requirement::Level,
@@ -59,7 +59,8 @@ fn propose(delivered: &[v1::DeliveredTls]) -> Option<Proposal> {
         d.verification.starts_with("dane") && matches!(row(d), Ok(Row::D4 | Row::D5))
     };
     let valid = |d: &v1::DeliveredTls| matches!(&*d.verification, "webpki" | "dane+webpki");
-    let meets_verified = |d: &v1::DeliveredTls| valid(d) && row(d).is_ok_and(|row| VERIFIED_ROWS.contains(&row));
+    let meets_verified =
+        |d: &v1::DeliveredTls| valid(d) && row(d).is_ok_and(|row| VERIFIED_ROWS.contains(&row));
     let level = |level, reason| {
         Some(Proposal {
             level,
@@ -154,7 +155,7 @@ pub(crate) async fn run(
         all.retain(|name, _| name == domain.as_str());
     }
     let get = |c| async move {
-        let mut client = PolicyClient::new(c).max_decoding_message_size(MAX_ANSWER);
+        let mut client = PolicyClient::new(c).max_decoding_message_size(MAX_RESPONSE_BYTES);
         client.get(v1::PolicyGetRequest::default()).await
     };
     let set = connection.first(get).await?;

@@ -4,7 +4,7 @@ use sealane_evidence::witness::{self, Witness};
 use sealane_runtime::{
     config::{ConfigError, ConfigSpan},
     public_files,
-    reload::CertificateFigures,
+    reload::CertificateMetrics,
 };
 use serde::Deserialize;
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
@@ -62,7 +62,7 @@ impl TraceConfig {
     /// Checks that the certificate, key and witness files can be loaded.
     pub(super) fn check_files(&self) -> Result<(), ConfigError> {
         if let Some((_, certificate, key)) = self.listener() {
-            public_files::load(certificate, key, CertificateFigures::default())
+            public_files::load(certificate, key, CertificateMetrics::default())
                 .map_err(|e| ConfigError::field("trace.certificate", format!("{e:#}")))?;
         }
         self.witnesses().map(drop)

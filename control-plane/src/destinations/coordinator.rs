@@ -1,6 +1,6 @@
 //! The cluster's quota coordinator, which is active on the node that leads group 0.
 use crate::{metrics::Metrics, policy_view::PolicyView, raft::Groups};
-use sealane_shares::{Ask, Coordinator, Limit, Timing, VALID_MS};
+use sealane_shares::{Coordinator, Limit, QuotaRequest, Timing, VALID_MS};
 use sealane_types::DomainName;
 use sealane_wire::v1;
 use std::{
@@ -58,7 +58,7 @@ impl LocalCoordinator {
                 messages_per_minute: l.messages_per_minute,
             }
         };
-        let asks = request.needs.iter().map(|n| Ask {
+        let asks = request.needs.iter().map(|n| QuotaRequest {
             destination: &n.destination,
             need: n.need(),
         });

@@ -5,7 +5,7 @@ use sealane_runtime::{
     grpc,
     identity::{Identity, Role},
 };
-use sealane_shares::{Need, PerKind};
+use sealane_shares::{Need, TokenCounts};
 use sealane_wire::v1::{self, queue_client::QueueClient};
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -52,9 +52,9 @@ impl TokenClient {
     pub(crate) async fn ask(&mut self, wanted: Vec<Tokens>) -> anyhow::Result<Vec<Tokens>> {
         self.sequence += 1;
         let needs = wanted.iter().map(|w| {
-            let tokens = PerKind {
+            let tokens = TokenCounts {
                 leases: w.count,
-                ..PerKind::default()
+                ..TokenCounts::default()
             };
             let need = Need {
                 tokens,

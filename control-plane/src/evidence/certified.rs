@@ -301,7 +301,7 @@ mod tests {
     use prost::Message;
     use sealane_evidence::{
         Keys, SigningKey,
-        certified::{Flaw, Outcome, verify},
+        certified::{Outcome, ProofError, verify},
         note,
     };
     use sealane_state::MemoryTables;
@@ -380,6 +380,6 @@ mod tests {
         let found = verify(&read, &keys, |_, _, _| Ok(("b".into(), false)));
         assert_eq!(found.unwrap().outcome, Outcome::Refused);
         let lies = verify(&read, &keys, |_, _, _| Ok(("b".into(), true)));
-        assert!(matches!(lies, Err(Flaw::Invalid(_))));
+        assert!(matches!(lies, Err(ProofError::Invalid(_))));
     }
 }

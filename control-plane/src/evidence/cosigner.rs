@@ -10,7 +10,7 @@ use anyhow::Context;
 use prost::Message;
 use sealane_evidence::{
     SigningKey,
-    checkpoint::{Head, Refusal, Seen, check, cosign, named},
+    checkpoint::{Head, Refusal, VerifiedHead, check, cosign, named},
     merkle::Tree,
 };
 use sealane_runtime::blocking;
@@ -125,7 +125,7 @@ impl Cosigner {
         }
         let head = Head::parse(&published.text).context("the head of the log cannot be read")?;
         let seen = <[u8; 32]>::try_from(&own.root[..]).ok();
-        let seen = seen.map(|root| Seen {
+        let seen = seen.map(|root| VerifiedHead {
             size: own.size,
             root,
         });

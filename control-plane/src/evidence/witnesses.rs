@@ -109,8 +109,10 @@ impl WitnessFollower {
                     self.proposer.propose(GroupId::META, op).await?;
                     return Ok(());
                 }
-                Answer::Knows(size) if size != self.knows => self.knows = size,
-                Answer::Knows(size) => bail!("it knows {size} entries, and refuses what follows"),
+                Answer::SizeConflict(size) if size != self.knows => self.knows = size,
+                Answer::SizeConflict(size) => {
+                    bail!("it knows {size} entries, and refuses what follows")
+                }
                 Answer::Refused(why) => bail!("{why}"),
             }
         }

@@ -143,13 +143,13 @@ pub(crate) async fn run(
         // Repeat the check in every round. A peer may have been unreachable at startup, or may only
         // now have learnt that entries which this volume lacks are committed.
         if let Err(e) = blocking::in_place(|| asked.check(&store)) {
-            store.give_up(&e);
+            store.poison(&e);
             return;
         }
         for peer in asked.durable.keys() {
             checked_peers.add(*peer);
         }
-        let wrong = clock.wrong_by_ms();
+        let wrong = clock.skew_ms();
         metrics.clock(wrong);
         if wrong != 0 {
             tracing::warn!(
@@ -220,7 +220,7 @@ async fn ask(
                 return None;
             }
             if reply.node_id != node_id && reply.now_ms > 0 {
-                clock.heard(reply.node_id, reply.now_ms, (asked, clock.steady_ms()));
+                clock.record_reading(reply.node_id, reply.now_ms, (asked, clock.steady_ms()));
             }
             Some(reply)
         });

@@ -132,7 +132,7 @@ impl Proposer {
             .or_else(|| group.members().remove(&node))
             .ok_or_else(|| anyhow::anyhow!("leader {node} has no address"))?;
         let mut client = cluster_client(&address, &self.identity)?
-            .max_decoding_message_size(sealane_policy::MAX_ANSWER);
+            .max_decoding_message_size(sealane_policy::MAX_RESPONSE_BYTES);
         let request = |command| v1::ForwardRequest {
             cluster_id: self.groups.cluster_id().to_owned(),
             group: group.id().0,
@@ -148,7 +148,7 @@ impl Proposer {
             command = cut.map_or(command, Bytes::from);
         }
         let request = request(command);
-        let deadline = FORWARD_TIMEOUT + sealane_policy::allowance(request.command.len());
+        let deadline = FORWARD_TIMEOUT + sealane_policy::extra_timeout(request.command.len());
         let reply = tokio::time::timeout(deadline, client.forward(request))
             .await??
             .into_inner();

@@ -1,6 +1,6 @@
 //! Streams a message's body to the relay that delivers it.
 use crate::raft::Group;
-use sealane_runtime::blocking::Outlet;
+use sealane_runtime::blocking::ItemSink;
 use sealane_state::queries;
 use sealane_types::MessageId;
 use sealane_wire::v1;
@@ -13,7 +13,7 @@ pub(crate) fn send(
     id: MessageId,
     epoch: u64,
     relay: &str,
-    out: &mut Outlet<Result<v1::BodyPiece, Status>>,
+    out: &mut ItemSink<Result<v1::BodyPiece, Status>>,
 ) -> Result<(), Status> {
     let message = queries::message(&group.store().reader(), id)
         .map_err(|e| Status::internal(e.to_string()))?

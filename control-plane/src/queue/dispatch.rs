@@ -105,7 +105,7 @@ pub(crate) fn expires_at(
     r: &v1::RecipientRecord,
     tls_lifetime_ms: impl FnOnce() -> u64,
 ) -> u64 {
-    let last = r.last_reply.as_ref().map(v1::Reply::word_of);
+    let last = r.last_reply.as_ref().map(v1::Reply::effective_origin);
     if last != Some(Origin::Tls) || r.state() == State::Held {
         return m.expires_at_ms;
     }

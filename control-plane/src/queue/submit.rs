@@ -249,7 +249,7 @@ impl SubmitStreams {
         // The lifetime counts from the release time of held-back mail, but ends no later than a
         // DELIVERBY deadline in return mode.
         let begins = self.groups.clock().wall_ms().max(envelope.release_at_ms);
-        let back = envelope.return_at_ms().unwrap_or(u64::MAX);
+        let back = envelope.bounce_at_ms().unwrap_or(u64::MAX);
         let op = v1::EnqueueOp {
             id: e.id,
             envelope: Some(envelope),

@@ -8,7 +8,7 @@ use crate::{
     members::proposer::Proposer,
     raft::{Group, Groups, ProposeError, codec},
 };
-use sealane_backup::{Seal, without_private_keys};
+use sealane_backup::{BackupCipher, without_private_keys};
 use sealane_runtime::identity::WorkloadId;
 use sealane_state::Table;
 use sealane_store::{Export, SnapshotRecord, StoreError};
@@ -138,7 +138,7 @@ impl BackupRpc {
     fn send(
         &self,
         group: &Group,
-        seal: Option<&Seal>,
+        seal: Option<&BackupCipher>,
         tx: &mpsc::Sender<Result<v1::ExportFrame, Status>>,
     ) {
         let runtime = Handle::current();
@@ -222,7 +222,7 @@ impl BackupService for BackupRpc {
             seal,
         } = request.into_inner();
         let sealed = !seal.is_empty();
-        let seal = Seal::from_bytes(&seal);
+        let seal = BackupCipher::from_bytes(&seal);
         if sealed && seal.is_none() {
             return Err(Status::invalid_argument("seal: has another length"));
         }

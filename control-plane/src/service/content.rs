@@ -3,7 +3,7 @@ use super::admin::AdminRpc;
 use crate::raft::Group;
 use bytes::Bytes;
 use sealane_message::Scanner;
-use sealane_runtime::blocking::{self, Outlet};
+use sealane_runtime::blocking::{self, ItemSink};
 use sealane_state::queries;
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1::{self, command::Op, read_message_request::Part};
@@ -64,7 +64,7 @@ fn send(
     group: &Group,
     message: &queries::StoredMessage,
     mut cut: PartExtractor,
-    out: &mut Outlet<Result<v1::ContentPiece, Status>>,
+    out: &mut ItemSink<Result<v1::ContentPiece, Status>>,
 ) -> Result<(), Status> {
     for part in &message.record.body {
         let stored = group.store().read_body(part.log_index);

@@ -8,7 +8,8 @@ use crate::{
     policy_view::{PolicyRevision, PolicyView},
 };
 use sealane_policy::{
-    compare, describe, document_key, hide_passwords, hide_private_keys, in_a_line, keep_passwords,
+    audit_summary, compare, describe, document_key, hide_passwords, hide_private_keys,
+    keep_passwords,
 };
 use sealane_runtime::{
     blocking,
@@ -212,7 +213,7 @@ impl PolicyRpc {
                     actor: actor.clone(),
                     note: Some(v1::PolicyNote {
                         of: revision,
-                        detail: in_a_line(&changes, MAX_AUDIT_DETAIL_BYTES),
+                        detail: audit_summary(&changes, MAX_AUDIT_DETAIL_BYTES),
                         reason: reason.to_owned(),
                     }),
                 });

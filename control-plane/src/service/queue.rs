@@ -4,7 +4,7 @@ use crate::{
     queue::{body, deliver::DeliverStreams, submit::SubmitStreams},
     raft::Groups,
 };
-use sealane_runtime::{blocking, grpc::gathered, identity::WorkloadId};
+use sealane_runtime::{blocking, grpc::batched, identity::WorkloadId};
 use sealane_wire::{
     message_id,
     v1::{self, queue_server::Queue as QueueService},
@@ -49,7 +49,7 @@ impl QueueService for QueueRpc {
     ) -> Result<Response<Self::SubmitStream>, Status> {
         let relay = relay_name(&request)?;
         let replies = self.submit.clone().serve(relay, request.into_inner());
-        Ok(Response::new(Box::pin(gathered(replies))))
+        Ok(Response::new(Box::pin(batched(replies))))
     }
 
     async fn deliver(
@@ -58,7 +58,7 @@ impl QueueService for QueueRpc {
     ) -> Result<Response<Self::DeliverStream>, Status> {
         let relay = relay_name(&request)?;
         let events = self.deliver.clone().serve(relay, request.into_inner());
-        Ok(Response::new(Box::pin(gathered(events))))
+        Ok(Response::new(Box::pin(batched(events))))
     }
 
     async fn deal_shares(

@@ -96,7 +96,7 @@ async fn watch(groups: &Groups, store: &Store, space: Space, metrics: &Metrics) 
             }
             // Delete the ballast only after the volume is marked as full, so that new mail cannot
             // take its space.
-            if full && let Err(e) = blocking::in_place(|| store.spend_ballast(free)) {
+            if full && let Err(e) = blocking::in_place(|| store.release_ballast(free)) {
                 tracing::warn!(error = %e, "the ballast stays, though its space is needed");
             }
         }
@@ -123,15 +123,15 @@ async fn tidy(groups: &Groups, store: &Arc<Store>, space: Space) {
 }
 
 fn tidy_once(store: &Store, space: Space, full: bool, reclaim: bool) -> Result<(), StoreError> {
-    if let Err(e) = store.keep_ballast(space.enough()) {
+    if let Err(e) = store.ensure_ballast(space.enough()) {
         tracing::warn!(error = %e, "no ballast: a node whose volume is full cannot start again");
     }
     let free = store.free_bytes()?;
     let room = space.room(full, free);
-    store.allow_copies(room / 2)?;
+    store.allow_garbage_collection(room / 2)?;
     // Without any room, reclaim only if the flush certainly fits. Nothing else would ever free
     // space.
-    if reclaim && (room > 0 || store.in_memory()? <= free / 2) {
+    if reclaim && (room > 0 || store.unflushed_bytes()? <= free / 2) {
         store.reclaim((room / 2).max(free / 4))?;
     }
     Ok(())

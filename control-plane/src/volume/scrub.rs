@@ -29,7 +29,7 @@ pub(crate) async fn run(
         let mut read = 0u64;
         loop {
             let (again, bytes) = match blocking::run(move || {
-                let bytes = pass.next_piece();
+                let bytes = pass.next_step();
                 (pass, bytes)
             })
             .await

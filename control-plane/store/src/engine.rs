@@ -61,12 +61,12 @@ pub trait Engine: Reads + Send + Sync + std::fmt::Debug {
     fn pin(&self) -> Box<dyn Reads + '_>;
     /// Allows garbage collection: the database may copy the live data out of mostly deleted files
     /// in order to remove them. It copies about `_bytes` bytes at a time at most.
-    fn allow_copies(&self, _bytes: u64) -> Result<(), StoreError> {
+    fn allow_garbage_collection(&self, _bytes: u64) -> Result<(), StoreError> {
         Ok(())
     }
     /// Returns the bytes that were written but are not yet in a table file. [`Self::reclaim`] needs
     /// this much space, because it flushes them first.
-    fn in_memory(&self) -> Result<u64, StoreError> {
+    fn unflushed_bytes(&self) -> Result<u64, StoreError> {
         Ok(0)
     }
     /// Frees the disk space of deleted data, as far as that is possible with about `_bytes` bytes

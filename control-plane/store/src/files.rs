@@ -16,26 +16,26 @@ const MIN_FREE_INODES: u64 = 256;
 
 /// The mode in which a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum How {
+pub enum OpenMode {
     /// Open an existing file read-only.
     Read,
     /// Open for reading and writing, and create the file if it is missing.
-    Keep,
+    Create,
     /// Create a new file, and fail if it exists.
-    New,
+    CreateNew,
 }
 
 /// The files of one volume. File content is durable only after [`VolumeFile::sync`], and directory
-/// entries only after [`Files::sync_names`].
+/// entries only after [`Files::sync_directory`].
 pub trait Files: Send + Sync + Debug {
     /// Opens a file of the volume.
-    fn open(&self, name: &str, how: How) -> io::Result<Box<dyn VolumeFile>>;
+    fn open(&self, name: &str, how: OpenMode) -> io::Result<Box<dyn VolumeFile>>;
     /// Lists the names in the volume's directory.
     fn names(&self) -> io::Result<Vec<String>>;
     /// Deletes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Syncs the directory, which makes created and deleted names durable.
-    fn sync_names(&self) -> io::Result<()>;
+    fn sync_directory(&self) -> io::Result<()>;
     /// Returns the free space on the volume, in bytes.
     fn free_bytes(&self) -> io::Result<u64>;
 }
@@ -94,12 +94,12 @@ impl Directory {
 }
 
 impl Files for Directory {
-    fn open(&self, name: &str, how: How) -> io::Result<Box<dyn VolumeFile>> {
+    fn open(&self, name: &str, how: OpenMode) -> io::Result<Box<dyn VolumeFile>> {
         let file = OpenOptions::new()
             .read(true)
-            .write(how != How::Read)
-            .create(how == How::Keep)
-            .create_new(how == How::New)
+            .write(how != OpenMode::Read)
+            .create(how == OpenMode::Create)
+            .create_new(how == OpenMode::CreateNew)
             .truncate(false)
             .open(self.0.join(name))?;
         Ok(Box::new(file))
@@ -112,7 +112,7 @@ impl Files for Directory {
     fn remove(&self, name: &str) -> io::Result<()> {
         std::fs::remove_file(self.0.join(name))
     }
-    fn sync_names(&self) -> io::Result<()> {
+    fn sync_directory(&self) -> io::Result<()> {
         File::open(&self.0)?.sync_all()
     }
     fn free_bytes(&self) -> io::Result<u64> {

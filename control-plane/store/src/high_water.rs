@@ -12,7 +12,7 @@
 use crate::{
     crc::{crc32c, crc32c_append},
     error::{OnFatal, StoreError},
-    files::{Files, How, VolumeFile},
+    files::{Files, OpenMode, VolumeFile},
     layout::FieldReader,
     log::{LogPosition, VoteRecord, encode_position, encode_vote, read_position, read_vote},
     manifest::ManifestPrefix,
@@ -100,7 +100,7 @@ impl HighWaterMark {
         clock: fn() -> Instant,
         database: bool,
     ) -> Result<Self, StoreError> {
-        let file = files.open(NAME, How::Keep)?;
+        let file = files.open(NAME, OpenMode::Create)?;
         let newest = (0..SLOT_COUNT)
             .filter_map(|slot| Some((slot, read_slot(file.as_ref(), slot * SLOT_BYTES)?)))
             .max_by_key(|(_, found)| found.0);
@@ -132,7 +132,7 @@ impl HighWaterMark {
         };
         if fresh {
             opened.write(true)?;
-            files.sync_names()?;
+            files.sync_directory()?;
         }
         Ok(opened)
     }
@@ -149,7 +149,7 @@ impl HighWaterMark {
         files: Arc<dyn Files>,
         failed: OnFatal,
     ) -> Result<(), StoreError> {
-        let file = files.open(NAME, How::Keep)?;
+        let file = files.open(NAME, OpenMode::Create)?;
         let open = Arc::downgrade(hwm);
         let slots = hwm.lock().expect("no panic while held").slots.clone();
         let sync = move |hwm: &Mutex<Self>| {
@@ -480,7 +480,7 @@ mod tests {
     }
 
     impl Files for FailingDisk {
-        fn open(&self, _: &str, _: How) -> std::io::Result<Box<dyn VolumeFile>> {
+        fn open(&self, _: &str, _: OpenMode) -> std::io::Result<Box<dyn VolumeFile>> {
             Ok(Box::new(self.clone()))
         }
         fn names(&self) -> std::io::Result<Vec<String>> {
@@ -489,7 +489,7 @@ mod tests {
         fn remove(&self, _: &str) -> std::io::Result<()> {
             Ok(())
         }
-        fn sync_names(&self) -> std::io::Result<()> {
+        fn sync_directory(&self) -> std::io::Result<()> {
             Ok(())
         }
         fn free_bytes(&self) -> std::io::Result<u64> {

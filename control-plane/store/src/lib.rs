@@ -77,5 +77,5 @@ pub use log::{Applied, LogPosition, LogState, StoredEntry, StoredPayload, VoteRe
 pub use scrub::Scrub;
 pub use snapshot::{Export, SnapshotRecord, SnapshotStage, StagedSnapshot};
 pub use store::{NodeIdentity, Store};
-pub use syncer::{Drive, Flushed, Next, Pump};
+pub use syncer::{Drive, Flushed, Pump, PumpAction};
 pub use transaction::{ApplyTxn, Reader};

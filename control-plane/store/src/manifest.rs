@@ -7,7 +7,7 @@
 use crate::{
     crc::crc32c_append,
     error::StoreError,
-    files::{Files, How, VolumeFile},
+    files::{Files, OpenMode, VolumeFile},
     layout::FieldReader,
 };
 use bytes::Bytes;
@@ -140,10 +140,12 @@ fn read_current(files: &dyn Files) -> Result<(u64, String), StoreError> {
 
 fn open(files: &dyn Files, name: &str) -> Result<Box<dyn VolumeFile>, StoreError> {
     let path = format!("{DB_NAME}/{name}");
-    files.open(&path, How::Read).map_err(|e| match e.kind() {
-        ErrorKind::NotFound => StoreError::Damaged(format!("{path} is missing")),
-        _ => StoreError::ReadFailed(e.to_string()),
-    })
+    files
+        .open(&path, OpenMode::Read)
+        .map_err(|e| match e.kind() {
+            ErrorKind::NotFound => StoreError::Damaged(format!("{path} is missing")),
+            _ => StoreError::ReadFailed(e.to_string()),
+        })
 }
 
 #[cfg(test)]

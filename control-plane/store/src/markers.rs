@@ -2,7 +2,7 @@
 //! version of the volume, and `DAMAGED` records damage that an earlier process found.
 use crate::{
     error::{OnFatal, StoreError},
-    files::{Files, How},
+    files::{Files, OpenMode},
     manifest::DB_NAME,
 };
 use sealane_mutants::mutant;
@@ -59,7 +59,7 @@ pub(crate) fn check_damaged(dir: &Path) -> Result<(), StoreError> {
 
 /// Refuses a volume whose `FORMAT` file names an unknown version. Creates the file on a new volume.
 pub(crate) fn check_format(files: &dyn Files) -> Result<(), StoreError> {
-    let stated = match files.open(FORMAT, How::Read) {
+    let stated = match files.open(FORMAT, OpenMode::Read) {
         Ok(file) => {
             let mut version = [0];
             (file.read_at(&mut version, 0)? == 1).then_some(version)
@@ -87,7 +87,7 @@ pub(crate) fn check_format(files: &dyn Files) -> Result<(), StoreError> {
         // refused.
         _ => {
             set_format(files, WITHOUT_WAL)?;
-            files.sync_names()?;
+            files.sync_directory()?;
             Ok(())
         }
     }
@@ -95,7 +95,7 @@ pub(crate) fn check_format(files: &dyn Files) -> Result<(), StoreError> {
 
 /// Writes the format version to the `FORMAT` file and syncs it.
 pub(crate) fn set_format(files: &dyn Files, format: u8) -> std::io::Result<()> {
-    let file = files.open(FORMAT, How::Keep)?;
+    let file = files.open(FORMAT, OpenMode::Create)?;
     file.write_at(&[format], 0)?;
     file.sync()
 }

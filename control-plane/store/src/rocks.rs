@@ -114,12 +114,12 @@ impl Engine for Rocks {
     fn pin(&self) -> Box<dyn Reads + '_> {
         Box::new(reads::Pinned::new(&self.database))
     }
-    fn allow_copies(&self, bytes: u64) -> Result<(), StoreError> {
-        self.database.tables.allow_copies(bytes)
+    fn allow_garbage_collection(&self, bytes: u64) -> Result<(), StoreError> {
+        self.database.tables.allow_garbage_collection(bytes)
     }
-    fn in_memory(&self) -> Result<u64, StoreError> {
+    fn unflushed_bytes(&self) -> Result<u64, StoreError> {
         let bodies = self.database.state().overlay.layer(BODY).clone();
-        Ok(self.database.tables.in_memory()? + bodies.logged_bytes())
+        Ok(self.database.tables.unflushed_bytes()? + bodies.logged_bytes())
     }
     fn reclaim(&self, bytes: u64) -> Result<(), StoreError> {
         // Checkpoint first: until deletions are flushed, the deleted data and the whole WAL still

@@ -37,7 +37,7 @@ impl Scrub {
     /// # Errors
     /// Returns the damage that was found. As with any other read, the volume is refused from then
     /// on.
-    pub fn next_piece(&mut self) -> Result<Option<u64>, StoreError> {
+    pub fn next_step(&mut self) -> Result<Option<u64>, StoreError> {
         let Some(family) = FAMILIES.get(self.family).copied() else {
             return Ok(None);
         };

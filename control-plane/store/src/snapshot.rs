@@ -12,7 +12,7 @@ use crate::{
     crc::crc32c,
     engine::Range,
     error::StoreError,
-    files::{Cursor, Files, How, VolumeFile},
+    files::{Cursor, Files, OpenMode, VolumeFile},
     group::GroupStore,
     layout::{
         BODY, BODY_GC, LOG, META, MetaField, SM, frame, index_key, meta_key, put_bytes, sm_key,
@@ -201,7 +201,7 @@ impl GroupStore {
         let name = format!("{PREFIX}{}-{number}.part", self.id());
         let applied = self.applied()?.last.map_or(0, |p| p.index);
         let files = self.core.files.clone();
-        let file = BufWriter::new(Cursor::new(files.open(&name, How::New)?));
+        let file = BufWriter::new(Cursor::new(files.open(&name, OpenMode::CreateNew)?));
         Ok(SnapshotStage {
             file,
             part: StagingFile { name, files },
@@ -347,7 +347,7 @@ impl InstallSource {
             ))
         };
         let file = files
-            .open(&self.name, How::Read)
+            .open(&self.name, OpenMode::Read)
             .map_err(|e| match e.kind() {
                 ErrorKind::NotFound => damaged("missing"),
                 _ => e.into(),
@@ -486,7 +486,7 @@ impl SnapshotStage {
             .into_inner()
             .map_err(|e| StoreError::Io(e.to_string()))?;
         file.file.sync()?;
-        self.part.files.sync_names()?;
+        self.part.files.sync_directory()?;
         Ok(StagedSnapshot {
             part: self.part,
             bytes: file.at,

@@ -196,7 +196,7 @@ impl Store {
 
     /// Fails the store, and so ends the process, as a failed write would. A node that failed
     /// [`Self::check_against`] must stop voting immediately.
-    pub fn give_up(&self, why: &StoreError) {
+    pub fn poison(&self, why: &StoreError) {
         self.core.syncer.poison(why);
     }
 
@@ -298,7 +298,7 @@ impl Store {
     }
 
     /// Creates the ballast file if it is missing and at least `wanted` bytes would remain free.
-    pub fn keep_ballast(&self, wanted: u64) -> Result<(), StoreError> {
+    pub fn ensure_ballast(&self, wanted: u64) -> Result<(), StoreError> {
         let ballast = self.core.ballast.as_ref();
         ballast.map_or(Ok(()), |ballast| ballast.keep(wanted))
     }
@@ -311,19 +311,19 @@ impl Store {
 
     /// Deletes the ballast file if so few bytes are `free` that this process would soon run out of
     /// space.
-    pub fn spend_ballast(&self, free: u64) -> Result<(), StoreError> {
+    pub fn release_ballast(&self, free: u64) -> Result<(), StoreError> {
         let ballast = self.core.ballast.as_ref();
         ballast.map_or(Ok(()), |ballast| ballast.spend(free))
     }
 
-    /// See [`Engine::allow_copies`].
-    pub fn allow_copies(&self, bytes: u64) -> Result<(), StoreError> {
-        self.core.engine.allow_copies(bytes)
+    /// See [`Engine::allow_garbage_collection`].
+    pub fn allow_garbage_collection(&self, bytes: u64) -> Result<(), StoreError> {
+        self.core.engine.allow_garbage_collection(bytes)
     }
 
-    /// See [`Engine::in_memory`].
-    pub fn in_memory(&self) -> Result<u64, StoreError> {
-        self.core.engine.in_memory()
+    /// See [`Engine::unflushed_bytes`].
+    pub fn unflushed_bytes(&self) -> Result<u64, StoreError> {
+        self.core.engine.unflushed_bytes()
     }
 
     /// See [`Engine::reclaim`].
@@ -364,7 +364,7 @@ impl Store {
         let Some(rocks) = self.rocks.lock().expect("no panic while held").take() else {
             return Ok(());
         };
-        if self.in_memory()? > self.free_bytes()? / 2 {
+        if self.unflushed_bytes()? > self.free_bytes()? / 2 {
             return Err(StoreError::Io("the volume is nearly full".into()));
         }
         rocks.close()?;

@@ -380,9 +380,9 @@ impl Syncer {
 
 /// What the driver of a [`Pump`] should do next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Next {
+pub enum PumpAction {
     /// Call [`Pump::turn`] again after this delay.
-    Rest(Duration),
+    Sleep(Duration),
     /// Call [`Pump::turn`] again when the wake callback fires.
     Idle,
     /// A sync has begun. Call [`Pump::sync`] after the simulated disk latency.
@@ -405,22 +405,26 @@ impl std::fmt::Debug for Pump {
 
 impl Pump {
     /// Advances the syncer, and returns what the driver should do next.
-    pub fn turn(&mut self) -> Next {
+    pub fn turn(&mut self) -> PumpAction {
         if let Some(rest) = self.pace.linger() {
             self.pace = Pacer::default();
-            return Next::Rest(rest);
+            return PumpAction::Sleep(rest);
         }
         self.shared.write_mark_if_idle();
         let mut q = self.shared.lock();
         if q.items.is_empty() {
-            return if q.closed { Next::Closed } else { Next::Idle };
+            return if q.closed {
+                PumpAction::Closed
+            } else {
+                PumpAction::Idle
+            };
         }
         q.in_flight = std::mem::take(&mut q.items);
         self.pace.covers(q.in_flight.len());
-        Next::Sync
+        PumpAction::Sync
     }
 
-    /// Performs the sync that [`Next::Sync`] announced, and runs the callbacks of the writes that
+    /// Performs the sync that [`PumpAction::Sync`] announced, and runs the callbacks of the writes that
     /// it covers.
     pub fn sync(&mut self) {
         let items = std::mem::take(&mut self.shared.lock().in_flight);

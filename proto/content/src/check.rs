@@ -1,6 +1,6 @@
 //! Finds and checks the signature or encryption that covers a whole message.
 use crate::{
-    Encrypted, Finding, Kind, Signature, Signed, Trust, address,
+    ContentFormat, Encrypted, Finding, Signature, Signed, Trust, address,
     armor::{self, MESSAGE, PRIVACY_ENHANCED, SIGNED_MESSAGE},
     header_protection,
     mime::{ContentType, Entity, entities},
@@ -154,7 +154,7 @@ fn layer<'a>(entity: &Entity<'a>, context: Context<'_>) -> Layer<'a> {
                 }
                 Some(SIGNED_MESSAGE) if ends_with_block(text, armor::SIGNATURE) => {
                     let signature = openpgp::cleartext(text, context);
-                    inline(Finding::signed(Kind::Openpgp, signature))
+                    inline(Finding::signed(ContentFormat::Openpgp, signature))
                 }
                 Some(MESSAGE) if ends_with_block(text, MESSAGE) => {
                     inline(openpgp::message(text, context))
@@ -205,8 +205,8 @@ fn signed<'a>(entity: &Entity<'a>, content_type: &ContentType, context: Context<
         .unwrap_or_default()
         .to_ascii_lowercase();
     let named = match protocol.as_str() {
-        "application/pkcs7-signature" | "application/x-pkcs7-signature" => Kind::Smime,
-        "application/pgp-signature" => Kind::Openpgp,
+        "application/pkcs7-signature" | "application/x-pkcs7-signature" => ContentFormat::Smime,
+        "application/pgp-signature" => ContentFormat::Openpgp,
         _ => return Layer::None,
     };
     let unreadable = |why: &str| {
@@ -226,11 +226,11 @@ fn signed<'a>(entity: &Entity<'a>, content_type: &ContentType, context: Context<
     let is_p7s = relabelled::is_file(&signature, &signature_type, "smime.p7s");
     let bytes = signature.decoded();
     let result = match (named, signature_type.kind.as_str()) {
-        (Kind::Smime, "application/pkcs7-signature" | "application/x-pkcs7-signature") => {
+        (ContentFormat::Smime, "application/pkcs7-signature" | "application/x-pkcs7-signature") => {
             smime::detached(content, bytes.as_deref(), context)
         }
-        (Kind::Smime, _) if is_p7s => smime::detached(content, bytes.as_deref(), context),
-        (Kind::Openpgp, "application/pgp-signature") => {
+        (ContentFormat::Smime, _) if is_p7s => smime::detached(content, bytes.as_deref(), context),
+        (ContentFormat::Openpgp, "application/pgp-signature") => {
             openpgp::detached(content, bytes.as_deref(), context)
         }
         _ => {
@@ -260,7 +260,7 @@ fn encrypted<'a>(
     Layer::Closed(match message {
         Some(text) => openpgp::message(text.trim_ascii(), context),
         None => Finding::signed(
-            Kind::Openpgp,
+            ContentFormat::Openpgp,
             Signature::new(
                 Signed::Permerror,
                 "multipart/encrypted has not the two parts of RFC 3156",
@@ -277,20 +277,25 @@ fn find_protected_part(message: &[u8]) -> Option<Finding> {
             "multipart/signed" | "multipart/encrypted"
                 if protocol.to_ascii_lowercase().contains("pgp") =>
             {
-                Some((Kind::Openpgp, content_type.kind == "multipart/signed"))
+                Some((
+                    ContentFormat::Openpgp,
+                    content_type.kind == "multipart/signed",
+                ))
             }
-            "multipart/signed" => Some((Kind::Smime, true)),
-            "application/pkcs7-mime" | "application/x-pkcs7-mime" => Some((Kind::Smime, false)),
-            "application/pgp-encrypted" => Some((Kind::Openpgp, false)),
+            "multipart/signed" => Some((ContentFormat::Smime, true)),
+            "application/pkcs7-mime" | "application/x-pkcs7-mime" => {
+                Some((ContentFormat::Smime, false))
+            }
+            "application/pgp-encrypted" => Some((ContentFormat::Openpgp, false)),
             _ if relabelled::is_file(&entity, &content_type, "smime.p7m") => {
-                Some((Kind::Smime, false))
+                Some((ContentFormat::Smime, false))
             }
             "text/plain" => entity.decoded().and_then(|text| {
                 let label = armor::lines(&text).find_map(armor::begins)?;
                 let kind = if label == PRIVACY_ENHANCED {
-                    Kind::Pem
+                    ContentFormat::Pem
                 } else {
-                    Kind::Openpgp
+                    ContentFormat::Openpgp
                 };
                 Some((kind, label != MESSAGE))
             }),

@@ -65,7 +65,7 @@ pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 /// A format for signed or encrypted content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum ContentFormat {
     /// RFC 8551.
     Smime,
     /// RFC 9580, in MIME (RFC 3156) or in plain text.
@@ -74,13 +74,13 @@ pub enum Kind {
     Pem,
 }
 
-impl Kind {
+impl ContentFormat {
     /// Returns the name that is used in policy documents, JSON and Authentication-Results.
     pub fn as_str(self) -> &'static str {
         match self {
-            Kind::Smime => "smime",
-            Kind::Openpgp => "openpgp",
-            Kind::Pem => "pem",
+            ContentFormat::Smime => "smime",
+            ContentFormat::Openpgp => "openpgp",
+            ContentFormat::Pem => "pem",
         }
     }
 }
@@ -148,7 +148,7 @@ pub enum Encrypted {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// The format of the layer.
-    pub kind: Kind,
+    pub kind: ContentFormat,
     /// The result of its signature.
     pub signed: Signed,
     /// The address or name that the certificate or key gives its owner.
@@ -164,7 +164,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    fn signed(kind: Kind, signature: Signature) -> Self {
+    fn signed(kind: ContentFormat, signature: Signature) -> Self {
         Self {
             kind,
             signed: signature.result,
@@ -176,7 +176,7 @@ impl Finding {
         }
     }
 
-    fn encrypted(kind: Kind, encrypted: Encrypted, reason: impl Into<String>) -> Self {
+    fn encrypted(kind: ContentFormat, encrypted: Encrypted, reason: impl Into<String>) -> Self {
         Self {
             kind,
             signed: Signed::None,

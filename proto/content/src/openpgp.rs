@@ -29,7 +29,7 @@ pub use secret::OpenpgpKey;
 pub(crate) use self_signature::Origin;
 
 use crate::{
-    Encrypted, Finding, Kind, Signature, Signed,
+    ContentFormat, Encrypted, Finding, Signature, Signed,
     armor::{self, MESSAGE, SIGNATURE},
     smime::Context,
 };
@@ -103,7 +103,12 @@ fn signed_text(text: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
 /// Checks an armored message, which is either encrypted or has its signatures inside.
 pub(crate) fn message(text: &[u8], context: Context<'_>) -> Finding {
     let blocks = armor::decode(text, MESSAGE);
-    let broken = |why: &str| Finding::signed(Kind::Openpgp, Signature::new(Signed::Permerror, why));
+    let broken = |why: &str| {
+        Finding::signed(
+            ContentFormat::Openpgp,
+            Signature::new(Signed::Permerror, why),
+        )
+    };
     let Some([block]) = blocks.as_deref() else {
         return broken("the OpenPGP message cannot be read");
     };
@@ -127,7 +132,7 @@ pub(crate) fn message(text: &[u8], context: Context<'_>) -> Finding {
             _ => break,
         };
         return if packets.is_finished() {
-            Finding::encrypted(Kind::Openpgp, encrypted, why)
+            Finding::encrypted(ContentFormat::Openpgp, encrypted, why)
         } else {
             broken("something stands behind the encrypted message")
         };
@@ -135,11 +140,11 @@ pub(crate) fn message(text: &[u8], context: Context<'_>) -> Finding {
     match Plaintext::of_message(block) {
         Some(plaintext) if plaintext.signatures.is_empty() => {
             let why = "a packed message, neither signed nor encrypted";
-            Finding::signed(Kind::Openpgp, Signature::new(Signed::None, why))
+            Finding::signed(ContentFormat::Openpgp, Signature::new(Signed::None, why))
         }
         Some(plaintext) => {
             let signature = verify(&plaintext.content, &plaintext.signatures, context);
-            Finding::signed(Kind::Openpgp, signature)
+            Finding::signed(ContentFormat::Openpgp, signature)
         }
         None => broken("the OpenPGP message is damaged, or compressed with bzip2"),
     }

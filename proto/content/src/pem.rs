@@ -4,7 +4,7 @@
 //! with `RSA`, `ECDSA-P256` or `ED25519`, and `AES-256-GCM`. Certificates must chain to the
 //! configured roots instead of the single root of RFC 1422.
 use crate::{
-    Encrypted, Finding, Kind, Signature, Signed,
+    ContentFormat, Encrypted, Finding, Signature, Signed,
     armor::{self, PRIVACY_ENHANCED},
     base64, certificate,
     digest::Hash,
@@ -25,7 +25,7 @@ pub(crate) struct Message {
 
 /// Checks a text that begins and ends with the boundary lines of a PEM message.
 pub(crate) fn check(text: &[u8], context: Context<'_>) -> Finding {
-    let signed = |signature| Finding::signed(Kind::Pem, signature);
+    let signed = |signature| Finding::signed(ContentFormat::Pem, signature);
     let Some(message) = read(text) else {
         return signed(Signature::new(
             Signed::Permerror,
@@ -54,13 +54,13 @@ pub(crate) fn check(text: &[u8], context: Context<'_>) -> Finding {
                 .to_ascii_uppercase();
             if info.starts_with("AES-256-GCM,") {
                 Finding::encrypted(
-                    Kind::Pem,
+                    ContentFormat::Pem,
                     Encrypted::Yes,
                     "encrypted, and changes would be noticed",
                 )
             } else {
                 let why = "encrypted with a cipher that is broken: AES-256-GCM is needed";
-                Finding::encrypted(Kind::Pem, Encrypted::Weak, why)
+                Finding::encrypted(ContentFormat::Pem, Encrypted::Weak, why)
             }
         }
         Some("CRL" | "CRL-RETRIEVAL-REQUEST") => signed(Signature::new(

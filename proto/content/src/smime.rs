@@ -1,6 +1,6 @@
 //! Judges the CMS object of an S/MIME message.
 use crate::{
-    Encrypted, Finding, Kind, Signature, Signed, Trust,
+    ContentFormat, Encrypted, Finding, Signature, Signed, Trust,
     ber::Malformed,
     certificate,
     cms::{self, Cipher, Cms, Covered, SignedData, Signer},
@@ -31,24 +31,25 @@ pub(crate) fn detached(content: &[u8], object: Option<&[u8]>, context: Context<'
 
 /// Judges the object of `application/pkcs7-mime`. Also returns its content, unless that is encrypted.
 pub(crate) fn opaque(object: Option<&[u8]>, context: Context<'_>) -> (Finding, Option<Vec<u8>>) {
-    let broken = |why: &str| Finding::signed(Kind::Smime, Signature::new(Signed::Permerror, why));
+    let broken =
+        |why: &str| Finding::signed(ContentFormat::Smime, Signature::new(Signed::Permerror, why));
     let Some(Ok(object)) = object.map(cms::parse) else {
         return (broken("the S/MIME object cannot be read"), None);
     };
     let finding = match object {
         Cms::Signed(data) if data.signers.is_empty() => Finding::signed(
-            Kind::Smime,
+            ContentFormat::Smime,
             Signature::new(Signed::None, "it only brings certificates"),
         ),
         Cms::Signed(data) => match &data.content {
             None => broken("the signed content is missing"),
             Some(content) => {
-                let finding = Finding::signed(Kind::Smime, all(&data, content, context));
+                let finding = Finding::signed(ContentFormat::Smime, all(&data, content, context));
                 return (finding, Some(content.to_vec()));
             }
         },
         Cms::Compressed => Finding::signed(
-            Kind::Smime,
+            ContentFormat::Smime,
             Signature::new(Signed::None, "it is only compressed"),
         ),
         Cms::Encrypted(cipher) => {
@@ -65,7 +66,7 @@ pub(crate) fn opaque(object: Option<&[u8]>, context: Context<'_>) -> (Finding, O
                     "encrypted with a cipher that is broken: AES is needed",
                 ),
             };
-            Finding::encrypted(Kind::Smime, encrypted, why)
+            Finding::encrypted(ContentFormat::Smime, encrypted, why)
         }
     };
     (finding, None)

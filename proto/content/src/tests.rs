@@ -25,7 +25,7 @@ mod relabelled;
 mod revocations;
 mod smime;
 
-use crate::{Finding, Kind, Signed, Trust, as_sent, check};
+use crate::{ContentFormat, Finding, Signed, Trust, as_sent, check};
 use std::time::SystemTime;
 
 /// Returns the real time, because test certificates are valid from the moment they are made.
@@ -41,7 +41,7 @@ fn found(fields: &str, rest: &[u8], trust: &Trust) -> Vec<Finding> {
 }
 
 /// Returns the kind, result and reason of the only finding.
-fn one(findings: &[Finding]) -> (Kind, Signed, &str) {
+fn one(findings: &[Finding]) -> (ContentFormat, Signed, &str) {
     let [one] = findings else {
         panic!("{findings:?}");
     };

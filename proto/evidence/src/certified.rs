@@ -15,10 +15,10 @@ mod letter;
 mod offer;
 mod proof;
 
-pub use answer::{DomainAnswer, has_number, verb, word};
-pub use letter::{ANSWERS, FIELD, Letter, answered, attachment};
+pub use answer::{DomainAnswer, has_offer_id, verb, word};
+pub use letter::{FIELD, Letter, OFFER_ID_PREFIX, answered, attachment};
 pub use offer::{Offer, Secret};
-pub use proof::{Assurance, Finding, Flaw, Logged, Outcome, Proof, verify};
+pub use proof::{Assurance, Finding, Logged, Outcome, Proof, ProofError, verify};
 
 use crate::hex;
 use sealane_types::MessageId;

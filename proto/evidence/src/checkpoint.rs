@@ -40,7 +40,7 @@ impl Head {
 
 /// The last tree head that a cosigner verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Seen {
+pub struct VerifiedHead {
     /// The number of entries.
     pub size: u64,
     /// The Merkle root hash over those entries.
@@ -64,9 +64,9 @@ pub enum Refusal {
 /// is one. The outer error is a failure to read the tree.
 pub fn check<E>(
     head: &Head,
-    seen: Option<Seen>,
+    seen: Option<VerifiedHead>,
     tree: &mut Tree<impl FnMut(u8, u64) -> Result<Hash, E>>,
-) -> Result<Result<Seen, Refusal>, E> {
+) -> Result<Result<VerifiedHead, Refusal>, E> {
     let (size, root) = (head.size, tree.root(head.size)?);
     if root != head.root {
         return Ok(Err(Refusal::Forked));
@@ -80,7 +80,7 @@ pub fn check<E>(
             return Ok(Err(Refusal::Forked));
         }
     }
-    Ok(Ok(Seen { size, root }))
+    Ok(Ok(VerifiedHead { size, root }))
 }
 
 /// Returns the signing input of a cosignature (section "Ed25519 signed message").

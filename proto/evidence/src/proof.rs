@@ -110,7 +110,7 @@ pub fn check(field: &str, p: &v1::TraceProof, keys: &Keys) -> Option<InLog> {
 
 /// Like [`check`], for a hop whose trace field has already been parsed and verified.
 pub fn check_hop(hop: &Hop, p: &v1::TraceProof, keys: &Keys) -> Option<InLog> {
-    let tag_value = |name: &str| hop.says.get(name).map(String::as_str);
+    let tag_value = |name: &str| hop.tags.get(name).map(String::as_str);
     root_from_path(leaf(tag_value)?, p, keys)
 }
 

@@ -50,7 +50,7 @@ pub struct Hop {
     /// The signer's key id, as "name+1a2b3c4d". Empty if the hop has no trace field.
     pub signer: String,
     /// The tags of the trace field, as described in docs/evidence.md.
-    pub says: BTreeMap<String, String>,
+    pub tags: BTreeMap<String, String>,
     /// The value of the hop's Received field. Empty if there is none.
     pub received: String,
 }
@@ -87,7 +87,7 @@ pub fn verify(message: &[u8], keys: &Keys) -> Verdict {
                 status: Status::Claimed,
                 why: "nobody signed it".to_owned(),
                 signer: String::new(),
-                says: BTreeMap::new(),
+                tags: BTreeMap::new(),
                 received: words(field.value()),
             });
         } else if field.is(field::NAME) {
@@ -132,16 +132,16 @@ fn words(value: &[u8]) -> String {
 }
 
 fn check(value: &str, below: &[u8], objection: Option<&str>, keys: &Keys) -> Hop {
-    let says: BTreeMap<String, String> = value
+    let tags: BTreeMap<String, String> = value
         .split(';')
         .filter_map(|tag| tag.split_once('='))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect();
-    let signer = says.get("k").cloned().unwrap_or_default();
+    let signer = tags.get("k").cloned().unwrap_or_default();
     let (status, why) = match keys.find(&signer) {
         None if signer.is_empty() => (Status::Claimed, "names no key".to_owned()),
         None => (Status::Claimed, format!("no key of {signer} is given")),
-        Some(key) => match verify_field(value, &says, below, objection, key) {
+        Some(key) => match verify_field(value, &tags, below, objection, key) {
             Ok(None) => (Status::Verified, String::new()),
             Ok(Some(gap)) => (Status::Partial, gap),
             Err(why) => (Status::Broken, why.to_owned()),
@@ -151,7 +151,7 @@ fn check(value: &str, below: &[u8], objection: Option<&str>, keys: &Keys) -> Hop
         status,
         why,
         signer,
-        says,
+        tags,
         received: String::new(),
     }
 }
@@ -160,7 +160,7 @@ fn check(value: &str, below: &[u8], objection: Option<&str>, keys: &Keys) -> Hop
 /// anything, or an error that says why the field is broken.
 fn verify_field<'a>(
     value: &str,
-    says: &BTreeMap<String, String>,
+    tags: &BTreeMap<String, String>,
     below: &[u8],
     objection: Option<&'a str>,
     key: &PublicKey,
@@ -172,7 +172,7 @@ fn verify_field<'a>(
     if !is_signed {
         return Err("the signature is wrong: the field was changed or forged");
     }
-    let tag = |name: &str| says.get(name).map_or("", String::as_str);
+    let tag = |name: &str| tags.get(name).map_or("", String::as_str);
     if tag("v") != "1" {
         return Err("a newer version wrote it: update sealane");
     }
@@ -193,7 +193,7 @@ fn verify_field<'a>(
     if differs("bh", &found.body) {
         return Err("the body was changed");
     }
-    let has_extra = says.contains_key("xh");
+    let has_extra = tags.contains_key("xh");
     if has_extra && differs("xh", &found.extra.unwrap_or_else(|| sha256(b""))) {
         return Err("Content-Disposition, Bcc, a similar field or a malformed line was changed");
     }

@@ -57,7 +57,7 @@ pub enum Answer {
     /// The cosignature, as a signature line of the note.
     Signed(String),
     /// The witness's latest checkpoint has this size, which differs from the one in the request.
-    Knows(u64),
+    SizeConflict(u64),
     /// The witness did not sign, for this reason.
     Refused(String),
 }
@@ -74,7 +74,7 @@ pub fn answer(status: u16, body: &str, head: &str, key: &PublicKey) -> Answer {
         }
         // A conflict without a size means that the witness has another root hash for the same size.
         409 => match body.trim().parse() {
-            Ok(size) => Answer::Knows(size),
+            Ok(size) => Answer::SizeConflict(size),
             Err(_) => Answer::Refused("it knows another log of this name and size".to_owned()),
         },
         403 => Answer::Refused("it does not trust the log's key".to_owned()),
@@ -132,7 +132,7 @@ mod tests {
         let both = format!("{}\n{}\n", sign(head, 2), sign(head, 1));
         assert_eq!(ask(200, &both), Answer::Signed(sign(head, 1)));
         assert!(matches!(ask(200, &sign("b\n", 1)), Answer::Refused(_)));
-        assert_eq!(ask(409, "17\n"), Answer::Knows(17));
+        assert_eq!(ask(409, "17\n"), Answer::SizeConflict(17));
         assert!(matches!(ask(409, ""), Answer::Refused(_)));
         assert_eq!(
             request(3, &[[0; 32]], "x"),

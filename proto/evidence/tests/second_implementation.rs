@@ -157,7 +157,7 @@ fn a_second_implementation_says_who_cosigned() {
     let hop = verify(&message, &keys).hops.remove(0);
 
     let hashes = ["rec", "th", "hh", "bh"].map(|tag| {
-        let hash = hop.says[tag].as_bytes();
+        let hash = hop.tags[tag].as_bytes();
         data_encoding::HEXLOWER.decode(hash).unwrap()
     });
     let bytes = |path: Vec<[u8; 32]>| path.iter().map(|h| h.to_vec().into()).collect();

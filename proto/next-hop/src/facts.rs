@@ -25,7 +25,7 @@ pub fn hop_facts(
     HopFacts {
         route,
         mx: resolved.mx,
-        host: resolved.evidence(&hop.place()).security,
+        host: resolved.evidence(&hop.evidence_key()).security,
         // MTA-STS applies only to MX hosts (RFC 8461 section 4.1), not to relay ports.
         sts: match hop.smtps_relay {
             true => StsPolicy::None,

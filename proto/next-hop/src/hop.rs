@@ -48,7 +48,7 @@ impl Hop {
 
     /// Returns the key of this hop's DANE evidence: the host name, plus the port for an announced
     /// relay port, which has its own TLSA records.
-    pub fn place(&self) -> String {
+    pub fn evidence_key(&self) -> String {
         if self.smtps_relay && self.source == HopSource::Exchange {
             return format!("{}:{}", self.host, self.address.port());
         }

@@ -94,12 +94,12 @@ mod tests {
         };
         let mut resolved = Resolved {
             hops: Vec::new(),
-            unknown: None,
-            hidden: None,
+            better_mx_failure: None,
+            worse_mx_failure: None,
             mx: MxSecurity::Secure,
             hosts: BTreeMap::from([("a.example".to_owned(), Arc::new(evidence))]),
             sts: Some(Arc::new(sts(Mode::Enforce))),
-            sts_trouble: Default::default(),
+            sts_problems: Default::default(),
         };
         let a = resolved.reported("a.example");
         assert_eq!(

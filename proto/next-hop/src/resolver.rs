@@ -89,29 +89,29 @@ pub struct Resolved {
     /// The hops, in the order to try them. Never empty.
     pub hops: Vec<Hop>,
     /// The temporary lookup failure of an MX host that ranks before all of `hops`, if any.
-    pub unknown: Option<ResolveError>,
+    pub better_mx_failure: Option<ResolveError>,
     /// The temporary lookup failure of an MX host that ranks after one of `hops`, if any.
-    pub hidden: Option<ResolveError>,
+    pub worse_mx_failure: Option<ResolveError>,
     /// Whether the host names are authentic, through DNSSEC or a configured route.
     pub mx: MxSecurity,
-    /// The DNSSEC status and TLSA records of each host, keyed by [`Hop::place`].
+    /// The DNSSEC status and TLSA records of each host, keyed by [`Hop::evidence_key`].
     pub hosts: BTreeMap<String, Arc<HostEvidence>>,
     /// The MTA-STS policy of the domain, if there is one.
     pub sts: Option<Arc<StsPolicy>>,
     /// Problems that occurred while looking for the MTA-STS policy.
-    pub sts_trouble: StsProblems,
+    pub sts_problems: StsProblems,
 }
 
 impl Resolved {
     fn new(hops: Vec<Hop>, mx: MxSecurity) -> Self {
         Self {
             hops,
-            unknown: None,
-            hidden: None,
+            better_mx_failure: None,
+            worse_mx_failure: None,
             mx,
             hosts: BTreeMap::new(),
             sts: None,
-            sts_trouble: StsProblems::default(),
+            sts_problems: StsProblems::default(),
         }
     }
 
@@ -124,7 +124,7 @@ impl Resolved {
     /// Returns how the MTA-STS policy applies to a host.
     pub fn sts(&self, host: &str) -> table::StsPolicy {
         match &self.sts {
-            Some(policy) => match (policy.mode, policy.names(host)) {
+            Some(policy) => match (policy.mode, policy.matches_host(host)) {
                 (Mode::Enforce, true) => table::StsPolicy::Match,
                 (Mode::Enforce, false) => table::StsPolicy::NoMatch,
                 (Mode::Testing, _) => table::StsPolicy::Testing,
@@ -175,9 +175,9 @@ impl Resolver {
     }
 
     /// Reports that no host met the domain's MTA-STS policy, so that a newer one is looked for.
-    pub async fn doubt(&self, domain: &DomainName) {
+    pub async fn mark_policy_stale(&self, domain: &DomainName) {
         if let Some(sts) = &self.options.sts {
-            sts.doubt(domain.as_str()).await;
+            sts.mark_policy_stale(domain.as_str()).await;
         }
     }
 
@@ -212,10 +212,10 @@ impl Resolver {
                     }
                 };
                 let (resolved, sts) = tokio::join!(self.exchanges(domain, until), Box::pin(sts));
-                let (sts, sts_trouble) = sts;
+                let (sts, sts_problems) = sts;
                 Ok(Resolved {
                     sts,
-                    sts_trouble,
+                    sts_problems,
                     ..resolved?
                 })
             }
@@ -318,7 +318,7 @@ impl Resolver {
         let (all, relays) = tokio::join!(all, Box::pin(relays));
         let (mut hops, mut evidence) = (Vec::new(), BTreeMap::new());
         // The lookup failures of hosts that rank before the first hop, and after it.
-        let (mut unknown, mut hidden) = (None, None);
+        let (mut better_mx_failure, mut worse_mx_failure) = (None, None);
         let mut refused = false;
         for (host, found) in hosts.into_iter().zip(all) {
             match found {
@@ -344,9 +344,9 @@ impl Resolver {
                 }
                 Err(missing @ (Missing::Temporary(_) | Missing::Bogus)) => {
                     let failure = if hops.is_empty() {
-                        &mut unknown
+                        &mut better_mx_failure
                     } else {
-                        &mut hidden
+                        &mut worse_mx_failure
                     };
                     *failure = Some(match missing {
                         Missing::Temporary(text) => ResolveError::Temporary(text),
@@ -365,13 +365,13 @@ impl Resolver {
                 relays,
                 hops,
                 evidence,
-                hidden.or(unknown),
+                worse_mx_failure.or(better_mx_failure),
             ));
         }
-        match (hops.is_empty(), unknown, refused) {
-            (false, unknown, _) => Ok(Resolved {
-                unknown,
-                hidden,
+        match (hops.is_empty(), better_mx_failure, refused) {
+            (false, better_mx_failure, _) => Ok(Resolved {
+                better_mx_failure,
+                worse_mx_failure,
                 hosts: evidence,
                 ..Resolved::new(hops, mx)
             }),

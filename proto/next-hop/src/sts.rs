@@ -12,7 +12,7 @@ mod fetch;
 mod policy;
 mod record;
 
-pub use cache::{FetchFailure, Keeps, NoPolicyStore, StsPolicies, StsProblems};
+pub use cache::{FetchFailure, NoPolicyStore, StsPolicies, StsPolicyStore, StsProblems};
 pub use fetch::{FetchError, WebClient};
 pub use policy::{Mode, PolicyError, StsPolicy};
 

@@ -20,13 +20,13 @@ mod yaml;
 
 pub(crate) use check::check;
 pub use findings::{Findings, Lookup};
-pub use limit::{Newcomer, Tally};
+pub use limit::{GreylistKey, RateCounter};
 pub use postponed::Postponed;
 pub(crate) use rule::Rule;
 pub(crate) use shadow::hints;
 pub(crate) use yaml::YamlAccess;
 
-use crate::{Door, PolicySnapshot, ShownCertificate};
+use crate::{ListenerRole, PolicySnapshot, PresentedCertificate};
 use postponed::PostponedRule;
 use reach::{Addresses, Exempt, Reach};
 use sealane_types::{Mailbox, Reply, ReversePath};
@@ -37,7 +37,7 @@ use values::Values;
 #[derive(Debug, Clone, Copy)]
 pub struct Facts<'a> {
     /// The role of the listener that the client connected to.
-    pub door: Door,
+    pub listener_role: ListenerRole,
     /// The client's IP address. `None` if a load balancer hides it.
     pub client: Option<IpAddr>,
     /// The argument of EHLO.
@@ -45,7 +45,7 @@ pub struct Facts<'a> {
     /// The TLS version, such as "TLSv1.3".
     pub tls: &'a str,
     /// The client's TLS certificate, if it presented one.
-    pub certificate: Option<&'a ShownCertificate>,
+    pub certificate: Option<&'a PresentedCertificate>,
     /// MAIL FROM.
     pub from: &'a ReversePath,
     /// RCPT TO, with its domain.
@@ -215,7 +215,7 @@ impl PolicySnapshot {
     fn domain_check(&self, facts: &Facts<'_>, findings: &Findings, in_doubt: bool) -> Access {
         let domain = facts.from.mailbox().and_then(Mailbox::domain);
         let asks = facts.checks_domains
-            && facts.door == Door::Mx
+            && facts.listener_role == ListenerRole::Mx
             && !is_postmaster(facts.to)
             && domain.is_some_and(|d| d.literal().is_none() && !self.serves(d));
         if !asks {
@@ -243,9 +243,9 @@ impl PolicySnapshot {
     }
 
     /// Whether any rule for this listener role uses the client's certificate.
-    pub fn reads_certificates(&self, door: Door) -> bool {
+    pub fn reads_certificates(&self, listener_role: ListenerRole) -> bool {
         let mut rules = self.access_rules().iter();
-        rules.any(|rule| rule.is_for(door) && rule.reads_certificates())
+        rules.any(|rule| rule.is_for(listener_role) && rule.reads_certificates())
     }
 }
 

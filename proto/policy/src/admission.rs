@@ -5,7 +5,7 @@ use sealane_types::{Mailbox, Reply, ReversePath};
 
 /// The role of the listener that a client connected to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Door {
+pub enum ListenerRole {
     /// The MX listener: unauthenticated clients may send to served domains only.
     Mx,
     /// The submission listener: authenticated submitters may send to any domain.
@@ -14,7 +14,7 @@ pub enum Door {
 
 /// An accepted recipient.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Taken {
+pub struct AcceptedRecipient {
     /// The address that the client gave in RCPT TO.
     pub named: Mailbox,
     /// The mailboxes that receive the mail, after alias expansion.
@@ -26,13 +26,13 @@ impl PolicySnapshot {
     /// (INV-3, RFC 2505 section 2.6.1).
     pub fn admit_sender(
         &self,
-        door: Door,
+        listener_role: ListenerRole,
         submitter: Option<&str>,
         path: &ReversePath,
     ) -> Result<(), Reply> {
-        match (door, submitter) {
-            (Door::Mx, _) => Ok(()),
-            (Door::Submission, Some(name)) if self.may_send_as(name, path) => Ok(()),
+        match (listener_role, submitter) {
+            (ListenerRole::Mx, _) => Ok(()),
+            (ListenerRole::Submission, Some(name)) if self.may_send_as(name, path) => Ok(()),
             _ => {
                 let text = "Not allowed to send as this address";
                 Err(Reply::new(550, (5, 7, 1), text))
@@ -41,10 +41,14 @@ impl PolicySnapshot {
     }
 
     /// Checks RCPT TO, and expands the recipient into the mailboxes to deliver to.
-    pub fn admit_recipient(&self, door: Door, mailbox: &Mailbox) -> Result<Taken, Reply> {
+    pub fn admit_recipient(
+        &self,
+        listener_role: ListenerRole,
+        mailbox: &Mailbox,
+    ) -> Result<AcceptedRecipient, Reply> {
         let unknown = || Reply::new(550, (5, 1, 1), "No such mailbox here");
         let named = self.qualified(mailbox).ok_or_else(unknown)?;
-        if door == Door::Mx {
+        if listener_role == ListenerRole::Mx {
             self.accepts(&named).map_err(|why| match why {
                 RecipientRefusal::Unknown => unknown(),
                 RecipientRefusal::Relaying => Reply::new(550, (5, 7, 1), "Relaying denied"),
@@ -54,7 +58,7 @@ impl PolicySnapshot {
             // 5.2.4 is "mailing list expansion problem" (RFC 3463 section 3.3).
             Reply::new(550, (5, 2, 4), format!("Alias {named} {e}"))
         })?;
-        Ok(Taken { named, mailboxes })
+        Ok(AcceptedRecipient { named, mailboxes })
     }
 
     /// Qualifies a bare `postmaster` (RFC 5321 section 4.5.1) with the first served domain.

@@ -8,7 +8,7 @@ const DIGITS: usize = 64;
 
 /// The certificate that a client presented in the TLS handshake.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ShownCertificate {
+pub struct PresentedCertificate {
     /// SHA-256 of its public key (SPKI), in hex.
     pub key: String,
     /// The subject alternative names. Empty unless the certificate chains to a configured CA.
@@ -94,19 +94,19 @@ impl Credentials {
         !self.tokens.is_empty()
     }
 
-    fn owners(&self, shown: &ShownCertificate) -> BTreeSet<&str> {
+    fn owners(&self, shown: &PresentedCertificate) -> BTreeSet<&str> {
         let names = shown.names.iter().map(|name| name.to_ascii_lowercase());
         let all = std::iter::once(shown.key.clone()).chain(names);
         let all = all.filter_map(|text| self.certificates.get(&text));
         all.flatten().map(String::as_str).collect()
     }
 
-    pub(crate) fn knows(&self, shown: &ShownCertificate) -> bool {
+    pub(crate) fn knows(&self, shown: &PresentedCertificate) -> bool {
         !self.owners(shown).is_empty()
     }
 
     /// Returns the submitter that a certificate identifies. `wanted` may select one of several.
-    pub(crate) fn shown(&self, shown: &ShownCertificate, wanted: &str) -> Option<&str> {
+    pub(crate) fn shown(&self, shown: &PresentedCertificate, wanted: &str) -> Option<&str> {
         one(self.owners(shown), wanted)
     }
 
@@ -169,7 +169,7 @@ mod tests {
                 ..Default::default()
             });
         }
-        let shown = |name: &str| ShownCertificate {
+        let shown = |name: &str| PresentedCertificate {
             key: String::new(),
             names: vec![name.into()],
         };

@@ -51,7 +51,7 @@ pub fn describe(reply: &mut v1::PolicyApplyReply, updated: &[(&v1::Document, &v1
 }
 
 /// Formats one change, as in `Destination/partner.example: tls.level: encrypt → secure`.
-pub fn in_words(change: &v1::PolicyFieldChange) -> String {
+pub fn describe_change(change: &v1::PolicyFieldChange) -> String {
     let value = |v: &Option<String>| v.clone().unwrap_or_else(|| "(not set)".to_owned());
     let what = match (&change.old, &change.new) {
         (Some(old), Some(new)) if old == HIDDEN && new == HIDDEN => "changed".to_owned(),
@@ -70,10 +70,10 @@ pub fn in_words(change: &v1::PolicyFieldChange) -> String {
 }
 
 /// Summarises the changes for the audit log, in one line of about `max` bytes at most.
-pub fn in_a_line(reply: &v1::PolicyApplyReply, max: usize) -> String {
+pub fn audit_summary(reply: &v1::PolicyApplyReply, max: usize) -> String {
     let mut line = String::new();
     for (n, change) in reply.changes.iter().enumerate() {
-        let words = in_words(change);
+        let words = describe_change(change);
         if line.len() + words.len() > max {
             // Writing to a String cannot fail.
             let _ = write!(line, "; and {} more", reply.changes.len() - n);
@@ -267,7 +267,7 @@ mod tests {
 
     fn words(old: &str, new: &str) -> Vec<String> {
         let reply = compare(&wire(old), &wire(new));
-        reply.changes.iter().map(in_words).collect()
+        reply.changes.iter().map(describe_change).collect()
     }
 
     #[test]
@@ -350,9 +350,9 @@ mod tests {
     fn the_audit_summary_is_one_line_of_limited_length() {
         let route = |n: u32| format!("kind: Domain\nname: a.example\nroute: a{n}.example:{n}\n");
         let reply = compare(&wire(&route(1)), &wire(&route(2)));
-        let whole = in_a_line(&reply, 1000);
+        let whole = audit_summary(&reply, 1000);
         assert_eq!(whole.matches("Domain/a.example: route.").count(), 2);
-        let cut = in_a_line(&reply, 70);
+        let cut = audit_summary(&reply, 70);
         assert!(cut.ends_with("; and 1 more"), "{cut}");
         assert_eq!(one_line("a\r\nb\u{2028}c"), "a\\r\\nb\\u{2028}c");
     }

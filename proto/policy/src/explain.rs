@@ -3,7 +3,7 @@
 mod access;
 mod words;
 
-use crate::{Decision, Door, PolicySnapshot, yaml};
+use crate::{Decision, ListenerRole, PolicySnapshot, yaml};
 use sealane_records::v1::{self, tls_requirement::Level};
 use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
 use serde::Serialize;
@@ -27,7 +27,7 @@ pub struct Question {
     /// The user name that the client logs in with.
     pub user: Option<String>,
     /// The listener role. `None` means submission if the client is a submitter, and MX otherwise.
-    pub door: Option<Door>,
+    pub listener_role: Option<ListenerRole>,
 }
 
 /// A document and its field.
@@ -134,17 +134,19 @@ fn reply_line(reply: &Reply) -> String {
 pub fn explain(policy: &PolicySnapshot, question: &Question) -> Explanation {
     let trusted_submitter = question.client.and_then(|a| policy.submitter_at(a));
     let known = question.user.is_some() || trusted_submitter.is_some();
-    let door = question
-        .door
-        .unwrap_or(if known { Door::Submission } else { Door::Mx });
-    let submitter = match door {
-        Door::Mx => None,
-        Door::Submission => question.user.as_deref().or(trusted_submitter),
+    let listener_role = question.listener_role.unwrap_or(if known {
+        ListenerRole::Submission
+    } else {
+        ListenerRole::Mx
+    });
+    let submitter = match listener_role {
+        ListenerRole::Mx => None,
+        ListenerRole::Submission => question.user.as_deref().or(trusted_submitter),
     };
     let mut out = Explanation {
-        listener: match door {
-            Door::Mx => "mx",
-            Door::Submission => "submission",
+        listener: match listener_role {
+            ListenerRole::Mx => "mx",
+            ListenerRole::Submission => "submission",
         },
         submitter: submitter.map(str::to_owned),
         by_network: submitter.is_some() && question.user.is_none(),
@@ -162,7 +164,7 @@ pub fn explain(policy: &PolicySnapshot, question: &Question) -> Explanation {
         because,
         ..out
     };
-    if door == Door::Submission {
+    if listener_role == ListenerRole::Submission {
         let Some(name) = submitter else {
             let reply = Reply::new(530, (5, 7, 0), "Authentication required");
             let why = "nobody logs in, and the client is in no submitter's network";
@@ -175,23 +177,24 @@ pub fn explain(policy: &PolicySnapshot, question: &Question) -> Explanation {
             return refused(out, &reply, source(key, "password"), Some(why));
         }
         out.decided_by = source(key, "senders");
-        if let Err(reply) = policy.admit_sender(door, submitter, &question.from) {
+        if let Err(reply) = policy.admit_sender(listener_role, submitter, &question.from) {
             let by = out.decided_by.clone();
             return refused(out, &reply, by, None);
         }
     }
-    match policy.admit_recipient(door, &question.to) {
+    match policy.admit_recipient(listener_role, &question.to) {
         Err(reply) => {
             let (by, because) = policy.refusal_source(&question.to);
             refused(out, &reply, by, because)
         }
         Ok(taken) => {
-            if door == Door::Mx {
+            if listener_role == ListenerRole::Mx {
                 out.decided_by = source(domain_of(&taken.named), "recipients");
             }
-            let (ruling, not_asked) = access::ask(policy, question, door, submitter, &taken.named);
+            let (ruling, not_asked) =
+                access::ask(policy, question, listener_role, submitter, &taken.named);
             out.not_asked = not_asked;
-            if door == Door::Mx && policy.asks_next_hop(&taken.named) {
+            if listener_role == ListenerRole::Mx && policy.asks_next_hop(&taken.named) {
                 let by = source(domain_of(&taken.named), "recipients");
                 out.not_asked.push(format!("the next hop, for {by}"));
             }
@@ -348,7 +351,7 @@ limits: { connections: 5 }
             client_name: None,
             helo: String::new(),
             user: None,
-            door: None,
+            listener_role: None,
         };
         change(&mut question);
         explain(&policy, &question)
@@ -360,7 +363,7 @@ limits: { connections: 5 }
         let client = |ip: &'static str| {
             move |q: &mut Question| {
                 q.client = Some(ip.parse().unwrap());
-                q.door = Some(Door::Submission);
+                q.listener_role = Some(ListenerRole::Submission);
             }
         };
         let unauthenticated = |to| ask("eve@a.example", to, |_| {});
@@ -448,7 +451,7 @@ rules:
                 client_name: name.map(str::to_owned),
                 helo: "localhost".to_owned(),
                 user: None,
-                door: None,
+                listener_role: None,
             };
             explain(&policy, &question).to_string()
         };

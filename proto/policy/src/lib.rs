@@ -38,12 +38,14 @@ mod warm_up;
 mod words;
 mod yaml;
 
-pub use access::{Access, Decision, Facts, Findings, Lookup, Newcomer, Postponed, Ruling, Tally};
+pub use access::{
+    Access, Decision, Facts, Findings, GreylistKey, Lookup, Postponed, RateCounter, Ruling,
+};
 pub use address::CanonicalAddress;
-pub use admission::{Door, Taken};
+pub use admission::{AcceptedRecipient, ListenerRole};
 pub use aliases::TooManyMailboxes;
-pub use certificates::ShownCertificate;
-pub use changes::{HIDDEN, compare, describe, hide_verifiers, in_a_line, in_words};
+pub use certificates::PresentedCertificate;
+pub use changes::{HIDDEN, audit_summary, compare, describe, describe_change, hide_verifiers};
 pub use chunks::{PolicyAssembler, pieces};
 pub use content::ContentRule;
 pub use destination::{DelayNotice, Destination, Limits, RetrySchedule};
@@ -63,7 +65,7 @@ pub use protection::{Encryption, ProtectionRule, SmimeEntry, hide_key, smime_ent
 pub use schema::schema;
 pub use scram::{ScramVerifier, prepared};
 pub use served::RecipientRefusal;
-pub use size::{MAX_ANSWER, MAX_POLICY, MAX_REQUEST, allowance, check_size, size};
+pub use size::{MAX_POLICY, MAX_REQUEST, MAX_RESPONSE_BYTES, check_size, extra_timeout, size};
 pub use snapshot::PolicySnapshot;
 pub use warm_up::{day_limit, source_of};
 pub use yaml::{PolicyError, level_name, parse_yaml, readable, to_yaml};

@@ -92,7 +92,7 @@ impl PolicySnapshot {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use crate::{compare, hints, in_words, parse_with_passwords, to_yaml};
+    use crate::{compare, describe_change, hints, parse_with_passwords, to_yaml};
     use sealane_records::v1;
 
     const SUBMITTER: &str = "kind: Submitter\nname: a\nnetworks: 10.0.0.1\nsenders: a@a.example\n";
@@ -110,7 +110,7 @@ mod tests {
         let again = parse_with_passwords(to_yaml(&strict), "f").unwrap().0;
         assert_eq!(again, strict);
         let changes = compare(&default, &strict).changes;
-        let changes: Vec<_> = changes.iter().map(in_words).collect();
+        let changes: Vec<_> = changes.iter().map(describe_change).collect();
         assert_eq!(changes, ["Submitter/a: from: (not set) → strict"]);
     }
 

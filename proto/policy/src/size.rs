@@ -11,7 +11,7 @@ const MAX_DOCUMENT: usize = (8 << 20) - (64 << 10);
 /// Maximum bytes of a request with a whole policy and the keys of the documents to remove.
 pub const MAX_REQUEST: usize = MAX_POLICY + (1 << 20);
 /// Maximum bytes of a response that contains a whole policy, or names each of its documents.
-pub const MAX_ANSWER: usize = 2 * MAX_POLICY;
+pub const MAX_RESPONSE_BYTES: usize = 2 * MAX_POLICY;
 
 /// Returns the encoded size of the documents in bytes.
 pub fn size(documents: &[v1::Document]) -> usize {
@@ -73,7 +73,7 @@ pub fn check_size<'a>(
 
 /// Returns the extra timeout for a call that carries this many bytes of policy: two seconds per
 /// MiB, for slow links, forwarding by a follower, and replication.
-pub fn allowance(bytes: usize) -> Duration {
+pub fn extra_timeout(bytes: usize) -> Duration {
     Duration::from_secs(2) * u32::try_from(bytes >> 20).unwrap_or(u32::MAX)
 }
 
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn the_extra_timeout_grows_with_the_policy_size() {
-        assert_eq!(allowance(100_000), Duration::ZERO);
-        assert_eq!(allowance(MAX_POLICY), Duration::from_secs(128));
+        assert_eq!(extra_timeout(100_000), Duration::ZERO);
+        assert_eq!(extra_timeout(MAX_POLICY), Duration::from_secs(128));
     }
 }

@@ -2,7 +2,7 @@
 use crate::{
     access,
     aliases::{self, TooManyMailboxes},
-    certificates::{Credentials, ShownCertificate},
+    certificates::{Credentials, PresentedCertificate},
     content::ContentRule,
     destination::{DelayNotice, Destination, Limits, RetrySchedule},
     dmarc::DmarcRule,
@@ -203,7 +203,7 @@ impl PolicySnapshot {
 
     /// Returns the submitter that a certificate identifies. `wanted` is the name that the client
     /// requests. If it is empty, the certificate must belong to exactly one submitter.
-    pub fn submitter_with(&self, shown: &ShownCertificate, wanted: &str) -> Option<&str> {
+    pub fn submitter_with(&self, shown: &PresentedCertificate, wanted: &str) -> Option<&str> {
         self.credentials.shown(shown, wanted)
     }
 
@@ -213,7 +213,7 @@ impl PolicySnapshot {
     }
 
     /// Whether the certificate belongs to any submitter.
-    pub fn knows_certificate(&self, shown: &ShownCertificate) -> bool {
+    pub fn knows_certificate(&self, shown: &PresentedCertificate) -> bool {
         self.credentials.knows(shown)
     }
 

@@ -1,7 +1,7 @@
 //! Conversions between generated messages and domain types. They validate untrusted input, and
 //! their errors name the field.
 use crate::v1::{self, reply::Origin};
-use sealane_shares::{Grant, Need, PerKind};
+use sealane_shares::{Grant, Need, TokenCounts};
 use sealane_types::{Mailbox, MessageId, ReversePath, TlsFacts, TraceContext};
 
 /// A field of a received message is missing or malformed.
@@ -121,7 +121,7 @@ impl v1::Reply {
     /// Returns where the reply originated. Older relays do not record this, so it is inferred: a
     /// reply with a code is the remote host's, and otherwise the enhanced status tells (RFC 3463
     /// section 3).
-    pub fn word_of(&self) -> Origin {
+    pub fn effective_origin(&self) -> Origin {
         let about = self.enhanced.split_once('.').map_or("", |(_, about)| about);
         match self.origin() {
             Origin::Unspecified if self.code != 0 => Origin::Host,
@@ -154,7 +154,7 @@ impl v1::ShareNeed {
             holds: self.holds,
             needs: self.needs,
             open: self.open,
-            tokens: PerKind {
+            tokens: TokenCounts {
                 connections: self.connection_tokens,
                 messages: self.message_tokens,
                 leases: self.lease_tokens,
@@ -178,7 +178,7 @@ impl From<&v1::Share> for Grant {
     fn from(s: &v1::Share) -> Self {
         Self {
             slots: s.places,
-            tokens: PerKind {
+            tokens: TokenCounts {
                 connections: s.connection_tokens,
                 messages: s.message_tokens,
                 leases: s.lease_tokens,
@@ -225,10 +225,10 @@ mod tests {
             (0, "", Origin::Relay),
         ] {
             let silent = reply(code, enhanced, Origin::Unspecified);
-            assert_eq!(silent.word_of(), expected, "{code} {enhanced}");
+            assert_eq!(silent.effective_origin(), expected, "{code} {enhanced}");
         }
         // An explicit origin takes precedence over the inference.
         let explicit = reply(0, "4.7.8", Origin::Relay);
-        assert_eq!(explicit.word_of(), Origin::Relay);
+        assert_eq!(explicit.effective_origin(), Origin::Relay);
     }
 }

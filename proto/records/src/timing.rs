@@ -5,14 +5,14 @@ use sealane_types::Notify;
 impl v1::Envelope {
     /// Returns the time at which the message bounces if undelivered, from BY with mode R (RFC 2852
     /// section 4), in milliseconds since 1970.
-    pub fn return_at_ms(&self) -> Option<u64> {
+    pub fn bounce_at_ms(&self) -> Option<u64> {
         let by = self.deliver_by.as_ref().filter(|by| !by.notify);
         by.map(|by| by.at_ms)
     }
 
     /// Whether the sender may get a "relayed" DSN for this recipient (RFC 3461 section 5.2.2, RFC
     /// 2852 section 4.1.4).
-    pub fn tells_of_relaying(&self, recipient: &v1::Recipient) -> bool {
+    pub fn wants_relayed_dsn(&self, recipient: &v1::Recipient) -> bool {
         let notify = Notify::from_bits(recipient.notify);
         notify.on_success() || self.deliver_by.is_some() && notify != Notify::NEVER
     }

@@ -58,7 +58,7 @@ pub async fn run<T: Send + 'static>(
 
 /// The sink through which the work of [`produce`] emits its items.
 #[derive(Debug)]
-pub struct Outlet<T>(SinkTarget<T>);
+pub struct ItemSink<T>(SinkTarget<T>);
 
 #[derive(Debug)]
 enum SinkTarget<T> {
@@ -72,7 +72,7 @@ enum SinkTarget<T> {
 #[error("the receiver is gone")]
 pub struct Gone;
 
-impl<T> Outlet<T> {
+impl<T> ItemSink<T> {
     /// Emits an item, and blocks while the channel is full.
     pub fn send(&mut self, item: T) -> Result<(), Gone> {
         match &mut self.0 {
@@ -88,14 +88,14 @@ impl<T> Outlet<T> {
 /// Runs blocking work that emits items into a channel of capacity `capacity`.
 pub fn produce<T: Send + 'static, R: Send + 'static>(
     capacity: usize,
-    work: impl FnOnce(&mut Outlet<T>) -> R + Send + 'static,
+    work: impl FnOnce(&mut ItemSink<T>) -> R + Send + 'static,
 ) -> (mpsc::Receiver<T>, JoinHandle<R>) {
     let (tx, rx) = mpsc::channel(capacity);
     let task = if is_multi_threaded() {
-        spawn_blocking(move || work(&mut Outlet(SinkTarget::Channel(tx))))
+        spawn_blocking(move || work(&mut ItemSink(SinkTarget::Channel(tx))))
     } else {
         tokio::spawn(async move {
-            let mut outlet = Outlet(SinkTarget::Buffer(Vec::new()));
+            let mut outlet = ItemSink(SinkTarget::Buffer(Vec::new()));
             let result = work(&mut outlet);
             if let SinkTarget::Buffer(kept) = outlet.0 {
                 for item in kept {

@@ -78,7 +78,7 @@ impl Clock {
 
     /// Returns how many milliseconds the system clock is ahead of the corrected time; 0 if they
     /// agree.
-    pub fn wrong_by_ms(&self) -> i64 {
+    pub fn skew_ms(&self) -> i64 {
         let own = i64::try_from(world::now_ms()).unwrap_or(i64::MAX);
         let off = own.saturating_sub(i64::try_from(self.wall_ms()).unwrap_or(i64::MAX));
         // Ignore 1 ms, because the two clocks were not read at the same moment.
@@ -93,7 +93,7 @@ impl Clock {
     }
 
     /// Records the wall-clock reading of `node`, taken between these two times of our steady clock.
-    pub fn heard(&self, node: u64, wall_ms: u64, (asked, answered): (u64, u64)) {
+    pub fn record_reading(&self, node: u64, wall_ms: u64, (asked, answered): (u64, u64)) {
         let took = answered.saturating_sub(asked);
         if took <= MAX_ROUND_TRIP_MS {
             let offset = ahead(wall_ms, asked.saturating_add(took / 2));

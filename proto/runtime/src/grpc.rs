@@ -3,7 +3,7 @@ mod aligned;
 mod batch;
 mod failure;
 
-pub use batch::{batched_for, gathered};
+pub use batch::{batched, batched_for};
 
 use crate::{
     identity::{CONTROL_SERVER_NAME, INSTANCE_KEY, Identity, Role, WorkloadId, peer_identity},

@@ -2,7 +2,7 @@
 use crate::{
     config::ConfigError,
     pem::{self, PemFile},
-    reload::{CertificateFigures, Certified, Live, Look},
+    reload::{CertificateMetrics, Certified, Live, ReloadOutcome},
     world,
 };
 use anyhow::Context;
@@ -298,7 +298,7 @@ impl Identity {
             config.key.clone(),
             config.ca.clone(),
         ];
-        let figures = CertificateFigures::default();
+        let figures = CertificateMetrics::default();
         let live = Live::load(IDENTITY, files, figures, Material::judge)?;
         Ok(Self {
             workload: live.current().workload.clone(),
@@ -321,12 +321,12 @@ impl Identity {
         self.live.current().client.clone()
     }
     /// Returns the metrics for certificate expiry and reloads.
-    pub fn figures(&self) -> &CertificateFigures {
+    pub fn figures(&self) -> &CertificateMetrics {
         self.live.figures()
     }
     /// Reads the files once, and switches to them if they have changed and are valid. Blocks.
-    pub fn look(&self) -> Look {
-        self.live.look()
+    pub fn reload(&self) -> ReloadOutcome {
+        self.live.reload()
     }
     /// Polls the files for changes, and never returns.
     ///

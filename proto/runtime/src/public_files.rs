@@ -2,7 +2,7 @@
 use crate::{
     blocking,
     pem::{self, PemFile},
-    reload::{CertificateFigures, Certified, Live},
+    reload::{CertificateMetrics, Certified, Live},
     world::{Listener, Socket},
 };
 use axum::body::Body;
@@ -59,7 +59,7 @@ impl Certified for PublicIdentity {
 pub fn load(
     certificate: PathBuf,
     key: PathBuf,
-    figures: CertificateFigures,
+    figures: CertificateMetrics,
 ) -> anyhow::Result<Arc<Live<PublicIdentity>>> {
     Live::load(NAME, vec![certificate, key], figures, |files, _| {
         let [certificate, key] = files else {

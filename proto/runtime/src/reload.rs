@@ -31,13 +31,13 @@ struct CertificateLabel {
 
 /// The metrics for a process's certificates. Clones are cheap and share the values.
 #[derive(Debug, Clone, Default)]
-pub struct CertificateFigures {
+pub struct CertificateMetrics {
     not_after: Family<CertificateLabel, Gauge>,
     reloads: Family<CertificateLabel, Counter>,
     failures: Family<CertificateLabel, Counter>,
 }
 
-impl CertificateFigures {
+impl CertificateMetrics {
     /// Registers the metrics. Call it once per process.
     pub fn register(&self, registry: &mut Registry) {
         let r = registry.sub_registry_with_prefix("sealane");
@@ -67,7 +67,7 @@ impl CertificateFigures {
     }
 
     /// Returns the numbers of successful and failed reloads of the named certificate.
-    pub fn looks(&self, certificate: &'static str) -> (u64, u64) {
+    pub fn reload_counts(&self, certificate: &'static str) -> (u64, u64) {
         let label = CertificateLabel { certificate };
         (
             self.reloads.get_or_create(&label).get(),
@@ -101,7 +101,7 @@ type Validator<T> = Box<dyn Fn(&[PemFile], Option<&T>) -> anyhow::Result<T> + Se
 
 /// The result of checking the files for changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Look {
+pub enum ReloadOutcome {
     /// The files are unchanged.
     Same,
     /// The files changed, and the new content is now in use.
@@ -125,7 +125,7 @@ pub struct Live<T> {
     validate: Validator<T>,
     current: RwLock<Arc<T>>,
     digests: Mutex<FileDigests>,
-    figures: CertificateFigures,
+    figures: CertificateMetrics,
 }
 
 impl<T> fmt::Debug for Live<T> {
@@ -140,14 +140,14 @@ impl<T: Certified> Live<T> {
     pub fn load(
         name: &'static str,
         files: Vec<PathBuf>,
-        figures: CertificateFigures,
+        figures: CertificateMetrics,
         validate: impl Fn(&[PemFile], Option<&T>) -> anyhow::Result<T> + Send + Sync + 'static,
     ) -> anyhow::Result<Arc<Self>> {
         let (read, digest) = read(&files);
         let first = validate(&read, None)?;
         figures.show(first.ends());
         // Create both counters now, so that they are exported as 0.
-        let _none_yet = figures.looks(name);
+        let _none_yet = figures.reload_counts(name);
         Ok(Arc::new(Self {
             name,
             files,
@@ -168,17 +168,17 @@ impl<T: Certified> Live<T> {
     }
 
     /// Returns the metrics that this value reports to.
-    pub fn figures(&self) -> &CertificateFigures {
+    pub fn figures(&self) -> &CertificateMetrics {
         &self.figures
     }
 
     /// Reads the files, and switches to them if they have changed and are valid. Blocks.
-    pub fn look(&self) -> Look {
+    pub fn reload(&self) -> ReloadOutcome {
         let mut digests = self.digests.lock().unwrap_or_else(PoisonError::into_inner);
         let (files, digest) = read(&self.files);
         if digest == digests.digest && self.current().is_whole() {
             digests.refused = None;
-            return Look::Same;
+            return ReloadOutcome::Same;
         }
         // Retry files that were refused before: a certificate may have become valid since then.
         let next = match (self.validate)(&files, Some(&*self.current())) {
@@ -201,10 +201,10 @@ impl<T: Certified> Live<T> {
             certificate: self.name,
         };
         self.figures.reloads.get_or_create(&label).inc();
-        Look::Renewed
+        ReloadOutcome::Renewed
     }
 
-    fn refuse(&self, digests: &mut FileDigests, refused: [u8; 32], why: &str) -> Look {
+    fn refuse(&self, digests: &mut FileDigests, refused: [u8; 32], why: &str) -> ReloadOutcome {
         let label = CertificateLabel {
             certificate: self.name,
         };
@@ -219,7 +219,7 @@ impl<T: Certified> Live<T> {
             );
             digests.refused = Some(refused);
         }
-        Look::Refused
+        ReloadOutcome::Refused
     }
 
     /// Polls the files for changes, and never returns.
@@ -234,7 +234,7 @@ impl<T: Certified> Live<T> {
         loop {
             tokio::time::sleep(every).await;
             let live = self.clone();
-            if let Err(e) = blocking::run(move || live.look()).await {
+            if let Err(e) = blocking::run(move || live.reload()).await {
                 tracing::error!(certificate = self.name, error = %e, "certificate files were not looked at");
             }
         }
@@ -279,7 +279,7 @@ mod tests {
             Ok(Ends(end))
         };
         let files = vec![file.to_owned()];
-        Live::load("public", files, CertificateFigures::default(), validate).unwrap()
+        Live::load("public", files, CertificateMetrics::default(), validate).unwrap()
     }
 
     #[test]
@@ -299,15 +299,15 @@ mod tests {
         let live = live(&at("tls.crt"));
         assert_eq!(live.figures().not_after("public"), 5);
         swap("..2");
-        assert_eq!(live.look(), Look::Same);
+        assert_eq!(live.reload(), ReloadOutcome::Same);
         swap("..3");
-        assert_eq!(live.look(), Look::Renewed);
-        assert_eq!(live.look(), Look::Same);
+        assert_eq!(live.reload(), ReloadOutcome::Renewed);
+        assert_eq!(live.reload(), ReloadOutcome::Same);
         assert_eq!(
             (live.current().0, live.figures().not_after("public")),
             (8, 8)
         );
-        assert_eq!(live.figures().looks("public"), (1, 0));
+        assert_eq!(live.figures().reload_counts("public"), (1, 0));
     }
 
     #[test]
@@ -319,16 +319,16 @@ mod tests {
         let held = live.current();
         for bad in ["", "half", "4"] {
             fs::write(&file, bad).unwrap();
-            assert_eq!(live.look(), Look::Refused, "{bad:?}");
+            assert_eq!(live.reload(), ReloadOutcome::Refused, "{bad:?}");
             assert_eq!(live.current().0, 5);
         }
         fs::remove_file(&file).unwrap();
-        assert_eq!(live.look(), Look::Refused);
-        assert_eq!(live.figures().looks("public"), (0, 4));
+        assert_eq!(live.reload(), ReloadOutcome::Refused);
+        assert_eq!(live.figures().reload_counts("public"), (0, 4));
         fs::write(&file, "5").unwrap();
-        assert_eq!(live.look(), Look::Same);
+        assert_eq!(live.reload(), ReloadOutcome::Same);
         fs::write(&file, "6").unwrap();
-        assert_eq!(live.look(), Look::Renewed);
+        assert_eq!(live.reload(), ReloadOutcome::Renewed);
         assert_eq!((live.current().0, held.0), (6, 5), "who holds it goes on");
     }
 

@@ -1,6 +1,6 @@
 //! The quota coordinator. A cluster has one, and its state is only in memory.
 use crate::{
-    Bucket, Grant, Need, PerKind,
+    Bucket, Grant, Need, TokenCounts,
     split::{Demand, split},
 };
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ impl Timing {
 
 /// A holder's request for one destination.
 #[derive(Debug, Clone, Copy)]
-pub struct Ask<'a> {
+pub struct QuotaRequest<'a> {
     /// Lower-case domain.
     pub destination: &'a str,
     /// The holder's current usage and demand.
@@ -133,7 +133,7 @@ impl Coordinator {
         &mut self,
         holder: &str,
         sequence: u64,
-        asks: impl IntoIterator<Item = Ask<'a>>,
+        asks: impl IntoIterator<Item = QuotaRequest<'a>>,
         now_ms: u64,
         limits: impl Fn(&str) -> Limit,
     ) -> Option<Vec<Grant>> {
@@ -158,7 +158,13 @@ impl Coordinator {
         self.tables.len()
     }
 
-    fn grant_to(&mut self, holder: &str, ask: Ask<'_>, limit: Limit, now_ms: u64) -> Grant {
+    fn grant_to(
+        &mut self,
+        holder: &str,
+        ask: QuotaRequest<'_>,
+        limit: Limit,
+        now_ms: u64,
+    ) -> Grant {
         let begins = self.begins_ms;
         let table = self
             .tables
@@ -197,7 +203,7 @@ impl Coordinator {
             ask.need.holds.min(used).min(limit.connections)
         };
         let mut spend = |rate, per_minute| table.tokens(holder, rate, per_minute, now_ms, turns);
-        let tokens = PerKind {
+        let tokens = TokenCounts {
             connections: spend(CONNECTIONS, limit.connections_per_minute),
             messages: spend(MESSAGES, limit.messages_per_minute),
             leases: spend(LEASES, limit.messages_per_minute),

@@ -34,7 +34,7 @@ mod tests;
 mod tokens;
 
 pub use bucket::Bucket;
-pub use coordinator::{Ask, Coordinator, Limit, Timing};
+pub use coordinator::{Coordinator, Limit, QuotaRequest, Timing};
 pub use share::Share;
 pub use tokens::Tokens;
 
@@ -55,7 +55,7 @@ pub struct Need {
     /// The connections that are open, including idle ones.
     pub open: u32,
     /// The rate tokens that it wants now.
-    pub tokens: PerKind,
+    pub tokens: TokenCounts,
 }
 
 /// The quota granted to a holder. The slots replace its earlier ones; the tokens are added.
@@ -64,12 +64,12 @@ pub struct Grant {
     /// The number of connections that may be open.
     pub slots: u32,
     /// The newly granted rate tokens.
-    pub tokens: PerKind,
+    pub tokens: TokenCounts,
 }
 
 /// A count of each kind of rate token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct PerKind {
+pub struct TokenCounts {
     /// Tokens for opening a connection.
     pub connections: u32,
     /// Tokens for starting a message.
@@ -81,19 +81,19 @@ pub struct PerKind {
 
 /// The kind of rate token that a relay spends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum TokenKind {
     /// A new connection.
     Connection,
     /// A message.
     Message,
 }
 
-impl PerKind {
+impl TokenCounts {
     /// Returns the count for `kind`.
-    pub fn of(&mut self, kind: Kind) -> &mut u32 {
+    pub fn of(&mut self, kind: TokenKind) -> &mut u32 {
         match kind {
-            Kind::Connection => &mut self.connections,
-            Kind::Message => &mut self.messages,
+            TokenKind::Connection => &mut self.connections,
+            TokenKind::Message => &mut self.messages,
         }
     }
 }

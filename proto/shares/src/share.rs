@@ -1,5 +1,5 @@
 //! One holder's quota at one destination.
-use crate::{Grant, Kind, Need, PerKind, TOKENS_VALID_MS, Tokens};
+use crate::{Grant, Need, TOKENS_VALID_MS, TokenCounts, TokenKind, Tokens};
 
 /// The time in milliseconds over which a remembered burst of attempts decays to zero.
 const BURST_DECAY_MS: u64 = 1_000;
@@ -84,10 +84,10 @@ impl Share {
     }
 
     /// Spends a rate token. Returns `false` if there is none.
-    pub fn spend(&mut self, kind: Kind, now_ms: u64) -> bool {
+    pub fn spend(&mut self, kind: TokenKind, now_ms: u64) -> bool {
         match kind {
-            Kind::Connection => self.connections.take(now_ms),
-            Kind::Message => self.messages.take(now_ms),
+            TokenKind::Connection => self.connections.take(now_ms),
+            TokenKind::Message => self.messages.take(now_ms),
         }
     }
 
@@ -98,7 +98,7 @@ impl Share {
     }
 
     /// Whether the coordinator has reserved more slots than are held, so that some can be released.
-    pub fn holds_less_than_told(&self, now_ms: u64) -> bool {
+    pub fn holds_less_than_reserved(&self, now_ms: u64) -> bool {
         self.holds(now_ms) < self.reserved
     }
 
@@ -123,7 +123,7 @@ impl Share {
 
     /// Builds the next request. `wanted` is the number of tokens that could be spent now. An idle
     /// holder releases all its slots, and can start nothing until the next grant.
-    pub fn need(&mut self, waiting: u32, wanted: PerKind, now_ms: u64) -> Need {
+    pub fn need(&mut self, waiting: u32, wanted: TokenCounts, now_ms: u64) -> Need {
         if waiting == 0 && self.is_unused() {
             self.slots = 0;
             self.burst = (0, now_ms);
@@ -132,7 +132,7 @@ impl Share {
             holds: self.holds(now_ms),
             needs: self.needs(waiting, now_ms),
             open: self.open,
-            tokens: PerKind {
+            tokens: TokenCounts {
                 connections: lacking(wanted.connections, &mut self.connections, now_ms),
                 messages: lacking(wanted.messages, &mut self.messages, now_ms),
                 leases: 0,
@@ -163,9 +163,9 @@ mod tests {
     fn grant(slots: u32, connections: u32) -> Grant {
         Grant {
             slots,
-            tokens: PerKind {
+            tokens: TokenCounts {
                 connections,
-                ..PerKind::default()
+                ..TokenCounts::default()
             },
         }
     }
@@ -174,21 +174,21 @@ mod tests {
     fn nothing_begins_without_a_share_or_after_its_time() {
         let mut s = Share::default();
         assert!(!s.begin(0));
-        let need = s.need(1, PerKind::default(), 0);
+        let need = s.need(1, TokenCounts::default(), 0);
         assert_eq!((need.holds, need.needs), (0, 1));
         s.granted(10, 100, need, grant(1, 1));
-        assert!(s.begin(109) && s.open(109) && s.spend(Kind::Connection, 109));
-        assert!(!s.begin(109) && !s.open(109) && !s.spend(Kind::Connection, 109));
+        assert!(s.begin(109) && s.open(109) && s.spend(TokenKind::Connection, 109));
+        assert!(!s.begin(109) && !s.open(109) && !s.spend(TokenKind::Connection, 109));
         s.end();
         assert!(!s.begin(110), "its time is over");
         assert_eq!(s.excess(110), 1);
         assert_eq!(
-            s.need(0, PerKind::default(), 110).holds,
+            s.need(0, TokenCounts::default(), 110).holds,
             1,
             "what is open is held"
         );
         s.close();
-        assert!(s.holds_less_than_told(110));
+        assert!(s.holds_less_than_reserved(110));
     }
 
     #[test]
@@ -196,15 +196,15 @@ mod tests {
         let mut s = Share::default();
         s.granted(0, 100, Need::default(), grant(2, 0));
         assert!(s.begin(1) && s.begin(1) && s.open(1) && s.open(1));
-        let need = s.need(5, PerKind::default(), 2);
+        let need = s.need(5, TokenCounts::default(), 2);
         assert_eq!((need.holds, need.needs, need.open), (2, 7, 2));
         s.granted(2, 100, need, grant(1, 0));
         s.end();
         assert!(!s.begin(3));
         assert_eq!(s.excess(3), 1);
-        assert_eq!(s.need(0, PerKind::default(), 3).holds, 2);
+        assert_eq!(s.need(0, TokenCounts::default(), 3).holds, 2);
         s.close();
-        assert_eq!(s.need(0, PerKind::default(), 3).holds, 1);
+        assert_eq!(s.need(0, TokenCounts::default(), 3).holds, 1);
     }
 
     #[test]
@@ -215,7 +215,7 @@ mod tests {
         s.queued(39, 0);
         s.queued(5, 100);
         s.end();
-        let needs = |s: &mut Share, at_ms| s.need(0, PerKind::default(), at_ms).needs;
+        let needs = |s: &mut Share, at_ms| s.need(0, TokenCounts::default(), at_ms).needs;
         assert_eq!([250, 500, 1_000].map(|at| needs(&mut s, at)), [30, 20, 0]);
         assert!(s.begin(2_000));
         s.queued(39, 2_000);
@@ -228,7 +228,7 @@ mod tests {
     fn an_idle_holder_releases_all_slots_at_once() {
         let mut s = Share::default();
         s.granted(0, 100, Need::default(), grant(3, 0));
-        let need = s.need(0, PerKind::default(), 1);
+        let need = s.need(0, TokenCounts::default(), 1);
         assert_eq!(need, Need::default());
         assert!(!s.begin(1), "it was given back");
         assert!(!s.is_gone(), "the answer may be lost");

@@ -1,7 +1,8 @@
 //! A simulation of holders and coordinators on a faulty network. The limits must always hold, and
 //! every holder must be served once the faults stop.
 use crate::{
-    Ask, Coordinator, Grant, Kind, Limit, Need, PerKind, RENEW_MS, Share, Timing, VALID_MS,
+    Coordinator, Grant, Limit, Need, QuotaRequest, RENEW_MS, Share, Timing, TokenCounts, TokenKind,
+    VALID_MS,
 };
 use proptest::prelude::*;
 
@@ -186,7 +187,7 @@ impl World {
         }
         while h.backlog > 0 && (h.busy.len() as u32) < h.concurrency && h.share.begin(own) {
             if h.open <= h.busy.len() as u32 {
-                if rated && !h.share.spend(Kind::Connection, own) {
+                if rated && !h.share.spend(TokenKind::Connection, own) {
                     h.share.end();
                     break;
                 }
@@ -224,9 +225,9 @@ impl World {
         };
         let need = h.share.need(
             waiting,
-            PerKind {
+            TokenCounts {
                 connections: tokens,
-                ..PerKind::default()
+                ..TokenCounts::default()
             },
             own,
         );
@@ -277,7 +278,7 @@ impl World {
                 if now > *end {
                     return;
                 }
-                let asks = [Ask {
+                let asks = [QuotaRequest {
                     destination: "d.example",
                     need,
                 }];
@@ -302,7 +303,7 @@ impl World {
                 {
                     h.asked = None;
                     h.share.granted(at, VALID_MS, need, grant);
-                    if h.share.holds_less_than_told(now + h.ahead) {
+                    if h.share.holds_less_than_reserved(now + h.ahead) {
                         h.next_ask = now + h.ahead;
                     }
                 }
@@ -366,7 +367,7 @@ proptest! {
         w.stop_faults();
         let (coordinator, _) = w.coordinators.last_mut().unwrap();
         let need = Need { needs: limit, ..Need::default() };
-        let ask = Ask { destination: "d.example", need };
+        let ask = QuotaRequest { destination: "d.example", need };
         let grants = coordinator.answer("newcomer", 1, [ask], w.now, |_| slots(limit)).unwrap();
         prop_assert_eq!(grants[0].slots, limit, "unused places came back");
     }
@@ -413,7 +414,7 @@ fn only_the_first_coordinator_of_a_cluster_grants_at_once() {
             needs: 5,
             ..Need::default()
         };
-        let ask = Ask {
+        let ask = QuotaRequest {
             destination: "d",
             need,
         };
@@ -432,7 +433,7 @@ fn shares_follow_the_backlog() {
             open: holds,
             ..Need::default()
         };
-        let ask = Ask {
+        let ask = QuotaRequest {
             destination: "d",
             need,
         };
@@ -464,7 +465,7 @@ fn a_new_coordinator_confirms_and_gives_nothing_for_a_while() {
             open: holds,
             ..Need::default()
         };
-        let ask = Ask {
+        let ask = QuotaRequest {
             destination: "d",
             need,
         };
@@ -494,7 +495,7 @@ fn nothing_is_remembered_of_holders_that_are_gone() {
         d.answer(
             "a",
             n + 1,
-            [Ask {
+            [QuotaRequest {
                 destination: &name,
                 need,
             }],

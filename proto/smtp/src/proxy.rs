@@ -1,17 +1,17 @@
 //! A parser for HAProxy's PROXY protocol, versions 1 and 2, in which a load balancer announces the
 //! client's address at the start of a connection.
 //!
-//! The header precedes TLS and SMTP, so the driver must not read a single byte beyond it. [`step`]
+//! The header precedes TLS and SMTP, so the driver must not read a single byte beyond it. [`parse_header`]
 //! therefore asks only for bytes that are certain to belong to the header, which is the reason for
 //! having our own parser. Only the source address is used; the destination and any TLVs are
 //! skipped.
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The maximum length of a version 1 header in bytes, including CRLF.
-pub const MAX_V1: usize = 107;
+pub const MAX_V1_BYTES: usize = 107;
 /// The maximum length of a version 2 header that we accept, in bytes. The protocol allows 65551,
 /// but addresses and a few TLVs take less than 300.
-pub const MAX_V2: usize = 4096;
+pub const MAX_V2_BYTES: usize = 4096;
 
 const SIGNATURE_V2: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 const SIGNATURE_V1: &[u8] = b"PROXY ";
@@ -22,7 +22,7 @@ const FIXED_V2_BYTES: usize = 16;
 
 /// The client that a PROXY header announces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Announced {
+pub enum ProxySource {
     /// No client address: the connection is the proxy's own (LOCAL), or the proxy does not know the
     /// client (UNKNOWN). The connection's peer address applies.
     Own,
@@ -32,11 +32,11 @@ pub enum Announced {
 
 /// The result of parsing the part of a header that has been read so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
-    /// Read this many more bytes (at least one), and call [`step`] again.
+pub enum ParseStatus {
+    /// Read this many more bytes (at least one), and call [`parse_header`] again.
     Need(usize),
     /// The header is complete.
-    Done(Announced),
+    Done(ProxySource),
 }
 
 /// The reason why the input is not a valid PROXY header.
@@ -64,10 +64,10 @@ pub enum Malformed {
 
 /// Parses `head`, the bytes read so far. The caller must not have read more than the earlier calls
 /// asked for.
-pub fn step(head: &[u8]) -> Result<Step, Malformed> {
+pub fn parse_header(head: &[u8]) -> Result<ParseStatus, Malformed> {
     let begins = |with: &[u8]| head.iter().zip(with).all(|(a, b)| a == b);
     if head.is_empty() {
-        return Ok(Step::Need(SIGNATURE_V2.len()));
+        return Ok(ParseStatus::Need(SIGNATURE_V2.len()));
     }
     if begins(SIGNATURE_V2) {
         return parse_v2(head);
@@ -78,29 +78,29 @@ pub fn step(head: &[u8]) -> Result<Step, Malformed> {
     Err(Malformed::Missing)
 }
 
-fn parse_v1(head: &[u8]) -> Result<Step, Malformed> {
+fn parse_v1(head: &[u8]) -> Result<ParseStatus, Malformed> {
     if head.len() < MIN_V1_BYTES {
-        return Ok(Step::Need(MIN_V1_BYTES - head.len()));
+        return Ok(ParseStatus::Need(MIN_V1_BYTES - head.len()));
     }
     let end = head.iter().position(|o| matches!(o, b'\r' | b'\n'));
     match end.map(|at| head.split_at(at)) {
         Some((line, b"\r\n")) => {
-            parse_v1_line(line.get(SIGNATURE_V1.len()..).unwrap_or_default()).map(Step::Done)
+            parse_v1_line(line.get(SIGNATURE_V1.len()..).unwrap_or_default()).map(ParseStatus::Done)
         }
-        Some((line, b"\r")) if line.len() + 2 <= MAX_V1 => Ok(Step::Need(1)),
-        None if head.len() + 2 <= MAX_V1 => Ok(Step::Need(2)),
-        Some((_, b"\r")) | None => Err(Malformed::TooLong(MAX_V1)),
+        Some((line, b"\r")) if line.len() + 2 <= MAX_V1_BYTES => Ok(ParseStatus::Need(1)),
+        None if head.len() + 2 <= MAX_V1_BYTES => Ok(ParseStatus::Need(2)),
+        Some((_, b"\r")) | None => Err(Malformed::TooLong(MAX_V1_BYTES)),
         Some(_) => Err(Malformed::Line),
     }
 }
 
 /// Parses the part of a version 1 header between "PROXY " and CRLF.
-fn parse_v1_line(line: &[u8]) -> Result<Announced, Malformed> {
+fn parse_v1_line(line: &[u8]) -> Result<ProxySource, Malformed> {
     let mut words = line.split(|o| *o == b' ');
     let kind = words.next();
     if kind == Some(b"UNKNOWN".as_slice()) {
         // The specification says to ignore the rest of the line after UNKNOWN.
-        return Ok(Announced::Own);
+        return Ok(ProxySource::Own);
     }
     let mut next = || {
         let word = words.next().ok_or(Malformed::Line)?;
@@ -123,7 +123,7 @@ fn parse_v1_line(line: &[u8]) -> Result<Announced, Malformed> {
     ) else {
         return Err(Malformed::Line);
     };
-    Ok(Announced::Client(SocketAddr::new(source, port)))
+    Ok(ProxySource::Client(SocketAddr::new(source, port)))
 }
 
 /// Parses a decimal port number. A sign or leading zeros are invalid.
@@ -132,28 +132,28 @@ fn decimal(text: &str) -> Option<u16> {
     text.parse().ok().filter(|_| plain)
 }
 
-fn parse_v2(head: &[u8]) -> Result<Step, Malformed> {
+fn parse_v2(head: &[u8]) -> Result<ParseStatus, Malformed> {
     let Some((fixed, rest)) = head.split_first_chunk::<FIXED_V2_BYTES>() else {
-        return Ok(Step::Need(FIXED_V2_BYTES - head.len()));
+        return Ok(ParseStatus::Need(FIXED_V2_BYTES - head.len()));
     };
     let [.., command, family, high, low] = *fixed;
     let length = usize::from(u16::from_be_bytes([high, low]));
     if !matches!(command, 0x20 | 0x21) {
         return Err(Malformed::Command);
     }
-    if FIXED_V2_BYTES + length > MAX_V2 {
-        return Err(Malformed::TooLong(MAX_V2));
+    if FIXED_V2_BYTES + length > MAX_V2_BYTES {
+        return Err(Malformed::TooLong(MAX_V2_BYTES));
     }
     let Some(payload) = rest.get(..length) else {
-        return Ok(Step::Need(length - rest.len()));
+        return Ok(ParseStatus::Need(length - rest.len()));
     };
     if command == 0x20 {
-        return Ok(Step::Done(Announced::Own));
+        return Ok(ParseStatus::Done(ProxySource::Own));
     }
     // The layout is source address, destination address, source port, destination port, TLVs.
     let client = match family {
         // AF_UNSPEC: the proxy does not know the client's address.
-        0x00 => return Ok(Step::Done(Announced::Own)),
+        0x00 => return Ok(ParseStatus::Done(ProxySource::Own)),
         0x11 => payload.first_chunk::<12>().map(|a| {
             let source = Ipv4Addr::new(a[0], a[1], a[2], a[3]);
             SocketAddr::new(source.into(), u16::from_be_bytes([a[8], a[9]]))
@@ -167,7 +167,7 @@ fn parse_v2(head: &[u8]) -> Result<Step, Malformed> {
         _ => return Err(Malformed::Family),
     };
     client
-        .map(|c| Step::Done(Announced::Client(c)))
+        .map(|c| ParseStatus::Done(ProxySource::Client(c)))
         .ok_or(Malformed::Short)
 }
 

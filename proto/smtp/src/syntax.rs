@@ -37,7 +37,7 @@ pub struct RcptParameters {
 impl Default for RcptParameters {
     fn default() -> Self {
         Self {
-            notify: Notify::UNSAID,
+            notify: Notify::UNSPECIFIED,
             orcpt: String::new(),
         }
     }

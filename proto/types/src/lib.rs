@@ -24,7 +24,7 @@ pub use tls::{TlsFacts, TraceContext};
 pub const MAX_RECIPIENTS: usize = 10_000;
 /// The longest throttling delay for a login, in milliseconds. Beyond it the login fails
 /// temporarily.
-pub const LONGEST_LOGIN_WAIT_MS: u64 = 30_000;
+pub const MAX_LOGIN_WAIT_MS: u64 = 30_000;
 /// Maximum bytes of a body chunk, the unit of upload and replication. It must be the same in every
 /// version, because the state machine refuses larger chunks.
 pub const CHUNK_SIZE: usize = 1 << 20;

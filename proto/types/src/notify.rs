@@ -11,14 +11,14 @@ const FAILURE: u32 = 4;
 const DELAY: u32 = 8;
 /// The bit for "no NOTIFY given", set by relays that support delay notifications. Mail accepted by
 /// older relays has no bits set.
-const UNSAID: u32 = 16;
+const UNSPECIFIED: u32 = 16;
 
 /// The NOTIFY keywords, in output order.
 const KEYWORDS: [(&str, u32); 3] = [("SUCCESS", SUCCESS), ("FAILURE", FAILURE), ("DELAY", DELAY)];
 
 impl Notify {
     /// The client gave no NOTIFY.
-    pub const UNSAID: Self = Self(UNSAID);
+    pub const UNSPECIFIED: Self = Self(UNSPECIFIED);
     /// NOTIFY=NEVER: the sender wants no DSN.
     pub const NEVER: Self = Self(NEVER);
 
@@ -64,7 +64,7 @@ impl Notify {
     }
     /// Whether the sender wants a delay notification, which is the default without NOTIFY.
     pub fn on_delay(self) -> bool {
-        self.0 == UNSAID || self.has(DELAY)
+        self.0 == UNSPECIFIED || self.has(DELAY)
     }
     /// Returns this value without SUCCESS, or NEVER if nothing else was requested.
     pub fn without_success(self) -> Self {
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn without_notify_failures_get_a_dsn_and_delays_only_if_the_relay_supported_them() {
-        for (notify, delay) in [(Notify::UNSAID, true), (Notify::default(), false)] {
+        for (notify, delay) in [(Notify::UNSPECIFIED, true), (Notify::default(), false)] {
             assert!(notify.on_failure() && !notify.on_success() && !notify.is_given());
             assert_eq!(notify.on_delay(), delay);
             assert_eq!(notify.to_string(), "");

@@ -1,5 +1,5 @@
 //! Unary calls that any control-plane node can answer, with failover between nodes.
-use crate::members::{Line, Members};
+use crate::members::{Members, NodeChannel};
 use anyhow::Context;
 use std::{
     collections::HashMap,
@@ -20,7 +20,7 @@ pub(crate) struct AnyNode {
     members: Members,
     /// Index of the node that answered the last successful call.
     turn: Arc<AtomicUsize>,
-    lines: Arc<Mutex<HashMap<String, Line>>>,
+    lines: Arc<Mutex<HashMap<String, NodeChannel>>>,
 }
 
 impl AnyNode {
@@ -37,7 +37,7 @@ impl AnyNode {
     pub(crate) async fn ask<T, F>(
         &self,
         limit: Duration,
-        call: impl Fn(Line) -> F,
+        call: impl Fn(NodeChannel) -> F,
     ) -> anyhow::Result<T>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
@@ -60,7 +60,7 @@ impl AnyNode {
         Err(last)
     }
 
-    fn line(&self, address: &str) -> anyhow::Result<Line> {
+    fn line(&self, address: &str) -> anyhow::Result<NodeChannel> {
         let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(line) = lines.get(address) {
             return Ok(line.clone());

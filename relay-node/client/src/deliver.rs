@@ -145,8 +145,8 @@ impl DeliverClient {
 
     /// Tells all nodes which of the policy's source IP addresses this relay can send from. Mail
     /// that must leave from another address is not leased to this relay.
-    pub fn have(&self, addresses: Vec<String>) {
-        self.table.have(addresses);
+    pub fn set_source_addresses(&self, addresses: Vec<String>) {
+        self.table.set_source_addresses(addresses);
     }
 
     /// Queues delivery results for the shard's leader, without blocking. They are resent after a

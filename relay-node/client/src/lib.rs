@@ -39,9 +39,9 @@ mod trace_key;
 mod transport;
 
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
-pub use members::{Dial, InstanceInterceptor, Line, Members, mtls};
+pub use members::{Dial, InstanceInterceptor, Members, NodeChannel, mtls};
 pub use policy_watch::PolicyWatch;
-pub use shares::{Dealt, ShareClient};
+pub use shares::{GrantedQuotas, ShareClient};
 pub use submit::{
     Content, Durable, Grant, LeaderChanges, Submission, SubmitClient, SubmitError, Upload,
     UploadError,

@@ -26,7 +26,7 @@ pub fn mtls(identity: Identity) -> Dial {
 }
 
 /// A gRPC channel that adds the relay's instance name to every call.
-pub type Line = InterceptedService<Channel, InstanceInterceptor>;
+pub type NodeChannel = InterceptedService<Channel, InstanceInterceptor>;
 
 /// An interceptor that sends the relay's instance name, if it has one. The name distinguishes
 /// relays that share a certificate.
@@ -85,7 +85,7 @@ impl Members {
         Ok(self)
     }
     /// Creates a channel to the node at `address`.
-    pub fn dial(&self, address: &str) -> anyhow::Result<Line> {
+    pub fn dial(&self, address: &str) -> anyhow::Result<NodeChannel> {
         let channel = (self.dial)(address)?;
         Ok(InterceptedService::new(channel, self.caller.clone()))
     }

@@ -1,9 +1,9 @@
 //! Follows the current policy through a watch stream to any control-plane node.
 use crate::{
     backoff::Backoff,
-    members::{Line, Members},
+    members::{Members, NodeChannel},
 };
-use sealane_policy::{MAX_ANSWER, PolicyAssembler, PolicySnapshot};
+use sealane_policy::{MAX_RESPONSE_BYTES, PolicyAssembler, PolicySnapshot};
 use sealane_runtime::blocking;
 use sealane_wire::v1::{self, policy_client::PolicyClient};
 use std::{sync::Arc, time::Duration};
@@ -64,7 +64,7 @@ async fn watch_one(
 ) -> anyhow::Result<()> {
     // Older nodes send the whole policy set in one message, so allow a large one.
     let mut client =
-        PolicyClient::new(members.dial(address)?).max_decoding_message_size(MAX_ANSWER);
+        PolicyClient::new(members.dial(address)?).max_decoding_message_size(MAX_RESPONSE_BYTES);
     let request = v1::PolicyWatchRequest {
         watcher: name.to_owned(),
         pieces: true,
@@ -111,7 +111,7 @@ async fn watch_one(
 
 /// Tells the node which policy revision this relay is using. Failure is harmless, and expected from
 /// older nodes that lack this call.
-async fn confirm(client: &mut PolicyClient<Line>, name: &str, revision: u64) {
+async fn confirm(client: &mut PolicyClient<NodeChannel>, name: &str, revision: u64) {
     let call = client.confirm(v1::PolicyConfirmation {
         watcher: name.to_owned(),
         revision,

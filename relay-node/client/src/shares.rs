@@ -1,5 +1,5 @@
 //! Requests per-destination quotas (connection slots and rate tokens) from the quota coordinator.
-use crate::members::{Line, Members};
+use crate::members::{Members, NodeChannel};
 use anyhow::Context;
 use sealane_wire::v1::{self, queue_client::QueueClient};
 use std::{collections::HashMap, time::Duration};
@@ -10,7 +10,7 @@ const CALL_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The quotas granted by the quota coordinator in one reply.
 #[derive(Debug, Clone)]
-pub struct Dealt {
+pub struct GrantedQuotas {
     /// The time just before the request was sent. The grant's validity counts from here.
     pub asked: Instant,
     /// How long the connection slots are valid.
@@ -32,7 +32,7 @@ pub struct ShareClient {
     turn: usize,
     /// The highest Raft term of group 0 in any grant so far. Grants from older terms are ignored.
     term: u64,
-    clients: HashMap<String, QueueClient<Line>>,
+    clients: HashMap<String, QueueClient<NodeChannel>>,
 }
 
 impl ShareClient {
@@ -54,7 +54,10 @@ impl ShareClient {
     ///
     /// # Cancel safety
     /// A cancelled request is treated like one whose reply was lost.
-    pub async fn deal(&mut self, needs: Vec<v1::ShareNeed>) -> anyhow::Result<Dealt> {
+    pub async fn request_quotas(
+        &mut self,
+        needs: Vec<v1::ShareNeed>,
+    ) -> anyhow::Result<GrantedQuotas> {
         let expected = needs.len();
         let mut last = None;
         // Three attempts cover a dead node, a node that redirects us, and the coordinator itself.
@@ -72,7 +75,7 @@ impl ShareClient {
                     anyhow::ensure!(reply.shares.len() == expected, "a share per need");
                     self.term = reply.term;
                     self.coordinator = Some(address);
-                    return Ok(Dealt {
+                    return Ok(GrantedQuotas {
                         asked,
                         valid: Duration::from_millis(reply.valid_ms),
                         shares: reply.shares,

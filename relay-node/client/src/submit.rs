@@ -115,7 +115,7 @@ impl SubmitClient {
     }
 
     /// Chooses a shard that accepts new mail and whose leader is not in `nodes`.
-    pub fn shard_besides(&self, nodes: &BTreeSet<NodeId>) -> Option<ShardId> {
+    pub fn shard_excluding(&self, nodes: &BTreeSet<NodeId>) -> Option<ShardId> {
         let message = self.0.chosen.fetch_add(1, Ordering::Relaxed);
         self.0.leaders.view().excluding(nodes, message)
     }

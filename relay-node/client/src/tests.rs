@@ -380,7 +380,7 @@ async fn quota_requests_follow_the_coordinator() {
     let mut client = ShareClient::new(members(&[&one, &two]));
     let need = || vec![v1::ShareNeed::default()];
     client
-        .deal(need())
+        .request_quotas(need())
         .await
         .expect_err("group 0 has no leader");
     let granted = |term, places| v1::ShareReply {
@@ -401,23 +401,32 @@ async fn quota_requests_follow_the_coordinator() {
     one.set_quota_reply(elsewhere(&two));
     two.set_quota_reply(granted(4, 7));
     for _ in 0..2 {
-        let answer = client.deal(need()).await.unwrap();
+        let answer = client.request_quotas(need()).await.unwrap();
         assert_eq!(answer.shares[0].places, 7);
         assert!(answer.asked <= Instant::now());
     }
     // The coordinator moves. A grant from an older term is then refused.
     two.set_quota_reply(elsewhere(&one));
     one.set_quota_reply(granted(5, 3));
-    assert_eq!(client.deal(need()).await.unwrap().shares[0].places, 3);
+    assert_eq!(
+        client.request_quotas(need()).await.unwrap().shares[0].places,
+        3
+    );
     one.set_quota_reply(granted(4, 9));
-    client.deal(need()).await.expect_err("an old term");
+    client
+        .request_quotas(need())
+        .await
+        .expect_err("an old term");
     // A reply with the wrong number of quotas is an error.
     one.set_quota_reply(v1::ShareReply {
         shares: Vec::new(),
         ..granted(6, 9)
     });
     two.set_quota_reply(elsewhere(&one));
-    client.deal(need()).await.expect_err("a share per need");
+    client
+        .request_quotas(need())
+        .await
+        .expect_err("a share per need");
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 //! for lack of TLS, and message counts for source addresses that are warming up.
 use crate::{
     any_node::{AnyNode, COMMIT_TIMEOUT},
-    members::{Line, Members},
+    members::{Members, NodeChannel},
 };
 use sealane_wire::v1::{self, transport_client::TransportClient as Calls};
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl TransportClient {
     async fn ask<T, F>(
         &self,
         timeout: Duration,
-        call: impl Fn(Calls<Line>) -> F,
+        call: impl Fn(Calls<NodeChannel>) -> F,
     ) -> anyhow::Result<T>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,

@@ -224,7 +224,7 @@ pub struct Subject {
 impl Subject {
     /// Returns whether `user`, the name that the client sent beside the token, is one of the
     /// token's own names for its user. Mail programs send the address as it was typed into them.
-    pub fn is_called(&self, user: &str) -> bool {
+    pub fn has_name(&self, user: &str) -> bool {
         let user = fold_name(user);
         let mut names = self.login_names.iter().chain([&self.name]);
         names.any(|name| fold_name(name) == user)
@@ -521,7 +521,7 @@ mod tests {
             ("ann@corp.example", false),
             ("bob", false),
         ] {
-            assert_eq!(subject.is_called(user), expected, "{user}");
+            assert_eq!(subject.has_name(user), expected, "{user}");
         }
     }
 

@@ -1,6 +1,6 @@
 //! Analyses one text: the body of a leaf part, or the preamble or epilogue of a multipart.
 use crate::{
-    MAX_LINE_BYTES, Obstacle,
+    ConversionError, MAX_LINE_BYTES,
     base64::{self, Base64Detector},
     mime_fields::{MediaKind, MimeFields, TransferEncoding},
     parser::Region,
@@ -45,7 +45,7 @@ pub(crate) struct TextAnalysis {
     /// The declared properties, or `None` for the epilogue of a multipart.
     declared: Option<DeclaredType>,
     /// The signature or encryption that a change of this text would break.
-    pub(crate) protection: Option<Obstacle>,
+    pub(crate) protection: Option<ConversionError>,
     bytes: u64,
     eight_bit: bool,
     long: bool,
@@ -62,7 +62,7 @@ pub(crate) struct TextAnalysis {
 }
 
 impl TextAnalysis {
-    pub(crate) fn new(declared: Option<DeclaredType>, protection: Option<Obstacle>) -> Self {
+    pub(crate) fn new(declared: Option<DeclaredType>, protection: Option<ConversionError>) -> Self {
         let writer = match declared {
             Some(declared) if declared.transfer == TransferEncoding::Quoted => {
                 Writer::new(Body::RepairQuoted)

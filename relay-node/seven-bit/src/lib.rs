@@ -31,7 +31,7 @@ mod tests;
 mod writer;
 
 pub use convert::Converter;
-pub use plan::{Obstacle, Plan};
+pub use plan::{ConversionError, Plan};
 pub use survey::Survey;
 
 /// Maximum length of a line without its CRLF, in bytes (RFC 5321 section 4.5.3.1.6).

@@ -1,5 +1,5 @@
 //! Parses the MIME fields that describe a body (RFC 2045 sections 5 and 6).
-use crate::{Obstacle, header::plain};
+use crate::{ConversionError, header::plain};
 use memchr::memchr;
 use sealane_message::Line;
 
@@ -36,7 +36,7 @@ pub(crate) struct MimeFields {
     /// Whether a Content-Transfer-Encoding field was seen.
     has_transfer_encoding: bool,
     /// The signature or encryption that a change of the body would break.
-    pub(crate) protection: Option<Obstacle>,
+    pub(crate) protection: Option<ConversionError>,
     /// The name of the latest field, in lower case.
     pub(crate) name: Vec<u8>,
 }
@@ -85,9 +85,9 @@ impl MimeFields {
         let mut parts = split(value).into_iter();
         let name = parts.next().map(first_word).unwrap_or_default();
         self.protection = match name.as_slice() {
-            b"multipart/signed" => Some(Obstacle::Signed),
-            b"multipart/encrypted" => Some(Obstacle::Encrypted),
-            b"application/pkcs7-mime" | b"application/x-pkcs7-mime" => Some(Obstacle::Smime),
+            b"multipart/signed" => Some(ConversionError::Signed),
+            b"multipart/encrypted" => Some(ConversionError::Encrypted),
+            b"application/pkcs7-mime" | b"application/x-pkcs7-mime" => Some(ConversionError::Smime),
             _ => None,
         };
         self.kind = if name.starts_with(b"multipart/") {

@@ -1,7 +1,7 @@
 //! A streaming MIME parser that reports header fields, body text and multipart delimiters (RFC 5322
 //! section 2.2, RFC 2046 section 5.1).
 use crate::{
-    MAX_LINE_BYTES, Obstacle,
+    ConversionError, MAX_LINE_BYTES,
     mime_fields::{self, MAX_NAME_BYTES, MediaKind, MimeFields, TransferEncoding},
 };
 use memchr::memchr;
@@ -35,7 +35,7 @@ pub(crate) struct Field<'a> {
     /// Whether this piece continues a field that an earlier piece began.
     pub(crate) continued: bool,
     /// The signature or encryption that a change of this field would break.
-    pub(crate) protection: Option<Obstacle>,
+    pub(crate) protection: Option<ConversionError>,
 }
 
 #[derive(Debug)]
@@ -44,9 +44,9 @@ pub(crate) struct HeaderEnd<'a> {
     pub(crate) region: Region,
     pub(crate) terminator: HeaderTerminator,
     /// The signature or encryption that a change of the header would break.
-    pub(crate) header_protection: Option<Obstacle>,
+    pub(crate) header_protection: Option<ConversionError>,
     /// The signature or encryption that a change of the following region would break.
-    pub(crate) protection: Option<Obstacle>,
+    pub(crate) protection: Option<ConversionError>,
 }
 
 /// What follows a header.
@@ -83,7 +83,7 @@ pub(crate) struct Delimiter<'a> {
     pub(crate) closes: bool,
     /// The signature or encryption that a change of this line, or of the epilogue after it, would
     /// break.
-    pub(crate) protection: Option<Obstacle>,
+    pub(crate) protection: Option<ConversionError>,
 }
 
 /// A multipart whose last delimiter is still to come.
@@ -92,8 +92,8 @@ struct OpenMultipart {
     boundary: Vec<u8>,
     digest: bool,
     /// The protection that covers the multipart itself. `inside` is the one that covers its parts.
-    outside: Option<Obstacle>,
-    inside: Option<Obstacle>,
+    outside: Option<ConversionError>,
+    inside: Option<ConversionError>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -117,7 +117,7 @@ pub(crate) struct Parser {
     head: MimeFields,
     multiparts: Vec<OpenMultipart>,
     /// The signature or encryption that covers the current position.
-    protection: Option<Obstacle>,
+    protection: Option<ConversionError>,
     /// In a body: whether the current line could still be a delimiter.
     candidate: bool,
     /// In a body: whether a line ending is held back, because it belongs to the delimiter if one

@@ -3,7 +3,7 @@ use crate::survey::{MAX_GROWTH, MAX_PARTS};
 
 /// Why a message cannot be converted to 7 bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Obstacle {
+pub enum ConversionError {
     /// The message has a DKIM signature (RFC 6376) or ARC fields (RFC 8617).
     #[error("a DKIM or ARC signature would break")]
     Dkim,

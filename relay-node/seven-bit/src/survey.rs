@@ -1,7 +1,7 @@
 //! The first pass over a message, which finds what needs converting and whether that would break a
 //! signature.
 use crate::{
-    MAX_LINE_BYTES, Obstacle, Plan,
+    ConversionError, MAX_LINE_BYTES, Plan,
     analysis::{DeclaredType, TextAnalysis},
     header,
     parser::{Delimiter, Field, HeaderEnd, HeaderTerminator, Parser, Region, Visitor},
@@ -37,7 +37,7 @@ struct Findings {
     /// Whether the top-level header has a DKIM or ARC signature.
     signed: bool,
     /// The first signature or encryption that the conversion would break.
-    broken: Option<Obstacle>,
+    broken: Option<ConversionError>,
     /// Estimated size after conversion, in bytes.
     size: u64,
     /// Size of the input, in bytes.
@@ -87,7 +87,7 @@ impl Survey {
     }
 
     /// Ends the message, and returns the plan or the reason why it cannot be converted.
-    pub fn finish(mut self) -> Result<Plan, Obstacle> {
+    pub fn finish(mut self) -> Result<Plan, ConversionError> {
         self.parser.finish(&mut self.findings);
         self.findings.close(false);
         let found = self.findings;
@@ -98,16 +98,16 @@ impl Survey {
             });
         }
         if found.signed {
-            return Err(Obstacle::Dkim);
+            return Err(ConversionError::Dkim);
         }
         if let Some(obstacle) = found.broken {
             return Err(obstacle);
         }
         if found.too_many {
-            return Err(Obstacle::Parts);
+            return Err(ConversionError::Parts);
         }
         if found.size > found.original * MAX_GROWTH + GROWTH_ALLOWANCE {
-            return Err(Obstacle::Growth);
+            return Err(ConversionError::Growth);
         }
         Ok(Plan {
             size: found.size,
@@ -117,7 +117,7 @@ impl Survey {
 }
 
 impl Findings {
-    fn change(&mut self, protection: Option<Obstacle>) {
+    fn change(&mut self, protection: Option<ConversionError>) {
         self.change = true;
         self.broken = self.broken.or(protection);
     }
@@ -137,7 +137,7 @@ impl Findings {
             return;
         };
         if text.needs_change() {
-            let armour = text.is_armoured().then_some(Obstacle::Armour);
+            let armour = text.is_armoured().then_some(ConversionError::Armour);
             self.change(text.protection.or(armour));
         }
         if parts || text.is_epilogue() {

@@ -4,10 +4,10 @@ mod cost;
 mod malformed;
 mod messages;
 
-use super::{Converter, Obstacle, Survey};
+use super::{ConversionError, Converter, Survey};
 
 /// Converts `content`, feeding it in chunks of `piece` bytes.
-fn convert_in(content: &[u8], piece: usize) -> Result<Vec<u8>, Obstacle> {
+fn convert_in(content: &[u8], piece: usize) -> Result<Vec<u8>, ConversionError> {
     let mut survey = Survey::default();
     content.chunks(piece).for_each(|p| survey.push(p));
     let plan = survey.finish()?;
@@ -23,7 +23,7 @@ fn convert_in(content: &[u8], piece: usize) -> Result<Vec<u8>, Obstacle> {
     Ok(out)
 }
 
-fn convert(content: &[u8]) -> Result<Vec<u8>, Obstacle> {
+fn convert(content: &[u8]) -> Result<Vec<u8>, ConversionError> {
     let whole = convert_in(content, usize::MAX);
     for piece in [1, 2, 7, 64] {
         assert_eq!(convert_in(content, piece), whole, "in pieces of {piece}");
@@ -164,9 +164,12 @@ fn invalid_quoted_printable_and_base64_bodies_are_repaired() {
 #[test]
 fn signatures_are_not_broken() {
     for (header, obstacle) in [
-        ("DKIM-Signature: x", Obstacle::Dkim),
-        ("Subject: x\r\narc-seal : x", Obstacle::Dkim),
-        ("Content-Type: application/pkcs7-mime", Obstacle::Smime),
+        ("DKIM-Signature: x", ConversionError::Dkim),
+        ("Subject: x\r\narc-seal : x", ConversionError::Dkim),
+        (
+            "Content-Type: application/pkcs7-mime",
+            ConversionError::Smime,
+        ),
     ] {
         assert_eq!(
             convert(format!("{header}\r\n\r\nü\r\n").as_bytes()),
@@ -177,7 +180,7 @@ fn signatures_are_not_broken() {
     survey.push("DKIM-Signature: x\r\n\r\nü\r\n".as_bytes());
     assert!(survey.finish().is_ok(), "it was broken before");
     let armour = "Subject: x\r\n\r\n-----BEGIN PGP SIGNED MESSAGE-----\r\nü\r\n";
-    assert_eq!(convert(armour.as_bytes()), Err(Obstacle::Armour));
+    assert_eq!(convert(armour.as_bytes()), Err(ConversionError::Armour));
     let multipart = |kind: &str, before: &str, part: &str| {
         format!(
             "Subject: {before}\r\nMIME-Version: 1.0\r\nContent-Type: multipart/{kind}; boundary=b\r\n\r\n\
@@ -185,8 +188,8 @@ fn signatures_are_not_broken() {
         )
     };
     for (kind, obstacle) in [
-        ("signed", Obstacle::Signed),
-        ("encrypted", Obstacle::Encrypted),
+        ("signed", ConversionError::Signed),
+        ("encrypted", ConversionError::Encrypted),
     ] {
         let changed = multipart(kind, "x", "ü");
         assert_eq!(convert(changed.as_bytes()), Err(obstacle));
@@ -208,7 +211,10 @@ fn a_message_with_too_many_parts_is_not_converted() {
         message.as_bytes()
     );
     let eight = message.replacen('x', "ü", 1);
-    assert_eq!(convert_in(eight.as_bytes(), 4096), Err(Obstacle::Parts));
+    assert_eq!(
+        convert_in(eight.as_bytes(), 4096),
+        Err(ConversionError::Parts)
+    );
 }
 
 /// Returns the converted form of one header field.

@@ -27,7 +27,7 @@ pub(super) use check::{Chunk, Context, Message, Needs};
 pub(super) use content::TrustCache;
 pub(crate) use content::trust;
 pub(crate) use inspector::Inspector;
-pub(crate) use relay::door;
+pub(crate) use relay::listener_role;
 pub(super) use relay::rule as admitting_rule;
 pub(crate) use timing::offer as future_release_offer;
 

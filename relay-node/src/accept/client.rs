@@ -1,5 +1,5 @@
 //! The client of a transaction, as its transport knows it.
-use sealane_policy::ShownCertificate;
+use sealane_policy::PresentedCertificate;
 use sealane_smtp::server::Listener;
 use sealane_types::TlsFacts;
 use std::net::{IpAddr, SocketAddr};
@@ -14,7 +14,7 @@ pub(crate) struct Client {
     pub(crate) helo: String,
     pub(crate) tls: TlsFacts,
     /// The client's certificate, if an Access rule reads it.
-    pub(crate) certificate: Option<ShownCertificate>,
+    pub(crate) certificate: Option<PresentedCertificate>,
     /// The name of the client's Submitter document.
     pub(crate) submitter: Option<String>,
     /// Whether the submitter is identified by its trusted network, without AUTH.

@@ -9,7 +9,7 @@ use crate::{cache, config::LoginConfig};
 use moka::sync::Cache;
 use rand::Rng;
 use rustls::pki_types::CertificateDer;
-use sealane_policy::{PolicySnapshot, ShownCertificate, hash_password, verify_password};
+use sealane_policy::{PolicySnapshot, PresentedCertificate, hash_password, verify_password};
 use sealane_runtime::{
     identity,
     panics::{Panicked, Scope, contain_sync},
@@ -78,7 +78,7 @@ impl Authenticator {
         &self,
         chain: &[CertificateDer<'_>],
         role: Role,
-    ) -> Option<ShownCertificate> {
+    ) -> Option<PresentedCertificate> {
         self.client_ca.as_ref()?.examine(chain, role)
     }
 

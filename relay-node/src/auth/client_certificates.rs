@@ -11,7 +11,7 @@ use rustls::{
         danger::{ClientCertVerified, ClientCertVerifier},
     },
 };
-use sealane_policy::ShownCertificate;
+use sealane_policy::PresentedCertificate;
 use sealane_runtime::{identity, world};
 use sealane_smtp::server::Listener;
 use sha2::{Digest, Sha256};
@@ -131,7 +131,7 @@ impl ClientCaVerifier {
         &self,
         chain: &[CertificateDer<'_>],
         role: Role,
-    ) -> Option<ShownCertificate> {
+    ) -> Option<PresentedCertificate> {
         let (own, intermediates) = chain.split_first()?;
         let (_, parsed) = X509Certificate::from_der(own).ok()?;
         let now = Duration::from_millis(world::now_ms());
@@ -159,7 +159,7 @@ impl ClientCaVerifier {
             texts.collect()
         });
         let key = Sha256::digest(parsed.tbs_certificate.subject_pki.raw);
-        Some(ShownCertificate {
+        Some(PresentedCertificate {
             key: data_encoding::HEXLOWER.encode(&key),
             names: names.unwrap_or_default(),
         })

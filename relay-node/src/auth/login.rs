@@ -4,7 +4,7 @@ use super::{authenticator::Authenticator, client_certificates::Role};
 use data_encoding::BASE64;
 use rand::Rng;
 use rustls::ServerConnection;
-use sealane_policy::{PolicySnapshot, ShownCertificate};
+use sealane_policy::{PolicySnapshot, PresentedCertificate};
 use sealane_sasl::{
     Bearer, Binding, ClientFirst, Exchange, Fault, challenge, oauthbearer, xoauth2,
 };
@@ -42,7 +42,7 @@ pub(crate) struct ClientMessage<'a> {
 pub(crate) struct Login {
     offered: Vec<Mechanism>,
     exported: Option<Vec<u8>>,
-    shown: Option<ShownCertificate>,
+    shown: Option<PresentedCertificate>,
     progress: SaslState,
     /// The user name that the client claimed, for the log.
     pub(crate) user: String,
@@ -196,7 +196,7 @@ impl Login {
             // Mail clients send the user's address as the name, which may differ from the
             // submitter's name. Accept it if the token has it too.
             let found = submitter(&name);
-            let found = found.or_else(|| submitter("").filter(|_| subject.is_called(&name)));
+            let found = found.or_else(|| submitter("").filter(|_| subject.has_name(&name)));
             found.ok_or("it names nobody whom the policy knows by this name")
         });
         self.user = name.clone();

@@ -4,8 +4,8 @@ use crate::cache;
 use bytes::Bytes;
 use moka::sync::Cache;
 use sealane_client::ThrottleClient;
-use sealane_policy::{Newcomer, Tally};
-use sealane_types::LONGEST_LOGIN_WAIT_MS;
+use sealane_policy::{GreylistKey, RateCounter};
+use sealane_types::MAX_LOGIN_WAIT_MS;
 use sealane_wire::v1::{self, login_step::Step, throttle_question::About};
 use sha2::{Digest, Sha256};
 use std::{
@@ -82,9 +82,9 @@ impl Throttle {
 
     /// Counts a message against a rate limit. Returns the milliseconds until it would be allowed (0
     /// if it is allowed now), or `None` if the cluster does not answer.
-    pub(crate) async fn tally(&self, tally: &Tally) -> Option<u64> {
+    pub(crate) async fn tally(&self, tally: &RateCounter) -> Option<u64> {
         let rate = v1::MailRate {
-            key: key("rate", &tally.together),
+            key: key("rate", &tally.key),
             most: tally.most,
             per_ms: tally.per_ms,
         };
@@ -93,7 +93,7 @@ impl Throttle {
 
     /// Checks a message against the greylist. Returns the milliseconds until it would be allowed,
     /// or `None` if the cluster does not answer.
-    pub(crate) async fn check_greylist(&self, mail: &Newcomer) -> Option<u64> {
+    pub(crate) async fn check_greylist(&self, mail: &GreylistKey) -> Option<u64> {
         let mail = v1::GreylistedMail {
             sender: key("sender", &mail.sender),
             message: key("message", &mail.message),
@@ -115,7 +115,7 @@ impl Throttle {
         }
         let asked = timeout(LOGIN_TIMEOUT, self.ask(step(pair, Step::Begins))).await;
         let wait = match asked.ok().flatten() {
-            Some(wait) if wait > LONGEST_LOGIN_WAIT_MS => return false,
+            Some(wait) if wait > MAX_LOGIN_WAIT_MS => return false,
             Some(wait) => Duration::from_millis(wait),
             None => FALLBACK_DELAY,
         };

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::delivery::{ControlPlane, Lease};
 use sealane_evidence::certified::{
-    DomainAnswer, Letter, Offer, answered, attachment, has_number, verb,
+    DomainAnswer, Letter, Offer, answered, attachment, has_offer_id, verb,
 };
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{blocking, world};
@@ -185,7 +185,7 @@ pub(super) fn of_person(
     let Some(accepts) = verb(&text) else {
         return ReplyMeaning::Nothing;
     };
-    if !has_number(&text, &offer.id()) {
+    if !has_offer_id(&text, &offer.id()) {
         let why = "it lacks the number of the offer. Leave the text of the offer below your answer";
         return ReplyMeaning::Invalid(why.to_owned());
     }

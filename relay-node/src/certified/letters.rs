@@ -3,7 +3,7 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use jiff::Timestamp;
 use sealane_client::{Submission, SubmitClient};
-use sealane_evidence::certified::{ANSWERS, Letter};
+use sealane_evidence::certified::{Letter, OFFER_ID_PREFIX};
 use sealane_runtime::blocking;
 use sealane_types::TraceContext;
 use sealane_wire::v1::{self, CertifiedMail};
@@ -45,7 +45,7 @@ pub(super) async fn send(
     let id = submit.new_id(submit.choose_shard().context("no shard has a leader")?);
     // An offer's Message-ID has a fixed prefix, by which its answers are recognized in In-Reply-To.
     let message_id = match addressing.kind {
-        CertifiedMail::Offer => format!("{ANSWERS}{}@{hostname}", addressing.tx),
+        CertifiedMail::Offer => format!("{OFFER_ID_PREFIX}{}@{hostname}", addressing.tx),
         _ => format!("{id}@{hostname}"),
     };
     let mut fields = vec![
@@ -61,7 +61,7 @@ pub(super) async fn send(
         ("Auto-Submitted", "auto-generated".to_owned()),
     ];
     if addressing.kind == CertifiedMail::Answer {
-        let offer = format!("<{ANSWERS}{}@{hostname}>", addressing.tx);
+        let offer = format!("<{OFFER_ID_PREFIX}{}@{hostname}>", addressing.tx);
         fields.push(("In-Reply-To", offer));
     }
     let letter = Letter {

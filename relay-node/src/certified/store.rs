@@ -1,6 +1,6 @@
 //! The client for the control plane's records of certified deliveries.
 use anyhow::Context;
-use sealane_client::{Line, Members};
+use sealane_client::{Members, NodeChannel};
 use sealane_wire::v1::{self, certified_client::CertifiedClient};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -15,7 +15,7 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 pub(super) struct Cluster(pub(super) Members);
 
 impl Cluster {
-    async fn ask<T, F>(&self, call: impl Fn(CertifiedClient<Line>) -> F) -> anyhow::Result<T>
+    async fn ask<T, F>(&self, call: impl Fn(CertifiedClient<NodeChannel>) -> F) -> anyhow::Result<T>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
@@ -40,7 +40,7 @@ impl Cluster {
         &self,
         offer: v1::OfferMessageOp,
     ) -> anyhow::Result<v1::CertifiedRecord> {
-        let call = |mut client: CertifiedClient<Line>| {
+        let call = |mut client: CertifiedClient<NodeChannel>| {
             let offer = offer.clone();
             async move { client.offer(offer).await }
         };
@@ -53,7 +53,7 @@ impl Cluster {
         &self,
         delivery: v1::FollowOfferOp,
     ) -> anyhow::Result<v1::CertifiedRecord> {
-        let call = |mut client: CertifiedClient<Line>| {
+        let call = |mut client: CertifiedClient<NodeChannel>| {
             let delivery = delivery.clone();
             async move { client.follow(delivery).await }
         };
@@ -65,7 +65,7 @@ impl Cluster {
         &self,
         answer: v1::AnswerOfferOp,
     ) -> anyhow::Result<v1::CertifiedReply> {
-        let call = |mut client: CertifiedClient<Line>| {
+        let call = |mut client: CertifiedClient<NodeChannel>| {
             let answer = answer.clone();
             async move { client.answer(answer).await }
         };

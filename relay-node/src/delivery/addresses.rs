@@ -28,7 +28,7 @@ pub(super) async fn announce(
         if let Some(addresses) = &now
             && announced != now
         {
-            client.have(addresses.clone());
+            client.set_source_addresses(addresses.clone());
             announced = now;
         }
         if let Ok(Err(_)) = timeout(CHECK_INTERVAL, policy.changed()).await {

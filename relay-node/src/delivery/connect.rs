@@ -54,7 +54,7 @@ impl Requirements {
             .map_err(|e| HopFailure::own((4, 7, 5), e.to_string()).tls_caused())?;
         let mut all = BTreeMap::new();
         for hop in &resolved.hops {
-            let place = hop.place();
+            let place = hop.evidence_key();
             if all.contains_key(&place) {
                 continue;
             }
@@ -66,7 +66,7 @@ impl Requirements {
             // An MTA-STS policy would not affect these hosts, so it does not matter if the domain's
             // policy is unknown.
             let exempt = hop.smtps_relay || matches!(decision.row, Row::D4 | Row::D18 | Row::D19);
-            if resolved.sts_trouble.unknown && !exempt {
+            if resolved.sts_problems.unknown && !exempt {
                 let text = "the control plane did not say whether the domain enforces MTA-STS";
                 return Err(Box::new(HopFailure::own((4, 3, 0), text)));
             }
@@ -102,7 +102,7 @@ impl Requirements {
 
     /// Returns the requirement for `hop`. There is one for every hop that was resolved.
     pub(crate) fn of(&self, hop: &Hop) -> Option<&Requirement> {
-        self.0.get(&hop.place())
+        self.0.get(&hop.evidence_key())
     }
 
     /// Returns the failure for a host that the TLS decision rules out before connecting, or `None`

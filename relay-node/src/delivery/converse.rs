@@ -300,7 +300,7 @@ fn transaction<C>(lease: &Lease, content: &Content<'_, C>) -> Transaction {
         recipients: recipients.collect(),
         needs: needs(lease, content),
         exact: content.plan.is_none(),
-        asks_only: lease.is_callout,
+        is_callout: lease.is_callout,
         envid: lease.envid.clone(),
         returned: lease.returned,
         priority: lease.priority,

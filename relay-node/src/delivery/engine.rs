@@ -40,7 +40,7 @@ use sealane_runtime::{
     panics::{Scope, contain},
     telemetry,
 };
-use sealane_shares::Kind;
+use sealane_shares::TokenKind;
 use sealane_tls_policy::DecidedBy;
 use sealane_types::sanitize;
 use sealane_wire::v1;
@@ -389,16 +389,18 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         resolved: Resolved,
     ) -> Result<Vec<RecipientOutcome>, Ended> {
         self.count_unused(lease, &cx, &resolved);
-        let unknown = resolved.unknown.as_ref().map(resolve_failure);
-        let hidden = resolved.hidden.as_ref().map(resolve_failure);
+        let better_mx_failure = resolved.better_mx_failure.as_ref().map(resolve_failure);
+        let worse_mx_failure = resolved.worse_mx_failure.as_ref().map(resolve_failure);
         let enforced = resolved.sts.is_some_and(|sts| sts.mode == Mode::Enforce);
         let refused = resolved.hops.iter();
         let refused = refused.filter_map(|h| Some((h.clone(), cx.requirements.refusal(h)?)));
         let refused: Vec<_> = refused.collect();
         // If an MX host could not be resolved, it might have accepted the message. Its DNS failure
         // then replaces a permanent failure of the hosts below.
-        let other = unknown.clone().or_else(|| hidden.clone());
-        let mut progress = Progress::new(lease, resolved.hops, unknown, hidden);
+        let other = better_mx_failure
+            .clone()
+            .or_else(|| worse_mx_failure.clone());
+        let mut progress = Progress::new(lease, resolved.hops, better_mx_failure, worse_mx_failure);
         let mut doubted = enforced && !refused.is_empty();
         for (hop, failure) in refused {
             let failure = match &other {
@@ -469,7 +471,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             }
         }
         if doubted {
-            self.resolver.doubt(&lease.destination).await;
+            self.resolver.mark_policy_stale(&lease.destination).await;
         }
         let nobody = || HopFailure::own((4, 4, 1), "no host to connect to").for_all(lease);
         Ok(progress.end().unwrap_or_else(nobody))
@@ -553,7 +555,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             self.keep_or_retire(cx, key, connection);
             return Err(obstacle);
         }
-        let Some(running) = self.run(cx, Kind::Message).await else {
+        let Some(running) = self.run(cx, TokenKind::Message).await else {
             self.keep_or_retire(cx, key, connection);
             return Err(HopEnd::NoSlot);
         };

@@ -31,7 +31,7 @@ pub(crate) fn published(
     resolved: &Resolved,
     hop: &Hop,
 ) -> Option<CertificateRequirement> {
-    let evidence = resolved.evidence(&hop.place());
+    let evidence = resolved.evidence(&hop.evidence_key());
     let others = [hop.host.as_str(), lease.destination.as_str()];
     checks.dane.then(|| CertificateRequirement::Dane {
         published: Arc::new(Published::new(

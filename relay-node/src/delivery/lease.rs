@@ -120,7 +120,7 @@ impl Lease {
                 number: 0,
                 mailbox,
                 attempts: 0,
-                notify: Notify::UNSAID,
+                notify: Notify::UNSPECIFIED,
                 orcpt: String::new(),
             }],
             size: 0,

@@ -91,7 +91,7 @@ pub(crate) async fn run(
         if request.is_empty() {
             schedule.answered(scope, false, Instant::now());
         } else {
-            match client.deal(request.needs()).await {
+            match client.request_quotas(request.needs()).await {
                 Ok(granted) => {
                     metrics.asked(true);
                     let wanting = slots.answered(&request, &granted);

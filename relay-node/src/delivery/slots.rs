@@ -8,9 +8,9 @@
 //! Reusing a connection needs no request to the quota coordinator, because a separate task renews
 //! the quotas (`quota_task.rs`).
 use super::DeliveryMetrics;
-use sealane_client::Dealt;
+use sealane_client::GrantedQuotas;
 use sealane_policy::Limits;
-use sealane_shares::{Grant, Kind, Need, PerKind, Share};
+use sealane_shares::{Grant, Need, Share, TokenCounts, TokenKind};
 use sealane_wire::v1;
 use std::{
     collections::{HashMap, VecDeque},
@@ -41,7 +41,7 @@ struct Entry {
     /// The attempts that wait for their turn, in order. Some of them may have been cancelled.
     queue: VecDeque<oneshot::Sender<Turn>>,
     /// The number of attempts that wait for a rate token of each kind.
-    wanted: PerKind,
+    wanted: TokenCounts,
     /// The destination's connection limit for the whole cluster.
     limit: u32,
     /// Notified when a slot is freed, or the quota coordinator has answered.
@@ -54,13 +54,13 @@ impl Entry {
     }
 
     fn wants_tokens(&self) -> bool {
-        self.wanted != PerKind::default()
+        self.wanted != TokenCounts::default()
     }
 
     /// Returns whether this destination belongs in a request of [`Scope::Urgent`].
     fn is_urgent(&self, now: u64) -> bool {
         let lacks = self.wants_tokens() || self.share.binds(self.waiting(), now);
-        lacks || self.share.is_unused() || self.share.holds_less_than_told(now)
+        lacks || self.share.is_unused() || self.share.holds_less_than_reserved(now)
     }
 }
 
@@ -175,7 +175,7 @@ impl SlotTable {
 
     /// Applies the quota coordinator's response, and gives turns to waiting attempts. Returns true
     /// if demand is still unmet, so that the caller should ask again soon.
-    pub(crate) fn answered(&self, request: &QuotaRequest, granted: &Dealt) -> bool {
+    pub(crate) fn answered(&self, request: &QuotaRequest, granted: &GrantedQuotas) -> bool {
         let now = self.0.now_ms();
         let asked = millis(granted.asked.saturating_duration_since(self.0.zero));
         let valid = millis(granted.valid);
@@ -193,7 +193,7 @@ impl SlotTable {
             let for_tokens = entry.wants_tokens();
             let for_slots = !entry.queue.is_empty() || entry.share.is_short();
             wanting |= for_tokens || for_slots && allowed < entry.limit;
-            again |= entry.share.holds_less_than_told(now);
+            again |= entry.share.holds_less_than_reserved(now);
             if entry.share.is_gone() && entry.queue.is_empty() && !for_tokens {
                 table.remove(name);
             }
@@ -284,7 +284,7 @@ impl Inner {
         let mut less = false;
         if let Some(entry) = self.lock().get_mut(name) {
             entry.share.close();
-            less = entry.share.holds_less_than_told(now);
+            less = entry.share.holds_less_than_reserved(now);
             entry.changed.notify_waiters();
         }
         if less {
@@ -338,7 +338,7 @@ impl Turn {
     }
 
     /// Spends a rate token of `kind`. Returns false if none is available.
-    pub(crate) fn spend(&self, kind: Kind) -> bool {
+    pub(crate) fn spend(&self, kind: TokenKind) -> bool {
         let now = self.inner().now_ms();
         let mut table = self.inner().lock();
         let entry = table.get_mut(&self.destination);
@@ -346,7 +346,7 @@ impl Turn {
     }
 
     /// Registers demand for a rate token with the quota task, until the returned guard is dropped.
-    pub(crate) fn wants_token(&self, kind: Kind) -> WantsToken<'_> {
+    pub(crate) fn wants_token(&self, kind: TokenKind) -> WantsToken<'_> {
         let mut table = self.inner().lock();
         if let Some(entry) = table.get_mut(&self.destination) {
             *entry.wanted.of(kind) += 1;
@@ -359,7 +359,7 @@ impl Turn {
 
 /// See [`Turn::wants_token`].
 #[derive(Debug)]
-pub(crate) struct WantsToken<'a>(&'a Turn, Kind);
+pub(crate) struct WantsToken<'a>(&'a Turn, TokenKind);
 
 impl Drop for WantsToken<'_> {
     fn drop(&mut self) {

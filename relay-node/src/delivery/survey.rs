@@ -5,7 +5,7 @@ use super::{
 };
 use futures_util::StreamExt;
 use sealane_runtime::blocking;
-use sealane_seven_bit::{Obstacle, Plan, Survey};
+use sealane_seven_bit::{ConversionError, Plan, Survey};
 use std::ops::ControlFlow;
 use tokio::time::timeout;
 
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 pub(super) async fn survey<C: ControlPlane>(
     lease: &Lease,
     content: &Content<'_, C>,
-) -> Result<Result<Plan, Obstacle>, Ending> {
+) -> Result<Result<Plan, ConversionError>, Ending> {
     let mut survey = match lease.made {
         Some(_) => Survey::without_dkim(),
         None => Survey::default(),

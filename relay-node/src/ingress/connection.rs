@@ -14,7 +14,7 @@ use crate::{
     metrics::Refusal,
 };
 use bytes::BytesMut;
-use sealane_policy::ShownCertificate;
+use sealane_policy::PresentedCertificate;
 use sealane_smtp::server::{
     Action, AuthOutcome, Event, Listener, Phase, ServerConfig, ServerSession,
 };
@@ -53,7 +53,7 @@ pub(super) struct Connection {
     refusals: Refusals,
     login: Login,
     /// The client's certificate, if an Access rule reads it.
-    certificate: Option<ShownCertificate>,
+    certificate: Option<PresentedCertificate>,
     /// The transfer rate of the current message.
     pace: Pace,
     progress: Progress,

@@ -1,6 +1,6 @@
 //! Reads the PROXY header of a trusted load balancer at the start of a connection, without
 //! consuming any byte after it.
-use sealane_smtp::proxy::{Announced, Malformed, Step, step};
+use sealane_smtp::proxy::{Malformed, ParseStatus, ProxySource, parse_header};
 use std::{io, net::SocketAddr, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
@@ -35,17 +35,17 @@ pub(super) async fn client(
 ) -> Result<SocketAddr, NoClient> {
     let announced = timeout(HEADER_TIMEOUT, header(tcp)).await;
     match announced.map_err(|_| NoClient::Slow)?? {
-        Announced::Own => Ok(own),
-        Announced::Client(client) => Ok(client),
+        ProxySource::Own => Ok(own),
+        ProxySource::Client(client) => Ok(client),
     }
 }
 
-async fn header(tcp: &mut (impl AsyncRead + Unpin)) -> Result<Announced, NoClient> {
+async fn header(tcp: &mut (impl AsyncRead + Unpin)) -> Result<ProxySource, NoClient> {
     let mut head = Vec::with_capacity(128);
     loop {
-        let more = match step(&head)? {
-            Step::Done(announced) => return Ok(announced),
-            Step::Need(more) => more,
+        let more = match parse_header(&head)? {
+            ParseStatus::Done(announced) => return Ok(announced),
+            ParseStatus::Need(more) => more,
         };
         let known = head.len();
         head.resize(known + more, 0);

@@ -11,7 +11,7 @@ use rustls::{ServerConfig, SupportedProtocolVersion, sign::CertifiedKey, version
 use sealane_runtime::{
     identity,
     pem::{self, PemFile},
-    reload::{CertificateFigures, Certified, Live},
+    reload::{CertificateMetrics, Certified, Live},
     world,
 };
 use std::sync::Arc;
@@ -67,7 +67,7 @@ impl Certified for PublicTls {
 /// picked up.
 pub fn public_tls(
     certificates: &[PublicCertificate],
-    figures: CertificateFigures,
+    figures: CertificateMetrics,
 ) -> anyhow::Result<Arc<Live<PublicTls>>> {
     let files = certificates
         .iter()
@@ -170,7 +170,7 @@ fn day(seconds: i64) -> String {
 mod tests {
     use super::*;
     use rcgen::{CertificateParams, KeyPair};
-    use sealane_runtime::reload::Look;
+    use sealane_runtime::reload::ReloadOutcome;
     use std::fs;
 
     fn issued(until: i32) -> (String, String) {
@@ -206,14 +206,14 @@ mod tests {
             ("nothing", (String::new(), String::new())),
         ] {
             write(&bad);
-            assert_eq!(live.look(), Look::Refused, "{what}");
+            assert_eq!(live.reload(), ReloadOutcome::Refused, "{what}");
         }
         assert!(Arc::ptr_eq(&before, &live.current()));
         write(&second);
-        assert_eq!(live.look(), Look::Renewed);
+        assert_eq!(live.reload(), ReloadOutcome::Renewed);
         assert!(!Arc::ptr_eq(&before, &live.current()));
         assert!(live.figures().not_after(PUBLIC) > before.ends()[0].1);
-        assert_eq!(live.figures().looks(PUBLIC), (1, 4));
+        assert_eq!(live.figures().reload_counts(PUBLIC), (1, 4));
     }
 
     #[test]
@@ -244,28 +244,28 @@ mod tests {
         assert_eq!(end(), a, "the first to end");
 
         write(1, &issued(2081));
-        assert_eq!(live.look(), Look::Renewed);
+        assert_eq!(live.reload(), ReloadOutcome::Renewed);
         assert!(shown()[0] == a && shown()[1] > b);
-        assert_eq!(live.look(), Look::Same);
+        assert_eq!(live.reload(), ReloadOutcome::Same);
 
         // The first certificate gets a mismatched key, while the second is renewed correctly.
         write(0, &(issued(2070).0, over.1.clone()));
         write(1, &issued(2082));
         let b = shown()[1];
-        assert_eq!(live.look(), Look::Renewed);
+        assert_eq!(live.reload(), ReloadOutcome::Renewed);
         assert!(shown()[0] == a && shown()[1] > b);
-        assert_eq!(live.look(), Look::Refused, "until it is mended");
+        assert_eq!(live.reload(), ReloadOutcome::Refused, "until it is mended");
         let b = shown()[1];
         fs::remove_file(&files[0].certificate).unwrap();
         write(1, &issued(2083));
-        assert_eq!(live.look(), Look::Renewed);
+        assert_eq!(live.reload(), ReloadOutcome::Renewed);
         assert!(shown()[0] == a && shown()[1] > b);
-        assert_eq!(live.look(), Look::Refused);
+        assert_eq!(live.reload(), ReloadOutcome::Refused);
 
         write(0, &issued(2070));
-        assert_eq!(live.look(), Look::Renewed);
-        assert_eq!(live.look(), Look::Same);
+        assert_eq!(live.reload(), ReloadOutcome::Renewed);
+        assert_eq!(live.reload(), ReloadOutcome::Same);
         assert!(end() == shown()[0] && end() > a);
-        assert_eq!(live.figures().looks(PUBLIC), (4, 2));
+        assert_eq!(live.figures().reload_counts(PUBLIC), (4, 2));
     }
 }

@@ -2,7 +2,7 @@
 //! accepted the message only because the relay will sign or encrypt it, so every delivery attempt
 //! has to meet the rule again.
 use super::addressee::Addressee;
-use sealane_content::{Encrypted, Finding, Kind};
+use sealane_content::{ContentFormat, Encrypted, Finding};
 use sealane_policy::{ContentRule, PolicySnapshot};
 use sealane_types::ReversePath;
 use sealane_wire::v1::{
@@ -38,12 +38,12 @@ impl<'a> Demand<'a> {
 
     /// Whether the rule accepts mail that the relay signs in this format. `None` means unsigned
     /// mail.
-    pub(super) fn accepts_signed(&self, kind: Option<Kind>) -> bool {
+    pub(super) fn accepts_signed(&self, kind: Option<ContentFormat>) -> bool {
         self.rule.signed.is_empty() || kind.is_some_and(|k| self.rule.signed().any(|p| is(p, k)))
     }
 
     /// Whether the rule accepts mail that is encrypted in this format.
-    pub(super) fn accepts_encrypted(&self, kind: Kind) -> bool {
+    pub(super) fn accepts_encrypted(&self, kind: ContentFormat) -> bool {
         self.rule.encrypted().any(|p| is(p, kind))
     }
 
@@ -58,11 +58,11 @@ impl<'a> Demand<'a> {
     }
 }
 
-fn is(protection: Protection, kind: Kind) -> bool {
+fn is(protection: Protection, kind: ContentFormat) -> bool {
     matches!(
         (protection, kind),
-        (Protection::Smime, Kind::Smime)
-            | (Protection::Openpgp, Kind::Openpgp)
-            | (Protection::Pem, Kind::Pem)
+        (Protection::Smime, ContentFormat::Smime)
+            | (Protection::Openpgp, ContentFormat::Openpgp)
+            | (Protection::Pem, ContentFormat::Pem)
     )
 }

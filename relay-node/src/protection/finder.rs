@@ -68,7 +68,7 @@ impl Found {
         let certificates = published.certificates.iter();
         Self {
             certificates: certificates
-                .filter_map(|der| Recipients::vouched(&name, der).ok())
+                .filter_map(|der| Recipients::discovered(&name, der).ok())
                 .collect(),
             keys: usable(&name, published.openpgp),
             on_web: false,
@@ -237,7 +237,7 @@ impl KeyFinder {
         if !found.is_empty() {
             return Ok(found);
         }
-        let key = resolver.key_on_web(web, mailbox).await?;
+        let key = resolver.key_from_wkd(web, mailbox).await?;
         Ok(blocking::in_place(|| Found::on_web(mailbox, key)))
     }
 }

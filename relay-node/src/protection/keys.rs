@@ -1,7 +1,7 @@
 //! Keys and certificates that the policy has for a domain.
 use sealane_content::{
-    Identities, Identity, Keyring, Kind, OpenpgpKey, ProtectError, Recipients, SigningKey, decrypt,
-    sign, sign_openpgp,
+    ContentFormat, Identities, Identity, Keyring, OpenpgpKey, ProtectError, Recipients, SigningKey,
+    decrypt, sign, sign_openpgp,
 };
 use sealane_seven_bit::{Converter, Survey};
 use sealane_wire::v1;
@@ -88,42 +88,44 @@ impl Keys {
         &self,
         message: &[u8],
         recipients: &[Vec<String>],
-    ) -> Option<(Kind, Vec<u8>)> {
+    ) -> Option<(ContentFormat, Vec<u8>)> {
         let smime = self.smime.decrypt(message, recipients);
-        let smime = smime.map(|decrypted| (Kind::Smime, decrypted));
+        let smime = smime.map(|decrypted| (ContentFormat::Smime, decrypted));
         smime.or_else(|| decrypt(message, None, Some(self.openpgp.as_ref()?)))
     }
 }
 
 impl Signers<'_> {
     /// Fails if the key of this kind is not valid at `now`.
-    pub(super) fn check(&self, kind: Option<Kind>, now: u64) -> Result<(), ProtectError> {
+    pub(super) fn check(&self, kind: Option<ContentFormat>, now: u64) -> Result<(), ProtectError> {
         match (kind, self.smime, self.openpgp) {
-            (Some(Kind::Smime), Some(key), _) => key.check_signing(now),
-            (Some(Kind::Openpgp), _, Some(key)) => key.check_signing(now),
+            (Some(ContentFormat::Smime), Some(key), _) => key.check_signing(now),
+            (Some(ContentFormat::Openpgp), _, Some(key)) => key.check_signing(now),
             _ => Ok(()),
         }
     }
 
     /// Returns the kind of signature for mail that is `encrypted` in this way, or not at all.
-    pub(super) fn signs(&self, encrypted: Option<Kind>) -> Option<Kind> {
+    pub(super) fn signs(&self, encrypted: Option<ContentFormat>) -> Option<ContentFormat> {
         match (self.smime, self.openpgp) {
             (None, None) => None,
-            (Some(_), None) => Some(Kind::Smime),
-            (None, Some(_)) => Some(Kind::Openpgp),
-            (Some(_), Some(_)) => encrypted.or(Some(Kind::Smime)),
+            (Some(_), None) => Some(ContentFormat::Smime),
+            (None, Some(_)) => Some(ContentFormat::Openpgp),
+            (Some(_), Some(_)) => encrypted.or(Some(ContentFormat::Smime)),
         }
     }
 
     pub(super) fn sign(
         &self,
-        kind: Option<Kind>,
+        kind: Option<ContentFormat>,
         message: &[u8],
         now: u64,
     ) -> Result<Option<Vec<u8>>, ProtectError> {
         let signed = match (kind, self.smime, self.openpgp) {
-            (Some(Kind::Smime), Some(key), _) => sign(&in_seven_bits(message), key, now),
-            (Some(Kind::Openpgp), _, Some(key)) => sign_openpgp(&in_seven_bits(message), key, now),
+            (Some(ContentFormat::Smime), Some(key), _) => sign(&in_seven_bits(message), key, now),
+            (Some(ContentFormat::Openpgp), _, Some(key)) => {
+                sign_openpgp(&in_seven_bits(message), key, now)
+            }
             _ => return Ok(None),
         };
         signed.map(Some)

@@ -8,7 +8,7 @@ use super::{
 use crate::budget::Reservation;
 use bytes::Bytes;
 use sealane_content::{
-    Author, Finding, Kind, ProtectError, RecipientKey, Trust, encrypt, encrypt_openpgp,
+    Author, ContentFormat, Finding, ProtectError, RecipientKey, Trust, encrypt, encrypt_openpgp,
 };
 use sealane_mutants::mutant;
 use sealane_policy::{Encryption, PolicySnapshot, ProtectionRule};
@@ -110,10 +110,10 @@ pub(crate) enum RecipientKeys {
 }
 
 impl RecipientKeys {
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> ContentFormat {
         match self {
-            RecipientKeys::Smime(_) => Kind::Smime,
-            RecipientKeys::Openpgp(_) => Kind::Openpgp,
+            RecipientKeys::Smime(_) => ContentFormat::Smime,
+            RecipientKeys::Openpgp(_) => ContentFormat::Openpgp,
         }
     }
 
@@ -131,7 +131,7 @@ impl RecipientKeys {
 /// How a message is signed and encrypted. The default leaves it unchanged.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    pub(crate) sign: Option<Kind>,
+    pub(crate) sign: Option<ContentFormat>,
     /// The result of [`MessageFacts::author`].
     pub(super) author: Vec<String>,
     pub(crate) encryption: Option<RecipientKeys>,
@@ -263,8 +263,10 @@ impl OutboundMessage {
             });
         }
         let usual = signers.signs(plan.encryption.as_ref().map(RecipientKeys::kind));
-        let others = [Kind::Smime, Kind::Openpgp].map(|kind| signers.signs(Some(kind)));
-        let is_taken = |kind: &Option<Kind>| demands.iter().all(|d| d.accepts_signed(*kind));
+        let others =
+            [ContentFormat::Smime, ContentFormat::Openpgp].map(|kind| signers.signs(Some(kind)));
+        let is_taken =
+            |kind: &Option<ContentFormat>| demands.iter().all(|d| d.accepts_signed(*kind));
         let kind = [usual].into_iter().chain(others).find(is_taken);
         let kind = kind.unwrap_or(usual);
         plan.sign = kind.filter(|_| self.may_sign(policy, facts));
@@ -374,8 +376,8 @@ impl OutboundMessage {
         }
         let all = self.recipients.len();
         let refusing = |kind| demands().find(|d| !d.accepts_encrypted(kind));
-        let smime = (certificates.len() == all).then(|| refusing(Kind::Smime));
-        let pgp = (openpgp.len() == all).then(|| refusing(Kind::Openpgp));
+        let smime = (certificates.len() == all).then(|| refusing(ContentFormat::Smime));
+        let pgp = (openpgp.len() == all).then(|| refusing(ContentFormat::Openpgp));
         if matches!(smime, Some(None)) {
             let (mut certificates, sources): (Vec<_>, _) = certificates.into_iter().unzip();
             certificates.sort();

@@ -4,7 +4,7 @@ use super::{
     Addressee, DiscoveredKeys, MessageFacts, OutboundMessage, ProtectionFailure, Protector,
     RecipientKeys,
 };
-use sealane_content::{Kind, Recipients, SigningKey, encrypt, sign};
+use sealane_content::{ContentFormat, Recipients, SigningKey, encrypt, sign};
 use sealane_policy::PolicySnapshot;
 use sealane_types::{DomainName, Mailbox, ReversePath};
 
@@ -48,7 +48,7 @@ fn leaves(
     orcpt: &str,
     known: &DiscoveredKeys,
     now: u64,
-) -> Result<(Option<Kind>, Option<Kind>), ProtectionFailure> {
+) -> Result<(Option<ContentFormat>, Option<ContentFormat>), ProtectionFailure> {
     let to = Addressee::new(Mailbox::parse(CLERK).unwrap(), orcpt);
     let from = ReversePath::parse("ann@shop.example").unwrap();
     let letter = OutboundMessage::new(policy, &from, "shop", vec![to]).unwrap();
@@ -83,7 +83,7 @@ fn prefer_is_require_where_a_rule_demands_encryption() {
             leaves(&policy(protection, &rule), PLAIN, orcpt, &known, now)
         };
         let valid = send(&given, DiscoveredKeys::default(), NOW);
-        assert_eq!(valid, Ok((None, Some(Kind::Smime))), "{rule}");
+        assert_eq!(valid, Ok((None, Some(ContentFormat::Smime))), "{rule}");
         let expired = send(&given, DiscoveredKeys::default(), END + 1);
         let unknown = send(looked_up, DiscoveredKeys::failed(CLERK), NOW);
         for (outcome, class) in [(expired, 5), (unknown, 4)] {
@@ -105,7 +105,7 @@ fn the_relay_encrypts_only_in_a_way_that_the_rule_takes() {
         leaves(&policy, PLAIN, "", &DiscoveredKeys::default(), NOW)
     };
     let both = send(&format!(", openpgpKeys: {CLERKS_KEY:?}"));
-    assert_eq!(both, Ok((None, Some(Kind::Openpgp))));
+    assert_eq!(both, Ok((None, Some(ContentFormat::Openpgp))));
     assert_trouble(&send("").unwrap_err(), 5, "a kind that rule court takes");
 }
 
@@ -133,7 +133,10 @@ fn mail_that_the_relay_may_not_sign_is_deferred_where_a_rule_rejects_it() {
         let policy = policy(&protection, &rule);
         leaves(&policy, message, "", &DiscoveredKeys::default(), NOW)
     };
-    assert_eq!(send(PLAIN, "reject"), Ok((Some(Kind::Smime), None)));
+    assert_eq!(
+        send(PLAIN, "reject"),
+        Ok((Some(ContentFormat::Smime), None))
+    );
     let foreign = b"From: ceo@shop.example\r\n\r\nDear clerk\r\n";
     let waits = send(foreign, "reject").unwrap_err();
     assert_trouble(&waits, 4, "mail to clerk@law.example has to be signed");
@@ -146,7 +149,7 @@ fn a_certificate_signs_only_while_it_is_valid() {
     let protection = format!("sign: {{smime: {{certificate: {certificate:?}, key: {key:?}}}}}");
     let policy = policy(&protection, "");
     let send = |message: &[u8], now| leaves(&policy, message, "", &DiscoveredKeys::default(), now);
-    assert_eq!(send(PLAIN, END), Ok((Some(Kind::Smime), None)));
+    assert_eq!(send(PLAIN, END), Ok((Some(ContentFormat::Smime), None)));
     for (now, why) in [
         (END + 1, "expired on 2040-01-01"),
         (0, "is not valid before 2020-01-01"),
@@ -199,8 +202,14 @@ fn a_given_key_is_found_for_every_spelling_of_its_mailbox() {
     let served = "---\nkind: Domain\nname: law.example\nrecipientDelimiter: '+'";
     let from = ReversePath::parse("ann@shop.example").unwrap();
     for (keys, kind) in [
-        (format!("certificates: {certificate:?}"), Kind::Smime),
-        (format!("openpgpKeys: {CLERKS_KEY:?}"), Kind::Openpgp),
+        (
+            format!("certificates: {certificate:?}"),
+            ContentFormat::Smime,
+        ),
+        (
+            format!("openpgpKeys: {CLERKS_KEY:?}"),
+            ContentFormat::Openpgp,
+        ),
     ] {
         let policy = policy(&format!("encrypt: {{prefer: '*', {keys}}}\n{served}"), "");
         // Use a new protector: it caches keys by policy revision, which is the same for both
@@ -284,7 +293,11 @@ fn the_canonical_from_address_chooses_the_certificate() {
         "\"ANN\"@Shop.example",
         "Lee, Ann <ann@shop.example>",
     ] {
-        assert_eq!(send(&both, from), Ok((Some(Kind::Smime), None)), "{from}");
+        assert_eq!(
+            send(&both, from),
+            Ok((Some(ContentFormat::Smime), None)),
+            "{from}"
+        );
     }
     // The submitter may send only as Ann.
     assert_eq!(send(&both, "bob@shop.example"), Ok((None, None)));

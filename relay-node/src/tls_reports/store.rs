@@ -1,6 +1,6 @@
 //! The control-plane operations that TLS reporting needs.
 use anyhow::Context;
-use sealane_client::{Line, Members};
+use sealane_client::{Members, NodeChannel};
 use sealane_wire::v1::{self, transport_client::TransportClient};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -33,7 +33,7 @@ pub(crate) trait Store: Send + Sync {
 pub(crate) struct Cluster(pub(crate) Members);
 
 impl Cluster {
-    async fn ask<T, F>(&self, call: impl Fn(TransportClient<Line>) -> F) -> anyhow::Result<T>
+    async fn ask<T, F>(&self, call: impl Fn(TransportClient<NodeChannel>) -> F) -> anyhow::Result<T>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
@@ -55,7 +55,7 @@ impl Cluster {
 
 impl Store for Cluster {
     async fn count(&self, sessions: v1::CountTlsSessionsRequest) -> anyhow::Result<()> {
-        let call = |mut c: TransportClient<Line>| {
+        let call = |mut c: TransportClient<NodeChannel>| {
             let request = sessions.clone();
             async move { c.count_tls_sessions(request).await }
         };
@@ -66,7 +66,7 @@ impl Store for Cluster {
         &self,
         request: v1::TakeTlsReportRequest,
     ) -> anyhow::Result<Option<v1::TlsReportRecord>> {
-        let call = |mut c: TransportClient<Line>| {
+        let call = |mut c: TransportClient<NodeChannel>| {
             let request = request.clone();
             async move { c.take_tls_report(request).await }
         };
@@ -74,7 +74,7 @@ impl Store for Cluster {
     }
 
     async fn finish(&self, request: v1::FinishTlsReportRequest) -> anyhow::Result<()> {
-        let call = |mut c: TransportClient<Line>| {
+        let call = |mut c: TransportClient<NodeChannel>| {
             let request = request.clone();
             async move { c.finish_tls_report(request).await }
         };
@@ -82,7 +82,7 @@ impl Store for Cluster {
     }
 
     async fn add(&self, report: v1::ReceivedTlsReport) -> anyhow::Result<()> {
-        let call = |mut c: TransportClient<Line>| {
+        let call = |mut c: TransportClient<NodeChannel>| {
             let report = Some(report.clone());
             async move { c.add_tls_report(v1::AddTlsReportRequest { report }).await }
         };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use sealane_tests::load::Kind;
+use sealane_tests::load::ListenerKind;
 use sealane_tests::{policy, process};
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -70,7 +70,7 @@ pub(crate) fn run(idle: usize, messages: usize) -> Result<Figures> {
     let p99_ms_alone = p99_ms("alone")?;
 
     let others = runtime("others", 1)?;
-    let mut open = others.block_on(connect(bed.targets(Kind::Mx)[0], idle))?;
+    let mut open = others.block_on(connect(bed.targets(ListenerKind::Mx)[0], idle))?;
     let memory = process::resident(bed.cluster.pid(&bed.cluster.layout.relays[0].name)?)?;
 
     open.truncate(idle / 2);
@@ -91,7 +91,7 @@ pub(crate) fn run(idle: usize, messages: usize) -> Result<Figures> {
 }
 
 async fn connect(relay: SocketAddr, count: usize) -> Result<Vec<Connection>> {
-    let tls = sealane_tests::tls::blind_client()?;
+    let tls = sealane_tests::tls::unverified_client()?;
     let (mut opening, mut open) = (JoinSet::new(), Vec::new());
     while open.len() < count {
         while opening.len() < CONCURRENT_CONNECTS.min(count - open.len()) {

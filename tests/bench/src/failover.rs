@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use sealane_tests::load::Kind;
+use sealane_tests::load::ListenerKind;
 use sealane_tests::policy;
 use serde::Serialize;
 
@@ -63,7 +63,7 @@ fn one(bed: &mut Testbed, shard: u64) -> Result<Duration> {
     bed.sink.record(Arc::clone(&times));
     times.begin();
     let loads = runtime("load", 1)?;
-    let (table, targets) = (Arc::clone(&times), bed.targets(Kind::Mx));
+    let (table, targets) = (Arc::clone(&times), bed.targets(ListenerKind::Mx));
     let load = loads.spawn(async move { load::run(&case, targets, policy::SERVED, table).await });
     std::thread::sleep(WARM_UP);
     let leader = bed.main.block_on(bed.cluster.leader_and_follower(shard))?.0;

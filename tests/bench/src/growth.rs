@@ -35,7 +35,7 @@ pub(crate) fn run(smoke: bool) -> Result<Figures> {
     } else {
         CONNECTIONS
     };
-    let grown = runtime("main", 2)?.block_on(membership::three_five_three(connections, PAUSE))?;
+    let grown = runtime("main", 2)?.block_on(membership::grow_and_shrink(connections, PAUSE))?;
     eprintln!("   {grown}");
     Ok(Figures {
         seconds: grown.seconds,

@@ -56,7 +56,7 @@ pub(crate) async fn run(
 ) -> Result<()> {
     let shared = Arc::new(Shared {
         targets,
-        tls: sealane_tests::tls::blind_client()?,
+        tls: sealane_tests::tls::unverified_client()?,
         bodies: (0..VARIANTS).map(|_| body(case.size)).collect(),
         next: AtomicUsize::new(0),
         messages: case.messages,
@@ -161,7 +161,7 @@ async fn offer(
 /// # Errors
 /// When it is not accepted.
 pub(crate) async fn offer_one(target: SocketAddr, domain: &str) -> Result<()> {
-    let tls = sealane_tests::tls::blind_client()?;
+    let tls = sealane_tests::tls::unverified_client()?;
     let mut c = Connection::open(target, &tls).await?;
     c.envelope(0, domain).await?;
     c.send(&body(1024)).await?;

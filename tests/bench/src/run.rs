@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use sealane_tests::cluster::{self, Cluster, number};
-use sealane_tests::load::Kind;
+use sealane_tests::load::ListenerKind;
 use sealane_tests::nsd::{APEX, Nsd};
 use sealane_tests::policy;
 use sealane_tests::postfix::Postfix;
@@ -159,7 +159,7 @@ impl Testbed {
             // count.
             return Ok(());
         }
-        for target in self.targets(Kind::Mx) {
+        for target in self.targets(ListenerKind::Mx) {
             let times = Arc::new(Times::new(1));
             self.sink.record(Arc::clone(&times));
             wait::until("a first message delivered", SETTLE_TIMEOUT, || async {
@@ -235,15 +235,15 @@ impl Testbed {
             metrics: metrics.map(|n| (n.name.clone(), n.metrics)).collect(),
         };
         let kind = if case.submitted {
-            Kind::Submission
+            ListenerKind::Submission
         } else {
-            Kind::Mx
+            ListenerKind::Mx
         };
         let work = Work::new(case, &self.sink, self.targets(kind));
         work.measure(&self.main, &meter)
     }
 
-    pub(crate) fn targets(&self, kind: Kind) -> Vec<SocketAddr> {
+    pub(crate) fn targets(&self, kind: ListenerKind) -> Vec<SocketAddr> {
         let targets = self.cluster.targets(kind);
         targets.iter().map(|t| t.address).collect()
     }

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use rustls::ClientConfig;
-use sealane_tests::load::Kind;
+use sealane_tests::load::ListenerKind;
 use sealane_tests::{policy, process};
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -129,7 +129,7 @@ fn measure_alternately(
     backlog: &Testbed,
     case: &Case,
 ) -> Result<(Vec<report::Figures>, Vec<report::Figures>)> {
-    let fresh = Testbed::start_with(3, 8, false, |cluster| cluster.beside(true))?;
+    let fresh = Testbed::start_with(3, 8, false, |cluster| cluster.exempt_from_limit(true))?;
     let (mut empty, mut crowded) = (Vec::new(), Vec::new());
     for pair in 0..PAIRS {
         for turn in 0..2 {
@@ -218,8 +218,8 @@ struct Backlog {
 
 async fn fill(bed: &Testbed, count: usize) -> Result<()> {
     let backlog = Arc::new(Backlog {
-        targets: bed.targets(Kind::Submission),
-        tls: sealane_tests::tls::blind_client()?,
+        targets: bed.targets(ListenerKind::Submission),
+        tls: sealane_tests::tls::unverified_client()?,
         body: load::body(SIZE),
         next: Default::default(),
         count,
@@ -340,7 +340,7 @@ fn restart(bed: &mut Testbed) -> Result<(Duration, Duration)> {
     for name in &nodes {
         bed.cluster.start(name)?;
     }
-    let target = *bed.targets(Kind::Mx).first().context("no relay")?;
+    let target = *bed.targets(ListenerKind::Mx).first().context("no relay")?;
     let first = bed.main.block_on(async {
         loop {
             if load::offer_one(target, policy::SERVED).await.is_ok() {

@@ -27,7 +27,7 @@ mod protected;
 mod samples;
 mod sessions;
 
-pub use mutator::Chance;
+pub use mutator::Mutator;
 
 /// A fuzz target: a function that accepts arbitrary bytes.
 #[derive(Debug, Clone, Copy)]

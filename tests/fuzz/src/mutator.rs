@@ -30,9 +30,9 @@ const WORDS: [&[u8]; 24] = [
 
 /// A seeded mutator, based on Marsaglia's xorshift generator.
 #[derive(Debug)]
-pub struct Chance(u64);
+pub struct Mutator(u64);
 
-impl Chance {
+impl Mutator {
     /// Creates a mutator. The same seed always gives the same mutations.
     pub fn new(seed: u64) -> Self {
         Self(seed ^ 0x9e37_79b9_7f4a_7c15)
@@ -47,7 +47,7 @@ impl Chance {
     }
 
     /// Returns one of the samples, with some bytes flipped, removed, inserted or duplicated.
-    pub fn spoilt(&mut self, samples: &[&[u8]]) -> Vec<u8> {
+    pub fn mutate(&mut self, samples: &[&[u8]]) -> Vec<u8> {
         let mut bytes = samples[self.below(samples.len())].to_vec();
         for _ in 0..self.below(6) {
             let at = self.below(bytes.len() + 1);

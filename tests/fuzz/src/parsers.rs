@@ -19,10 +19,10 @@ pub(crate) const NOW: u64 = 1_800_000_000;
 /// Reads a PROXY header as the relay does, consuming only bytes that certainly belong to it.
 pub(crate) fn proxy(bytes: &[u8]) {
     let mut known = 0;
-    while let Ok(proxy::Step::Need(more)) = proxy::step(&bytes[..known]) {
+    while let Ok(proxy::ParseStatus::Need(more)) = proxy::parse_header(&bytes[..known]) {
         assert!(more > 0);
         known += more;
-        assert!(known <= proxy::MAX_V2);
+        assert!(known <= proxy::MAX_V2_BYTES);
         if known > bytes.len() {
             return;
         }
@@ -189,8 +189,11 @@ pub(crate) fn txt_records(bytes: &[u8]) {
 
 pub(crate) fn sts_policy(bytes: &[u8]) {
     if let Ok(policy) = StsPolicy::parse(bytes, "1", 0) {
-        policy.names("mx.mail.example.");
-        assert!(!policy.names("a.b.mail.example") || policy.mx.iter().any(|mx| mx.contains("b.")));
+        policy.matches_host("mx.mail.example.");
+        assert!(
+            !policy.matches_host("a.b.mail.example")
+                || policy.mx.iter().any(|mx| mx.contains("b."))
+        );
     }
 }
 

@@ -1,7 +1,7 @@
 //! Runs every fuzz target on a fixed number of mutated inputs.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use sealane_fuzz::{Chance, FUZZERS};
+use sealane_fuzz::{FUZZERS, Mutator};
 use std::{fs, panic::catch_unwind, path::Path};
 
 #[test]
@@ -13,7 +13,7 @@ fn no_bytes_break_a_rule_or_panic() {
             (target.run)(sample);
         }
         for seed in 0..rounds {
-            let bytes = Chance::new(seed).spoilt(target.samples);
+            let bytes = Mutator::new(seed).mutate(target.samples);
             if catch_unwind(|| (target.run)(&bytes)).is_err() {
                 let input = String::from_utf8_lossy(&bytes);
                 broken.push(format!("{} with seed {seed}: {input:?}", target.name));

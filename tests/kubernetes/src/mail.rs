@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::manifests::{condition, text};
 use super::{Cluster, Kubelet, assets};
 use sealane_tests::ledger::Ledger;
-use sealane_tests::load::{self, Kind, Load, Target};
+use sealane_tests::load::{self, ListenerKind, Load, Target};
 use sealane_tests::policy::{PASSWORD, SERVED, SUBMITTER};
 use sealane_tests::sink::{Sink, SinkConfig};
 use sealane_tests::{ports, tls, tools, wait};
@@ -439,9 +439,9 @@ pub async fn settled(cluster: &Cluster, limit: Duration) -> Result<Value> {
 /// When no port is free.
 pub fn targets(kubelet: &Kubelet) -> Result<Vec<Target>> {
     let kinds = [
-        (Kind::Mx, 25),
-        (Kind::Submission, 587),
-        (Kind::Submissions, 465),
+        (ListenerKind::Mx, 25),
+        (ListenerKind::Submission, 587),
+        (ListenerKind::Submissions, 465),
     ];
     kinds
         .into_iter()

@@ -1,7 +1,7 @@
 //! The small files of a simulated volume.
 use crate::disk::Disk;
 use rand::{Rng, rngs::StdRng};
-use sealane_store::files::{Files, How, VolumeFile};
+use sealane_store::files::{Files, OpenMode, VolumeFile};
 use std::{collections::BTreeMap, io};
 
 /// The current and the durable content of a file.
@@ -88,13 +88,13 @@ const SCARCE: u64 = 1 << 20;
 const RECEIVED: &str = "snapshot-";
 
 impl Files for SimFiles {
-    fn open(&self, name: &str, how: How) -> io::Result<Box<dyn VolumeFile>> {
+    fn open(&self, name: &str, how: OpenMode) -> io::Result<Box<dyn VolumeFile>> {
         let mut v = self.disk.lock();
         v.alive(self.generation).map_err(|_| dead())?;
         let file = v.files.0.entry(name.to_owned()).or_default();
         match (how, file.live.is_some()) {
-            (How::Read, false) => return Err(io::ErrorKind::NotFound.into()),
-            (How::New, true) => return Err(io::ErrorKind::AlreadyExists.into()),
+            (OpenMode::Read, false) => return Err(io::ErrorKind::NotFound.into()),
+            (OpenMode::CreateNew, true) => return Err(io::ErrorKind::AlreadyExists.into()),
             (_, true) => {}
             (_, false) => {
                 file.live = Some(Vec::new());
@@ -125,7 +125,7 @@ impl Files for SimFiles {
         file.live = None;
         Ok(())
     }
-    fn sync_names(&self) -> io::Result<()> {
+    fn sync_directory(&self) -> io::Result<()> {
         let mut v = self.disk.lock();
         v.alive(self.generation).map_err(|_| dead())?;
         for file in v.files.0.values_mut() {

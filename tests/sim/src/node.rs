@@ -2,7 +2,7 @@
 use crate::{disk::Disk, note, plan::Plan};
 use control_plane::{config::ControlPlaneConfig, node};
 use sealane_runtime::identity::{Identity, IdentityConfig};
-use sealane_store::{Drive, Next, Options, Pump, Store, StoreError};
+use sealane_store::{Drive, Options, Pump, PumpAction, Store, StoreError};
 use std::{
     sync::{
         Arc, Mutex, PoisonError,
@@ -147,16 +147,16 @@ impl Host {
 async fn sync(mut pump: Pump, disk: Disk, woken: Arc<Notify>) {
     loop {
         match pump.turn() {
-            Next::Rest(pause) => tokio::time::sleep(pause).await,
-            Next::Idle => woken.notified().await,
-            Next::Sync => {
+            PumpAction::Sleep(pause) => tokio::time::sleep(pause).await,
+            PumpAction::Idle => woken.notified().await,
+            PumpAction::Sync => {
                 let mark = disk.mark();
                 let latency = disk.latency();
                 tokio::time::sleep(latency.max(Duration::from_micros(1))).await;
                 disk.reached(mark);
                 pump.sync();
             }
-            Next::Closed => return,
+            PumpAction::Closed => return,
         }
     }
 }

@@ -26,7 +26,7 @@ use super::stats::{RunStats, is_storm, waiting};
 use super::traffic::Traffic;
 use crate::cluster::{Cluster, in_place, number};
 use crate::ledger::Ledger;
-use crate::load::{self, Kind, Load, Response};
+use crate::load::{self, ListenerKind, Load, Response};
 use crate::sink::BlackHole;
 use crate::{awake, policy, process, wait};
 
@@ -325,10 +325,13 @@ impl Run {
     async fn fill(&mut self, backlog: usize) -> Result<()> {
         self.backlog.close();
         let began = Instant::now();
-        let load = Load::new(self.cluster.targets(Kind::Submission), BACKLOG_CONNECTIONS)
-            .to_domain(BACKLOG)
-            .size(500..=1500)
-            .messages(backlog);
+        let load = Load::new(
+            self.cluster.targets(ListenerKind::Submission),
+            BACKLOG_CONNECTIONS,
+        )
+        .to_domain(BACKLOG)
+        .size(500..=1500)
+        .messages(backlog);
         load::run(load, &self.ledger).await;
         self.stats.backlog = backlog;
         println!("{backlog} messages wait, after {:.0?}", began.elapsed());

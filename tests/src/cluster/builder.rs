@@ -29,7 +29,7 @@ pub struct Builder {
     disks: bool,
     links: bool,
     namespaces: bool,
-    beside: bool,
+    exempt_from_limit: bool,
     alone: bool,
 }
 
@@ -62,8 +62,8 @@ impl Builder {
 
     /// If `others` is true, exempts this cluster from the limit on concurrent clusters.
     #[must_use]
-    pub fn beside(mut self, others: bool) -> Self {
-        self.beside = others;
+    pub fn exempt_from_limit(mut self, others: bool) -> Self {
+        self.exempt_from_limit = others;
         self
     }
 
@@ -212,7 +212,7 @@ impl Builder {
     /// # Errors
     /// When a file cannot be written.
     pub async fn prepare(&self) -> Result<Cluster> {
-        let permit = match self.beside {
+        let permit = match self.exempt_from_limit {
             true => None,
             false => Some(
                 CLUSTER_PERMITS
@@ -298,7 +298,7 @@ impl Cluster {
             disks: false,
             links: false,
             namespaces: false,
-            beside: false,
+            exempt_from_limit: false,
             alone: false,
         }
     }

@@ -141,11 +141,11 @@ pub(super) const MUTANTS: [Mutant; 29] = [
         caught_by: &[
             test(
                 "sealane_smtp",
-                "server::data::tests::s1_only_crlf_dot_crlf_ends_data",
+                "server::data::tests::only_crlf_dot_crlf_ends_data",
             ),
             test(
                 "sealane_smtp",
-                "server::tests::s1_smuggled_messages_are_refused_whole",
+                "server::tests::smuggled_messages_are_refused_whole",
             ),
         ],
     },
@@ -154,7 +154,7 @@ pub(super) const MUTANTS: [Mutant; 29] = [
         breaks: "octets behind STARTTLS in clear are executed inside TLS",
         caught_by: &[test(
             "sealane_smtp",
-            "server::tests::tls5_tls6_t1_bytes_behind_starttls_close_the_connection_and_nothing_is_executed",
+            "server::tests::plaintext_after_starttls_closes_the_connection_and_is_not_executed",
         )],
     },
     Mutant {
@@ -162,7 +162,7 @@ pub(super) const MUTANTS: [Mutant; 29] = [
         breaks: "where STARTTLS is not offered, mail goes in clear",
         caught_by: &[test(
             "sealane_smtp",
-            "client::tests::t5_without_starttls_nothing_but_ehlo_and_quit_is_said",
+            "client::tests::without_starttls_only_ehlo_and_quit_are_sent",
         )],
     },
     Mutant {
@@ -173,7 +173,10 @@ pub(super) const MUTANTS: [Mutant; 29] = [
                 "sealane_store",
                 "tests::log::p10_truncate_and_purge_leave_a_log_without_holes",
             ),
-            test("sealane_store", "tests::log::the_log_is_a_vector"),
+            test(
+                "sealane_store",
+                "tests::log::the_log_agrees_with_a_vector_model",
+            ),
         ],
     },
     Mutant {
@@ -199,7 +202,7 @@ pub(super) const MUTANTS: [Mutant; 29] = [
         breaks: "the null reverse-path gets reports",
         caught_by: &[test(
             "control_plane",
-            "queue::deliver::dsn::tests::the_null_reverse_path_hears_of_no_failure",
+            "queue::deliver::dsn::tests::the_null_reverse_path_gets_no_bounce",
         )],
     },
     Mutant {

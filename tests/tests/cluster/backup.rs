@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use sealane_tests::cluster::{Cluster, number};
 use sealane_tests::layout::Layout;
 use sealane_tests::ledger::{Ledger, Offer, Outcome};
-use sealane_tests::load::{self, Kind, Load};
+use sealane_tests::load::{self, ListenerKind, Load};
 use sealane_tests::policy::SERVED;
 use sealane_tests::sink::{Action, Rule, Sink, SinkConfig, Stage};
 use sealane_tests::{tools, wait};
@@ -47,7 +47,7 @@ async fn offer(cluster: &Cluster, ledger: &Ledger, to: &[&str], size: usize) -> 
     let to: Vec<String> = to.iter().map(|local| format!("{local}@{SERVED}")).collect();
     let content = load::content(&token, FROM, &to, size);
     ledger.offer(Offer::of(&token, FROM, &to, &content));
-    let target = cluster.targets(Kind::Mx)[0];
+    let target = cluster.targets(ListenerKind::Mx)[0];
     let mut client = load::connect(target, "", "")
         .await?
         .timeout(Duration::from_secs(60));

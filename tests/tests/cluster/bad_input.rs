@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::ledger::token;
-use sealane_tests::load::{self, Kind};
+use sealane_tests::load::{self, ListenerKind};
 use sealane_tests::policy::{PASSWORD, SERVED, SUBMITTER};
 use sealane_tests::smtp::{Client, Reply};
 use sealane_tests::wait;
@@ -34,7 +34,7 @@ async fn smtp_attacks_are_refused_and_leave_nothing_behind() -> Result<()> {
     order_is_kept(&cluster).await?;
     // Send one valid message. It must be the only one that arrives.
     let token = load::token();
-    let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     let content = load::content(&token, "x@client.example", &me(), 1000);
     let reply = client
         .transaction("x@client.example", &me(), &content)
@@ -129,7 +129,7 @@ async fn bare_line_ends_are_refused(cluster: &Cluster) -> Result<()> {
         "a\nb\r\n",
     ];
     let mut tried = 0;
-    for kind in [Kind::Mx, Kind::Submissions] {
+    for kind in [ListenerKind::Mx, ListenerKind::Submissions] {
         for end in ends {
             for pieces in [usize::MAX, 1] {
                 let mut client =
@@ -177,7 +177,7 @@ async fn send_in_pieces(client: &mut Client, bytes: &[u8], size: usize) -> Resul
 }
 
 async fn oversize_is_552(cluster: &Cluster) -> Result<()> {
-    let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     let reply = client
         .command(&format!(
             "MAIL FROM:<a@client.example> SIZE={}",
@@ -209,7 +209,7 @@ async fn relaying_on_mx_is_550(cluster: &Cluster) -> Result<()> {
         "\"user@remote.example\"",
         "user@sub.served.example",
     ] {
-        let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+        let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
         client
             .command_expecting("MAIL FROM:<a@client.example>", 250)
             .await?;
@@ -226,7 +226,7 @@ async fn relaying_on_mx_is_550(cluster: &Cluster) -> Result<()> {
 }
 
 async fn order_is_kept(cluster: &Cluster) -> Result<()> {
-    let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     ensure!(
         client.command("RCPT TO:<me@served.example>").await?.code == 503,
         "RCPT before MAIL"
@@ -307,7 +307,7 @@ async fn without_a_quorum_there_is_no_250() -> Result<()> {
 
 /// Sends one message to the MX listener, and returns the first refusal or the final reply.
 async fn offer(cluster: &Cluster) -> Result<Reply> {
-    let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     let content = load::content(&load::token(), "a@client.example", &me(), 1000);
     client
         .transaction("a@client.example", &me(), &content)

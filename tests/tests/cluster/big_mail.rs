@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::ledger::{Ledger, Offer, Outcome};
-use sealane_tests::load::{self, Kind, Load, Target};
+use sealane_tests::load::{self, ListenerKind, Load, Target};
 use sealane_tests::process;
 use sha2::{Digest, Sha256};
 use tokio::task::JoinSet;
@@ -19,7 +19,7 @@ async fn a_message_of_50_mib_passes() -> Result<()> {
     let cluster = Cluster::builder().relays(1).start().await?;
     let ledger = Arc::new(Ledger::default());
     let began = Instant::now();
-    let load = Load::new(cluster.targets(Kind::Submissions), 1)
+    let load = Load::new(cluster.targets(ListenerKind::Submissions), 1)
         .messages(1)
         .size(50 * MIB..=50 * MIB)
         .once();
@@ -55,7 +55,7 @@ async fn many_large_messages_at_once_stay_within_three_budgets() -> Result<()> {
     let ledger = Arc::new(Ledger::default());
     // Warm the relay up, so that its baseline memory does not count as growth.
     load::run(
-        Load::new(cluster.targets(Kind::Mx), 20).messages(100),
+        Load::new(cluster.targets(ListenerKind::Mx), 20).messages(100),
         &ledger,
     )
     .await;
@@ -64,7 +64,7 @@ async fn many_large_messages_at_once_stay_within_three_budgets() -> Result<()> {
 
     // All messages share one body, to keep this process small. Only their headers differ.
     let body = Arc::new(body(SIZE));
-    let target = cluster.targets(Kind::Mx)[0];
+    let target = cluster.targets(ListenerKind::Mx)[0];
     let mut tasks = JoinSet::new();
     let began = Instant::now();
     for _ in 0..CONNECTIONS {

@@ -180,7 +180,7 @@ async fn wait_for_metric(layout: &Layout, what: &str, kind: &str, min: f64) -> R
 async fn presented_certificate(address: SocketAddr) -> Result<CertificateDer<'static>> {
     let tcp = TcpStream::connect(address).await?;
     let name = ServerName::try_from("relay.example")?;
-    let connecting = TlsConnector::from(tls::blind_client()?).connect(name, tcp);
+    let connecting = TlsConnector::from(tls::unverified_client()?).connect(name, tcp);
     let stream = tokio::time::timeout(TIMEOUT, connecting).await??;
     let chain = stream.get_ref().1.peer_certificates();
     let first = chain.and_then(<[_]>::first).context("no certificate")?;

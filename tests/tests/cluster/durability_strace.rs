@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 use sealane_tests::cluster::Cluster;
-use sealane_tests::load::{self, Kind};
+use sealane_tests::load::{self, ListenerKind};
 use sealane_tests::process::Running;
 use sealane_tests::smtp::stuffed;
 use sealane_tests::{tools, wait};
@@ -150,7 +150,7 @@ fn only_completed_syncs_count() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_nodes_sync_before_every_250() -> Result<()> {
     let cluster = Cluster::builder().start().await?;
-    let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     // Send one message before tracing, so that connections are open and files exist.
     let to = vec!["me@served.example".to_owned()];
     let content = load::content(&load::token(), "a@client.example", &to, 3000);

@@ -9,7 +9,7 @@ use sealane_tests::cluster::{Cluster, http_ok};
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, Load};
 use sealane_tests::membership::{
-    STEP_TIMEOUT, balanced, ids, joined, nodes, state, three_five_three,
+    STEP_TIMEOUT, balanced, grow_and_shrink, ids, joined, nodes, state,
 };
 use sealane_tests::wait;
 
@@ -29,7 +29,7 @@ async fn mail_flows(cluster: &Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_become_five_and_three_again_under_load() -> Result<()> {
-    let grown = three_five_three(30, Duration::from_millis(40)).await?;
+    let grown = grow_and_shrink(30, Duration::from_millis(40)).await?;
     println!("{grown}");
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::ledger::Ledger;
-use sealane_tests::load::{self, Kind, Load};
+use sealane_tests::load::{self, ListenerKind, Load};
 use sealane_tests::sink::{Action, Rule, Stage};
 use sealane_tests::wait;
 use serde_json::Value;
@@ -60,7 +60,7 @@ async fn relays_with_one_certificate_are_two_nodes_with_leases_of_their_own() ->
         times: None,
     });
     let ledger = Arc::new(Ledger::default());
-    let load = Load::new(cluster.targets(Kind::Mx), 4).messages(60);
+    let load = Load::new(cluster.targets(ListenerKind::Mx), 4).messages(60);
     load::run(load, &ledger).await;
     wait::until("both hold leases", TIMEOUT, || async {
         let holders = holders(&cluster).await?;

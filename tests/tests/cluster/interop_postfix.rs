@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::ledger::Ledger;
-use sealane_tests::load::{self, Kind, Load, Target};
+use sealane_tests::load::{self, ListenerKind, Load, Target};
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
 use sealane_tests::postfix::Postfix;
 use sealane_tests::sink::{Sink, SinkConfig};
@@ -66,7 +66,7 @@ async fn postfix_alone_passes_the_same_checks() -> Result<()> {
     let postfix = Postfix::start(&folder.path().join("postfix"), sink.address(), "")?;
     let target = Target {
         address: postfix.address,
-        kind: Kind::Mx,
+        kind: ListenerKind::Mx,
     };
     let ledger = Arc::new(Ledger::default());
     let mut load = Load::new(vec![target], 4).messages(40);
@@ -147,8 +147,12 @@ async fn postfix_relays_in_and_receives_over_tls() -> Result<()> {
         "From: demo@served.example\r\nDate: Mon, 23 Nov 2026 10:00:00 +0000\r\nMessage-ID: <{token}@served.example>\r\n\
          Subject: to Postfix\r\nX-Ledger: {token}\r\n\r\n.\r\n..\r\nthe end\r\n"
     );
-    let mut client =
-        load::connect(cluster.targets(Kind::Submission)[0], SUBMITTER, PASSWORD).await?;
+    let mut client = load::connect(
+        cluster.targets(ListenerKind::Submission)[0],
+        SUBMITTER,
+        PASSWORD,
+    )
+    .await?;
     let to = vec!["inbox@postfix.example".to_owned()];
     let reply = client
         .transaction("demo@served.example", &to, content.as_bytes())

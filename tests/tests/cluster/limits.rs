@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::ledger::Ledger;
-use sealane_tests::load::{self, Kind, Load};
+use sealane_tests::load::{self, ListenerKind, Load};
 use sealane_tests::sink::{Action, Rule, Sink, SinkConfig, Stage, max_in_window};
 use sealane_tests::wait;
 
@@ -66,7 +66,8 @@ struct Flow {
 
 fn flow(cluster: &Cluster, domain: &str, connections: usize, messages: usize) -> Flow {
     let ledger = Arc::new(Ledger::default());
-    let mut load = Load::new(cluster.targets(Kind::Submission), connections).messages(messages);
+    let mut load =
+        Load::new(cluster.targets(ListenerKind::Submission), connections).messages(messages);
     domain.clone_into(&mut load.domain);
     let running = load::start(load, &ledger);
     Flow { ledger, running }

@@ -28,7 +28,7 @@ use anyhow::{Context, Result, ensure};
 use data_encoding::BASE64;
 use sealane_tests::cluster::Cluster;
 use sealane_tests::ledger::{self, Ledger, Offer, Outcome};
-use sealane_tests::load::{self, Kind, Load};
+use sealane_tests::load::{self, ListenerKind, Load};
 use sealane_tests::policy::{PASSWORD, SERVED, SUBMITTER};
 use sealane_tests::sink::{Action, Received, Rule, Stage};
 use sealane_tests::smtp::Client;
@@ -58,7 +58,11 @@ fn complete(token: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_listener_delivers_byte_for_byte() -> Result<()> {
     let cluster = Cluster::builder().start().await?;
-    for kind in [Kind::Mx, Kind::Submission, Kind::Submissions] {
+    for kind in [
+        ListenerKind::Mx,
+        ListenerKind::Submission,
+        ListenerKind::Submissions,
+    ] {
         for target in cluster.targets(kind) {
             let token = load::token();
             let to = vec![format!("a@{SERVED}"), format!("b@{SERVED}")];
@@ -89,7 +93,7 @@ async fn every_listener_delivers_byte_for_byte() -> Result<()> {
             ledger::check_content_after_trace(&bytes, &offer)?;
             let trace = String::from_utf8_lossy(&bytes[..bytes.len() - content.len()]).into_owned();
             println!("{kind:?} via {}:\n{trace}", target.address);
-            let protocol = if kind == Kind::Mx {
+            let protocol = if kind == ListenerKind::Mx {
                 "ESMTPS"
             } else {
                 "ESMTPSA"
@@ -232,8 +236,12 @@ async fn refusals_of_the_next_hop_are_retried_or_bounced() -> Result<()> {
     ));
 
     let ledger = Ledger::default();
-    let mut client =
-        load::connect(cluster.targets(Kind::Submission)[0], SUBMITTER, PASSWORD).await?;
+    let mut client = load::connect(
+        cluster.targets(ListenerKind::Submission)[0],
+        SUBMITTER,
+        PASSWORD,
+    )
+    .await?;
     let token = load::token();
     let good = [
         "grey@remote.example".to_owned(),
@@ -258,7 +266,7 @@ async fn refusals_of_the_next_hop_are_retried_or_bounced() -> Result<()> {
     ledger.outcome(&token, Outcome::Accepted);
 
     // A failed message with a null reverse-path is dropped without a bounce.
-    let mut peer = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+    let mut peer = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     let reply = peer
         .transaction(
             "",
@@ -321,7 +329,11 @@ async fn a_next_hop_without_tls_gets_nothing_in_clear_until_it_offers_tls() -> R
     let cluster = Cluster::builder().start().await?;
     let ledger = Arc::new(Ledger::default());
     cluster.sink.script().offer_starttls(false);
-    load::run(Load::new(cluster.targets(Kind::Mx), 2).messages(5), &ledger).await;
+    load::run(
+        Load::new(cluster.targets(ListenerKind::Mx), 2).messages(5),
+        &ledger,
+    )
+    .await;
     wait::until("attempts without STARTTLS", TIMEOUT, || async {
         ensure!(
             sealane_tests::sink::Counts::get(&cluster.sink.counts().connections) >= 2,
@@ -419,8 +431,12 @@ async fn mail_that_expires_during_an_attempt_bounces_before_its_lease_ends() -> 
         act: Action::Delay(Duration::from_secs(300)),
         times: None,
     });
-    let mut client =
-        load::connect(cluster.targets(Kind::Submission)[0], SUBMITTER, PASSWORD).await?;
+    let mut client = load::connect(
+        cluster.targets(ListenerKind::Submission)[0],
+        SUBMITTER,
+        PASSWORD,
+    )
+    .await?;
     let to = ["a@silent.example".to_owned()];
     let reply = client
         .transaction("sender@client.example", &to, b"Subject: x\r\n\r\nx\r\n")
@@ -464,8 +480,12 @@ async fn expired_mail_is_bounced() -> Result<()> {
         act: Action::Reply("450 4.2.0 not now".to_owned()),
         times: None,
     });
-    let mut client =
-        load::connect(cluster.targets(Kind::Submission)[0], SUBMITTER, PASSWORD).await?;
+    let mut client = load::connect(
+        cluster.targets(ListenerKind::Submission)[0],
+        SUBMITTER,
+        PASSWORD,
+    )
+    .await?;
     for domain in ["slow.example", "strict.example"] {
         let reply = client
             .transaction(
@@ -526,8 +546,12 @@ async fn an_operator_holds_releases_and_retries() -> Result<()> {
         act: Action::Reply("450 4.2.0 not now".to_owned()),
         times: None,
     });
-    let mut client =
-        load::connect(cluster.targets(Kind::Submission)[0], SUBMITTER, PASSWORD).await?;
+    let mut client = load::connect(
+        cluster.targets(ListenerKind::Submission)[0],
+        SUBMITTER,
+        PASSWORD,
+    )
+    .await?;
     for to in ["a@one.example", "b@one.example", "c@two.example"] {
         let reply = client
             .transaction(

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::{Cluster, http_get};
 use sealane_tests::layout::public;
-use sealane_tests::load::{self, Kind};
+use sealane_tests::load::{self, ListenerKind};
 use sealane_tests::policy::{PASSWORD, SERVED, SUBMITTER};
 use sealane_tests::smtp::Client;
 use sealane_tests::{ports, wait};
@@ -23,7 +23,10 @@ async fn mail_between_clusters_uses_the_smtps_relay_listener() -> Result<()> {
     let there = Cluster::builder().control_planes(1).relays(1).name("there");
     let there = there.settings(|s| s.listener_lines = format!("  smtpsRelay: \"{port}\"\n"));
     let there = there.start().await?;
-    let here = Cluster::builder().control_planes(1).relays(1).beside(true);
+    let here = Cluster::builder()
+        .control_planes(1)
+        .relays(1)
+        .exempt_from_limit(true);
     let mut here = here.name("here").start().await?;
     let certificate = fs::read_to_string(there.layout.certificate(&public(RELAY)))?;
     let policy = format!(
@@ -33,7 +36,7 @@ async fn mail_between_clusters_uses_the_smtps_relay_listener() -> Result<()> {
     );
     here.apply_policy(&policy).await?;
 
-    let target = here.targets(Kind::Mx)[0];
+    let target = here.targets(ListenerKind::Mx)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let to = [format!("ann@{SERVED}")];
     let content = b"Subject: to a partner\r\n\r\nHello\r\n";

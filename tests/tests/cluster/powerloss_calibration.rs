@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rocksdb::{DB, DBRecoveryMode, Options, WriteOptions};
 use sealane_tests::ledger::{Ledger, Verdict};
-use sealane_tests::load::{self, Kind, Load, Target};
+use sealane_tests::load::{self, ListenerKind, Load, Target};
 use sealane_tests::postfix::Postfix;
 use sealane_tests::powerloss::{Disk, PowerLoss};
 use sealane_tests::sink::{Action, Rule, Sink, SinkConfig, Stage};
@@ -180,7 +180,7 @@ async fn postfix_after_a_power_loss(line: &str) -> Result<Verdict> {
     let ledger = Arc::new(Ledger::default());
     let target = Target {
         address: postfix.address,
-        kind: Kind::Mx,
+        kind: ListenerKind::Mx,
     };
     let mut load = Load::new(vec![target], 6);
     load.domain = "remote.example".to_owned();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
-use sealane_tests::load::{self, Kind};
+use sealane_tests::load::{self, ListenerKind};
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
 use sealane_tests::sink::{Action, Rule, Stage};
 use sealane_tests::wait;
@@ -61,7 +61,7 @@ async fn a_message_is_held_after_two_relay_deaths_until_it_is_released() -> Resu
         act: Action::Delay(Duration::from_secs(600)),
         times: None,
     });
-    let target = cluster.targets(Kind::Submission)[0];
+    let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let to = ["you@remote.example".to_owned()];
     let content = b"Subject: suspect\r\n\r\ntext\r\n";

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::collector::{Collector, Span, tree};
 use sealane_tests::ledger::Ledger;
-use sealane_tests::load::{self, Kind, Load};
+use sealane_tests::load::{self, ListenerKind, Load};
 use tokio::net::TcpListener;
 
 /// The spans that every message must have, in chronological order.
@@ -37,7 +37,7 @@ async fn one_message_is_one_connected_trace_across_processes() -> Result<()> {
         .await?;
     let ledger = Arc::new(Ledger::default());
     load::run(
-        Load::new(cluster.targets(Kind::Submission), 1).messages(1),
+        Load::new(cluster.targets(ListenerKind::Submission), 1).messages(1),
         &ledger,
     )
     .await;

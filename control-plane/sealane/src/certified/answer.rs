@@ -4,7 +4,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use sealane_content::{MAX_MESSAGE_BYTES, Signed, SignerRule, SigningKey, Trust, check, sign};
 use sealane_evidence::{
-    certified::{ANSWERS, Letter, Offer},
+    certified::{Letter, OFFER_ID_PREFIX, Offer},
     hex,
 };
 use std::{io::Write, path::PathBuf};
@@ -59,7 +59,7 @@ fn letter(offer: &Offer, accepts: bool, now: u64) -> String {
     let own = to.rsplit_once('@').map_or("", |(_, domain)| domain);
     format!(
         "From: {to}\r\nTo: {from}\r\nSubject: Re: Certified message from {from}\r\nDate: {date}\r\n\
-         Message-ID: <{now}.{tx}@{own}>\r\nIn-Reply-To: <{ANSWERS}{tx}@{own}>\r\nMIME-Version: 1.0\r\n\
+         Message-ID: <{now}.{tx}@{own}>\r\nIn-Reply-To: <{OFFER_ID_PREFIX}{tx}@{own}>\r\nMIME-Version: 1.0\r\n\
          Content-Type: text/plain; charset=us-ascii\r\n\r\n{word}\r\n\r\nNumber of the offer:\r\n{id}\r\n"
     )
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use sealane_content::{MAX_MESSAGE_BYTES, Signed, SignerRule, Trust, as_sent};
 use sealane_evidence::{
     Keys,
-    certified::{Assurance, Finding, Flaw, Letter, Offer, Outcome, Proof, verify, word},
+    certified::{Assurance, Finding, Letter, Offer, Outcome, Proof, ProofError, verify, word},
 };
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ pub(super) struct Files {
 
 /// The verification result, and whether the log's key came from `--keys` rather than from the
 /// receipt itself.
-type Verification = (Result<Finding, Flaw>, bool);
+type Verification = (Result<Finding, ProofError>, bool);
 
 fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     input::read(path, MAX_MESSAGE_BYTES)
@@ -51,14 +51,14 @@ fn verify_files(files: &Files) -> anyhow::Result<Verification> {
     let found = Proof::read(&read(&files.file)?).and_then(|proof| {
         let keys = match given {
             Some(keys) => keys,
-            None => Keys::parse(&proof.key).map_err(|e| Flaw::Invalid(e.to_string()))?,
+            None => Keys::parse(&proof.key).map_err(|e| ProofError::Invalid(e.to_string()))?,
         };
         let verify_personal_answer =
             |offer: &Offer, mail: &[u8], at: u64| verify_personal_answer(offer, mail, at, &trust);
         let found = verify(&proof, &keys, verify_personal_answer)?;
         let message = message.as_deref().map(as_sent);
         match message.and_then(|message| found.is_about(&message)) {
-            Some(false) => Err(Flaw::Invalid(
+            Some(false) => Err(ProofError::Invalid(
                 "it is about another message than --message".to_owned(),
             )),
             _ => Ok(found),
@@ -74,8 +74,8 @@ fn verify_personal_answer(
     mail: &[u8],
     at: u64,
     trust: &Trust,
-) -> Result<(String, bool), Flaw> {
-    let invalid = |why: &str| Err(Flaw::Invalid(why.to_owned()));
+) -> Result<(String, bool), ProofError> {
+    let invalid = |why: &str| Err(ProofError::Invalid(why.to_owned()));
     let from = sealane_content::sender(mail).unwrap_or_default();
     if !from.eq_ignore_ascii_case(&offer.to) {
         return invalid("the answer is not from the recipient");
@@ -90,7 +90,7 @@ fn verify_personal_answer(
     };
     match found.signed {
         Signed::Pass => Ok((format!("{from}, by {}", found.kind.as_str()), accepts)),
-        Signed::Neutral => Err(Flaw::Unknown(format!(
+        Signed::Neutral => Err(ProofError::Unknown(format!(
             "nobody vouches for the signature of {from}: give --roots or --openpgp-keys ({})",
             found.reason
         ))),
@@ -101,14 +101,14 @@ fn verify_personal_answer(
     }
 }
 
-fn status(found: &Result<Finding, Flaw>, wanted: Assurance) -> u8 {
+fn status(found: &Result<Finding, ProofError>, wanted: Assurance) -> u8 {
     match found {
         Ok(f) if f.outcome != Outcome::Received => 2,
         Ok(f) if f.assurance < Some(wanted) => 3,
         Ok(_) => 0,
-        Err(Flaw::Invalid(_)) => 1,
-        Err(Flaw::Unknown(_)) => 2,
-        Err(Flaw::Unsupported(_)) => 4,
+        Err(ProofError::Invalid(_)) => 1,
+        Err(ProofError::Unknown(_)) => 2,
+        Err(ProofError::Unsupported(_)) => 4,
     }
 }
 

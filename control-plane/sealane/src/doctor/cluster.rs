@@ -4,7 +4,7 @@ use crate::{
     Connection,
     show::{self, now_ms, placed},
 };
-use sealane_policy::MAX_ANSWER;
+use sealane_policy::MAX_RESPONSE_BYTES;
 use sealane_wire::v1::{
     self, admin_client::AdminClient, node_info::Kind, policy_client::PolicyClient,
 };
@@ -34,7 +34,7 @@ pub(super) async fn check(connection: &Connection) -> (Vec<Finding>, Option<v1::
     all.extend(held::check(connection).await);
     let policy = connection.first(|c| async move {
         PolicyClient::new(c)
-            .max_decoding_message_size(MAX_ANSWER)
+            .max_decoding_message_size(MAX_RESPONSE_BYTES)
             .get(v1::PolicyGetRequest {})
             .await
     });

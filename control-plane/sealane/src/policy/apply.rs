@@ -3,7 +3,7 @@ use super::{client, current, password, wait};
 use crate::{Connection, Output};
 use anyhow::Context;
 use clap::Args;
-use sealane_policy::in_words;
+use sealane_policy::describe_change;
 use sealane_wire::v1;
 use serde_json::{Value, json};
 use std::io::Read;
@@ -141,7 +141,10 @@ pub(super) fn print(reply: &v1::PolicyApplyReply, dry_run: bool) {
     ] {
         keys.iter().for_each(|k| say!("{k} {verb}{what}"));
     }
-    reply.changes.iter().for_each(|c| say!("{}", in_words(c)));
+    reply
+        .changes
+        .iter()
+        .for_each(|c| say!("{}", describe_change(c)));
     if reply.more_updated > 0 {
         say!("and fields of {} more documents", reply.more_updated);
     }

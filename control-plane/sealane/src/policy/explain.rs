@@ -3,7 +3,7 @@ use super::{apply, current, history};
 use crate::{Connection, Output, show::print};
 use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
-use sealane_policy::{Door, PolicySnapshot, Question, document_key};
+use sealane_policy::{ListenerRole, PolicySnapshot, Question, document_key};
 use sealane_types::{Mailbox, ReversePath};
 use sealane_wire::v1;
 use std::{collections::BTreeMap, net::IpAddr};
@@ -116,9 +116,9 @@ pub(super) async fn run(
         client_name: args.client_name,
         helo: args.helo,
         user: args.user,
-        door: args.listener.map(|l| match l {
-            Listener::Mx => Door::Mx,
-            Listener::Submission => Door::Submission,
+        listener_role: args.listener.map(|l| match l {
+            Listener::Mx => ListenerRole::Mx,
+            Listener::Submission => ListenerRole::Submission,
         }),
     };
     let answer = sealane_policy::explain(&snapshot, &question);

@@ -159,7 +159,7 @@ fn sanitize(text: &str) -> String {
 }
 
 fn tag_value<'a>(hop: &'a Hop, tag: &str) -> &'a str {
-    hop.says.get(tag).map_or("", String::as_str)
+    hop.tags.get(tag).map_or("", String::as_str)
 }
 
 fn json_of(hop: &Hop) -> Value {

@@ -57,7 +57,7 @@ fn late(m: &StoredMessage, policy: &PolicySnapshot, now_ms: u64) -> Vec<DelayedR
         let domain = given.domain();
         let (retry, notice) = (policy.retry(&domain), policy.delay_notice(&domain));
         let last = stored.last_reply.as_ref();
-        let tls = last.filter(|reply| reply.word_of() == Origin::Tls);
+        let tls = last.filter(|reply| reply.effective_origin() == Origin::Tls);
         let (after, lifetime) = match tls {
             Some(_) => (
                 notice.tls_after_ms,
@@ -304,7 +304,7 @@ mod tests {
             (&other, tls, 30, Some(24)),
         ] {
             let found = late(
-                &message(Notify::UNSAID, origin, ""),
+                &message(Notify::UNSPECIFIED, origin, ""),
                 policy,
                 minutes * HOUR / 60,
             );
@@ -315,7 +315,7 @@ mod tests {
 
     #[test]
     fn rfc2852_4_1_3_deliver_by_sets_the_time_of_the_delay_dsn() {
-        let mut m = message(Notify::UNSAID, None, "");
+        let mut m = message(Notify::UNSPECIFIED, None, "");
         for (at_ms, notify, minutes, notified) in [
             (HOUR, true, 59, false),
             (HOUR, true, 60, true),
@@ -346,7 +346,7 @@ mod tests {
         let policy = PolicySnapshot::default();
         let notified = |m: &StoredMessage| !late(m, &policy, 5 * HOUR).is_empty();
         for (notify, expected) in [
-            (Notify::UNSAID, true),
+            (Notify::UNSPECIFIED, true),
             (Notify::parse("DELAY").unwrap(), true),
             (Notify::parse("SUCCESS,FAILURE").unwrap(), false),
             (Notify::NEVER, false),
@@ -355,7 +355,7 @@ mod tests {
         ] {
             assert_eq!(notified(&message(notify, None, "")), expected, "{notify:?}");
         }
-        let mut report = message(Notify::UNSAID, None, "");
+        let mut report = message(Notify::UNSPECIFIED, None, "");
         report
             .record
             .envelope
@@ -364,7 +364,7 @@ mod tests {
             .reverse_path
             .clear();
         assert!(!notified(&report));
-        let mut delivered = message(Notify::UNSAID, None, "");
+        let mut delivered = message(Notify::UNSPECIFIED, None, "");
         delivered.recipients[0].set_state(State::Delivered);
         assert!(!notified(&delivered));
     }
@@ -378,7 +378,7 @@ mod tests {
             ("D13", "far.example, by its MTA-STS policy"),
             ("D4", "far.example, by TLSA records (DANE)"),
         ] {
-            let m = message(Notify::UNSAID, Some(Origin::Tls), row);
+            let m = message(Notify::UNSPECIFIED, Some(Origin::Tls), row);
             assert_eq!(late(&m, &policy, 2 * HOUR)[0].rule, expected, "{row}");
         }
     }

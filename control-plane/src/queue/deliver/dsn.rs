@@ -184,7 +184,7 @@ fn end(
 ) -> Option<Disposition> {
     let notify = Notify::from_bits(recipient.notify);
     let envelope = message.envelope.as_ref();
-    let notified = envelope.map_or(notify.on_success(), |e| e.tells_of_relaying(recipient));
+    let notified = envelope.map_or(notify.on_success(), |e| e.wants_relayed_dsn(recipient));
     match result.outcome() {
         Outcome::Failed if !notify.on_failure() => None,
         Outcome::Failed if !result.expired => Some(Disposition::Refused),

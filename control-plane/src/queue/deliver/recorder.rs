@@ -376,11 +376,15 @@ fn destination_outcome(report: &v1::Report) -> Option<sealane_scheduler::Outcome
     let refused = |r: &v1::RecipientReport| {
         let outside_tls = r.tls.is_none();
         r.outcome() == Outcome::Deferred
-            && r.reply.as_ref().is_some_and(|r| match r.word_of() {
-                Origin::Host => r.code == 421 || r.code >= 400 && outside_tls || is_rate_limit(r),
-                Origin::Unreachable | Origin::Broken | Origin::Tls => true,
-                Origin::Relay | Origin::Unspecified => false,
-            })
+            && r.reply
+                .as_ref()
+                .is_some_and(|r| match r.effective_origin() {
+                    Origin::Host => {
+                        r.code == 421 || r.code >= 400 && outside_tls || is_rate_limit(r)
+                    }
+                    Origin::Unreachable | Origin::Broken | Origin::Tls => true,
+                    Origin::Relay | Origin::Unspecified => false,
+                })
     };
     Some(if all.iter().all(refused) {
         Of::Refused

@@ -11,7 +11,7 @@ use openraft::{
     raft::SnapshotResponse,
     type_config::alias::SnapshotOf,
 };
-use sealane_runtime::blocking::{self, Gone, Outlet};
+use sealane_runtime::blocking::{self, Gone, ItemSink};
 use sealane_store::{Export, GroupStore, StoreError};
 use sealane_wire::v1;
 use tokio_stream::wrappers::ReceiverStream;
@@ -76,7 +76,7 @@ fn send_records(
     source: &GroupStore,
     has: u64,
     header: v1::SnapshotHeader,
-    out: &mut Outlet<v1::SnapshotFrame>,
+    out: &mut ItemSink<v1::SnapshotFrame>,
 ) -> Result<(), ExportError> {
     use v1::snapshot_frame::Frame;
     let mut header = Some(header);

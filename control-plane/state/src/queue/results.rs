@@ -104,7 +104,7 @@ fn warrants_dsn(m: &v1::MessageRecord, result: &v1::RecipientResult) -> bool {
     let wants_success = || {
         let n = usize::try_from(result.recipient).unwrap_or(usize::MAX);
         let envelope = m.envelope.as_ref();
-        envelope.is_some_and(|e| e.recipients.get(n).is_some_and(|r| e.tells_of_relaying(r)))
+        envelope.is_some_and(|e| e.recipients.get(n).is_some_and(|r| e.wants_relayed_dsn(r)))
     };
     match result.outcome() {
         Outcome::Failed => true,

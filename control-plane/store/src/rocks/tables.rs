@@ -199,8 +199,8 @@ impl Tables {
         }
     }
 
-    /// See [`crate::engine::Engine::allow_copies`].
-    pub(super) fn allow_copies(&self, bytes: u64) -> Result<(), StoreError> {
+    /// See [`crate::engine::Engine::allow_garbage_collection`].
+    pub(super) fn allow_garbage_collection(&self, bytes: u64) -> Result<(), StoreError> {
         let all = self.property(BODY, "rocksdb.live-blob-file-size")?;
         let deleted = self.property(BODY, "rocksdb.live-blob-file-garbage-size")?;
         let age_cutoff = blob_gc_age_cutoff(all, deleted, bytes);
@@ -222,7 +222,7 @@ impl Tables {
     }
 
     /// Returns the total size of the memtables, in bytes.
-    pub(super) fn in_memory(&self) -> Result<u64, StoreError> {
+    pub(super) fn unflushed_bytes(&self) -> Result<u64, StoreError> {
         let of = |family: &Family| self.property(family, "rocksdb.cur-size-all-mem-tables");
         FAMILIES.iter().map(of).sum()
     }

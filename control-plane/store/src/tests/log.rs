@@ -219,7 +219,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
     /// Checks appends, truncations and purges against a vector as the model.
     #[test]
-    fn the_log_is_a_vector(steps in prop::collection::vec((0u8..3, 0u64..12), 1..30)) {
+    fn the_log_agrees_with_a_vector_model(steps in prop::collection::vec((0u8..3, 0u64..12), 1..30)) {
         let dir = tempfile::tempdir().unwrap();
         let s = open(dir.path());
         let g = s.group(GroupId(1));

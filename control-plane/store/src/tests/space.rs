@@ -60,17 +60,17 @@ fn queued_bodies_are_rewritten_only_with_enough_space_and_enough_garbage() {
         for index in 1..=10 {
             append(&g, vec![entry(file * 10 + index, &[b'x'; 20_000])]);
         }
-        s.allow_copies(u64::MAX).unwrap();
+        s.allow_garbage_collection(u64::MAX).unwrap();
         compact(&s, file + 1);
     }
     let old = blobs(dir.path());
     assert_eq!(old.len(), 4, "all of it waits: {old:?}");
     delivered(&g, 40, |index| index % 10 == 0);
     compact(&s, 5);
-    s.allow_copies(0).unwrap();
+    s.allow_garbage_collection(0).unwrap();
     compact(&s, 6);
     assert_eq!(blobs(dir.path()), old, "there is no space for a copy");
-    s.allow_copies(u64::MAX).unwrap();
+    s.allow_garbage_collection(u64::MAX).unwrap();
     for index in 7..=10 {
         compact(&s, index);
     }

@@ -19,7 +19,7 @@ fn p2_a_vote_is_answered_after_its_sync() {
     s.group(GroupId(1))
         .save_vote(vote, Box::new(move |r| tx.send(r).unwrap()))
         .unwrap();
-    assert_eq!(pump.turn(), Next::Sync);
+    assert_eq!(pump.turn(), PumpAction::Sync);
     assert!(rx.try_recv().is_err(), "answered before the sync");
     pump.sync();
     rx.recv().unwrap().unwrap();
@@ -91,27 +91,27 @@ fn without_a_thread_callbacks_wait_for_the_sync_too() {
         let done = done.clone();
         Box::new(move |r| done.lock().unwrap().push((n, r.is_ok())))
     };
-    assert_eq!(pump.turn(), Next::Idle);
+    assert_eq!(pump.turn(), PumpAction::Idle);
     g.append(vec![entry(1, b"x")], note(1)).unwrap();
     g.append(vec![entry(2, b"y")], note(2)).unwrap();
     assert_eq!(*woken.lock().unwrap(), 2);
-    assert_eq!(pump.turn(), Next::Sync);
+    assert_eq!(pump.turn(), PumpAction::Sync);
     // This append comes after the sync began, so only the next sync covers it.
     g.append(vec![entry(3, b"z")], note(3)).unwrap();
     assert!(done.lock().unwrap().is_empty());
     pump.sync();
     assert_eq!(*done.lock().unwrap(), [(1, true), (2, true)]);
     assert!(
-        matches!(pump.turn(), Next::Rest(_)),
+        matches!(pump.turn(), PumpAction::Sleep(_)),
         "the sync covered several writes"
     );
-    assert_eq!(pump.turn(), Next::Sync);
+    assert_eq!(pump.turn(), PumpAction::Sync);
     // A call that must wait for a sync performs it itself, instead of waiting for the pump.
     g.truncate_after(Some(2)).unwrap();
     assert_eq!(done.lock().unwrap().last(), Some(&(3, true)));
     pump.sync();
     s.shutdown();
-    assert_eq!(pump.turn(), Next::Closed);
+    assert_eq!(pump.turn(), PumpAction::Closed);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn p6_a_volume_that_forgot_is_refused() {
+fn p6_a_volume_that_lost_synced_data_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let copy = dir.path().join("copy");
     let live = dir.path().join("live");
@@ -175,7 +175,7 @@ fn damage_after_all_acknowledged_data_is_cut_off_the_wal() {
 }
 
 #[test]
-fn damage_before_something_promised_is_refused_and_refused_again() {
+fn damage_before_acknowledged_data_is_refused_at_every_start() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, mut bytes) = left_with_wal(dir.path());
     let middle = bytes.len() / 2;
@@ -305,7 +305,7 @@ fn scrubbing_a_sound_volume_reads_all_of_it_and_finds_nothing() {
     let s = open(dir.path());
     let mut pass = s.scrub();
     let mut pieces = Vec::new();
-    while let Some(bytes) = pass.next_piece().unwrap() {
+    while let Some(bytes) = pass.next_step().unwrap() {
         pieces.push(bytes);
     }
     assert!(pieces.iter().sum::<u64>() > 20 * 200_000, "{pieces:?}");
@@ -340,7 +340,7 @@ fn scrubbing_ends(dir: &Path) {
     let s = Store::open(dir, options).unwrap();
     assert_eq!(*ended.lock().unwrap(), None, "its start does not see it");
     let mut pass = s.scrub();
-    while let Ok(piece) = pass.next_piece() {
+    while let Ok(piece) = pass.next_step() {
         assert!(piece.is_some(), "it came to its end");
     }
     let error_text = ended.lock().unwrap().clone().unwrap();
@@ -386,7 +386,7 @@ fn a_volume_behind_what_it_acknowledged_to_a_peer_is_refused() {
         "{refused}"
     );
     // The volume stays refused, even if no peer is there to detect the loss at the next start.
-    s.give_up(&refused);
+    s.poison(&refused);
     drop((g, s));
     let again = open_again(dir.path()).unwrap_err();
     assert!(matches!(again, StoreError::Damaged(_)), "{again}");

@@ -4,7 +4,7 @@ use super::{
     smtp_form::for_smtp, split,
 };
 use crate::{
-    Kind,
+    ContentFormat,
     armor::{self, MESSAGE},
     check::{is_opaque_smime, two_parts},
     mime::Entity,
@@ -22,7 +22,7 @@ pub fn decrypt(
     message: &[u8],
     smime: Option<&DecryptionKey>,
     openpgp: Option<&OpenpgpKey>,
-) -> Option<(Kind, Vec<u8>)> {
+) -> Option<(ContentFormat, Vec<u8>)> {
     try_decrypt(message, smime, openpgp).ok()
 }
 
@@ -32,7 +32,7 @@ pub fn try_decrypt(
     message: &[u8],
     smime: Option<&DecryptionKey>,
     openpgp: Option<&OpenpgpKey>,
-) -> Result<(Kind, Vec<u8>), NotDecrypted> {
+) -> Result<(ContentFormat, Vec<u8>), NotDecrypted> {
     use NotDecrypted::{NoKeyOrDamaged, NotMimeEncrypted};
     let entity = Entity::parse(message);
     let content_type = entity.content_type().map_err(|_| NotMimeEncrypted)?;
@@ -42,7 +42,7 @@ pub fn try_decrypt(
             let plaintext = smime.and_then(|key| decryption_key::open(&object, key));
             let decrypted = plaintext.and_then(|plaintext| with_plaintext(message, &plaintext));
             return Ok((
-                Kind::Smime,
+                ContentFormat::Smime,
                 decrypted.ok_or_else(|| decryption_key::public_reason(&object))?,
             ));
         }
@@ -57,7 +57,7 @@ pub fn try_decrypt(
         return Err(NoKeyOrDamaged);
     };
     let content = openpgp_entity(openpgp::open(block, keys)?)?;
-    Ok((Kind::Openpgp, joined(message, &content)))
+    Ok((ContentFormat::Openpgp, joined(message, &content)))
 }
 
 /// Returns the CMS object that is the body of an S/MIME message.

@@ -117,7 +117,7 @@ impl Recipients {
     }
 
     /// Takes a certificate that another source, such as signed DNS, assigns to `mailbox`.
-    pub fn vouched(mailbox: &str, der: &[u8]) -> Result<Self, ProtectError> {
+    pub fn discovered(mailbox: &str, der: &[u8]) -> Result<Self, ProtectError> {
         let Ok(mut certificate) = Certificate::parse(der) else {
             return error("the certificate cannot be read");
         };

@@ -1,7 +1,7 @@
 //! Signing, encryption and decryption, tested against GnuPG in both directions.
 use super::{found, now, one, openssl::Openssl};
 use crate::{
-    DecryptionKey, Keyring, Kind, OpenpgpKey, Signed, Trust, decrypt, encrypt_openpgp,
+    ContentFormat, DecryptionKey, Keyring, OpenpgpKey, Signed, Trust, decrypt, encrypt_openpgp,
     is_encrypted, mime::Entity, sign_openpgp,
 };
 use std::{fs, process::Command};
@@ -154,7 +154,7 @@ fn gnupg_verifies_and_decrypts_our_messages_for_every_key_type() {
         let open = gpg.run("--decrypt message");
         assert!(open.starts_with(b"Content-Type: multipart/signed"));
         let (kind, open) = decrypt(&encrypted, None, Some(&gpg.secret(name))).unwrap();
-        assert_eq!((kind, &open), (Kind::Openpgp, &signed), "{name}");
+        assert_eq!((kind, &open), (ContentFormat::Openpgp, &signed), "{name}");
     }
     let keys = Keyring::read(&gpg.run("--export")).unwrap();
     let all: Vec<_> = KINDS
@@ -202,7 +202,7 @@ fn texts_that_gnupg_signs_are_verified_in_every_form() {
             let findings = found(&fields, signed, &trust);
             let (kind, signed, reason) = one(&findings);
             assert!(
-                kind == Kind::Openpgp && reason.starts_with("inline: "),
+                kind == ContentFormat::Openpgp && reason.starts_with("inline: "),
                 "{reason}"
             );
             (signed, reason.to_owned())
@@ -246,7 +246,7 @@ fn what_gnupg_encrypts_is_decrypted_and_keeps_its_signature() {
         ));
         let message = pgp_mime(&text);
         let (kind, open) = decrypt(&message, None, Some(&court)).unwrap();
-        assert_eq!(kind, Kind::Openpgp);
+        assert_eq!(kind, ContentFormat::Openpgp);
         let open = String::from_utf8(open).unwrap();
         let head = "From: bob@x.example\r\nSubject: Case 7\r\nMIME-Version: 1.0\r\nContent-Type: ";
         assert!(open.starts_with(head), "{options}: {open}");
@@ -296,7 +296,9 @@ fn what_openssl_encrypts_is_decrypted() {
         let message = crate::as_sent(&message).into_owned();
         let (kind, open) = decrypt(&message, Some(&key("court")), None).expect(options);
         let open = String::from_utf8(open).unwrap();
-        assert!(kind == Kind::Smime && open.starts_with("Subject: x\r\nMIME-Version: 1.0\r\n"));
+        assert!(
+            kind == ContentFormat::Smime && open.starts_with("Subject: x\r\nMIME-Version: 1.0\r\n")
+        );
         assert!(open.ends_with(text), "{open}");
         let at = message.len() - 40;
         let mut damaged = message.clone();

@@ -1,7 +1,7 @@
 //! Messages as Thunderbird, Outlook and Apple Mail build them. They differ in the order of fields,
 //! legacy media types, the spelling or absence of `micalg`, preambles and indefinite lengths.
 use super::{found, one, openssl::Openssl};
-use crate::{Encrypted, Kind, Signed, Trust, ber::Reader};
+use crate::{ContentFormat, Encrypted, Signed, Trust, ber::Reader};
 
 /// The message format of one mail program.
 struct Mailer {
@@ -112,7 +112,7 @@ fn what_mail_programs_sign_passes_and_changes_are_noticed() {
         let (kind, signed, reason) = one(&findings);
         assert_eq!(
             (kind, signed),
-            (Kind::Smime, Signed::Pass),
+            (ContentFormat::Smime, Signed::Pass),
             "{}: {reason}",
             mailer.name
         );
@@ -198,6 +198,6 @@ fn openpgp_messages_of_thunderbird_are_recognised() {
     let findings = found("", encrypted, &trust);
     assert_eq!(
         (findings[0].kind, findings[0].encrypted),
-        (Kind::Openpgp, Encrypted::Yes)
+        (ContentFormat::Openpgp, Encrypted::Yes)
     );
 }

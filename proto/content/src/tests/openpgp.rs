@@ -1,7 +1,7 @@
 //! The files are made by `openpgp/make.sh` with GnuPG; those of version 6 are from RFC 9580
 //! appendix A.
 use super::{found, one};
-use crate::{Encrypted, Kind, Signed, Trust};
+use crate::{ContentFormat, Encrypted, Signed, Trust};
 
 const KEYS: &[u8] = include_bytes!("openpgp/keys.asc");
 const CONTENT: &str = "Content-Type: text/plain\n\nDear court,\n-- \nAlice  ";
@@ -88,7 +88,7 @@ fn signatures_of_gnupg_get_the_same_result_as_in_gnupg() {
         let (kind, signed_as, reason) = one(&findings);
         assert_eq!(
             (kind, signed_as),
-            (Kind::Openpgp, result),
+            (ContentFormat::Openpgp, result),
             "{owner}: {reason}"
         );
         assert!(reason.contains(word), "{owner}: {reason}");
@@ -151,7 +151,7 @@ fn encryption_without_integrity_protection_is_weak() {
         let findings = found("From: a@b.example\n\n", text.as_bytes(), &trust());
         assert_eq!(
             (findings[0].kind, findings[0].encrypted),
-            (Kind::Openpgp, encrypted)
+            (ContentFormat::Openpgp, encrypted)
         );
         let mime = format!(
             "Content-Type: multipart/encrypted; protocol=\"application/pgp-encrypted\"; boundary=b\n\n\

@@ -1,5 +1,5 @@
 use super::{found, one, openssl::Openssl};
-use crate::{Encrypted, Kind, Signed, Trust};
+use crate::{ContentFormat, Encrypted, Signed, Trust};
 
 /// Figures of RFC 1421 section 4.6.
 const FIGURE_2: &str = include_str!("pem/rfc1421-figure-2");
@@ -14,7 +14,7 @@ fn the_examples_of_rfc_1421_are_read_and_never_pass() {
         let findings = found(FROM_ALICE, figure.as_bytes(), &Trust::default());
         assert_eq!(
             (findings[0].kind, findings[0].encrypted),
-            (Kind::Pem, Encrypted::Weak)
+            (ContentFormat::Pem, Encrypted::Weak)
         );
     }
     let findings = found(FROM_ALICE, FIGURE_4.as_bytes(), &Trust::default());

@@ -1,6 +1,6 @@
 use super::{found, now, one, openssl::Openssl};
 use crate::{
-    Encrypted, Kind, Signed, SignerRule, Trust, as_sent,
+    ContentFormat, Encrypted, Signed, SignerRule, Trust, as_sent,
     ber::{self, Reader, encode},
     check,
     cms::{self, Cms},
@@ -57,7 +57,7 @@ fn signatures_of_openssl_pass_with_every_allowed_algorithm() {
         let (kind, signed, reason) = one(&findings);
         assert_eq!(
             (kind, signed),
-            (Kind::Smime, result),
+            (ContentFormat::Smime, result),
             "{signer} {options}: {reason}"
         );
     }

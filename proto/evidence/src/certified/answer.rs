@@ -80,12 +80,12 @@ impl DomainAnswer {
 /// Reads a person's reply to an offer: `true` to accept, `false` to refuse. Returns `None` if the
 /// reply lacks either the keyword or the offer's id.
 pub fn word(text: &str, offer: &Hash) -> Option<bool> {
-    verb(text).filter(|_| has_number(text, offer))
+    verb(text).filter(|_| has_offer_id(text, offer))
 }
 
 /// Whether `text` contains the offer's id. White space and `>` are ignored, because the id is
 /// usually in the quoted part of a reply.
-pub fn has_number(text: &str, offer: &Hash) -> bool {
+pub fn has_offer_id(text: &str, offer: &Hash) -> bool {
     let solid: String = text
         .chars()
         .filter(|c| !c.is_whitespace() && *c != '>')

@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 /// The header field that marks a mail as an offer, so that relays can recognise it.
 pub const FIELD: &str = "Certified-Offer";
 /// The prefix of an offer's Message-ID. An answer cites that id in In-Reply-To.
-pub const ANSWERS: &str = "certified.";
+pub const OFFER_ID_PREFIX: &str = "certified.";
 
 /// File names of the attachments: the signed offer, and the encrypted message.
 const OFFER: &str = "offer.txt";
@@ -114,6 +114,6 @@ pub fn attachment(mail: &[u8], name: &str) -> Option<Vec<u8>> {
 pub fn answered(mail: &[u8]) -> Option<(MessageId, u32)> {
     let reply = Header::parse(mail).first("In-Reply-To")?;
     let named = field::strip_white_space(reply.value());
-    let named = named.strip_prefix('<')?.strip_prefix(ANSWERS)?;
+    let named = named.strip_prefix('<')?.strip_prefix(OFFER_ID_PREFIX)?;
     parse_tx(named.split_once('@')?.0)
 }

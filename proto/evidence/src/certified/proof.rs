@@ -101,7 +101,7 @@ impl Finding {
 
 /// Why a proof file fails verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Flaw {
+pub enum ProofError {
     /// The file is not a proof, or has a newer format.
     #[error("{0}")]
     Unsupported(String),
@@ -113,8 +113,8 @@ pub enum Flaw {
     Unknown(String),
 }
 
-fn invalid<T>(why: impl Into<String>) -> Result<T, Flaw> {
-    Err(Flaw::Invalid(why.into()))
+fn invalid<T>(why: impl Into<String>) -> Result<T, ProofError> {
+    Err(ProofError::Invalid(why.into()))
 }
 
 impl Proof {
@@ -142,7 +142,7 @@ impl Proof {
 
     /// Parses a proof file. A byte order mark, CRLF and trailing newlines are tolerated; any other
     /// difference from the output of [`Self::write`] counts as tampering.
-    pub fn read(file: &[u8]) -> Result<Self, Flaw> {
+    pub fn read(file: &[u8]) -> Result<Self, ProofError> {
         let file = file.strip_prefix(b"\xef\xbb\xbf").unwrap_or(file);
         let text = String::from_utf8_lossy(file).replace("\r\n", "\n");
         let format = serde_json::from_str::<BTreeMap<String, serde_json::Value>>(&text)
@@ -152,12 +152,12 @@ impl Proof {
             None => {
                 let why =
                     "is no proof of a certified delivery: sealane certified evidence writes one";
-                return Err(Flaw::Unsupported(why.to_owned()));
+                return Err(ProofError::Unsupported(why.to_owned()));
             }
             Some(format) if format != FORMAT => {
                 let why =
                     "its format is not known here: a newer version wrote it, or it was changed";
-                return Err(Flaw::Unsupported(why.to_owned()));
+                return Err(ProofError::Unsupported(why.to_owned()));
             }
             Some(_) => {}
         }
@@ -216,7 +216,7 @@ fn step(tx: &str, text: &str) -> Option<LoggedStep> {
 }
 
 /// Verifies that all steps are in the checkpointed log in ascending order, and parses them.
-fn steps(proof: &Proof, tx: &str, keys: &Keys) -> Result<Vec<LoggedStep>, Flaw> {
+fn steps(proof: &Proof, tx: &str, keys: &Keys) -> Result<Vec<LoggedStep>, ProofError> {
     let Some((head, _)) = note::open(&proof.checkpoint, keys) else {
         return invalid("the head of the log is not signed with the key of the offer");
     };
@@ -254,8 +254,8 @@ fn steps(proof: &Proof, tx: &str, keys: &Keys) -> Result<Vec<LoggedStep>, Flaw> 
 pub fn verify(
     proof: &Proof,
     keys: &Keys,
-    person: impl FnOnce(&Offer, &[u8], u64) -> Result<(String, bool), Flaw>,
-) -> Result<Finding, Flaw> {
+    person: impl FnOnce(&Offer, &[u8], u64) -> Result<(String, bool), ProofError>,
+) -> Result<Finding, ProofError> {
     let Some((text, key)) = note::open(&proof.offer, keys) else {
         return invalid("the offer is signed with none of the keys that are trusted");
     };

@@ -97,11 +97,11 @@ fn received() -> Proof {
     proof(&offer, &answer, &steps)
 }
 
-fn no_personal_signature(_: &Offer, _: &[u8], _: u64) -> Result<(String, bool), Flaw> {
-    Err(Flaw::Invalid("no person signed this".to_owned()))
+fn no_personal_signature(_: &Offer, _: &[u8], _: u64) -> Result<(String, bool), ProofError> {
+    Err(ProofError::Invalid("no person signed this".to_owned()))
 }
 
-fn check(proof: &Proof) -> Result<Finding, Flaw> {
+fn check(proof: &Proof) -> Result<Finding, ProofError> {
     verify(proof, &trusted(), no_personal_signature)
 }
 
@@ -213,9 +213,9 @@ fn every_changed_byte_of_a_proof_is_detected() {
     let judge = |file: &[u8]| {
         let proof = Proof::read(file)?;
         // Trust the proof's own key, as happens when no key file is given.
-        let keys = Keys::parse(&proof.key).map_err(|e| Flaw::Invalid(e.to_string()))?;
+        let keys = Keys::parse(&proof.key).map_err(|e| ProofError::Invalid(e.to_string()))?;
         let found = verify(&proof, &keys, no_personal_signature)?;
-        Ok::<_, Flaw>((found.outcome, keys))
+        Ok::<_, ProofError>((found.outcome, keys))
     };
     assert_eq!(judge(&file).unwrap().0, Outcome::Received);
     for at in 0..file.len() {
@@ -229,7 +229,7 @@ fn every_changed_byte_of_a_proof_is_detected() {
     assert!(judge(format!("\u{feff}{windows}").as_bytes()).is_ok());
     for none in ["", "{}", "{\"format\": \"sealane-certified/v2\"}"] {
         assert!(
-            matches!(judge(none.as_bytes()), Err(Flaw::Unsupported(_))),
+            matches!(judge(none.as_bytes()), Err(ProofError::Unsupported(_))),
             "{none}"
         );
     }
@@ -286,7 +286,7 @@ fn an_offer_comes_out_of_its_mail_however_it_was_saved() {
     assert_eq!(Letter::read(b"Subject: x\r\n\r\nx"), None);
     let id = MessageId::from_slice(&[1; 16]).unwrap();
     let reply = format!(
-        "To: a\r\nIn-Reply-To:\r\n <{ANSWERS}{}@mx.example>\r\n\r\n",
+        "To: a\r\nIn-Reply-To:\r\n <{OFFER_ID_PREFIX}{}@mx.example>\r\n\r\n",
         tx(id, 1)
     );
     assert_eq!(answered(reply.as_bytes()), Some((id, 1)));

@@ -150,7 +150,7 @@ fn a_provisional_field_verifies_as_partial() {
     let field = seal.field("0abc", &Covered::new(begun.as_bytes(), false));
     let verdict = verify(format!("{field}{begun}{rest}").as_bytes(), &keys(&[1]));
     assert_eq!(verdict.status(), Status::Partial);
-    assert_eq!(verdict.hops[0].says["c"], "6");
+    assert_eq!(verdict.hops[0].tags["c"], "6");
     let cut = verify(
         format!("{field}{}", &begun[..begun.len() - 1]).as_bytes(),
         &keys(&[1]),
@@ -162,12 +162,12 @@ fn a_provisional_field_verifies_as_partial() {
 fn the_field_does_not_reveal_the_submitter() {
     let message = passed(1, "From: x@a.example\r\n\r\n");
     let verdict = verify(message.as_bytes(), &keys(&[1]));
-    let says = &verdict.hops[0].says;
+    let tags = &verdict.hops[0].tags;
     assert_eq!(
-        (says["rule"].as_str(), says["in"].as_str()),
+        (tags["rule"].as_str(), tags["in"].as_str()),
         ("Submitter@12", "submission")
     );
-    assert_eq!(says["who"].len(), 16);
+    assert_eq!(tags["who"].len(), 16);
     assert!(!message.contains("ann"), "{message}");
 }
 

@@ -113,7 +113,7 @@ impl Resolver {
     ///
     /// # Cancel safety
     /// Cancel safe: only the fetch is lost.
-    pub async fn key_on_web(
+    pub async fn key_from_wkd(
         &self,
         web: &WebClient,
         mailbox: &Mailbox,

@@ -66,7 +66,7 @@ pub(super) fn put_first(
     relays: Vec<Relay>,
     mut exchanges: Vec<Hop>,
     mut evidence: BTreeMap<String, Arc<HostEvidence>>,
-    hidden: Option<ResolveError>,
+    worse_mx_failure: Option<ResolveError>,
 ) -> Resolved {
     exchanges.retain(|hop| {
         let known = evidence.get(&hop.host);
@@ -75,14 +75,14 @@ pub(super) fn put_first(
     let mut hops = Vec::new();
     for (own, proven) in relays {
         if let Some(first) = own.first() {
-            evidence.insert(first.place(), Arc::new(proven));
+            evidence.insert(first.evidence_key(), Arc::new(proven));
         }
         hops.extend(own);
     }
     hops.extend(exchanges);
     hops.truncate(MAX_ADDRESSES);
     Resolved {
-        hidden,
+        worse_mx_failure,
         hosts: evidence,
         ..Resolved::new(hops, MxSecurity::Secure)
     }

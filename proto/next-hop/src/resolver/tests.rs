@@ -208,8 +208,8 @@ async fn temporary_lookup_failures_of_other_exchanges_are_reported() {
         let found = r.resolve(&DomainName::parse(domain).unwrap(), None).await;
         let found = found.unwrap();
         let status = |error: Option<ResolveError>| error.map(|e| e.status());
-        assert_eq!(status(found.unknown), better, "{domain}");
-        assert_eq!(status(found.hidden), worse, "{domain}");
+        assert_eq!(status(found.better_mx_failure), better, "{domain}");
+        assert_eq!(status(found.worse_mx_failure), worse, "{domain}");
     }
 }
 

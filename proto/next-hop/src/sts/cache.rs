@@ -25,22 +25,25 @@ const DAY_MS: u64 = 86_400_000;
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A persistent store of enforced policies, which outlives this process.
-pub trait Keeps: Debug + Send + Sync {
+pub trait StsPolicyStore: Debug + Send + Sync {
     /// Returns the stored policy of a domain. An error means that the store is unavailable.
-    fn kept<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>>;
+    fn stored_policy<'a>(
+        &'a self,
+        domain: &'a str,
+    ) -> BoxFuture<'a, Result<Option<StsPolicy>, String>>;
     /// Stores a fetched policy. A policy that is not enforced removes the stored one.
-    fn keep<'a>(&'a self, domain: &'a str, policy: &'a StsPolicy) -> BoxFuture<'a, ()>;
+    fn save_policy<'a>(&'a self, domain: &'a str, policy: &'a StsPolicy) -> BoxFuture<'a, ()>;
 }
 
 /// A policy store that stores nothing.
 #[derive(Debug, Clone, Copy)]
 pub struct NoPolicyStore;
 
-impl Keeps for NoPolicyStore {
-    fn kept<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
+impl StsPolicyStore for NoPolicyStore {
+    fn stored_policy<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
         Box::pin(async { Ok(None) })
     }
-    fn keep<'a>(&'a self, _: &'a str, _: &'a StsPolicy) -> BoxFuture<'a, ()> {
+    fn save_policy<'a>(&'a self, _: &'a str, _: &'a StsPolicy) -> BoxFuture<'a, ()> {
         Box::pin(async {})
     }
 }
@@ -94,7 +97,7 @@ struct DomainEntry {
 #[derive(Debug)]
 pub struct StsPolicies {
     web: WebClient,
-    store: Arc<dyn Keeps>,
+    store: Arc<dyn StsPolicyStore>,
     domains: Cache<String, Arc<AsyncMutex<DomainEntry>>>,
     /// A second cache for the domains with an enforced policy, so that mail to many other domains
     /// cannot evict them.
@@ -103,7 +106,7 @@ pub struct StsPolicies {
 
 impl StsPolicies {
     /// Creates a cache that fetches with `web` and persists enforced policies in `store`.
-    pub fn new(web: WebClient, store: Arc<dyn Keeps>) -> Self {
+    pub fn new(web: WebClient, store: Arc<dyn StsPolicyStore>) -> Self {
         let cache = || {
             let builder = Cache::builder().max_capacity(MAX_DOMAINS);
             builder.eviction_policy(EvictionPolicy::lru()).build()
@@ -122,7 +125,7 @@ impl StsPolicies {
     }
 
     /// Reports that no host met the domain's policy, so that a later attempt fetches it again.
-    pub async fn doubt(&self, domain: &str) {
+    pub async fn mark_policy_stale(&self, domain: &str) {
         self.entry(domain).lock().await.may_be_stale = true;
     }
 
@@ -136,7 +139,7 @@ impl StsPolicies {
         let entry = self.entry(domain);
         // The lock lets one delivery per domain do the fetch, while the others wait for its result.
         let mut state = entry.lock().await;
-        state.policy.take_if(|p| p.ends() <= world::now_ms());
+        state.policy.take_if(|p| p.expires_at() <= world::now_ms());
         if state.policy.is_none() && state.next_load.is_none_or(|at| at <= started) {
             self.load(domain, &mut state).await;
         }
@@ -164,12 +167,14 @@ impl StsPolicies {
 
     /// Loads the domain's policy from the persistent store.
     async fn load(&self, domain: &str, state: &mut DomainEntry) {
-        let stored = timeout(STORE_TIMEOUT, self.store.kept(domain)).await;
+        let stored = timeout(STORE_TIMEOUT, self.store.stored_policy(domain)).await;
         let stored = stored.unwrap_or_else(|_| Err("no answer in time".to_owned()));
         state.store_unavailable = stored.is_err();
         match stored {
             Ok(policy) => {
-                state.policy = policy.filter(|p| world::now_ms() < p.ends()).map(Arc::new);
+                state.policy = policy
+                    .filter(|p| world::now_ms() < p.expires_at())
+                    .map(Arc::new);
                 state.next_load = Some(Instant::now() + RETRY_DELAY);
             }
             Err(why) => {
@@ -204,7 +209,7 @@ impl StsPolicies {
                 let is_new = state.policy.as_ref().is_none_or(|old| **old != policy);
                 let may_be_stored = state.policy.is_some() || state.store_unavailable;
                 if is_new && (may_be_stored || policy.mode == Mode::Enforce) {
-                    self.store.keep(domain, &policy).await;
+                    self.store.save_policy(domain, &policy).await;
                 }
                 state.next_fetch = None;
                 state.store_unavailable = false;

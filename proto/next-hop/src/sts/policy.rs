@@ -132,7 +132,7 @@ impl StsPolicy {
     }
 
     /// Whether a host is one of those that the policy names (RFC 8461 section 4.1).
-    pub fn names(&self, host: &str) -> bool {
+    pub fn matches_host(&self, host: &str) -> bool {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         let parent = host.split_once('.').map(|(_, parent)| parent);
         self.mx.iter().any(|mx| match mx.strip_prefix("*.") {
@@ -142,7 +142,7 @@ impl StsPolicy {
     }
 
     /// Returns the policy's expiry time, in milliseconds since 1970.
-    pub fn ends(&self) -> u64 {
+    pub fn expires_at(&self) -> u64 {
         self.fetched_at.saturating_add(self.max_age * 1000)
     }
 }
@@ -225,7 +225,7 @@ mod tests {
             ("mx2.dest.example", false),
             ("192.0.2.1", false),
         ] {
-            assert_eq!(policy.names(host), expected, "{host}");
+            assert_eq!(policy.matches_host(host), expected, "{host}");
         }
     }
 }

@@ -7,7 +7,7 @@ use super::{
     cost,
     values::{value, variables},
 };
-use crate::Door;
+use crate::ListenerRole;
 use cel::{Context, Env, Value, common::ast::Expr, parser::Expression};
 use sealane_types::{Mailbox, ReversePath};
 use sealane_yaml::closest_name;
@@ -141,7 +141,7 @@ impl Condition {
         };
         for from in [&from, &null] {
             let facts = Facts {
-                door: Door::Mx,
+                listener_role: ListenerRole::Mx,
                 client: None,
                 helo: "",
                 tls: "",

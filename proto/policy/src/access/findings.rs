@@ -1,5 +1,5 @@
 //! The lookups that Access rules request from the relay, and their results.
-use super::{EXISTS, MISSING, NO_MAIL, Newcomer, Tally};
+use super::{EXISTS, GreylistKey, MISSING, NO_MAIL, RateCounter};
 use std::{collections::BTreeMap, fmt};
 
 /// A query to DNS or to the control plane that a rule needs.
@@ -12,9 +12,9 @@ pub enum Lookup {
     /// The entry for the client's address in the DNS blocklist with this zone.
     List(String),
     /// The wait in milliseconds that a rate limit imposes. If it is 0, the mail is counted.
-    Tally(Tally),
+    RateCounter(RateCounter),
     /// The remaining greylisting delay in milliseconds.
-    Newcomer(Newcomer),
+    GreylistKey(GreylistKey),
 }
 
 impl fmt::Display for Lookup {
@@ -23,8 +23,8 @@ impl fmt::Display for Lookup {
             Self::ClientName => "clientName",
             Self::FromDomain => "fromDomain",
             Self::List(zone) => zone,
-            Self::Tally(_) => "rate",
-            Self::Newcomer(_) => "greylist",
+            Self::RateCounter(_) => "rate",
+            Self::GreylistKey(_) => "greylist",
         })
     }
 }

@@ -11,9 +11,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// A rate limit counter and its limit.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Tally {
+pub struct RateCounter {
     /// The counter's key: the rule's name and the values of its `per` fields.
-    pub together: String,
+    pub key: String,
     /// The recipient, if recipients are counted. Empty if the message counts once.
     pub unit: String,
     /// The number allowed per period, which is also the largest burst.
@@ -24,7 +24,7 @@ pub struct Tally {
 
 /// The greylist keys and delay for one recipient.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Newcomer {
+pub struct GreylistKey {
     /// The key that identifies a known sender: the client's network and the sender's domain.
     pub sender: String,
     /// The greylist triplet: the client's network, the sender and the recipient.
@@ -105,21 +105,21 @@ pub(super) fn question(
     let Some(rate) = &spec.rate else {
         let network = network(facts.client?);
         let sender = from.map(CanonicalAddress::base).unwrap_or_default();
-        return Some(Lookup::Newcomer(Newcomer {
+        return Some(Lookup::GreylistKey(GreylistKey {
             sender: format!("{network} {}", from.map_or("", CanonicalAddress::domain)),
             message: format!("{network} {sender} {}", to.base()),
             delay_ms: spec.delay_ms,
         }));
     };
-    let mut together = rule.key().to_owned();
+    let mut key = rule.key().to_owned();
     for per in rate.per() {
-        together.push(' ');
-        together.push_str(&by(per, facts, from, to)?);
+        key.push(' ');
+        key.push_str(&by(per, facts, from, to)?);
     }
     // Each extension of a mailbox gets a copy of its own, so each counts.
     let unit = addresses.to.first().filter(|_| rate.recipients);
-    Some(Lookup::Tally(Tally {
-        together,
+    Some(Lookup::RateCounter(RateCounter {
+        key,
         unit: unit.map(CanonicalAddress::text).unwrap_or_default(),
         most: rate.most,
         per_ms: rate.per_ms,

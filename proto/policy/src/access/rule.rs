@@ -7,7 +7,7 @@ use super::{
     values::Values,
 };
 use crate::{
-    Door,
+    ListenerRole,
     address::{AddressPatterns, CanonicalAddress},
 };
 use sealane_records::v1::{self, access_rule};
@@ -109,13 +109,13 @@ impl Rule {
         matches!(self.spec.then(), Reject | Tempfail | Greylist)
     }
 
-    pub(super) fn is_for(&self, door: Door) -> bool {
-        let listener = match door {
-            Door::Mx => access_rule::Listener::Mx,
-            Door::Submission => access_rule::Listener::Submission,
+    pub(super) fn is_for(&self, listener_role: ListenerRole) -> bool {
+        let listener = match listener_role {
+            ListenerRole::Mx => access_rule::Listener::Mx,
+            ListenerRole::Submission => access_rule::Listener::Submission,
         };
         match self.spec.listener.is_empty() {
-            true => door == Door::Mx,
+            true => listener_role == ListenerRole::Mx,
             false => self.spec.listener().any(|l| l == listener),
         }
     }
@@ -141,7 +141,7 @@ impl Rule {
                 c.key == pattern || c.names.iter().any(|n| n.eq_ignore_ascii_case(pattern))
             })
         };
-        self.is_for(facts.door)
+        self.is_for(facts.listener_role)
             && (self.client.is_empty() || facts.client.is_some_and(inside))
             && any(&spec.helo, &|p| names(p, facts.helo))
             && self.from.allows(from)

@@ -1,7 +1,7 @@
 //! Detects shadowed rules, which never apply because an earlier rule matches whenever they do.
 use super::{is_postmaster, limit::is_limit, rule::names};
 use crate::{
-    Door, PolicySnapshot,
+    ListenerRole, PolicySnapshot,
     address::{AddressPatterns, CanonicalAddress},
 };
 use sealane_records::v1::AccessRule;
@@ -17,12 +17,13 @@ pub(crate) fn hints(document: &str, policy: &PolicySnapshot) -> Vec<String> {
             continue;
         };
         let mut before = rules.iter().take(n);
-        let skips_role = |door| !rule.is_for(door);
+        let skips_role = |listener_role| !rule.is_for(listener_role);
         let earlier = before.find(|earlier| {
-            let everywhere = |door| skips_role(door) || earlier.is_for(door);
+            let everywhere =
+                |listener_role| skips_role(listener_role) || earlier.is_for(listener_role);
             let exempts = earlier.refuses() && names_postmaster(rule.spec());
-            everywhere(Door::Mx)
-                && everywhere(Door::Submission)
+            everywhere(ListenerRole::Mx)
+                && everywhere(ListenerRole::Submission)
                 && !exempts
                 && !is_limit(earlier.spec())
                 && covers(earlier.spec(), rule.spec())
@@ -43,7 +44,7 @@ pub(crate) fn hints(document: &str, policy: &PolicySnapshot) -> Vec<String> {
         if let Some(from) = rule.spec().from.iter().find(is_ours)
             && alone
             && rule.refuses()
-            && rule.is_for(Door::Mx)
+            && rule.is_for(ListenerRole::Mx)
         {
             out.push(format!(
                 "rules: {name}: from: {from}: mailing lists and forwarders bring mail of your own users back (RFC 2505 section 2.6.2)"

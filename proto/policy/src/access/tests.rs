@@ -41,7 +41,7 @@ fn ask_all<'a>(
     change: impl FnOnce(&mut Facts<'a>),
 ) -> (Access, Postponed) {
     let mut facts = Facts {
-        door: Door::Mx,
+        listener_role: ListenerRole::Mx,
         client: "192.0.2.7".parse().ok(),
         helo: "client.example",
         tls: "TLSv1.3",
@@ -130,7 +130,7 @@ fn documents_are_asked_by_their_order_and_then_by_name() {
 #[test]
 fn a_rule_matches_only_if_all_its_fields_match() {
     let one = |fields: &str| rules(&format!("  - {{ name: r, {fields}, then: reject }}\n"));
-    let shown = ShownCertificate {
+    let shown = PresentedCertificate {
         key: "ab".repeat(32),
         names: vec!["App.example".to_owned()],
     };
@@ -185,7 +185,8 @@ fn nothing_is_looked_up_that_no_rule_asks_for() {
         Access::Open
     );
     assert_eq!(
-        ask(&policy, &none, |f| f.door = Door::Submission),
+        ask(&policy, &none, |f| f.listener_role =
+            ListenerRole::Submission),
         Access::Open
     );
 }
@@ -517,7 +518,7 @@ fn lint_finds_rules_that_never_decide() {
 fn counted(policy: &PolicySnapshot, change: impl FnOnce(&mut Facts<'static>)) -> String {
     match ask(policy, &Findings::default(), change) {
         Access::Needs { lookups, .. } => match lookups.as_slice() {
-            [Lookup::Tally(tally)] => format!("{}, {}", tally.together, tally.unit),
+            [Lookup::RateCounter(tally)] => format!("{}, {}", tally.key, tally.unit),
             other => format!("{other:?}"),
         },
         other => format!("{other:?}"),
@@ -526,7 +527,7 @@ fn counted(policy: &PolicySnapshot, change: impl FnOnce(&mut Facts<'static>)) ->
 
 #[test]
 fn a_rate_is_keyed_by_the_per_fields_of_its_rule() {
-    let door = |f: &mut Facts<'_>| f.door = Door::Submission;
+    let listener_role = |f: &mut Facts<'_>| f.listener_role = ListenerRole::Submission;
     for (fields, expected) in [
         ("", "a/r, "),
         ("per: client", "a/r 192.0.2.7, "),
@@ -547,9 +548,9 @@ fn a_rate_is_keyed_by_the_per_fields_of_its_rule() {
     assert_eq!(counted(&six, |f| f.client = client), host);
     // Without a submitter there is no key to count by, so the rule does not apply.
     let users = rules("  - { name: r, rate: 5/1h, per: submitter, then: tempfail }\n");
-    assert_eq!(counted(&users, door), "Open");
+    assert_eq!(counted(&users, listener_role), "Open");
     let alice = |f: &mut Facts<'static>| {
-        f.door = Door::Submission;
+        f.listener_role = ListenerRole::Submission;
         f.submitter = Some("alice");
     };
     assert_eq!(counted(&users, alice), "a/r alice, ");

@@ -6,7 +6,7 @@ use super::{
     reach::{Addresses, Reach},
     rule::Rule,
 };
-use crate::{CanonicalAddress, Door};
+use crate::{CanonicalAddress, ListenerRole};
 use cel::Value;
 
 /// Maximum number of forms with extensions removed that are tried for one address. The client
@@ -139,9 +139,9 @@ pub(super) fn value(name: &str, facts: &Facts<'_>, findings: &Findings) -> Value
         "from" => facts.from.mailbox().map(address),
         "to" => Some(address(facts.to)),
         "fromDomain" => Some(findings.first(&Lookup::FromDomain).to_owned()),
-        "listener" => Some(match facts.door {
-            Door::Mx => "mx".to_owned(),
-            Door::Submission => "submission".to_owned(),
+        "listener" => Some(match facts.listener_role {
+            ListenerRole::Mx => "mx".to_owned(),
+            ListenerRole::Submission => "submission".to_owned(),
         }),
         "submitter" => facts.submitter.map(str::to_owned),
         "tls" => facts.tls.strip_prefix("TLSv").map(str::to_owned),

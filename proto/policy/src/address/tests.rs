@@ -1,8 +1,8 @@
 //! Every kind of rule with every spelling of an address.
 use super::*;
 use crate::{
-    Access, Decision, Door, Encryption, Facts, Findings, Lookup, Postponed, Question, Ruling,
-    explain, parse_yaml,
+    Access, Decision, Encryption, Facts, Findings, ListenerRole, Lookup, Postponed, Question,
+    Ruling, explain, parse_yaml,
 };
 use sealane_types::ReversePath;
 
@@ -80,7 +80,7 @@ fn access_with(
     findings: &Findings,
 ) -> (Access, Postponed) {
     let facts = Facts {
-        door: Door::Mx,
+        listener_role: ListenerRole::Mx,
         client: "192.0.2.1".parse().ok(),
         helo: "client.example",
         tls: "TLSv1.3",
@@ -135,7 +135,7 @@ fn has_content_rule(policy: &PolicySnapshot, from: &str, to: &str) -> bool {
         client_name: None,
         helo: String::new(),
         user: None,
-        door: None,
+        listener_role: None,
     };
     let rules = policy.content_rules(&question.from, &question.to).count();
     let answer = explain(policy, &question).to_string();

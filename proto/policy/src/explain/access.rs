@@ -1,19 +1,19 @@
 //! Evaluates Access rules for `policy explain`. No lookups are made: they count as not found, and
 //! are listed in the output.
 use super::Question;
-use crate::{Access, Door, Facts, Findings, Lookup, PolicySnapshot, Ruling};
+use crate::{Access, Facts, Findings, ListenerRole, Lookup, PolicySnapshot, Ruling};
 use sealane_types::Mailbox;
 
 /// Returns the ruling, and descriptions of the skipped lookups that could change it.
 pub(super) fn ask(
     policy: &PolicySnapshot,
     question: &Question,
-    door: Door,
+    listener_role: ListenerRole,
     submitter: Option<&str>,
     to: &Mailbox,
 ) -> (Option<Ruling>, Vec<String>) {
     let facts = Facts {
-        door,
+        listener_role,
         client: question.client,
         helo: &question.helo,
         tls: "TLSv1.3",

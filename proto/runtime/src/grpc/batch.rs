@@ -10,11 +10,11 @@ use tokio::sync::mpsc;
 /// Turns `frames` into a stream. After an idle period, the first frame yields to the runnable
 /// tasks. tonic then writes all frames that are ready at once (`EncodedBytes` in its
 /// `codec/encode.rs`).
-pub fn gathered<T>(frames: mpsc::Receiver<T>) -> impl Stream<Item = T> {
+pub fn batched<T>(frames: mpsc::Receiver<T>) -> impl Stream<Item = T> {
     batched_while(frames, tokio::task::yield_now)
 }
 
-/// Like [`gathered`], but the first frame waits for `linger`. For frames whose latency matters
+/// Like [`batched`], but the first frame waits for `linger`. For frames whose latency matters
 /// less.
 pub fn batched_for<T>(frames: mpsc::Receiver<T>, linger: Duration) -> impl Stream<Item = T> {
     batched_while(frames, move || tokio::time::sleep(linger))

@@ -1,6 +1,6 @@
 use super::*;
 use crate::{
-    reload::Look,
+    reload::ReloadOutcome,
     testing::{Authority, Files},
 };
 use axum::{
@@ -108,7 +108,7 @@ async fn an_authority_is_replaced_while_connections_live() {
     ];
     for (n, (files, identity, issued, bundle)) in steps.iter().enumerate() {
         files.write(issued, bundle);
-        assert_eq!(identity.look(), Look::Renewed, "step {n}");
+        assert_eq!(identity.reload(), ReloadOutcome::Renewed, "step {n}");
         call(&living).await.unwrap();
         call(&fresh()).await.unwrap();
     }
@@ -135,7 +135,7 @@ async fn a_channel_that_was_made_before_dials_with_what_is_new() {
     let made = channel(&address, &client).unwrap();
     assert!(call(&made).await.is_err());
     calling.write(&new.issue(RELAY, 2080), &new.pem);
-    assert_eq!(client.look(), Look::Renewed);
+    assert_eq!(client.reload(), ReloadOutcome::Renewed);
     call(&made).await.unwrap();
 }
 

@@ -31,16 +31,16 @@ fn a_new_certificate_of_the_same_workload_is_taken_into_use() {
     let ends = |name| identity.figures().not_after(name);
     assert!((ends("identity") - year(2080)).abs() < 86_400 * 2);
     assert!((ends("ca") - year(2090)).abs() < 86_400 * 2);
-    assert_eq!(identity.look(), Look::Same);
+    assert_eq!(identity.reload(), ReloadOutcome::Same);
 
     let (server, client) = (identity.server_config(), identity.client_config());
     let clone = identity.clone();
     files.write(&new.issue(RELAY, 2085), &format!("{}{}", old.pem, new.pem));
-    assert_eq!(identity.look(), Look::Renewed);
+    assert_eq!(identity.reload(), ReloadOutcome::Renewed);
     assert!(ends("identity") > year(2084));
     assert!(!Arc::ptr_eq(&server, &clone.server_config()), "clones too");
     assert!(!Arc::ptr_eq(&client, &clone.client_config()));
-    assert_eq!(identity.figures().looks("identity"), (1, 0));
+    assert_eq!(identity.figures().reload_counts("identity"), (1, 0));
 }
 
 #[test]
@@ -89,11 +89,11 @@ fn an_unusable_renewal_is_refused_and_the_old_certificate_stays() {
     ];
     for (what, issued, bundle) in &bad {
         files.write(issued, bundle);
-        assert_eq!(identity.look(), Look::Refused, "{what}");
+        assert_eq!(identity.reload(), ReloadOutcome::Refused, "{what}");
     }
     let failures = bad.len() as u64;
-    assert_eq!(identity.figures().looks("identity"), (0, failures));
+    assert_eq!(identity.figures().reload_counts("identity"), (0, failures));
     assert!(Arc::ptr_eq(&before, &identity.server_config()));
     files.write(&good, &ca.pem);
-    assert_eq!(identity.look(), Look::Same);
+    assert_eq!(identity.reload(), ReloadOutcome::Same);
 }

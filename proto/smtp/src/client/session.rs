@@ -260,8 +260,8 @@ impl ClientSession {
             self.outcomes.truncate(max_recipients);
             transaction.recipients.truncate(max_recipients);
         }
-        let asks_only = transaction.asks_only;
-        let chunked = transaction.exact && self.capabilities.chunking && !asks_only;
+        let is_callout = transaction.is_callout;
+        let chunked = transaction.exact && self.capabilities.chunking && !is_callout;
         self.chunk = chunked.then_some(transaction.needs.size);
         let mail = transaction.mail(self.capabilities);
         self.command(&mail);
@@ -273,7 +273,7 @@ impl ClientSession {
             // DATA may be pipelined as the last command of a group (RFC 2920 section 3.1). BDAT
             // waits for the RCPT replies, so that no content is sent if all recipients are
             // rejected.
-            if self.chunk.is_none() && !asks_only {
+            if self.chunk.is_none() && !is_callout {
                 self.command("DATA");
             }
         }
@@ -503,7 +503,7 @@ impl ClientSession {
             let mut why = self.refusal(r);
             // In a callout, a rejected MAIL does not show that the recipients do not exist, so it
             // is never permanent.
-            why.permanent &= !self.asks_only();
+            why.permanent &= !self.is_callout();
             if !self.capabilities.pipelining {
                 return self.fail_transaction(&why);
             }
@@ -530,14 +530,14 @@ impl ClientSession {
 
     fn rcpt_reply(&mut self, r: Reply) {
         let requires_auth = self.requires_auth(&r);
-        let asks_only = self.asks_only();
+        let is_callout = self.is_callout();
         // If MAIL was rejected, that failure applies to all recipients, and the replies to the
         // pipelined RCPT commands are ignored.
         if self.refused.is_none()
             && let Some(slot) = self.outcomes.get_mut(self.answered)
         {
             *slot = match r.is_positive() {
-                true => asks_only.then_some(RecipientOutcome::Delivered(r)),
+                true => is_callout.then_some(RecipientOutcome::Delivered(r)),
                 false if requires_auth => {
                     Some(RecipientOutcome::Failed(Failure::authentication(r)))
                 }
@@ -555,7 +555,7 @@ impl ClientSession {
             let why = Failure::temporary((4, 5, 0), "no recipient accepted", false);
             self.refused = Some(why);
         }
-        if self.capabilities.pipelining && self.chunk.is_none() && !asks_only {
+        if self.capabilities.pipelining && self.chunk.is_none() && !is_callout {
             self.state = State::Data;
         } else if self.refused.is_some() {
             self.abandon();
@@ -610,8 +610,8 @@ impl ClientSession {
         self.ready();
     }
 
-    fn asks_only(&self) -> bool {
-        self.transaction.as_ref().is_some_and(|t| t.asks_only)
+    fn is_callout(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|t| t.is_callout)
     }
 
     /// Ends a transaction that has no accepted recipient, with the failure saved in `refused`.

@@ -117,7 +117,7 @@ fn classes(actions: &[Action]) -> Vec<&'static str> {
 }
 
 #[test]
-fn t5_without_starttls_nothing_but_ehlo_and_quit_is_said() {
+fn without_starttls_only_ehlo_and_quit_are_sent() {
     for ehlo in [
         "250-mx\r\n250-AUTH PLAIN\r\n250 PIPELINING\r\n",
         "250-mx\r\n250 XXXXXXXA\r\n",
@@ -528,7 +528,7 @@ fn dsn_parameters_are_sent_only_to_servers_that_offer_dsn() {
                 ..to("ann@x.example")
             },
             Recipient {
-                notify: Notify::UNSAID,
+                notify: Notify::UNSPECIFIED,
                 ..to("bob@x.example")
             },
         ],

@@ -17,7 +17,7 @@ pub struct Transaction {
     pub exact: bool,
     /// Whether this is a callout, which only asks whether the server accepts the recipients. RSET
     /// follows the RCPT commands, and no content is sent.
-    pub asks_only: bool,
+    pub is_callout: bool,
     /// The ENVID parameter (RFC 3461), decoded. Empty if the sender gave none.
     pub envid: String,
     /// The RET parameter (RFC 3461): how much of the message a bounce includes.

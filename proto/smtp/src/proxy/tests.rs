@@ -3,12 +3,12 @@ use proptest::prelude::*;
 
 /// Reads a header as a driver does, at most `at_once` bytes at a time. Returns the result and the
 /// number of bytes consumed.
-fn read(stream: &[u8], at_once: usize) -> Option<(Result<Announced, Malformed>, usize)> {
+fn read(stream: &[u8], at_once: usize) -> Option<(Result<ProxySource, Malformed>, usize)> {
     let mut taken = 0;
     loop {
-        match step(&stream[..taken]) {
-            Ok(Step::Done(announced)) => return Some((Ok(announced), taken)),
-            Ok(Step::Need(n)) => {
+        match parse_header(&stream[..taken]) {
+            Ok(ParseStatus::Done(announced)) => return Some((Ok(announced), taken)),
+            Ok(ParseStatus::Need(n)) => {
                 assert!(n > 0);
                 if taken == stream.len() {
                     return None;
@@ -20,7 +20,7 @@ fn read(stream: &[u8], at_once: usize) -> Option<(Result<Announced, Malformed>, 
     }
 }
 
-fn line(text: &str) -> Result<Announced, Malformed> {
+fn line(text: &str) -> Result<ProxySource, Malformed> {
     let stream = format!("PROXY {text}EHLO client.example\r\n");
     let (announced, taken) = read(stream.as_bytes(), usize::MAX).unwrap();
     if announced.is_ok() {
@@ -37,12 +37,12 @@ fn binary(command: u8, family: u8, payload: &[u8]) -> Vec<u8> {
     out
 }
 
-fn whole(stream: &[u8]) -> Result<Announced, Malformed> {
+fn whole(stream: &[u8]) -> Result<ProxySource, Malformed> {
     read(stream, usize::MAX).unwrap().0
 }
 
-fn client(address: &str) -> Result<Announced, Malformed> {
-    Ok(Announced::Client(address.parse().unwrap()))
+fn client(address: &str) -> Result<ProxySource, Malformed> {
+    Ok(ProxySource::Client(address.parse().unwrap()))
 }
 
 #[test]
@@ -63,13 +63,13 @@ fn version_1_headers_are_parsed_strictly() {
         line("TCP6 ::ffff:192.0.2.1 ::1 1 2\r\n"),
         client("[::ffff:192.0.2.1]:1")
     );
-    assert_eq!(line("UNKNOWN\r\n"), Ok(Announced::Own));
+    assert_eq!(line("UNKNOWN\r\n"), Ok(ProxySource::Own));
     assert_eq!(
         line("UNKNOWN ffff::1 \x7f anything 1 2 3\r\n"),
-        Ok(Announced::Own)
+        Ok(ProxySource::Own)
     );
-    let long = "f".repeat(MAX_V1 - "PROXY UNKNOWN \r\n".len());
-    assert_eq!(line(&format!("UNKNOWN {long}\r\n")), Ok(Announced::Own));
+    let long = "f".repeat(MAX_V1_BYTES - "PROXY UNKNOWN \r\n".len());
+    assert_eq!(line(&format!("UNKNOWN {long}\r\n")), Ok(ProxySource::Own));
     for bad in [
         "TCP4 192.0.2.1 198.51.100.2 40000\r\n",
         "TCP4 192.0.2.1 198.51.100.2 40000 25 \r\n",
@@ -93,8 +93,11 @@ fn version_1_headers_are_parsed_strictly() {
         assert_eq!(line(bad), Err(Malformed::Line), "{bad:?}");
     }
     let longer = format!("UNKNOWN {long}f\r\n");
-    assert_eq!(line(&longer), Err(Malformed::TooLong(MAX_V1)));
-    assert_eq!(line(&"x".repeat(1000)), Err(Malformed::TooLong(MAX_V1)));
+    assert_eq!(line(&longer), Err(Malformed::TooLong(MAX_V1_BYTES)));
+    assert_eq!(
+        line(&"x".repeat(1000)),
+        Err(Malformed::TooLong(MAX_V1_BYTES))
+    );
 }
 
 #[test]
@@ -108,16 +111,16 @@ fn version_2_headers_are_parsed_strictly() {
     assert_eq!(whole(&binary(0x21, 0x21, &v6)), client("[fd00::1]:9"));
     // LOCAL marks the proxy's own connection, such as a health check, whatever the address family.
     for family in [0x00, 0x11, 0x21, 0x31, 0xff] {
-        assert_eq!(whole(&binary(0x20, family, &v4)), Ok(Announced::Own));
+        assert_eq!(whole(&binary(0x20, family, &v4)), Ok(ProxySource::Own));
     }
-    assert_eq!(whole(&binary(0x20, 0, &[])), Ok(Announced::Own));
-    assert_eq!(whole(&binary(0x21, 0x00, &v4)), Ok(Announced::Own));
-    let room = vec![0; MAX_V2 - FIXED_V2_BYTES];
-    assert_eq!(whole(&binary(0x20, 0, &room)), Ok(Announced::Own));
-    let more = vec![0; MAX_V2 - FIXED_V2_BYTES + 1];
+    assert_eq!(whole(&binary(0x20, 0, &[])), Ok(ProxySource::Own));
+    assert_eq!(whole(&binary(0x21, 0x00, &v4)), Ok(ProxySource::Own));
+    let room = vec![0; MAX_V2_BYTES - FIXED_V2_BYTES];
+    assert_eq!(whole(&binary(0x20, 0, &room)), Ok(ProxySource::Own));
+    let more = vec![0; MAX_V2_BYTES - FIXED_V2_BYTES + 1];
     assert_eq!(
         whole(&binary(0x20, 0, &more)),
-        Err(Malformed::TooLong(MAX_V2))
+        Err(Malformed::TooLong(MAX_V2_BYTES))
     );
     for command in [0x22, 0x2f, 0x11, 0x31, 0x00] {
         assert_eq!(whole(&binary(command, 0x11, &v4)), Err(Malformed::Command));
@@ -147,7 +150,7 @@ fn a_missing_header_is_detected_from_the_first_bytes() {
             "{stream:?}"
         );
     }
-    assert_eq!(step(b"X"), Err(Malformed::Missing));
+    assert_eq!(parse_header(b"X"), Err(Malformed::Missing));
 }
 
 proptest! {
@@ -177,7 +180,7 @@ proptest! {
         };
         let stream = [header.as_slice(), &behind].concat();
         let read = read(&stream, at_once);
-        prop_assert_eq!(read, Some((Ok(Announced::Client(source)), header.len())));
+        prop_assert_eq!(read, Some((Ok(ProxySource::Client(source)), header.len())));
     }
 
     /// Arbitrary input causes no panic, and no read beyond the maximum header length.
@@ -190,7 +193,7 @@ proptest! {
         at_once in 1usize..30,
     ) {
         let stream = [begin, &rest].concat();
-        let max_bytes = if begin.starts_with(b"PROXY") { MAX_V1 } else { MAX_V2 };
+        let max_bytes = if begin.starts_with(b"PROXY") { MAX_V1_BYTES } else { MAX_V2_BYTES };
         match read(&stream, at_once) {
             Some((_, taken)) => prop_assert!(taken <= max_bytes, "{}", taken),
             None => prop_assert!(stream.len() < max_bytes),

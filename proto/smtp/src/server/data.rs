@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn s1_only_crlf_dot_crlf_ends_data() {
+    fn only_crlf_dot_crlf_ends_data() {
         // Each case is a false terminator, and whether a client could intend it as the end and wait
         // for a reply.
         for (fake, ambiguous) in [

@@ -94,12 +94,12 @@ pub enum Event {
     /// the completed handshake.
     Connected(Option<TlsFacts>),
     /// The client sent data before the greeting.
-    SpokeFirst,
+    EarlyTalker,
     /// The handshake after [`Action::StartTls`] succeeded.
     TlsEstablished(TlsFacts),
     /// The client's address is in a trusted network, so it may submit under this name without AUTH.
     /// Send this after TLS is established, because a handshake resets it.
-    KnownByNetwork(String),
+    TrustedNetwork(String),
     /// Offer these mechanisms in addition to PLAIN and LOGIN. Send this after TLS is established,
     /// because a handshake resets it.
     Mechanisms(Vec<Mechanism>),

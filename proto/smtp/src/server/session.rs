@@ -244,7 +244,7 @@ impl ServerSession {
                 let greeting = format!("220 {} ESMTP Sealane\r\n", self.config.hostname);
                 self.out.extend_from_slice(greeting.as_bytes());
             }
-            Event::SpokeFirst => self.reject_early_talker(),
+            Event::EarlyTalker => self.reject_early_talker(),
             Event::TlsEstablished(facts) => {
                 // Discard everything that was learnt before TLS (RFC 3207 section 4.2).
                 self.secured(facts);
@@ -257,7 +257,7 @@ impl ServerSession {
                 self.state = State::Command;
                 self.reset();
             }
-            Event::KnownByNetwork(name) => {
+            Event::TrustedNetwork(name) => {
                 if self.tls.is_some() && self.config.listener.needs_auth() {
                     self.network_submitter = Some(name);
                 }

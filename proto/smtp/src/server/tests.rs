@@ -225,7 +225,7 @@ fn starttls_with_a_parameter_is_501_and_tls_stays_required() {
 }
 
 #[test]
-fn tls5_tls6_t1_bytes_behind_starttls_close_the_connection_and_nothing_is_executed() {
+fn plaintext_after_starttls_closes_the_connection_and_is_not_executed() {
     let mut p = Peer::new(Listener::Mx);
     let output = p.send("EHLO x\r\nSTARTTLS\r\nMAIL FROM:<a@b.example>\r\n");
     assert!(
@@ -270,7 +270,7 @@ fn a_pipelined_transaction_is_answered_in_order() {
 }
 
 #[test]
-fn s1_smuggled_messages_are_refused_whole() {
+fn smuggled_messages_are_refused_whole() {
     for fake in ["\n.\n", "\n.\r\n", "\r\n.\n", "\r.\r", "\r\n\0.\r\n"] {
         let mut p = Peer::authenticated();
         p.send("MAIL FROM:<a@b.example>\r\nRCPT TO:<c@d.example>\r\nDATA\r\n");
@@ -344,7 +344,7 @@ fn sequence_and_syntax_errors_have_their_reply_codes() {
 }
 
 #[test]
-fn spam11_spam12_vrfy_tells_nothing_and_expn_and_etrn_do_not_exist() {
+fn vrfy_reveals_nothing_and_expn_and_etrn_are_502() {
     for listener in [Listener::Mx, Listener::Submissions] {
         let mut p = Peer::secure(listener);
         if listener == Listener::Submissions {

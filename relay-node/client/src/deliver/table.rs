@@ -2,7 +2,7 @@
 //! the stream and credits of each node.
 mod unacknowledged;
 
-use crate::{members::Line, submit::SubmitClient};
+use crate::{members::NodeChannel, submit::SubmitClient};
 use bytes::Bytes;
 use sealane_types::{MessageId, NodeId};
 use sealane_wire::{
@@ -49,7 +49,7 @@ pub(super) struct Link {
     pub(super) node: NodeId,
     pub(super) generation: u64,
     pub(super) frames: mpsc::Sender<v1::DeliverRequest>,
-    pub(super) client: QueueClient<Line>,
+    pub(super) client: QueueClient<NodeChannel>,
     /// Maximum number of leases that the node may have outstanding with this relay.
     pub(super) credits: u32,
     /// When the node's credit count was last reset.
@@ -213,7 +213,7 @@ impl LeaseTable {
     }
 
     /// Records this relay's source addresses and sends them to all nodes.
-    pub(super) fn have(&self, addresses: Vec<String>) {
+    pub(super) fn set_source_addresses(&self, addresses: Vec<String>) {
         let mut t = self.lock();
         t.addresses = Some(addresses);
         t.resend_hellos();
@@ -405,7 +405,7 @@ impl LeaseTable {
         }
     }
 
-    pub(super) fn client(&self, id: MessageId, epoch: u64) -> Option<QueueClient<Line>> {
+    pub(super) fn client(&self, id: MessageId, epoch: u64) -> Option<QueueClient<NodeChannel>> {
         self.lock()
             .link_for((id, epoch), &self.submit)
             .map(|l| l.client.clone())

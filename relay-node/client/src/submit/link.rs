@@ -2,7 +2,7 @@
 use super::Submitter;
 use crate::{backoff::Backoff, leaders::Link, members::Members};
 use futures_util::stream;
-use sealane_runtime::grpc::gathered;
+use sealane_runtime::grpc::batched;
 use sealane_types::NodeId;
 use sealane_wire::{
     spliced::carrying,
@@ -109,7 +109,7 @@ impl Runner {
     fn record_hello(&self, hello: &v1::ServerHello, asked: u64) {
         let clock = &self.submitter.clock;
         if hello.now_ms > 0 {
-            clock.heard(hello.node_id, hello.now_ms, (asked, clock.steady_ms()));
+            clock.record_reading(hello.node_id, hello.now_ms, (asked, clock.steady_ms()));
         }
         self.submitter.note_shortage(&hello.shortage);
     }
@@ -118,7 +118,7 @@ impl Runner {
         use submit_reply::Frame;
         let line = self.members.dial(&self.address)?;
         let (frames, queued) = mpsc::channel(FRAME_CAPACITY);
-        let mut client = QueueClient::new(carrying(line, gathered(queued)));
+        let mut client = QueueClient::new(carrying(line, batched(queued)));
         let hello = submit_request::Frame::Hello(v1::SubmitHello {
             relay: self.relay.clone(),
         });

@@ -4,7 +4,7 @@ mod look_up;
 
 use super::{
     check::{Check, Context, Message, Verdict},
-    relay::door,
+    relay::listener_role,
 };
 use crate::{
     accept::{Refused, RefusingRule, envelope::Recipient},
@@ -66,7 +66,7 @@ impl AccessRules {
         let (client, from) = (&envelope.client, &envelope.reverse_path);
         let resolver = acceptor.resolver.as_deref();
         let facts = Facts {
-            door: door(client.listener),
+            listener_role: listener_role(client.listener),
             client: client.ip(),
             helo: &client.helo,
             tls: &client.tls.version,

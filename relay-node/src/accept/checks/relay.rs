@@ -4,7 +4,7 @@ use crate::{
     accept::{Client, Refused, envelope::Recipient},
     metrics::Refusal,
 };
-use sealane_policy::{Door, PolicySnapshot, Taken};
+use sealane_policy::{AcceptedRecipient, ListenerRole, PolicySnapshot};
 use sealane_smtp::server::Listener;
 use sealane_types::{DomainName, Mailbox, ReversePath};
 
@@ -37,10 +37,10 @@ impl Check for Relay {
 }
 
 /// Returns the role that a listener has in the policy.
-pub(crate) fn door(listener: Listener) -> Door {
+pub(crate) fn listener_role(listener: Listener) -> ListenerRole {
     match listener {
-        Listener::Mx | Listener::SmtpsRelay => Door::Mx,
-        Listener::Submission | Listener::Submissions => Door::Submission,
+        Listener::Mx | Listener::SmtpsRelay => ListenerRole::Mx,
+        Listener::Submission | Listener::Submissions => ListenerRole::Submission,
     }
 }
 
@@ -51,7 +51,7 @@ fn sender(
     submitter: Option<&str>,
     path: &ReversePath,
 ) -> Result<(), Refused> {
-    let admitted = policy.admit_sender(door(listener), submitter, path);
+    let admitted = policy.admit_sender(listener_role(listener), submitter, path);
     admitted.map_err(|reply| Refused {
         reply,
         why: Refusal::Sender,
@@ -64,8 +64,8 @@ fn recipient(
     policy: &PolicySnapshot,
     listener: Listener,
     mailbox: &Mailbox,
-) -> Result<Taken, Refused> {
-    let admitted = policy.admit_recipient(door(listener), mailbox);
+) -> Result<AcceptedRecipient, Refused> {
+    let admitted = policy.admit_recipient(listener_role(listener), mailbox);
     admitted.map_err(|reply| Refused {
         reply,
         why: Refusal::Recipient,

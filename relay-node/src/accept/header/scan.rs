@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use sealane_evidence::certified::{ANSWERS, FIELD as OFFER_FIELD};
+use sealane_evidence::certified::{FIELD as OFFER_FIELD, OFFER_ID_PREFIX};
 use sealane_message::{Event, Scanner};
 use sealane_types::message_id_field;
 use sealane_wire::v1::CertifiedMail;
@@ -178,7 +178,7 @@ impl Found {
 /// Whether the value of In-Reply-To begins with the Message-ID of an offer.
 fn names_offer(value: &[u8]) -> bool {
     let id = value.strip_prefix(b"<");
-    id.is_some_and(|id| id.starts_with(ANSWERS.as_bytes()))
+    id.is_some_and(|id| id.starts_with(OFFER_ID_PREFIX.as_bytes()))
 }
 
 /// Parses an MT-Priority value: a number from -9 to 9, optionally followed by a comment.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::accept::long_lines::LongLines;
 use bytes::Bytes;
-use sealane_fuzz::Chance;
+use sealane_fuzz::Mutator;
 
 const HEADERS: &[&[u8]] = &[
     b"From root Mon Nov 23 12:00:00 2026\r\nReceived: from a\r\n\tby b\r\nBcc: a,\r\n b\r\nTo: c\r\n\r\nBcc: d\r\n",
@@ -43,7 +43,7 @@ fn found(bytes: &[u8], length: usize) -> (Vec<u8>, String) {
 #[test]
 fn corrupted_headers_scan_alike_however_they_are_split() {
     for seed in 0..3000 {
-        let mut bytes = Chance::new(seed).spoilt(HEADERS);
+        let mut bytes = Mutator::new(seed).mutate(HEADERS);
         // The SMTP session guarantees that every message ends with CRLF.
         bytes.extend_from_slice(b"\r\n");
         let whole = found(&bytes, bytes.len());

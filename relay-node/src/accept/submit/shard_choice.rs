@@ -71,7 +71,7 @@ impl ShardSearch {
         if Instant::now() >= self.until {
             return None;
         }
-        let shard = submit.shard_besides(&self.full)?;
+        let shard = submit.shard_excluding(&self.full)?;
         tracing::debug!(from = %id, %node, shard = %shard, "the node has no disk space: trying another shard");
         Some(submit.new_id(shard))
     }

@@ -36,7 +36,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             // expected and not reported (RFC 8461 section 6).
             Ok(Resolved { sts: Some(sts), .. }) if sts.mode == Mode::None => return,
             Ok(resolved) => {
-                let result = match resolved.sts_trouble.fetch {
+                let result = match resolved.sts_problems.fetch {
                     Some(FetchFailure::NoFile) => "sts-policy-fetch-error",
                     Some(FetchFailure::Certificate) => "sts-webpki-invalid",
                     Some(FetchFailure::Invalid) => "sts-policy-invalid",
@@ -64,7 +64,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             let published = &requirement.reported;
             let (reported, result) = match requirement.decision.row {
                 Row::D8 => (published, "dnssec-invalid"),
-                Row::D17 if dane_only => match resolved.evidence(&hop.place()).security {
+                Row::D17 if dane_only => match resolved.evidence(&hop.evidence_key()).security {
                     HostSecurity::Secure(Tlsa::Unusable) => (published, "tlsa-invalid"),
                     _ => (published, "dane-required"),
                 },

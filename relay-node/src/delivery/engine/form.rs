@@ -11,7 +11,7 @@ use crate::delivery::{
 };
 use bytes::Bytes;
 use sealane_policy::PolicySnapshot;
-use sealane_seven_bit::{Obstacle, Plan};
+use sealane_seven_bit::{ConversionError, Plan};
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -27,7 +27,7 @@ pub(super) struct Form {
     /// Whether the content should be re-encoded to 7-bit lines, provided that this is safe.
     wanted: bool,
     /// The plan for re-encoding, or the obstacle to it. `None` until the content has been surveyed.
-    found: Option<Result<Plan, Obstacle>>,
+    found: Option<Result<Plan, ConversionError>>,
     /// The DKIM-Signature fields, with a flag for whether they cover the re-encoded content. `None`
     /// until the message has been signed.
     signatures: Option<(bool, Result<Bytes, UnsignedCause>)>,

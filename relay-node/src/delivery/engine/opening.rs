@@ -7,7 +7,7 @@ use crate::{
     },
     resolve::{Hop, HopSource, ResolveError},
 };
-use sealane_shares::Kind;
+use sealane_shares::TokenKind;
 use sealane_wire::v1;
 use tokio::time::{Instant, timeout};
 
@@ -78,7 +78,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             return Err(HopEnd::Final(refusal));
         }
         let slot = self.slot(cx).await.ok_or(HopEnd::NoSlot)?;
-        let opening = self.run(cx, Kind::Connection).await.ok_or(HopEnd::NoSlot)?;
+        let opening = self
+            .run(cx, TokenKind::Connection)
+            .await
+            .ok_or(HopEnd::NoSlot)?;
         // The future is boxed, so that handshake state does not enlarge attempts that reuse a
         // connection.
         let mut work = Box::pin(self.connector.open(hop, requirement, slot));

@@ -4,7 +4,7 @@ use crate::{
     delivery::{Lease, OutcomeKind, RecipientOutcome, result::HopFailure},
     resolve::Hop,
 };
-use sealane_seven_bit::Obstacle;
+use sealane_seven_bit::ConversionError;
 use std::{borrow::Cow, collections::BTreeSet, mem::take};
 
 /// The maximum number of hosts that may defer a message within one attempt.
@@ -243,7 +243,7 @@ impl<'a> Progress<'a> {
     /// Gives up the hops that need 7-bit content, because it cannot be converted. If a preferred MX
     /// host is unresolved, its DNS failure is reported instead, since it might accept the content
     /// unchanged.
-    pub(super) fn cannot_convert(&mut self, obstacle: Obstacle) {
+    pub(super) fn cannot_convert(&mut self, obstacle: ConversionError) {
         self.seven_bit.clear();
         let Some(mut failure) = self.not_taken.take() else {
             return;

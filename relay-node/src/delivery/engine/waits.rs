@@ -9,7 +9,7 @@ use crate::delivery::{
 };
 use futures_util::FutureExt;
 use sealane_policy::Destination;
-use sealane_shares::Kind;
+use sealane_shares::TokenKind;
 use std::{pin::Pin, time::Duration};
 use tokio::{
     sync::SemaphorePermit,
@@ -59,11 +59,11 @@ pub(super) struct AttemptContext<'a> {
 
 impl AttemptContext<'_> {
     /// Returns whether the destination has a rate limit for `kind`, so that a rate token is needed.
-    fn is_limited(&self, kind: Kind) -> bool {
+    fn is_limited(&self, kind: TokenKind) -> bool {
         let limits = &self.destination.limits;
         match kind {
-            Kind::Connection => limits.connections_per_minute.is_some(),
-            Kind::Message => limits.messages_per_minute.is_some(),
+            TokenKind::Connection => limits.connections_per_minute.is_some(),
+            TokenKind::Message => limits.messages_per_minute.is_some(),
         }
     }
 }
@@ -115,11 +115,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     pub(super) async fn run(
         &self,
         cx: &AttemptContext<'_>,
-        kind: Kind,
+        kind: TokenKind,
     ) -> Option<SemaphorePermit<'_>> {
         let permits = match kind {
-            Kind::Connection => &self.opening,
-            Kind::Message => &self.running,
+            TokenKind::Connection => &self.opening,
+            TokenKind::Message => &self.running,
         };
         if !cx.is_limited(kind) {
             return permits.acquire().await.ok();

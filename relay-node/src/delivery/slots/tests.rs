@@ -1,6 +1,6 @@
 use super::*;
 use futures_util::FutureExt;
-use sealane_shares::{Ask, Coordinator, Limit, Timing};
+use sealane_shares::{Coordinator, Limit, QuotaRequest, Timing};
 
 const A: &str = "a.example";
 
@@ -48,7 +48,7 @@ impl Table {
         let request = slots.request(scope);
         let asked = Instant::now();
         self.sequence += 1;
-        let asks = request.0.iter().map(|(destination, need)| Ask {
+        let asks = request.0.iter().map(|(destination, need)| QuotaRequest {
             destination,
             need: *need,
         });
@@ -60,7 +60,7 @@ impl Table {
         let answer = self
             .coordinator
             .answer(relay, self.sequence, asks, self.ms, limit);
-        let granted = Dealt {
+        let granted = GrantedQuotas {
             asked,
             valid: self.valid,
             shares: answer.unwrap().into_iter().map(Into::into).collect(),
@@ -176,18 +176,18 @@ async fn relays_whose_mail_comes_in_bursts_keep_their_slots() {
 async fn a_new_connection_spends_a_token_that_was_asked_for() {
     let (slots, mut table, limits) = (relay(), Table::of(5, Some(60)), limits(5));
     let turn = first_turn(&slots, &mut table, "r", &limits).await;
-    assert!(!turn.spend(Kind::Connection), "nobody asked for one");
-    let wants = turn.wants_token(Kind::Connection);
+    assert!(!turn.spend(TokenKind::Connection), "nobody asked for one");
+    let wants = turn.wants_token(TokenKind::Connection);
     table.ms += 1_000;
     assert!(slots.asked().now_or_never().is_some());
     table.round(&slots, "r");
-    assert!(turn.spend(Kind::Connection));
-    assert!(!turn.spend(Kind::Connection));
+    assert!(turn.spend(TokenKind::Connection));
+    assert!(!turn.spend(TokenKind::Connection));
     drop(wants);
     assert!(!table.round(&slots, "r"));
     table.ms += 1_000;
     table.renew(&slots, "r");
-    assert!(!turn.spend(Kind::Connection), "nobody asked for one");
+    assert!(!turn.spend(TokenKind::Connection), "nobody asked for one");
 }
 
 #[tokio::test]

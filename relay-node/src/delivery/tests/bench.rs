@@ -11,9 +11,9 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use sealane_client::Dealt;
+use sealane_client::GrantedQuotas;
 use sealane_policy::PolicySnapshot;
-use sealane_shares::{Ask, Coordinator, Limit, Timing, VALID_MS};
+use sealane_shares::{Coordinator, Limit, QuotaRequest, Timing, VALID_MS};
 use sealane_types::{DomainName, Mailbox, MessageId, Notify, ReversePath, ShardId, TraceContext};
 use sealane_wire::v1;
 use std::{
@@ -246,14 +246,14 @@ async fn grant_quotas(slots: SlotTable, pool: Arc<Pool>, limit: Limit) {
         let _ = tokio::time::timeout(Duration::from_secs(1), slots.asked()).await;
         let request = slots.request(Scope::All);
         let needs = request.needs();
-        let asks = needs.iter().map(|n| Ask {
+        let asks = needs.iter().map(|n| QuotaRequest {
             destination: &n.destination,
             need: n.need(),
         });
         let asked = Instant::now();
         let now = 1_000_000 + u64::try_from(zero.elapsed().as_millis()).unwrap();
         let shares = coordinator.answer("bench", sequence, asks, now, |_| limit);
-        let dealt = Dealt {
+        let dealt = GrantedQuotas {
             asked,
             valid: Duration::from_millis(VALID_MS),
             shares: shares.unwrap().into_iter().map(Into::into).collect(),
@@ -294,7 +294,7 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
                 number,
                 mailbox: Mailbox::parse(m).unwrap(),
                 attempts: 0,
-                notify: Notify::UNSAID,
+                notify: Notify::UNSPECIFIED,
                 orcpt: String::new(),
             })
             .collect(),

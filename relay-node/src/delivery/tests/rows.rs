@@ -9,7 +9,7 @@ use crate::{
     delivery::{Lease, OutcomeKind},
     resolve::{
         AddressGuard, Dnssec, ResolverOptions,
-        sts::{Keeps, Mode, StsPolicies, StsPolicy, WebClient},
+        sts::{Mode, StsPolicies, StsPolicy, StsPolicyStore, WebClient},
         testing::signed::{Signed, SignedTree},
     },
 };
@@ -27,15 +27,18 @@ const STS_UNKNOWN: &str = "d4-sts-unknown.example";
 #[derive(Debug)]
 struct Kept(HashMap<String, StsPolicy>);
 
-impl Keeps for Kept {
-    fn kept<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
-        let kept = match domain {
+impl StsPolicyStore for Kept {
+    fn stored_policy<'a>(
+        &'a self,
+        domain: &'a str,
+    ) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
+        let stored_policy = match domain {
             STS_UNKNOWN => Err("no answer".to_owned()),
             _ => Ok(self.0.get(domain).cloned()),
         };
-        Box::pin(async { kept })
+        Box::pin(async { stored_policy })
     }
-    fn keep<'a>(&'a self, _: &'a str, _: &'a StsPolicy) -> BoxFuture<'a, ()> {
+    fn save_policy<'a>(&'a self, _: &'a str, _: &'a StsPolicy) -> BoxFuture<'a, ()> {
         Box::pin(async {})
     }
 }
@@ -262,7 +265,7 @@ fn records(case: &Case, port: u16, pin: &[u8; 32]) -> (String, Option<String>) {
 pub(super) fn resolver(
     tree: &SignedTree,
     port: u16,
-    kept: HashMap<String, StsPolicy>,
+    stored_policy: HashMap<String, StsPolicy>,
 ) -> ResolverOptions {
     let guard = AddressGuard {
         allow_private: true,
@@ -274,7 +277,10 @@ pub(super) fn resolver(
         nameservers: vec![tree.address],
         dnssec: Dnssec::Require,
         anchors: tree.anchors.clone(),
-        sts: Some(Arc::new(StsPolicies::new(web, Arc::new(Kept(kept))))),
+        sts: Some(Arc::new(StsPolicies::new(
+            web,
+            Arc::new(Kept(stored_policy)),
+        ))),
         allow_private: true,
         exchange_port: port,
         ..ResolverOptions::default()
@@ -321,7 +327,7 @@ async fn what_a_domain_publishes_decides_what_its_hosts_must_prove() {
     let mut running = Vec::new();
     let (mut signed, mut plain) = (String::new(), String::new());
     let mut zones = Vec::new();
-    let mut kept = HashMap::new();
+    let mut stored_policy = HashMap::new();
     for case in cases() {
         let host = format!("mx.{}", case.name);
         let certificate = if case.valid {
@@ -343,7 +349,7 @@ async fn what_a_domain_publishes_decides_what_its_hosts_must_prove() {
             } else {
                 "*.other.example"
             };
-            kept.insert(case.name.to_owned(), policy(mode, mx));
+            stored_policy.insert(case.name.to_owned(), policy(mode, mx));
         }
         running.push((case, server));
     }
@@ -361,7 +367,7 @@ async fn what_a_domain_publishes_decides_what_its_hosts_must_prove() {
         let setup = Setup {
             route: None,
             tls: level(case.level),
-            resolver: resolver(&tree, server.address.port(), kept.clone()),
+            resolver: resolver(&tree, server.address.port(), stored_policy.clone()),
             ..Setup::route_to(server.address, &authority.roots)
         };
         let bench = setup.build();

@@ -9,7 +9,7 @@ use crate::{
     delivery::{Lease, OutcomeKind},
     resolve::{
         AddressGuard, ResolverOptions,
-        sts::{Keeps, Mode, StsPolicies, StsPolicy, WebClient},
+        sts::{Mode, StsPolicies, StsPolicy, StsPolicyStore, WebClient},
         testing::{dns_server, ip, txt, web_server},
     },
 };
@@ -25,18 +25,18 @@ type Kept = Result<Option<StsPolicy>, String>;
 #[derive(Debug)]
 struct Cluster(Kept);
 
-impl Keeps for Cluster {
-    fn kept<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Kept> {
+impl StsPolicyStore for Cluster {
+    fn stored_policy<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Kept> {
         Box::pin(async { self.0.clone() })
     }
-    fn keep<'a>(&'a self, _: &'a str, _: &'a StsPolicy) -> BoxFuture<'a, ()> {
+    fn save_policy<'a>(&'a self, _: &'a str, _: &'a StsPolicy) -> BoxFuture<'a, ()> {
         Box::pin(async {})
     }
 }
 
 /// Sets up a domain that announces an MTA-STS policy. Its web server has a certificate for `name`,
 /// and responds with `status` and an empty body.
-async fn domain(kept: Kept, name: &str, status: &'static str) -> (FakeServer, Bench) {
+async fn domain(stored_policy: Kept, name: &str, status: &'static str) -> (FakeServer, Bench) {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
     let dns = dns_server(|name, kind| {
@@ -56,7 +56,10 @@ async fn domain(kept: Kept, name: &str, status: &'static str) -> (FakeServer, Be
         route: None,
         resolver: ResolverOptions {
             nameservers: vec![dns],
-            sts: Some(Arc::new(StsPolicies::new(web, Arc::new(Cluster(kept))))),
+            sts: Some(Arc::new(StsPolicies::new(
+                web,
+                Arc::new(Cluster(stored_policy)),
+            ))),
             allow_private: true,
             exchange_port: server.address.port(),
             ..ResolverOptions::default()

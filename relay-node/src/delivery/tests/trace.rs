@@ -118,7 +118,7 @@ async fn re_encoded_mail_verifies_and_names_its_leaf_in_the_log() {
             let (sent, hop) = delivered(&stored, lease, &["SIZE"]).await;
             assert!(sent.is_ascii() && sent.lines().all(|line| line.len() <= 998));
             assert_eq!(hop.status, Status::Verified, "{hop:?} {sent}");
-            assert_eq!(hop.says["leaf"], hex(&leaf));
+            assert_eq!(hop.tags["leaf"], hex(&leaf));
         }
     }
 }

@@ -1,19 +1,19 @@
 //! The client's certificate, for Access rules that read it.
 use super::Connection;
-use crate::{accept::door, auth::client_certificates::Role, ingress::stream::Stream};
-use sealane_policy::ShownCertificate;
+use crate::{accept::listener_role, auth::client_certificates::Role, ingress::stream::Stream};
+use sealane_policy::PresentedCertificate;
 
 impl Connection {
     /// Returns whether an Access rule for this listener reads the client's certificate.
     pub(super) fn reads_certificate(&self) -> bool {
-        let door = door(self.listener);
+        let listener_role = listener_role(self.listener);
         let policy = self.context.policy();
-        policy.is_some_and(|policy| policy.reads_certificates(door))
+        policy.is_some_and(|policy| policy.reads_certificates(listener_role))
     }
 
     /// Returns the details of the client's certificate, if it presented one and an Access rule
     /// reads it.
-    pub(super) fn shown_certificate(&self, stream: &Stream) -> Option<ShownCertificate> {
+    pub(super) fn shown_certificate(&self, stream: &Stream) -> Option<PresentedCertificate> {
         let Stream::Tls(tls) = stream else {
             return None;
         };

@@ -5,7 +5,7 @@ use tokio::{net::TcpStream, time::timeout};
 
 impl Connection {
     /// Returns the first event for the session. On `mx` it first waits for the configured greeting
-    /// pause, and returns `SpokeFirst` if the client sends anything during it.
+    /// pause, and returns `EarlyTalker` if the client sends anything during it.
     pub(super) async fn first_event(&self, tcp: &TcpStream) -> Result<Event, Disconnect> {
         let pause = self.context.limits.greeting_pause.0;
         if self.listener != Listener::Mx || pause.is_zero() {
@@ -15,7 +15,7 @@ impl Connection {
         let received = timeout(pause, tcp.peek(&mut byte));
         match self.stop.run_until_cancelled(received).await {
             Some(Ok(Ok(0))) => Err(Disconnect::Closed),
-            Some(Ok(Ok(_))) => Ok(Event::SpokeFirst),
+            Some(Ok(Ok(_))) => Ok(Event::EarlyTalker),
             Some(Ok(Err(e))) => Err(e.into()),
             Some(Err(_)) | None => Ok(Event::Connected(None)),
         }

@@ -49,7 +49,7 @@ impl Connection {
             .as_ref()
             .and_then(|policy| self.submitter_by_network(policy));
         if let Some(name) = name.map(str::to_owned) {
-            self.session.handle(Event::KnownByNetwork(name));
+            self.session.handle(Event::TrustedNetwork(name));
         }
     }
 

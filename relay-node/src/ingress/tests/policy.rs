@@ -144,7 +144,7 @@ async fn the_queue_gets_the_mailboxes_behind_an_alias() {
     let recipient = |mailbox: &str| v1::Recipient {
         mailbox: mailbox.into(),
         orcpt: original.into(),
-        notify: sealane_types::Notify::UNSAID.bits(),
+        notify: sealane_types::Notify::UNSPECIFIED.bits(),
     };
     assert_eq!(
         enqueue.envelope.unwrap().recipients,

@@ -13,7 +13,7 @@ use sealane_kubernetes_tests::manifests::{items, text};
 use sealane_kubernetes_tests::membership::Watch;
 use sealane_kubernetes_tests::{Api, Cluster, Kubelet, Scope};
 use sealane_tests::ledger::Ledger;
-use sealane_tests::load::{self, Kind, Load};
+use sealane_tests::load::{self, ListenerKind, Load};
 use sealane_tests::sink::{Sink, SinkConfig};
 use sealane_tests::wait;
 use serde_json::{Value, json};
@@ -365,7 +365,7 @@ async fn the_queue_is_there_after_uninstalling_and_installing_again() -> Result<
 
     let ledger = Arc::new(Ledger::default());
     let mut targets = mail::targets(&kubelet)?;
-    targets.retain(|t| t.kind == Kind::Mx);
+    targets.retain(|t| t.kind == ListenerKind::Mx);
     load::run(Load::new(targets, 4).messages(50), &ledger).await;
     ensure!(ledger.accepted() == 50, "{}", ledger.judge(sink.store())?);
 

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::judge::{Behaviour, Delivery, Mails, Offered};
 use crate::cluster::Cluster;
-use crate::load::{self, Kind, Target, token};
+use crate::load::{self, ListenerKind, Target, token};
 use crate::policy::{PASSWORD, SERVED, SUBMITTER, demo};
 use crate::sink::Received;
 use crate::tools;
@@ -129,7 +129,7 @@ pub(super) fn start(people: &Arc<People>, cluster: &Cluster) -> Traffic {
         stop: CancellationToken::new(),
     };
     for _ in 0..SENDERS {
-        let targets = cluster.targets(Kind::Submission);
+        let targets = cluster.targets(ListenerKind::Submission);
         let sending = offer(
             targets,
             Arc::clone(&traffic.offered),
@@ -137,7 +137,10 @@ pub(super) fn start(people: &Arc<People>, cluster: &Cluster) -> Traffic {
         );
         traffic.senders.spawn(sending);
     }
-    let (messages, targets) = (cluster.sink.store().messages(), cluster.targets(Kind::Mx));
+    let (messages, targets) = (
+        cluster.sink.store().messages(),
+        cluster.targets(ListenerKind::Mx),
+    );
     let reading = answer(Arc::clone(people), messages.to_owned(), targets);
     let stop = traffic.stop.clone();
     traffic.readers.spawn(async move {

@@ -7,7 +7,7 @@ use rand::seq::IndexedRandom;
 
 use super::{NoEffect, RECOVERY_TIMEOUT, Run};
 use crate::ledger::Offer;
-use crate::load::{self, Kind, Load};
+use crate::load::{self, ListenerKind, Load};
 use crate::policy::SERVED;
 use crate::sink::{Action, Rule, Stage, now_ms};
 use crate::{awake, wait};
@@ -83,7 +83,7 @@ impl Run {
         tokio::time::sleep(MEASUREMENT_PERIOD).await;
         let (closed, held) = ((Instant::now(), now_ms()), self.hole.held());
         self.hole.close();
-        let swallowed = Load::new(self.cluster.targets(Kind::Submission), 4)
+        let swallowed = Load::new(self.cluster.targets(ListenerKind::Submission), 4)
             .to_domain(HOLE)
             .messages(BLACK_HOLE_MESSAGES);
         load::run(swallowed, &self.ledger).await;

@@ -39,7 +39,7 @@ async fn an_access_rule_is_named_in_the_reply_the_log_and_the_record() -> Result
     let open = explained["notAsked"].to_string();
     ensure!(open.contains("for rule strangers/forged"), "{explained}");
 
-    let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     client.command_expecting("EHLO localhost", 250).await?;
     client
         .command_expecting("MAIL FROM:<a@client.example>", 250)
@@ -116,7 +116,7 @@ async fn a_rate_limit_survives_failover_and_the_next_hop_verifies_recipients() -
     cluster
         .admin_json(&["policy", "apply", "--wait", "-f", file])
         .await?;
-    let relays = cluster.targets(Kind::Mx);
+    let relays = cluster.targets(ListenerKind::Mx);
     let rcpt_reply = async |relay: usize, to: &str| -> Result<String> {
         let mut client = load::connect(relays[relay], "", "").await?;
         client

@@ -30,7 +30,7 @@ async fn a_domain_accepts_certified_mail_and_a_third_party_verifies_the_receipt(
         "{}From: {from}\r\nSubject: Contract\r\nCertified-Delivery: request\r\nX-Ledger: {token}\r\n\r\nI agree.\r\n",
         complete(&token)
     );
-    let target = cluster.targets(Kind::Submission)[0];
+    let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let reply = client
         .transaction(&from, std::slice::from_ref(&to), content.as_bytes())

@@ -135,7 +135,7 @@ async fn remove_record(folder: &Path, zone: &Nsd) -> Result<()> {
 
 /// Submits one message.
 async fn send(cluster: &Cluster, to: &str) -> Result<()> {
-    let target = cluster.targets(load::Kind::Submission).remove(0);
+    let target = cluster.targets(load::ListenerKind::Submission).remove(0);
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let (to, content) = ([to.to_owned()], b"Subject: x\r\n\r\nx\r\n");
     let reply = client.transaction("demo@client.example", &to, content);

@@ -15,7 +15,7 @@ pub(super) async fn signed(cluster: &Cluster) -> Result<Vec<u8>> {
 async fn signed_with(cluster: &Cluster, body: &str) -> Result<Vec<u8>> {
     wait::until("a message with a signed trace", TIMEOUT, || async {
         let token = load::token();
-        let target = cluster.targets(Kind::Submission)[0];
+        let target = cluster.targets(ListenerKind::Submission)[0];
         let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
         let content = format!("{}X-Ledger: {token}\r\n\r\n{body}", complete(&token));
         let reply = client

@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use sealane_tests::clocks;
 use sealane_tests::cluster::Cluster;
-use sealane_tests::load::{self, Kind};
+use sealane_tests::load::{self, ListenerKind};
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
 use sealane_tests::postfix::Postfix;
 use sealane_tests::sink::{Action, Rule, Stage};
@@ -23,7 +23,7 @@ async fn submit(cluster: &Cluster, mail: &str, rcpt: &str) -> Result<String> {
 /// Like [`submit`], but with the given body. Header and body are sent as two BDAT chunks.
 async fn submit_with(cluster: &Cluster, mail: &str, rcpt: &str, body: &str) -> Result<String> {
     let token = load::token();
-    let target = cluster.targets(Kind::Submission)[0];
+    let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client: Client = load::connect(target, SUBMITTER, PASSWORD).await?;
     client
         .command_expecting(&format!("MAIL FROM:<{FROM}>{mail}"), 250)

@@ -23,7 +23,7 @@ async fn send(cluster: &Cluster, token: &str) -> Result<()> {
             times,
         });
     }
-    let target = cluster.targets(Kind::Submission)[0];
+    let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let content = format!("{}Subject: x\r\n\r\nx\r\n", complete(token));
     let to = [HERE, LATER, NOBODY].map(str::to_owned);

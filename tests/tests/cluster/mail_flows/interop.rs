@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::exim::Exim;
-use sealane_tests::load::{self, Kind};
+use sealane_tests::load::{self, ListenerKind};
 use sealane_tests::opensmtpd::OpenSmtpd;
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
 use sealane_tests::{ports, tools, wait};
@@ -36,7 +36,7 @@ async fn relay_through(
         "{}X-Ledger: {token}\r\nSubject: x\r\n\r\n.\r\n..\r\nthe end\r\n",
         complete(&token)
     );
-    let target = cluster.targets(Kind::Submission).remove(0);
+    let target = cluster.targets(ListenerKind::Submission).remove(0);
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let to = [format!("you@{domain}")];
     let reply = client

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::{Cluster, Namespaces};
 use sealane_tests::ledger::Ledger;
-use sealane_tests::load::{self, Kind, Load, Target};
+use sealane_tests::load::{self, ListenerKind, Load, Target};
 use sealane_tests::policy::{self, SERVED};
 use sealane_tests::process::{Lifetime, Running, Spec};
 use sealane_tests::sink::{Sink, SinkConfig};
@@ -119,7 +119,7 @@ impl Machine {
         Ok(())
     }
 
-    fn target(&self, port: u16, kind: Kind) -> Target {
+    fn target(&self, port: u16, kind: ListenerKind) -> Target {
         let address = SocketAddr::from((self.address, port));
         Target { address, kind }
     }
@@ -229,7 +229,13 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
     let user = login["name"].as_str().context("name")?;
     let password = login["password"].as_str().context("password")?;
     let sender = format!("postmaster@{SERVED}");
-    accepted(one.target(587, Kind::Submission), user, password, &sender).await?;
+    accepted(
+        one.target(587, ListenerKind::Submission),
+        user,
+        password,
+        &sender,
+    )
+    .await?;
     wait::until("the test message", GROWTH, || async {
         ensure!(sink.store().count()? == 1, "not there");
         Ok(())
@@ -247,7 +253,7 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
 
     // Add two machines while mail flows.
     let ledger = Arc::new(Ledger::default());
-    let mx = vec![one.target(25, Kind::Mx)];
+    let mx = vec![one.target(25, ListenerKind::Mx)];
     let running = load::start(Load::new(mx, 4).pause(Duration::from_millis(40)), &ledger);
     join(&one, &mut two, "2")?;
     let status = one.sealane(&["cluster", "status"])?;
@@ -278,7 +284,13 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
     // Mail is still accepted after the first machine dies.
     one.processes.clear();
     wait::until("mail without the first machine", GROWTH, || async {
-        accepted(two.target(587, Kind::Submission), user, password, &sender).await
+        accepted(
+            two.target(587, ListenerKind::Submission),
+            user,
+            password,
+            &sender,
+        )
+        .await
     })
     .await
 }
@@ -321,7 +333,7 @@ async fn too_few_nodes_for_the_replication_factor_are_reported_everywhere() -> R
         .apply_policy(&policy::demo(cluster.sink.address(), "[1s]"))
         .await?;
     wait::until("451 with the reason", GROWTH, || async {
-        let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+        let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
         let to = vec![format!("ann@{SERVED}")];
         let content = load::content("none", "a@client.example", &to, 500);
         let reply = client

@@ -30,7 +30,7 @@ async fn a_large_policy_arrives(cluster: &Cluster) -> Result<()> {
     let apply = ["policy", "apply", "--wait", "-f", file];
     let revision = cluster.admin_json(&apply).await?["revision"].take();
 
-    let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     reply_to(&mut client, "MAIL FROM:<a@client.example>").await?;
     let last = format!("RCPT TO:<ann@{}>", names.last().context("a name")?);
     client.command_expecting(&last, 250).await?;
@@ -107,7 +107,7 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
         .await?;
     let expected = json!({ "document": format!("Domain/{SERVED}"), "field": "recipients" });
     has_fields(&explained, &json!({ "decidedBy": expected }))?;
-    let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     reply_to(&mut client, "MAIL FROM:<a@client.example>").await?;
     let response = reply_to(&mut client, &format!("RCPT TO:<{to}>")).await?;
     let predicted = explained["refused"].as_str().context("refused")?;

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use data_encoding::BASE64_MIME;
 use sealane_tests::cluster::Cluster;
-use sealane_tests::load::{Kind, connect, token};
+use sealane_tests::load::{ListenerKind, connect, token};
 use sealane_tests::policy::{PASSWORD, SERVED, SUBMITTER};
 use sealane_tests::{ledger, tools, wait};
 use serde_json::Value;
@@ -68,7 +68,7 @@ async fn mail_that_must_be_encrypted_leaves_encrypted_or_is_refused() -> Result<
             indented(&gpg(folder, "--armor --export")?),
         ))
         .await?;
-    let target = cluster.targets(Kind::Submission)[0];
+    let target = cluster.targets(ListenerKind::Submission)[0];
     let mail = |token: &str, to: &str| {
         let fields =
             format!("From: shop@shop.example\r\nTo: {to}\r\nSubject: Order\r\nX-Ledger: {token}");
@@ -223,7 +223,7 @@ async fn imported_keys_sign_the_mail_of_their_owners() -> Result<()> {
         .admin_json(&["policy", "apply", "--wait", "-f", file])
         .await?;
 
-    let target = cluster.targets(Kind::Submission)[0];
+    let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = connect(target, SUBMITTER, PASSWORD).await?;
     for (from, signer) in [
         ("Lee, Ann <ann@shop.example>", Some("ann.pem")),

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
-use sealane_tests::load::{self, Kind};
+use sealane_tests::load::{self, ListenerKind};
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
 use sealane_tests::sink::{Action, Rule, Stage};
 use sealane_tests::{tools, wait};
@@ -14,7 +14,7 @@ use super::TIMEOUT;
 const SENDER: &str = "sender@client.example";
 
 async fn send(cluster: &Cluster, to: &[&str]) -> Result<()> {
-    let target = cluster.targets(Kind::Submission)[0];
+    let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let to: Vec<String> = to.iter().map(|to| (*to).to_owned()).collect();
     let content = b"Subject: first\r\n\r\nsecond\r\n";

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
-use sealane_tests::load::{self, Kind};
+use sealane_tests::load::{self, ListenerKind};
 use sealane_tests::policy::{self, PASSWORD, SUBMITTER};
 use sealane_tests::sink::{Action, Rule, Sink, SinkConfig, Stage};
 use sealane_tests::{ports, wait};
@@ -140,7 +140,7 @@ async fn every_queued_recipient_shows_a_reason() -> Result<()> {
         .apply_policy(&documents.collect::<Vec<_>>().join("---\n"))
         .await?;
 
-    let targets = cluster.targets(Kind::Submission);
+    let targets = cluster.targets(ListenerKind::Submission);
     let mut clients = JoinSet::new();
     let share = MESSAGES / DESTINATIONS;
     for n in 0..DESTINATIONS {
@@ -199,7 +199,7 @@ async fn the_summary_names_a_silent_host_while_the_first_attempt_still_waits() -
     cluster
         .apply_policy(&policy::elsewhere("d0.example", route, "[1h]"))
         .await?;
-    send(cluster.targets(Kind::Submission)[0], 0..1).await?;
+    send(cluster.targets(ListenerKind::Submission)[0], 0..1).await?;
     wait::until("an age and a reason", TIMEOUT, || async {
         let summary = cluster.admin_json(&["queue", "summary"]).await?;
         let row = &summary["destinations"][0];

@@ -64,7 +64,7 @@ async fn forged_mail_gets_550_and_signed_mail_arrives_with_the_result() -> Resul
     let token = load::token();
     let message =
         format!("From: Ann <ann@{AUTHOR}>\r\nSubject: x\r\nX-Ledger: {token}\r\n\r\nHello\r\n");
-    let target = cluster.targets(load::Kind::Mx).remove(0);
+    let target = cluster.targets(load::ListenerKind::Mx).remove(0);
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let (from, to) = (format!("ann@{AUTHOR}"), [format!("bob@{SERVED}")]);
     let reply = client.transaction(&from, &to, message.as_bytes()).await?;

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
-use sealane_tests::load::{self, Kind, token};
+use sealane_tests::load::{self, ListenerKind, token};
 use sealane_tests::policy::{PASSWORD, SERVED, SUBMITTER};
 use sealane_tests::{ledger, tools, wait};
 use serde_json::Value;
@@ -17,7 +17,7 @@ const BETWEEN: &str = "between.example";
 
 async fn submit(here: &Cluster, to: &str) -> Result<String> {
     let token = token();
-    let target = here.targets(Kind::Submission)[0];
+    let target = here.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let content = format!("From: bob@client.example\r\nX-Ledger: {token}\r\n\r\nHello\r\n");
     let to = [to.to_owned()];
@@ -146,7 +146,7 @@ pub(super) async fn tampering_by_an_intermediate_host_is_detected(
 
     let changed = taken.replacen("in=submission", "in=submissions", 1);
     ensure!(changed != taken, "{taken}");
-    let mut client = load::connect(there.targets(Kind::Mx)[0], "", "").await?;
+    let mut client = load::connect(there.targets(ListenerKind::Mx)[0], "", "").await?;
     let reply = client
         .transaction("bob@client.example", &[to], changed.as_bytes())
         .await?;

@@ -12,7 +12,7 @@
 use super::{Change, RecordKind, ThrottleRecords, Verdict};
 use crate::tables::{ReadTables, TableError};
 use sealane_records::v1::{LoginStep, ThrottleRecord, login_step::Step};
-use sealane_types::LONGEST_LOGIN_WAIT_MS;
+use sealane_types::MAX_LOGIN_WAIT_MS;
 
 /// Time without a further failure after which failures are forgotten, in milliseconds.
 const FAILURE_RETENTION_MS: u64 = 3_600_000;
@@ -44,7 +44,7 @@ pub(super) fn judge<T: ReadTables>(
 /// explain comes from a wrong clock, and is ignored.
 fn left(record: &ThrottleRecord, now: u64) -> u64 {
     let left = record.next_ms.saturating_sub(now);
-    if left > LONGEST_LOGIN_WAIT_MS + MAX_PAUSE_MS {
+    if left > MAX_LOGIN_WAIT_MS + MAX_PAUSE_MS {
         return 0;
     }
     left
@@ -89,7 +89,7 @@ fn begins<T: ReadTables>(
             wait = wait.max(WAIT_OF_NAME);
         }
     }
-    if wait > LONGEST_LOGIN_WAIT_MS {
+    if wait > MAX_LOGIN_WAIT_MS {
         // The wait is so long that the attempt is rejected, so it must not take a turn in the
         // queue.
         changes.clear();

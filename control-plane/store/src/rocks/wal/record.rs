@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_format_stays() {
+    fn wal_records_match_the_golden_bytes() {
         let list: [&[u8]; 4] = [
             b"\x01\x04\0\0\0\x03key\0\0\0\x05value",
             b"\x02\x02\0\0\0\x03key\0\0\0\x08\0\0\0\x04",

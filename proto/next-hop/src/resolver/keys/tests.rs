@@ -156,13 +156,13 @@ async fn a_web_key_directory_is_queried_by_the_advanced_or_direct_method() {
         ("Bob@none.example", Ok(None)),
     ] {
         assert_eq!(
-            resolver.key_on_web(&web, &mailbox(asked)).await,
+            resolver.key_from_wkd(&web, &mailbox(asked)).await,
             key,
             "{asked}"
         );
     }
     let down = resolver
-        .key_on_web(&web, &mailbox("down@new.example"))
+        .key_from_wkd(&web, &mailbox("down@new.example"))
         .await;
     assert!(down.is_err_and(|why| why.contains("503")));
 }

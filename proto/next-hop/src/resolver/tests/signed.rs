@@ -171,11 +171,11 @@ async fn a_relay_port_needs_signed_records_and_blocking_it_causes_no_downgrade()
     ] {
         let found = r.resolve(&DomainName::parse(domain).unwrap(), None).await;
         let found = found.unwrap();
-        let keys: Vec<String> = found.hops.iter().map(Hop::place).collect();
+        let keys: Vec<String> = found.hops.iter().map(Hop::evidence_key).collect();
         assert_eq!(keys, expected, "{domain}");
         for hop in found.hops.iter().filter(|hop| hop.smtps_relay) {
             assert!(hop.implicit_tls && hop.address.port() == 2465);
-            let evidence = found.evidence(&hop.place());
+            let evidence = found.evidence(&hop.evidence_key());
             assert_eq!(evidence.security, HostSecurity::Secure(Tlsa::Usable));
         }
     }
@@ -189,7 +189,7 @@ async fn a_relay_port_needs_signed_records_and_blocking_it_causes_no_downgrade()
     let domain = DomainName::parse("relay.good.example").unwrap();
     let found = r.resolve(&domain, Some(&route)).await.unwrap();
     assert_eq!(
-        found.hops[0].place(),
+        found.hops[0].evidence_key(),
         "192.0.2.9",
         "a route overrides SRV records"
     );

@@ -31,8 +31,11 @@ type Shared = Arc<Mutex<World>>;
 #[derive(Debug)]
 struct Cluster(Shared);
 
-impl Keeps for Cluster {
-    fn kept<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
+impl StsPolicyStore for Cluster {
+    fn stored_policy<'a>(
+        &'a self,
+        domain: &'a str,
+    ) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
         let world = self.0.lock().unwrap();
         let stored = match world.silent {
             true => Err("no answer".to_owned()),
@@ -40,7 +43,7 @@ impl Keeps for Cluster {
         };
         Box::pin(async { stored })
     }
-    fn keep<'a>(&'a self, domain: &'a str, policy: &'a StsPolicy) -> BoxFuture<'a, ()> {
+    fn save_policy<'a>(&'a self, domain: &'a str, policy: &'a StsPolicy) -> BoxFuture<'a, ()> {
         let mut world = self.0.lock().unwrap();
         world.stored.insert(domain.to_owned(), policy.clone());
         Box::pin(async {})
@@ -239,11 +242,11 @@ async fn a_policy_that_no_host_met_is_fetched_again_unless_it_is_fresh() {
         world.response = ok("text/plain", &POLICY.replace("enforce", "testing"));
         world.stored.get_mut("dest.example").unwrap().fetched_at -= RETRY_DELAY.as_secs() * 1000;
     }
-    relay.doubt("dest.example").await;
+    relay.mark_policy_stale("dest.example").await;
     assert_eq!(s.mode(&relay).await, Some(Mode::Enforce));
     // A new relay loads the stored copy, which is old enough to be fetched again.
     let relay = s.relay();
     assert_eq!(s.mode(&relay).await, Some(Mode::Enforce));
-    relay.doubt("dest.example").await;
+    relay.mark_policy_stale("dest.example").await;
     assert_eq!(s.mode(&relay).await, Some(Mode::Testing));
 }

@@ -159,7 +159,7 @@ fn rfc9422_4_2_a_message_has_no_more_recipients_than_the_host_takes() {
 #[test]
 fn a_callout_ends_before_the_content() {
     let question = Transaction {
-        asks_only: true,
+        is_callout: true,
         exact: true,
         ..plain_mail(&["bob@d.example", "gone@d.example"])
     };

@@ -148,7 +148,7 @@ fn an_invalid_line_ends_the_auth_exchange() {
 fn a_client_in_a_trusted_network_needs_no_auth_but_may_authenticate() {
     for listener in [Listener::Submission, Listener::Submissions] {
         let mut p = Peer::secure(listener);
-        p.session.handle(Event::KnownByNetwork("printers".into()));
+        p.session.handle(Event::TrustedNetwork("printers".into()));
         assert!(!p.session.is_early());
         // A new EHLO does not reset the identity from the trusted network.
         assert!(p.send("EHLO x\r\n").contains("250-AUTH PLAIN LOGIN\r\n"));
@@ -175,7 +175,7 @@ fn a_client_in_a_trusted_network_needs_no_auth_but_may_authenticate() {
 
 #[test]
 fn a_trusted_network_does_not_count_before_tls_or_on_mx() {
-    let known = || Event::KnownByNetwork("printers".into());
+    let known = || Event::TrustedNetwork("printers".into());
     let mut p = Peer::new(Listener::Submission);
     p.session.handle(known());
     assert!(p.send("EHLO x\r\nMAIL FROM:<>\r\n").contains("530 5.7.0 "));
@@ -217,7 +217,7 @@ fn a_second_auth_or_one_inside_a_transaction_is_503() {
     assert!(p.send("AUTH EXTERNAL Z29vZA==\r\n").starts_with("235 "));
     assert!(p.send("AUTH EXTERNAL Z29vZA==\r\n").starts_with("503 "));
     let mut p = offered();
-    p.session.handle(Event::KnownByNetwork("printers".into()));
+    p.session.handle(Event::TrustedNetwork("printers".into()));
     assert!(p.send("MAIL FROM:<a@b.example>\r\n").starts_with("250 "));
     assert!(p.send("AUTH EXTERNAL Z29vZA==\r\n").starts_with("503 "));
 }
@@ -319,7 +319,7 @@ fn the_auth_parameter_of_mail_is_validated_but_not_trusted() {
 }
 
 #[test]
-fn auth12_the_received_field_tells_whether_the_client_logged_in() {
+fn the_received_protocol_shows_whether_the_client_authenticated() {
     let mut p = offered();
     assert_eq!(p.session.protocol(), "ESMTPS");
     p.send("AUTH XOAUTH2 YmFk\r\n");

@@ -222,9 +222,9 @@ async fn a_node_receives_our_source_addresses_when_they_are_known_or_change() {
     };
     // The source addresses are not known yet, so only credits are sent.
     assert_eq!(received(), ["8"]);
-    table.have(vec!["192.0.2.5".into()]);
+    table.set_source_addresses(vec!["192.0.2.5".into()]);
     assert_eq!(received(), ["192.0.2.5"]);
-    table.have(Vec::new());
+    table.set_source_addresses(Vec::new());
     assert!(received().is_empty());
     table.grant(NODE, generation);
     assert_eq!(received(), ["8"], "it knows them");
@@ -233,7 +233,7 @@ async fn a_node_receives_our_source_addresses_when_they_are_known_or_change() {
 #[tokio::test]
 async fn a_node_is_told_of_an_orderly_stop_by_the_incarnation_that_stops() {
     let (table, _, mut sent) = table(8);
-    table.have(Vec::new());
+    table.set_source_addresses(Vec::new());
     table.pause();
     let hellos = drain_frames(&mut sent, |frame| match frame {
         Frame::Hello(hello) => Some((hello.incarnation, hello.stopping)),

@@ -20,8 +20,8 @@ pub(super) async fn look_up(
 ) -> Vec<(Lookup, Found)> {
     join_all(lookups.into_iter().map(|lookup| async move {
         let counted = match &lookup {
-            Lookup::Tally(tally) => Some(throttle.tally(tally).await),
-            Lookup::Newcomer(mail) => Some(throttle.check_greylist(mail).await),
+            Lookup::RateCounter(tally) => Some(throttle.tally(tally).await),
+            Lookup::GreylistKey(mail) => Some(throttle.check_greylist(mail).await),
             _ => None,
         };
         if let Some(wait) = counted {
@@ -54,7 +54,7 @@ async fn one(
                 Some(domain) => vec![about(resolver, domain).await?.to_owned()],
             }
         }
-        (_, None) | (Lookup::Tally(_) | Lookup::Newcomer(_), _) => Vec::new(),
+        (_, None) | (Lookup::RateCounter(_) | Lookup::GreylistKey(_), _) => Vec::new(),
         (Lookup::ClientName, Some(client)) => resolver.confirmed_names(client).await?,
         (Lookup::List(zone), Some(client)) => {
             let answers = resolver.listed(zone, client).await?;

@@ -8,7 +8,7 @@ use crate::{
         Protector, RecipientKeys,
     },
 };
-use sealane_content::{Encrypted, Finding, Kind, Signed};
+use sealane_content::{ContentFormat, Encrypted, Finding, Signed};
 use sealane_policy::PolicySnapshot;
 use sealane_types::{Mailbox, Reply};
 use sealane_wire::v1;
@@ -111,7 +111,7 @@ impl Protection {
     }
 }
 
-fn encrypted_by_relay(kind: Kind) -> Finding {
+fn encrypted_by_relay(kind: ContentFormat) -> Finding {
     Finding {
         kind,
         signed: Signed::None,

@@ -1,26 +1,26 @@
 //! Evaluates a Content rule, and describes the result for the SMTP reply, the entry record and
 //! Authentication-Results (RFC 8601).
-use sealane_content::{Encrypted, Finding, Kind, Signed};
+use sealane_content::{ContentFormat, Encrypted, Finding, Signed};
 use sealane_types::{Reply, sanitize};
 use sealane_wire::v1::{ContentCheck, ContentDocument, content_document};
 use std::fmt::Write;
 
-fn kind(protection: content_document::Protection) -> Option<Kind> {
+fn kind(protection: content_document::Protection) -> Option<ContentFormat> {
     use content_document::Protection;
     match protection {
-        Protection::Smime => Some(Kind::Smime),
-        Protection::Openpgp => Some(Kind::Openpgp),
-        Protection::Pem => Some(Kind::Pem),
+        Protection::Smime => Some(ContentFormat::Smime),
+        Protection::Openpgp => Some(ContentFormat::Openpgp),
+        Protection::Pem => Some(ContentFormat::Pem),
         Protection::Unspecified => None,
     }
 }
 
 /// Returns the display name of a format.
-fn title(kind: Kind) -> &'static str {
+fn title(kind: ContentFormat) -> &'static str {
     match kind {
-        Kind::Smime => "S/MIME",
-        Kind::Openpgp => "OpenPGP",
-        Kind::Pem => "PEM",
+        ContentFormat::Smime => "S/MIME",
+        ContentFormat::Openpgp => "OpenPGP",
+        ContentFormat::Pem => "PEM",
     }
 }
 
@@ -51,9 +51,9 @@ pub(super) fn refuse_inline(finding: &mut Finding) {
 
 /// Checks that the `findings` about a message meet `rule`.
 pub(super) fn evaluate(rule: &ContentDocument, findings: &[Finding]) -> Result<(), Violation> {
-    let signed: Vec<Kind> = rule.signed().filter_map(kind).collect();
-    let encrypted: Vec<Kind> = rule.encrypted().filter_map(kind).collect();
-    let has = |kinds: &[Kind], holds: fn(&Finding) -> bool| {
+    let signed: Vec<ContentFormat> = rule.signed().filter_map(kind).collect();
+    let encrypted: Vec<ContentFormat> = rule.encrypted().filter_map(kind).collect();
+    let has = |kinds: &[ContentFormat], holds: fn(&Finding) -> bool| {
         kinds.is_empty() || findings.iter().any(|f| kinds.contains(&f.kind) && holds(f))
     };
     let is_signed = has(&signed, |f| f.signed == Signed::Pass);
@@ -128,7 +128,7 @@ pub(super) fn results(rule: &ContentDocument, findings: &[Finding]) -> Vec<Strin
         if let Some(signer) = &finding.signer {
             // RFC 7281 section 3 has a property for S/MIME only.
             let property = match finding.kind {
-                Kind::Smime => "body.smime-identifier",
+                ContentFormat::Smime => "body.smime-identifier",
                 _ => "policy.signer",
             };
             let _ = write!(result, "\r\n\t{property}=\"{}\"", quoted(signer));
@@ -179,7 +179,7 @@ mod tests {
 
     fn finding(signed: Signed) -> Finding {
         Finding {
-            kind: Kind::Smime,
+            kind: ContentFormat::Smime,
             signed,
             signer: Some("a\"b\r\n@x.example".to_owned()),
             encrypted: Encrypted::No,

@@ -166,7 +166,7 @@ async fn mail(cluster: &Cluster, to: &str, words: &str) -> Result<String> {
 }
 
 async fn send(cluster: &Cluster, from: &str, to: &str, mail: &str) -> Result<()> {
-    let mut client = load::connect(cluster.targets(Kind::Mx)[0], "", "").await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     let reply = client
         .transaction(from, &[to.to_owned()], mail.as_bytes())
         .await?;
@@ -201,8 +201,12 @@ async fn bounce_open_offer(cluster: &Cluster, from: &str) -> Result<()> {
     let content = format!(
         "From: {from}\r\nSubject: Draft\r\nCertified-Delivery: request\r\n\r\nNot yet.\r\n"
     );
-    let mut client =
-        load::connect(cluster.targets(Kind::Submission)[0], SUBMITTER, PASSWORD).await?;
+    let mut client = load::connect(
+        cluster.targets(ListenerKind::Submission)[0],
+        SUBMITTER,
+        PASSWORD,
+    )
+    .await?;
     let reply = client
         .transaction(from, std::slice::from_ref(&to), content.as_bytes())
         .await?;
@@ -243,8 +247,12 @@ async fn accepted_refused_and_unanswered_offers_each_have_evidence() -> Result<(
         "{}From: {alice}\r\nSubject: Contract\r\nCertified-Delivery: request\r\nX-Ledger: {token}\r\n\r\n{TEXT}\r\n",
         complete(&token)
     );
-    let mut client =
-        load::connect(cluster.targets(Kind::Submission)[0], SUBMITTER, PASSWORD).await?;
+    let mut client = load::connect(
+        cluster.targets(ListenerKind::Submission)[0],
+        SUBMITTER,
+        PASSWORD,
+    )
+    .await?;
     let to = [&names[..], std::slice::from_ref(&eve)].concat();
     let reply = client.transaction(&alice, &to, content.as_bytes()).await?;
     ensure!(reply.code == 250, "{reply}");
