@@ -178,7 +178,7 @@ impl Metrics {
         );
         r.register(
             "scrubbed_octets",
-            "Octets of the volume that were read in search of damage",
+            "Bytes of the volume that were read in search of damage",
             m.scrubbed.clone(),
         );
         r.register(

@@ -342,7 +342,7 @@ impl Validate for RelayNodeConfig {
         check(
             (1024..=65_536).contains(&s.command_line),
             "sessions.commandLine",
-            "must be 1024 to 65536 octets",
+            "must be 1024 to 65536 bytes",
         )?;
         for (field, span) in [
             ("sessions.commandTimeout", s.command_timeout),

@@ -118,7 +118,7 @@ impl IngressMetrics {
         };
         let r = registry.sub_registry_with_prefix("sealane_relay");
         r.register("accepted", "Messages that got 250", m.accepted.clone());
-        r.register("accepted_bytes", "Their octets", m.accepted_bytes.clone());
+        r.register("accepted_bytes", "Bytes of accepted messages", m.accepted_bytes.clone());
         r.register(
             "refused",
             "Commands and messages refused, by reason",
@@ -147,7 +147,7 @@ impl IngressMetrics {
         );
         r.register(
             "body_bytes",
-            "Octets of the budget for incoming bodies in use",
+            "Bytes of the budget for incoming bodies in use",
             m.body_bytes.clone(),
         );
         r.register(

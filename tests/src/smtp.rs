@@ -145,7 +145,7 @@ impl Client {
     /// When the server sent plaintext after its 220, or the handshake fails.
     pub async fn upgrade(self) -> Result<Self> {
         if !self.stream.buffer().is_empty() {
-            bail!("octets in clear behind the reply to STARTTLS");
+            bail!("plaintext after the reply to STARTTLS");
         }
         let stream = handshake(self.stream.into_inner()).await?;
         Ok(Self {

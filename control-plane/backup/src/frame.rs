@@ -83,7 +83,7 @@ pub(crate) fn read(input: &mut impl Read, at: u64) -> Result<Option<Frame>, Back
     };
     let payload = usize::try_from(length).unwrap_or(usize::MAX);
     if payload > MAX_FRAME_BYTES {
-        return Err(damaged(at, format!("a frame of {length} octets")));
+        return Err(damaged(at, format!("a frame of {length} bytes")));
     }
     // The buffer grows as data arrives, so a corrupt length field cannot cause a large allocation.
     fill(input, &mut raw, HEADER_LEN + payload + CRC_LEN)?;

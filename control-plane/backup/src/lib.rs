@@ -56,7 +56,7 @@ pub enum BackupError {
     )]
     Version(u32),
     /// The file is corrupt or truncated. No part of it may be used.
-    #[error("the backup is damaged at octet {at}: {what}")]
+    #[error("the backup is damaged at byte {at}: {what}")]
     Damaged {
         /// File offset of the damage, in bytes.
         at: u64,

@@ -169,7 +169,7 @@ fn one_flipped_byte_anywhere_is_refused() {
             flipped[at] ^= bits;
             assert!(
                 read(&flipped).is_err(),
-                "octet {at} ^ {bits:#x} was not noticed"
+                "byte {at} ^ {bits:#x} was not noticed"
             );
         }
     }
@@ -179,7 +179,7 @@ fn one_flipped_byte_anywhere_is_refused() {
 fn a_truncated_or_extended_backup_is_refused() {
     let whole = small();
     for length in 0..whole.len() {
-        assert!(read(&whole[..length]).is_err(), "cut to {length} octets");
+        assert!(read(&whole[..length]).is_err(), "cut to {length} bytes");
     }
     assert!(read(&[whole.as_slice(), &[0]].concat()).is_err());
     assert!(read(&[whole.as_slice(), &whole].concat()).is_err());

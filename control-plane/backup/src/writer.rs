@@ -67,7 +67,7 @@ impl<W: Write> Writer<W> {
 
     fn frame(&mut self, kind: FrameKind, payload: &[u8]) -> Result<(), BackupError> {
         let raw = frame::encode(kind, payload)
-            .ok_or_else(|| write_error(format!("{} octets do not fit a frame", payload.len())))?;
+            .ok_or_else(|| write_error(format!("{} bytes do not fit a frame", payload.len())))?;
         self.put(&raw)?;
         self.mark.frames += 1;
         Ok(())

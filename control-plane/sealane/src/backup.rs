@@ -234,7 +234,7 @@ impl BackupJob {
         });
         let crc = writer.records(rows).map_err(anyhow::Error::from)?;
         if crc != batch.crc32c {
-            return Err(AttemptError::retry("octets changed on their way"));
+            return Err(AttemptError::retry("bytes changed on their way"));
         }
         let group = &mut self.group;
         group.records += batch.records.len() as u64;

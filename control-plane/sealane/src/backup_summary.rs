@@ -51,7 +51,7 @@ impl Drop for Progress {
 pub(crate) fn size(bytes: u64) -> String {
     let units = ["KiB", "MiB", "GiB", "TiB"];
     let mut value = bytes as f64;
-    let mut name = "octets";
+    let mut name = "bytes";
     for unit in units {
         if value < 1024.0 {
             break;
@@ -59,8 +59,8 @@ pub(crate) fn size(bytes: u64) -> String {
         value /= 1024.0;
         name = unit;
     }
-    if name == "octets" {
-        format!("{bytes} octets")
+    if name == "bytes" {
+        format!("{bytes} bytes")
     } else {
         format!("{value:.1} {name}")
     }
@@ -213,8 +213,8 @@ mod tests {
     #[test]
     fn sizes_are_formatted_with_binary_units() {
         for (bytes, text) in [
-            (0, "0 octets"),
-            (1023, "1023 octets"),
+            (0, "0 bytes"),
+            (1023, "1023 bytes"),
             (1024, "1.0 KiB"),
             (5 << 29, "2.5 GiB"),
             (u64::MAX, "16777216.0 TiB"),

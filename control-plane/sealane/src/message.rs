@@ -356,7 +356,7 @@ fn format_text(m: &v1::MessageHistory) -> String {
     fact("message", id_text(&m.id));
     fact("Message-ID", entry.message_id.clone());
     fact("from", format!("<{}>", reverse_path(m)));
-    fact("size", format!("{} octets", m.size));
+    fact("size", format!("{} bytes", m.size));
     fact("received", when(received_ms(m)));
     let through = format!("{} of {}", entry.listener, entry.relay);
     if entry.peer.is_empty() {

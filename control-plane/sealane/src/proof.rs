@@ -72,7 +72,7 @@ fn label(name: &str) -> Option<&'static str> {
         "server" => "Server that says this",
         "from" => "From",
         "message-id" => "Message-ID",
-        "size" => "Octets",
+        "size" => "Size in bytes",
         "accepted" => "Taken from the sender",
         "check" => "Check of the message",
         "content" => "Signature and encryption",

@@ -38,7 +38,7 @@ pub(super) fn start(
     } = mail;
     let tokens = TokenClient::new(coordinator.clone(), common.identity, &common.config.name);
     let stop = || stop.clone();
-    tasks.spawn("dealer", coordinator.follow_leadership(stop()));
+    tasks.spawn("quota coordinator", coordinator.follow_leadership(stop()));
     tasks.spawn("tokens", dispatch.clone().supply_tokens(tokens, stop()));
     tasks.spawn("watched", dispatch.clone().count_watched(stop()));
     tasks.spawn("watchdog", dispatch.clone().watch(recorder.clone(), stop()));

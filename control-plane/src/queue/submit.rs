@@ -237,7 +237,7 @@ impl SubmitStreams {
             ));
         }
         if e.sha256.len() != 32 {
-            return Err(FieldError::new("enqueue.sha256", "needs 32 octets"));
+            return Err(FieldError::new("enqueue.sha256", "needs 32 bytes"));
         }
         if e.body.len() > CHUNK_SIZE {
             return Err(FieldError::new(
@@ -277,7 +277,7 @@ impl SubmitStreams {
                 Ok(_) if c.data.is_empty() || c.data.len() > CHUNK_SIZE => outcome(
                     c.id,
                     Kind::Rejected,
-                    "chunk.data: needs 1 octet to 1 MiB".into(),
+                    "chunk.data: needs 1 byte to 1 MiB".into(),
                 ),
                 Ok(id) => {
                     let length = u32::try_from(c.data.len()).unwrap_or(u32::MAX);

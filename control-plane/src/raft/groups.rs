@@ -83,7 +83,7 @@ pub enum ProposeError {
     Unavailable(String),
     /// The entry's size exceeds the limit (both in bytes). Nothing was appended, and retrying
     /// cannot help.
-    #[error("an entry of {0} octets is too long (at most {1})")]
+    #[error("an entry of {0} bytes is too long (at most {1})")]
     TooLong(usize, usize),
     /// A member runs a release that does not support this command. Nothing was appended.
     #[error("{0}")]

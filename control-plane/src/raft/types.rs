@@ -16,7 +16,7 @@ impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "Proposal({} + {} octets)",
+            "Proposal({} + {} bytes)",
             self.header.len(),
             self.body.len()
         )

@@ -71,7 +71,7 @@ impl ClusterService for ClusterRpc {
     ) -> Result<Response<v1::JoinReply>, Status> {
         let r = request.into_inner();
         if r.incarnation.len() != 16 {
-            return Err(Status::invalid_argument("incarnation: needs 16 octets"));
+            return Err(Status::invalid_argument("incarnation: needs 16 bytes"));
         }
         if r.address.is_empty() {
             return Err(Status::invalid_argument("address: empty"));

@@ -130,7 +130,7 @@ impl Restore {
     /// Validates a frame, and converts it into a command and its body.
     fn entry(&self, frame: Frame) -> Result<(Op, Bytes), Status> {
         let too_large = |field: &str| {
-            Status::invalid_argument(format!("{field}: needs at most {CHUNK_SIZE} octets"))
+            Status::invalid_argument(format!("{field}: needs at most {CHUNK_SIZE} bytes"))
         };
         Ok(match frame {
             Frame::Hello(_) => return Err(Status::invalid_argument("frame: a second hello")),

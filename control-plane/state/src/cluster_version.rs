@@ -329,7 +329,7 @@ pub fn reached(t: &impl ReadTables) -> Result<u32, TableError> {
     };
     let value = value.as_ref().try_into().map_err(|_| TableError {
         table: Table::Clock,
-        reason: "the level needs 4 octets".to_owned(),
+        reason: "the level needs 4 bytes".to_owned(),
     })?;
     Ok(u32::from_be_bytes(value))
 }

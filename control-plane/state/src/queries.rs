@@ -257,7 +257,7 @@ pub fn group_reports(
     let rows = rows.into_iter().map(|(key, v)| {
         let group = key.as_ref().try_into().map_err(|_| TableError {
             table: Table::Placement,
-            reason: "a group has 4 octets".into(),
+            reason: "a group has 4 bytes".into(),
         })?;
         Ok((
             GroupId(u32::from_be_bytes(group)),

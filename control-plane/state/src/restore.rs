@@ -60,7 +60,7 @@ fn begin<T: WriteTables>(
     fresh: Result<(), Answer>,
 ) -> Result<Answer, TableError> {
     if backup.len() != DIGEST {
-        return Ok(refused("backup", format!("needs {DIGEST} octets")));
+        return Ok(refused("backup", format!("needs {DIGEST} bytes")));
     }
     if let Some(r) = record(s)? {
         return Ok(if r.backup != backup {

@@ -128,7 +128,7 @@ pub(crate) fn unframe(
         reason,
     };
     let Some(body) = value.len().checked_sub(CRC).filter(|n| *n >= 1) else {
-        return Err(corrupt(format!("{} octets", value.len())));
+        return Err(corrupt(format!("{} bytes", value.len())));
     };
     let (framed, crc) = value.split_at(body);
     let computed = crc32c(framed);

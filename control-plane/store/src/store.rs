@@ -247,7 +247,7 @@ impl Store {
             return b.as_ref().try_into().map_err(|_| StoreError::Corrupt {
                 family: META,
                 key: "incarnation".into(),
-                reason: "needs 16 octets".into(),
+                reason: "needs 16 bytes".into(),
             });
         }
         self.put_meta(MetaField::Incarnation, &fresh)?;

@@ -32,7 +32,7 @@ pub enum KeyError {
     #[error("has no line of the form: witness NAME KEY URL")]
     NoWitness,
     /// A private key's seed is not 32 bytes long.
-    #[error("the seed of a key has 32 octets")]
+    #[error("the seed of a key has 32 bytes")]
     Seed,
 }
 
@@ -178,7 +178,7 @@ impl PublicKey {
             Some((4, key)) => (SignatureType::Cosignature, key),
             _ => return Err("is a key of a kind that this version does not know"),
         };
-        let key = key.try_into().map_err(|_| "the key has not 32 octets")?;
+        let key = key.try_into().map_err(|_| "the key is not 32 bytes long")?;
         // Do not sanitise the name: C2SP signed-note allows others, such as "host/log:witness".
         let name = name.to_owned();
         let key = Self { kind, name, key };

@@ -209,7 +209,7 @@ pub(crate) fn check(x: &v1::DkimKeyDocument) -> Result<(), FieldError> {
         if key.private_key.len() > MAX_KEY_BYTES {
             return err(
                 "keys.privateKey",
-                format!("{selector:?}: longer than {MAX_KEY_BYTES} octets"),
+                format!("{selector:?}: longer than {MAX_KEY_BYTES} bytes"),
             );
         }
         if !key.published_until.is_empty() && !is_date(&key.published_until) {

@@ -207,7 +207,7 @@ fn login(l: &v1::RouteLogin) -> Result<(), FieldError> {
             return err(field, "has a control character in it, such as a line end");
         }
         if text.len() > MAX_LOGIN_BYTES {
-            return err(field, format!("is longer than {MAX_LOGIN_BYTES} octets"));
+            return err(field, format!("is longer than {MAX_LOGIN_BYTES} bytes"));
         }
     }
     Ok(())

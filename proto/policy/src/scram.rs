@@ -131,7 +131,7 @@ impl FromStr for ScramVerifier {
         }
         let salt = bytes(salt)?;
         if !SALT.contains(&salt.len()) {
-            return Err(format!("{NAME}: the salt needs 8 to 64 octets"));
+            return Err(format!("{NAME}: the salt needs 8 to 64 bytes"));
         }
         Ok(Self {
             iterations,

@@ -140,7 +140,7 @@ mod tests {
         assert!(e.to_string().contains("f.yaml line 4: lease: "), "{e}");
         let e = read(b"bodyBudget: 1MiB\n# M\xfcll\nlease: 3s\n").unwrap_err();
         assert!(
-            e.to_string().contains("f.yaml line 2: has the octet 0xfc"),
+            e.to_string().contains("f.yaml line 2: has the byte 0xfc"),
             "{e}"
         );
     }

@@ -46,7 +46,7 @@ pub enum Malformed {
     #[error("it does not begin with a PROXY header")]
     Missing,
     /// The header exceeds the given limit, in bytes.
-    #[error("the PROXY header is longer than {0} octets")]
+    #[error("the PROXY header is longer than {0} bytes")]
     TooLong(usize),
     /// The line of a version 1 header has invalid syntax.
     #[error("the PROXY header is not TCP4, TCP6 or UNKNOWN with two addresses and two ports")]

@@ -84,7 +84,7 @@ impl MessageId {
     }
     /// Parses the 16-byte binary form. The shard number must not be 0.
     pub fn from_slice(bytes: &[u8]) -> Result<Self, IdError> {
-        let id: [u8; 16] = bytes.try_into().map_err(|_| IdError("needs 16 octets"))?;
+        let id: [u8; 16] = bytes.try_into().map_err(|_| IdError("needs 16 bytes"))?;
         if id[0] == 0 {
             return Err(IdError("shard 0 holds no messages"));
         }

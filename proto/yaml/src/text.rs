@@ -46,7 +46,7 @@ fn utf8(bytes: &[u8]) -> Result<String, YamlError> {
         let byte = bad.first().copied().unwrap_or_default();
         wrong(
             line + 1,
-            format!("has the octet {byte:#04x}, which is no UTF-8: save the file as UTF-8"),
+            format!("has the byte {byte:#04x}, which is not UTF-8: save the file as UTF-8"),
         )
     })?;
     Ok(text.to_owned())

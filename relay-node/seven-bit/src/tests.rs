@@ -19,7 +19,7 @@ fn convert_in(content: &[u8], piece: usize) -> Result<Vec<u8>, ConversionError> 
         .for_each(|p| converter.push(p, &mut out));
     converter.finish(&mut out);
     let written = out.len() as u64;
-    assert!(written <= size, "{written} octets, {size} were declared");
+    assert!(written <= size, "{written} bytes, {size} were declared");
     Ok(out)
 }
 

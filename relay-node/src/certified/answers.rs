@@ -194,6 +194,6 @@ pub(super) fn of_person(
     }
     match String::from_utf8(mail.to_vec()) {
         Ok(text) => ReplyMeaning::Answer { accepts, text },
-        Err(_) => ReplyMeaning::Invalid("it has octets that are no UTF-8".to_owned()),
+        Err(_) => ReplyMeaning::Invalid("it has bytes that are not UTF-8".to_owned()),
     }
 }

@@ -131,7 +131,7 @@ impl DeliveryMetrics {
         );
         registry.register(
             "sealane_delivery_body_bytes",
-            "Octets of the budget for outgoing bodies in use",
+            "Bytes of the budget for outgoing bodies in use",
             m.body_bytes.clone(),
         );
         registry.register(

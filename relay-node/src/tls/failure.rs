@@ -17,7 +17,7 @@ const MAX_ERROR_BYTES: usize = 200;
 pub fn failed_with_host(error: &io::Error, implicit_tls: bool) -> String {
     match reason(error) {
         Some(Error::InvalidMessage(what)) if is_no_tls(*what) && implicit_tls => {
-            "the port does not speak TLS from the first octet (implicitTls?)".to_owned()
+            "the port does not speak TLS from the first byte (implicitTls?)".to_owned()
         }
         Some(Error::InvalidMessage(what)) if is_no_tls(*what) => {
             "what the host says after STARTTLS is no TLS".to_owned()
@@ -40,7 +40,7 @@ pub fn failed_with_host(error: &io::Error, implicit_tls: bool) -> String {
             "the host's signature cannot be verified: an RSA key needs 2048 bits".to_owned()
         }
         None if is_closed(error) && implicit_tls => {
-            "the host hung up: does the port speak TLS from the first octet (implicitTls?)"
+            "the host hung up: does the port speak TLS from the first byte (implicitTls?)"
                 .to_owned()
         }
         None if is_closed(error) => {

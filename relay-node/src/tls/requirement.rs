@@ -55,7 +55,7 @@ pub enum RequirementError {
     #[error("tls.rootsPem: {0}")]
     Roots(String),
     /// There is no pin, or a pin is not 32 bytes long.
-    #[error("tls.pins: needs SHA-256 values of 32 octets")]
+    #[error("tls.pins: needs SHA-256 values of 32 bytes")]
     Pins,
 }
 

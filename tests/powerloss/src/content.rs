@@ -266,7 +266,7 @@ impl Content {
         if offset >= self.size {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                format!("offset {offset} of {} octets", self.size),
+                format!("offset {offset} of {} bytes", self.size),
             ));
         }
         if offset < self.floor.min(self.durable_size) {

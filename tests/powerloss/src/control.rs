@@ -72,7 +72,7 @@ pub fn execute(line: &str, volume: &Shared) -> Result<Statistics> {
         ["eio", "sync", count] => volume.fail_syncs(count.parse().context("count")?),
         ["eio", "write", count] => volume.fail_writes(count.parse().context("count")?),
         ["space", "unlimited"] => volume.limit(None),
-        ["space", free] => volume.limit(Some(free.parse().context("octets")?)),
+        ["space", free] => volume.limit(Some(free.parse().context("bytes")?)),
         ["slow", time] => volume.slow(Duration::from_millis(time.parse().context("time")?)),
         ["flip", path, offset, bit] => {
             let (offset, bit) = (

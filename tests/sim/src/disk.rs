@@ -275,7 +275,7 @@ impl Disk {
             v.files.lose_power(&mut v.rng);
         }
         note!(
-            "disk {} {how:?}: {waiting} batches waited, {kept} survive, {lost} octets lost",
+            "disk {} {how:?}: {waiting} batches waited, {kept} survive, {lost} bytes lost",
             v.name
         );
     }

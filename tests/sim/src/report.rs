@@ -26,7 +26,7 @@ const VERY_MANY: usize = 100;
 const NEEDED: [&str; 5] = [
     "power losses",
     "elections",
-    "octets of unsynced data discarded",
+    "bytes of unsynced data discarded",
     "recipients delivered",
     "majorities verified on disk",
 ];
@@ -70,7 +70,7 @@ impl Report {
 
     pub(crate) fn disk(&mut self, d: &DiskCounts) {
         self.count(
-            "octets that killed processes had not synced",
+            "bytes that killed processes had not synced",
             d.killed_bytes,
         );
         self.count("batches discarded", d.lost_batches);

@@ -418,7 +418,7 @@ impl Simulation<'_> {
         report.count("elections", elections - self.bootstrap_elections);
         // Exclude the power failure of the final scan, which is not a fault.
         let discarded = self.discarded.unwrap_or_else(|| self.lost_bytes());
-        report.count("octets of unsynced data discarded", discarded);
+        report.count("bytes of unsynced data discarded", discarded);
         report.count("majorities verified on disk", commits);
         report.count("snapshots installed", self.witness.installs());
         report.count("volumes looked through", self.audit.looks());

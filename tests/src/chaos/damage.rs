@@ -375,7 +375,7 @@ fn apply_damage(cluster: &Cluster, victim: &str, damage: Damage, copy: &Path) ->
                 }
             }
             ensure!(count > 0, "no blob file");
-            return Ok(format!("{count} octets of blob files"));
+            return Ok(format!("{count} bytes of blob files"));
         }
         Damage::Manifest => manifest(&db)?.at(|size| size / 2),
         Damage::ManifestLength => {
@@ -388,7 +388,7 @@ fn apply_damage(cluster: &Cluster, victim: &str, damage: Damage, copy: &Path) ->
             let file = fs::File::options().write(true).open(&list.path)?;
             file.set_len(list.size - 1)?;
             cluster.disk(victim)?.command("sync")?;
-            return Ok(format!("{} lacks an octet", list.path.display()));
+            return Ok(format!("{} lacks a byte", list.path.display()));
         }
         Damage::ManifestGone => return delete(cluster, victim, &[manifest(&db)?]),
         Damage::WalGone => return delete(cluster, victim, &[largest(&wal, "log", "")?]),

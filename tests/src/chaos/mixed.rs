@@ -344,7 +344,7 @@ impl Run {
             let bytes = process::resident(self.cluster.pid(&name)?)?;
             ensure!(
                 bytes < MAX_RESIDENT_BYTES,
-                "{name} takes {bytes} octets of memory"
+                "{name} takes {bytes} bytes of memory"
             );
             self.stats.memory = self.stats.memory.max(bytes);
         }

@@ -77,7 +77,7 @@ pub async fn run(plan: &Plan) -> Result<RunStats> {
         let at_stake = stats.at_stake - before.1;
         ensure!(
             plan.rounds < MAX_ROUNDS_WITHOUT_DISCARD || (gone > 0 && at_stake > 0),
-            "{} power losses of {together} nodes took {gone} octets of write-ahead logs, with {at_stake} messages at stake: \
+            "{} power losses of {together} nodes took {gone} bytes of write-ahead logs, with {at_stake} messages at stake: \
              they prove nothing",
             plan.rounds
         );
@@ -183,7 +183,7 @@ async fn one(
     stats.took_effect(&format!("power loss of {together}"));
     stats.at_stake += waiting;
     println!(
-        "{together} of 3, {how:?}: {waiting} messages at stake, {} octets ({} of write-ahead logs) and {} names gone, ready after \
+        "{together} of 3, {how:?}: {waiting} messages at stake, {} bytes ({} of write-ahead logs) and {} names gone, ready after \
          {:.1} s, {} accepted so far",
         after.discarded - before.discarded,
         after.discarded_wal - before.discarded_wal,

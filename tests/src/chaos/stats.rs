@@ -106,7 +106,7 @@ impl fmt::Display for RunStats {
         }
         writeln!(
             f,
-            "backlog={} memory={} MiB at most, stops-of-the-machine={} packets-dropped={} new-epochs={} overheard={} octets \
+            "backlog={} memory={} MiB at most, stops-of-the-machine={} packets-dropped={} new-epochs={} overheard={} bytes \
              clear-commands={} waiting={} logs={:?}",
             self.backlog,
             self.memory >> 20,
@@ -120,7 +120,7 @@ impl fmt::Display for RunStats {
         )?;
         write!(
             f,
-            "power-losses={} discarded={} octets ({} of write-ahead logs) and {} names, syncs={} lies={} failed-syncs={} \
+            "power-losses={} discarded={} bytes ({} of write-ahead logs) and {} names, syncs={} lies={} failed-syncs={} \
              no-space={}",
             self.disks.power_losses,
             self.disks.discarded,

@@ -159,7 +159,7 @@ impl Cluster {
             }
             ensure!(
                 left.is_empty() || awake::since(began) < limit,
-                "{left:?} run without an octet of space"
+                "{left:?} run without a byte of space"
             );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

@@ -163,7 +163,7 @@ pub fn token(bytes: &[u8]) -> Option<String> {
 pub fn check_content_after_trace(bytes: &[u8], offer: &Offer) -> Result<()> {
     ensure!(
         bytes.len() > offer.bytes,
-        "{} octets arrived of {}",
+        "{} bytes arrived of {}",
         bytes.len(),
         offer.bytes
     );

@@ -151,7 +151,7 @@ pub(super) const MUTANTS: [Mutant; 29] = [
     },
     Mutant {
         name: "M8",
-        breaks: "octets behind STARTTLS in clear are executed inside TLS",
+        breaks: "bytes after STARTTLS in clear are executed inside TLS",
         caught_by: &[test(
             "sealane_smtp",
             "server::tests::plaintext_after_starttls_closes_the_connection_and_is_not_executed",

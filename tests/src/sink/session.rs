@@ -57,7 +57,7 @@ pub(super) async fn run(
     let reader = clear.stream;
     if !reader.buffer().is_empty() {
         Counts::add(&shared.counts.injected);
-        bail!("octets behind STARTTLS");
+        bail!("bytes after STARTTLS");
     }
     let mut stream = reader.into_inner();
     let injection = shared.script.injection().unwrap_or_default();
@@ -384,7 +384,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Session<'a, S> {
             let file = shared.store.keep(&envelope, &bytes)?;
             if shared.verbose {
                 println!(
-                    "delivered  from=<{}> to=<{}> octets={} {} {} file={}",
+                    "delivered  from=<{}> to=<{}> bytes={} {} {} file={}",
                     envelope.reverse_path,
                     envelope.recipients.join(">,<"),
                     bytes.len(),

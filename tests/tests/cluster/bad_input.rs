@@ -152,7 +152,7 @@ async fn bare_line_ends_are_refused(cluster: &Cluster) -> Result<()> {
                 if let Ok(reply) = &reply {
                     ensure!(
                         reply.code >= 500,
-                        "{end:?} in {pieces}-octet pieces: {reply}"
+                        "{end:?} in {pieces}-byte pieces: {reply}"
                     );
                     if let Ok(after) = client.command("NOOP").await {
                         ensure!(

@@ -63,7 +63,7 @@ async fn no_mail_crosses_the_wire_in_clear() -> Result<()> {
         .collect();
     let control = occurrences(&bytes, "STARTTLS");
     println!(
-        "{verdict}\ncaptured {} octets, STARTTLS in clear {control} times, secrets {found:?}",
+        "{verdict}\ncaptured {} bytes, STARTTLS in clear {control} times, secrets {found:?}",
         bytes.len()
     );
     ensure!(

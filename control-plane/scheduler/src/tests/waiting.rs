@@ -120,7 +120,7 @@ fn a_deferred_message_costs_little_memory_and_no_work() {
     let (few, _) = steps(1_000);
     let (many, bytes) = steps(200_000);
     assert_eq!(few, many);
-    assert!(bytes <= 190, "{bytes} octets per message");
+    assert!(bytes <= 190, "{bytes} bytes per message");
 }
 
 /// Returns this process's peak resident memory, in MiB.

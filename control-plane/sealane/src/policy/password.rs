@@ -55,7 +55,7 @@ fn checked(password: String) -> anyhow::Result<String> {
     ensure!(!password.is_empty(), "the password is empty");
     ensure!(
         u64::try_from(password.len())? <= MAX_PASSWORD_BYTES,
-        "the password is longer than {MAX_PASSWORD_BYTES} octets"
+        "the password is longer than {MAX_PASSWORD_BYTES} bytes"
     );
     Ok(password)
 }

@@ -78,7 +78,7 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
         0 | 1 => String::new(),
         n => format!(" in {n} parts"),
     };
-    fact("size", format!("{} octets{parts}", message.size));
+    fact("size", format!("{} bytes{parts}", message.size));
     fact(
         "accepted",
         format!(

@@ -246,7 +246,7 @@ mod tests {
     use super::*;
 
     fn id() -> MessageId {
-        MessageId::from_slice(&[1; 16]).expect("16 octets of shard 1")
+        MessageId::from_slice(&[1; 16]).expect("16 bytes of shard 1")
     }
 
     fn message(state: State, lease_until_ms: u64) -> StoredMessage {

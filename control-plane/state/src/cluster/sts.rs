@@ -21,7 +21,7 @@ pub(crate) fn sts_policy<T: WriteTables>(
     o: v1::StsPolicyOp,
 ) -> Result<Answer, TableError> {
     if o.domain.is_empty() || o.domain.len() > 255 {
-        return Ok(refused("domain", "needs 1 to 255 octets"));
+        return Ok(refused("domain", "needs 1 to 255 bytes"));
     }
     if s.bytes > MAX_COMMAND_BYTES {
         return Ok(refused("policy", "is too long"));

@@ -73,7 +73,7 @@ fn fault(question: &v1::ThrottleQuestion) -> Option<&'static str> {
         Some(About::Login(o)) => [&o.network, &o.name],
     };
     let good = keys.iter().all(|k| (1..=MAX_KEY_BYTES).contains(&k.len()));
-    (!good).then_some("a key needs 1 to 64 octets")
+    (!good).then_some("a key needs 1 to 64 bytes")
 }
 
 /// Returns the wait in milliseconds if the question can be answered without a write, and otherwise

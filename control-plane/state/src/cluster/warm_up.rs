@@ -35,7 +35,7 @@ pub(crate) fn count<T: WriteTables>(
     }
     for (field, text) in [("address", &o.address), ("destination", &o.destination)] {
         if text.is_empty() || text.len() > MAX_NAME_BYTES || text.contains('\0') {
-            return Ok(refused(field, "needs 1 to 255 octets"));
+            return Ok(refused(field, "needs 1 to 255 bytes"));
         }
     }
     // Keep yesterday's rows, because a relay's clock may still be on that day.

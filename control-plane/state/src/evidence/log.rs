@@ -81,7 +81,7 @@ pub(crate) fn add<T: WriteTables>(
     o: &v1::LogTraceBatchOp,
 ) -> Result<Answer, TableError> {
     if o.root.len() != size_of::<Hash>() {
-        return Ok(refused("root", "has not 32 octets"));
+        return Ok(refused("root", "is not 32 bytes long"));
     }
     let is_new = o.batch > logged(s.tables, o.shard)?;
     if is_new {

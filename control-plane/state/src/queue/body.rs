@@ -82,11 +82,11 @@ pub(crate) fn inline_length(size: u64, body_len: usize) -> Result<u32, Answer> {
         Ok(length) if body_len <= CHUNK_SIZE && size == u64::from(length) => Ok(length),
         _ if body_len <= CHUNK_SIZE => Err(refused(
             "size",
-            format!("says {size} octets, the body has {body_len}"),
+            format!("says {size} bytes, the body has {body_len}"),
         )),
         _ => Err(refused(
             "size",
-            format!("{body_len} octets do not fit one entry"),
+            format!("{body_len} bytes do not fit one entry"),
         )),
     }
 }
@@ -118,7 +118,7 @@ fn assemble<T: WriteTables>(
     if stored != size {
         return Ok(Err(refused(
             "size",
-            format!("says {size} octets, the pieces have {stored}"),
+            format!("says {size} bytes, the pieces have {stored}"),
         )));
     }
     for (key, _) in pieces {

@@ -259,6 +259,6 @@ fn a_delivered_message_costs_less_than_a_kilobyte() {
         rows.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>()
     };
     let (record, index) = (bytes(Table::History), bytes(Table::HistoryIndex));
-    println!("{record} octets, {index} of the index");
+    println!("{record} bytes, {index} of the index");
     assert!(record + index < 1000, "{record} {index}");
 }

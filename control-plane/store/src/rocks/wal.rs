@@ -105,7 +105,7 @@ impl Wal {
         mut each: impl FnMut(Vec<Change>, RecordLocation) -> Result<(), StoreError>,
     ) -> Result<(Self, Option<StoreError>), StoreError> {
         let dir = database.join(FOLDER);
-        let lacks = |at: u64| StoreError::Damaged(format!("{} lacks octet {at}", dir.display()));
+        let lacks = |at: u64| StoreError::Damaged(format!("{} lacks byte {at}", dir.display()));
         let starts = match Segment::list(&dir) {
             Err(e) if e.kind() == ErrorKind::NotFound => Vec::new(),
             starts => starts?,
@@ -130,7 +130,7 @@ impl Wal {
                 (end, rest) = (logged.end, rest.slice(record.length..));
                 each(record.changes, logged)?;
             }
-            let how = format!("is damaged from octet {} on", end - start);
+            let how = format!("is damaged from byte {} on", end - start);
             cut = (!rest.is_empty()).then(|| segment.damaged(&how));
             segments.push_back(segment);
         }

@@ -244,7 +244,7 @@ fn changed_content_never_passes_and_nothing_fails_that_openssl_accepts() {
                 assert_eq!(
                     content(&as_sent(&changed)).unwrap(),
                     original,
-                    "octet {at} of {options:?}"
+                    "byte {at} of {options:?}"
                 );
             }
             if result == Signed::Fail {
@@ -255,7 +255,7 @@ fn changed_content_never_passes_and_nothing_fails_that_openssl_accepts() {
                     let verify = "cms -verify -in changed -CAfile root.pem -out /dev/null";
                     assert!(
                         !openssl.try_run("", verify),
-                        "octet {at} of {options:?}: {findings:?}"
+                        "byte {at} of {options:?}: {findings:?}"
                     );
                 }
             }

@@ -222,7 +222,7 @@ fn every_changed_byte_of_a_proof_is_detected() {
         let mut changed = file.clone();
         changed[at] ^= 1;
         let text = String::from_utf8_lossy(&changed).into_owned();
-        assert!(judge(&changed).is_err(), "octet {at}: {text}");
+        assert!(judge(&changed).is_err(), "byte {at}: {text}");
     }
     // CRLF line ends and a byte order mark do not count as tampering.
     let windows = String::from_utf8(file).unwrap().replace('\n', "\r\n");
@@ -344,7 +344,7 @@ fn an_independent_receipt_verifier_agrees() {
             let found = Proof::read(&changed[0]).and_then(|proof| check(&proof));
             let ours = found.is_ok_and(|found| found.is_about(&changed[1]) == Some(true));
             let text = String::from_utf8_lossy(&changed[n]);
-            assert_eq!(ours, others.starts_with("0 "), "octet {at}: {text}");
+            assert_eq!(ours, others.starts_with("0 "), "byte {at}: {text}");
         }
     }
 }

@@ -90,7 +90,7 @@ impl Condition {
         }
         if text.len() > MAX_CONDITION_BYTES {
             return Err(format!(
-                "has {} octets, at most {MAX_CONDITION_BYTES} are taken",
+                "has {} bytes, at most {MAX_CONDITION_BYTES} are taken",
                 text.len()
             ));
         }
@@ -343,7 +343,7 @@ mod tests {
             (many.as_str(), "steps"),
             (&"(".repeat(999), "16 brackets"),
             (&"!".repeat(999), ""),
-            (&"a".repeat(1001), "1001 octets"),
+            (&"a".repeat(1001), "1001 bytes"),
             (&format!("helo{}", "+helo".repeat(190)), ""),
         ] {
             let error = Condition::parse(text).err();

@@ -55,7 +55,7 @@ impl fmt::Display for Delivery {
         if self.smtps_relay {
             write!(f, ", port for relays")?;
         } else if self.implicit_tls {
-            write!(f, ", TLS from the first octet")?;
+            write!(f, ", TLS from the first byte")?;
         }
         if let Some(login) = &self.login {
             write!(f, ", login as {login}")?;

@@ -381,7 +381,7 @@ impl ClientSession {
                     // (response injection).
                     return self.fail(Failure::temporary(
                         (4, 7, 5),
-                        "octets behind the reply to STARTTLS",
+                        "bytes after the reply to STARTTLS",
                         true,
                     ));
                 }

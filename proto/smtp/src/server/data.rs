@@ -60,7 +60,7 @@ impl ContentFault {
                 (5, 6, 0),
                 format!(
                     "Line of more than {} MiB in message: break it, or send it as quoted-printable \
-                     or base64 in lines of 76 octets",
+                     or base64 in lines of 76 bytes",
                     MAX_LINE_BYTES >> 20
                 ),
             ),

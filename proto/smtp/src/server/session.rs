@@ -603,7 +603,7 @@ impl ServerSession {
         if !self.input.is_empty() && !mutant!(KeepsInputBehindStartTls) {
             // Plaintext that is pipelined after STARTTLS is a command injection (CVE-2011-0411), or
             // comes from a broken client.
-            self.send_reply(554, (5, 5, 0), "Octets behind STARTTLS, closing");
+            self.send_reply(554, (5, 5, 0), "Bytes after STARTTLS, closing");
             return self.close();
         }
         self.send_reply(220, (2, 0, 0), "Ready to start TLS");

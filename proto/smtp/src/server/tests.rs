@@ -229,7 +229,7 @@ fn plaintext_after_starttls_closes_the_connection_and_is_not_executed() {
     let mut p = Peer::new(Listener::Mx);
     let output = p.send("EHLO x\r\nSTARTTLS\r\nMAIL FROM:<a@b.example>\r\n");
     assert!(
-        output.ends_with("554 5.5.0 Octets behind STARTTLS, closing\r\n"),
+        output.ends_with("554 5.5.0 Bytes after STARTTLS, closing\r\n"),
         "{output}"
     );
     assert!(p.closed && !p.start_tls && p.asked.is_empty());

@@ -78,7 +78,7 @@ impl Upload {
     ) -> Result<(), UploadError> {
         if data.is_empty() || data.len() > CHUNK_SIZE {
             return Err(UploadError::Rejected(
-                "chunk.data: needs 1 octet to 1 MiB".into(),
+                "chunk.data: needs 1 byte to 1 MiB".into(),
             ));
         }
         let seq = self.next;

@@ -122,7 +122,7 @@ fn collect_content(message: &Message<'_>, out: &mut Vec<String>) {
             PartType::Text(text) => format!("text {text:?}"),
             PartType::Html(text) => format!("html {text:?}"),
             PartType::Binary(bytes) | PartType::InlineBinary(bytes) => {
-                format!("octets {:?}", String::from_utf8_lossy(bytes))
+                format!("bytes {:?}", String::from_utf8_lossy(bytes))
             }
             PartType::Multipart(parts) => format!("{} parts", parts.len()),
             PartType::Message(inner) => {

@@ -248,7 +248,7 @@ mod tests {
         let mut f = filter();
         let single = bytes.chunks(1).map(Bytes::copy_from_slice);
         let single: Vec<Bytes> = single.map(|byte| f.pass(byte)).collect();
-        assert_eq!(single.concat(), whole, "{text:?} in single octets");
+        assert_eq!(single.concat(), whole, "{text:?} in single bytes");
         String::from_utf8_lossy(&whole).into_owned()
     }
 

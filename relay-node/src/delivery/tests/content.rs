@@ -248,7 +248,7 @@ async fn large_content_streams_in_bounded_memory() {
     assert_eq!(received, (50 << 20) + 3);
     assert!(
         widest.load(Ordering::SeqCst) <= 16 << 20,
-        "{} octets under way",
+        "{} bytes under way",
         widest.load(Ordering::SeqCst)
     );
 }
@@ -258,7 +258,7 @@ async fn content_of_another_length_or_with_bare_line_ends_is_not_ended() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
     for (content, kind) in [
-        (&b"twenty octets only\r\n"[..], OutcomeKind::Deferred),
+        (&b"twenty bytes only\r\n"[..], OutcomeKind::Deferred),
         (b"0123456789\n.\n23456789\r\n", OutcomeKind::Failed),
     ] {
         let setup = Setup {

@@ -86,7 +86,7 @@ async fn the_reason_names_what_is_missing() {
         (
             StartTls::NotOffered,
             true,
-            "TLS handshake failed: the port does not speak TLS from the first octet (implicitTls?)",
+            "TLS handshake failed: the port does not speak TLS from the first byte (implicitTls?)",
         ),
         (
             StartTls::Garbage(b"250-this is no TLS at all\r\n"),

@@ -316,7 +316,7 @@ async fn mail_for_a_domain_is_decrypted_where_it_wants_that() {
     let open = send(protection(true), "", BOB, &image, |_| {}).await;
     let open = String::from_utf8(open.content.unwrap()).unwrap();
     let expected = "Content-Type: image/png\r\nContent-Transfer-Encoding: base64\r\n\r\niQoA\r\n";
-    assert!(open.ends_with(expected), "octet for octet: {open}");
+    assert!(open.ends_with(expected), "byte for byte: {open}");
     let encrypted = |person: &Person| encrypted_of(person, CONTENT.as_bytes());
     let content = encrypted(&court);
     let open = send(protection(true), "", BOB, &content, |_| {}).await;

@@ -74,7 +74,7 @@ async fn unsigned_and_damaged_mail_gets_550_and_signed_mail_is_not_changed() {
         [&found.rule, &found.signed, &found.signer],
         ["court", "pass", "ed25519@law.example"]
     );
-    assert!(stored.ends_with(&sent), "octet for octet");
+    assert!(stored.ends_with(&sent), "byte for byte");
     let front = String::from_utf8_lossy(&stored[..stored.len() - sent.len()]).into_owned();
     let result = "\r\nAuthentication-Results: relay.example;\r\n\topenpgp=pass\r\n\tpolicy.signer=\"ed25519@law.example\"\r\n";
     assert!(
@@ -230,7 +230,7 @@ async fn what_users_submit_is_kept_as_it_is_and_refused_if_it_could_not_leave() 
         let (code, text) = client.reply().await;
         if refusal.is_empty() {
             assert_eq!(code, 250, "{to}: {text}");
-            assert!(relay.stored().ends_with(sent.as_bytes()), "octet for octet");
+            assert!(relay.stored().ends_with(sent.as_bytes()), "byte for byte");
         } else {
             assert!(code == 550 && text.contains(refusal), "{to}: {text}");
             assert!(refusal == "5.7.1" || text.contains(to), "{text}");

@@ -64,7 +64,7 @@ async fn a_message_that_travels_with_its_envelope_asks_for_its_lease_there() {
             .await;
         assert_eq!(code, 250, "{text}");
         let (enqueue, _) = relay.kept.lock().unwrap().pop().unwrap();
-        assert_eq!(enqueue.lease, lease, "{bytes} octets");
+        assert_eq!(enqueue.lease, lease, "{bytes} bytes");
     }
 }
 

@@ -123,7 +123,7 @@ impl Run {
             ensure!(times == 0, "{secret} is in clear, {times} times");
         }
         println!(
-            "       heard {} octets, {sessions} times STARTTLS, nothing in clear",
+            "       heard {} bytes, {sessions} times STARTTLS, nothing in clear",
             bytes.len()
         );
         self.stats.captured_bytes += bytes.len();

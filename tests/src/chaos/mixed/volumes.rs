@@ -69,7 +69,7 @@ impl Run {
         let gone = after.discarded_names - before.discarded_names;
         ensure!(bytes + gone > 0, NoEffect("everything was synced"));
         Ok(format!(
-            "{how:?} of {}, {bytes} octets and {gone} names gone{silent}",
+            "{how:?} of {}, {bytes} bytes and {gone} names gone{silent}",
             names.join(", "),
         ))
     }
@@ -367,7 +367,7 @@ impl Run {
         let sender = sender.ok_or(NoEffect("no snapshot was on its way"))?;
         Ok(format!(
             "{name}, {sender} killed while it sent a snapshot, then power lost {losses} times ({halves} with a snapshot on its \
-             way, {gone} octets gone, {finished} installs finished at a start)"
+             way, {gone} bytes gone, {finished} installs finished at a start)"
         ))
     }
 }

@@ -5,7 +5,7 @@ use sealane_scheduler::Limit;
 #[test]
 fn a_message_that_is_known_gets_no_second_reservation() {
     let (group, id) = (GroupId(1), MessageId::from_slice(&[1; 16]));
-    let id = id.expect("16 octets of shard 1");
+    let id = id.expect("16 bytes of shard 1");
     let mut index = Index::default();
     let build = index.follow(group, Some(1)).expect("a new shard");
     index.built(group, build);
@@ -35,7 +35,7 @@ fn a_message_that_is_known_gets_no_second_reservation() {
 const HOUR: u64 = 3_600_000;
 
 fn id() -> MessageId {
-    MessageId::from_slice(&[1; 16]).expect("16 octets of shard 1")
+    MessageId::from_slice(&[1; 16]).expect("16 bytes of shard 1")
 }
 
 fn built() -> Index {
@@ -260,7 +260,7 @@ fn the_floor_skips_deleted_messages_but_no_new_ones() {
     let at = |n: u8| {
         let mut bytes = [1; 16];
         bytes[1] = n;
-        MessageId::from_slice(&bytes).expect("16 octets of shard 1")
+        MessageId::from_slice(&bytes).expect("16 bytes of shard 1")
     };
     let arrives = |index: &mut Index, id| {
         let effects = vec![Effect::Message(id)];

@@ -24,7 +24,7 @@ pub(crate) fn allocate<T: WriteTables>(
         return Ok(refused("cluster", "not founded yet"));
     };
     if o.incarnation.len() != 16 {
-        return Ok(refused("incarnation", "needs 16 octets"));
+        return Ok(refused("incarnation", "needs 16 bytes"));
     }
     let mut r = Registry::read(s, cluster)?;
     if let Some(known) = r.newest(|n| n.incarnation == o.incarnation) {

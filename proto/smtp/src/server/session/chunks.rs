@@ -59,7 +59,7 @@ impl ServerSession {
             return self.end_content(refusal.as_ref());
         }
         self.state = State::Command;
-        let text = format!("{} octets received", chunk.length);
+        let text = format!("{} bytes received", chunk.length);
         self.send_reply(250, (2, 0, 0), &text);
     }
 }

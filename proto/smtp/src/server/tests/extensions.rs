@@ -154,8 +154,8 @@ fn a_message_in_chunks_is_stored_as_one_that_came_by_data() {
     assert_eq!(
         replies[..2],
         [
-            "250 2.0.0 12 octets received",
-            "250 2.0.0 0 octets received"
+            "250 2.0.0 12 bytes received",
+            "250 2.0.0 0 bytes received"
         ]
     );
     assert!(replies[2].starts_with("250 2.0.0 Accepted "), "{output}");
