@@ -129,7 +129,7 @@ pub async fn serve_on(
         let registry = Arc::new(Mutex::new(registry));
         let read = log.clone();
         let files: http::Files = Arc::new(move |path| read.read(path));
-        let serving = http::serve_with(http, registry, (ready, why), files, last.clone());
+        let serving = http::serve_with(http, registry, ready, why, files, last.clone());
         tasks.spawn("metrics", serving);
     }
 

@@ -118,7 +118,11 @@ impl IngressMetrics {
         };
         let r = registry.sub_registry_with_prefix("sealane_relay");
         r.register("accepted", "Messages that got 250", m.accepted.clone());
-        r.register("accepted_bytes", "Bytes of accepted messages", m.accepted_bytes.clone());
+        r.register(
+            "accepted_bytes",
+            "Bytes of accepted messages",
+            m.accepted_bytes.clone(),
+        );
         r.register(
             "refused",
             "Commands and messages refused, by reason",

@@ -31,7 +31,7 @@ fn item(n: u64, destination: &str, due_ms: u64) -> NewItem<'_> {
     }
 }
 
-fn places(n: u32) -> impl Fn(&str) -> Limit {
+fn free_slots(n: u32) -> impl Fn(&str) -> Limit {
     move |_: &str| Limit {
         leases: n,
         first: n,

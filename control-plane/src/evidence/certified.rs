@@ -88,8 +88,8 @@ fn proof(meta: &impl ReadTables, r: &v1::CertifiedRecord) -> Result<String, Tabl
     });
     let logged = logged.collect::<Result<Vec<_>, TableError>>()?;
     let head = signer::checkpoint(meta, size, &key)?;
-    let parts = (r.offer.clone(), r.answer.clone());
-    Ok(Proof::new(parts, logged, (head, key.public().line())).write())
+    let (offer, answer) = (r.offer.clone(), r.answer.clone());
+    Ok(Proof::new(offer, answer, logged, head, key.public().line()).write())
 }
 
 /// Withdraws a message's offers to these recipients before an administrator deletes or bounces it,

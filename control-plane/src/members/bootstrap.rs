@@ -205,7 +205,7 @@ pub(crate) async fn initialize_cluster(
     proposer
         .propose(GroupId::META, op)
         .await
-        .map_err(|s| anyhow::anyhow!("founding: {}", s.message()))?;
+        .map_err(|s| anyhow::anyhow!("bootstrap: {}", s.message()))?;
     Ok(())
 }
 

@@ -40,9 +40,12 @@ pub(super) fn start(
     let stop = || stop.clone();
     tasks.spawn("quota coordinator", coordinator.follow_leadership(stop()));
     tasks.spawn("tokens", dispatch.clone().supply_tokens(tokens, stop()));
-    tasks.spawn("watched", dispatch.clone().count_watched(stop()));
+    tasks.spawn(
+        "watched destinations",
+        dispatch.clone().count_watched(stop()),
+    );
     tasks.spawn("watchdog", dispatch.clone().watch(recorder.clone(), stop()));
-    tasks.spawn("delays", recorder.clone().send_delay_dsns(stop()));
+    tasks.spawn("delay notices", recorder.clone().send_delay_dsns(stop()));
     let Changes { effects, missed } = changes;
     tasks.spawn("dispatch", dispatch.run(recorder, effects, missed, stop()));
 }
@@ -83,7 +86,7 @@ fn keep_members(
         common.metrics.clone(),
         stop(),
     );
-    tasks.spawn("standing", peer_check);
+    tasks.spawn("peer check", peer_check);
 }
 
 fn keep_volume(tasks: &Tasks, common: &NodeHandles, stop: &CancellationToken) {

@@ -29,7 +29,7 @@ pub async fn serve(
     stop: CancellationToken,
 ) {
     let (_, why) = watch::channel(String::new());
-    serve_with(listener, registry, (ready, why), Arc::new(|_| None), stop).await;
+    serve_with(listener, registry, ready, why, Arc::new(|_| None), stop).await;
 }
 
 /// Like [`serve`], but also serves `files` at all other paths, and adds the reason in `why` to the
@@ -37,7 +37,8 @@ pub async fn serve(
 pub async fn serve_with(
     listener: TcpListener,
     registry: Arc<Mutex<Registry>>,
-    (ready, why): (watch::Receiver<bool>, watch::Receiver<String>),
+    ready: watch::Receiver<bool>,
+    why: watch::Receiver<String>,
     files: Files,
     stop: CancellationToken,
 ) {

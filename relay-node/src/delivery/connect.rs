@@ -54,8 +54,8 @@ impl Requirements {
             .map_err(|e| HopFailure::own((4, 7, 5), e.to_string()).tls_caused())?;
         let mut all = BTreeMap::new();
         for hop in &resolved.hops {
-            let place = hop.evidence_key();
-            if all.contains_key(&place) {
+            let evidence_key = hop.evidence_key();
+            if all.contains_key(&evidence_key) {
                 continue;
             }
             // A DSN (null sender) is exempt from REQUIRETLS, so that it is not lost (RFC 8689
@@ -92,10 +92,10 @@ impl Requirements {
             let requirement = Requirement {
                 decision,
                 certificate,
-                reported: resolved.reported(&place),
+                reported: resolved.reported(&evidence_key),
                 key: key.finalize().into(),
             };
-            all.insert(place, requirement);
+            all.insert(evidence_key, requirement);
         }
         Ok(Self(all))
     }

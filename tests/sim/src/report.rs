@@ -69,10 +69,7 @@ impl Report {
     }
 
     pub(crate) fn disk(&mut self, d: &DiskCounts) {
-        self.count(
-            "bytes that killed processes had not synced",
-            d.killed_bytes,
-        );
+        self.count("bytes that killed processes had not synced", d.killed_bytes);
         self.count("batches discarded", d.lost_batches);
         self.count("batches of them torn", d.torn);
         self.count("failed writes or syncs", d.errors);

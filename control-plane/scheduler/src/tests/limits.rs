@@ -27,9 +27,9 @@ fn a_removed_lease_frees_its_destination() {
     let mut s = with_relay(100);
     s.upsert(item(1, "a", 0));
     s.upsert(item(2, "a", 0));
-    assert_eq!(taken(s.next(0, 10, &places(1))), [1]);
+    assert_eq!(taken(s.next(0, 10, &free_slots(1))), [1]);
     s.leased(id(1), "a", 7, 500);
-    assert!(s.next(0, 10, &places(1)).is_empty());
+    assert!(s.next(0, 10, &free_slots(1)).is_empty());
     let lease = ExpiredLease {
         id: id(1),
         epoch: 7,
@@ -38,7 +38,7 @@ fn a_removed_lease_frees_its_destination() {
     assert!(s.expired_leases(10_501, 10).is_empty());
     assert_eq!(s.expired_leases(10_502, 10), [lease]);
     s.remove(id(1));
-    assert_eq!(taken(s.next(0, 10, &places(1))), [2]);
+    assert_eq!(taken(s.next(0, 10, &free_slots(1))), [2]);
 }
 
 #[test]
@@ -48,34 +48,34 @@ fn a_message_that_is_leased_and_due_again_counts_once() {
         // One recipient is leased until 500, another one is due.
         s.leased(id(1), "a", 7 + round, 500);
         s.upsert(item(1, "a", 0));
-        assert_eq!(taken(s.next(0, 10, &places(2))), [1]);
+        assert_eq!(taken(s.next(0, 10, &free_slots(2))), [1]);
         s.remove(id(1));
     }
     s.upsert(item(2, "a", 0));
     s.upsert(item(3, "a", 0));
-    assert_eq!(taken(s.next(0, 10, &places(2))), [2, 3]);
+    assert_eq!(taken(s.next(0, 10, &free_slots(2))), [2, 3]);
     assert!(s.expired_leases(501, 10).is_empty());
 }
 
 #[test]
 fn a_message_may_be_leased_with_its_enqueue_if_nobody_waits_before_it() {
     let mut s = with_relay(4);
-    assert!(!s.reserve(id(1), "a", "unknown", 0, &places(2)));
-    assert!(s.reserve(id(1), "a", "r", 0, &places(2)));
+    assert!(!s.reserve(id(1), "a", "unknown", 0, &free_slots(2)));
+    assert!(s.reserve(id(1), "a", "r", 0, &free_slots(2)));
     assert_eq!(s.credits("r"), 3);
     s.leased(id(1), "a", 5, 100);
-    assert!(s.reserve(id(2), "a", "r", 0, &places(2)));
-    assert!(!s.reserve(id(3), "a", "r", 0, &places(2)));
+    assert!(s.reserve(id(2), "a", "r", 0, &free_slots(2)));
+    assert!(!s.reserve(id(3), "a", "r", 0, &free_slots(2)));
     s.remove(id(2));
     s.upsert(item(4, "a", 0));
-    assert!(s.next(0, 0, &places(2)).is_empty());
-    assert!(!s.reserve(id(3), "a", "r", 0, &places(2)));
-    assert_eq!(taken(s.next(0, 9, &places(2))), [4]);
+    assert!(s.next(0, 0, &free_slots(2)).is_empty());
+    assert!(!s.reserve(id(3), "a", "r", 0, &free_slots(2)));
+    assert_eq!(taken(s.next(0, 9, &free_slots(2))), [4]);
     s.remove(id(4));
-    assert!(s.reserve(id(5), "a", "r", 0, &places(2)));
+    assert!(s.reserve(id(5), "a", "r", 0, &free_slots(2)));
     s.remove(id(5));
     assert!(
-        !s.reserve(id(6), "a", "r", 0, &places(2)),
+        !s.reserve(id(6), "a", "r", 0, &free_slots(2)),
         "credits are spent"
     );
 }
@@ -86,30 +86,30 @@ fn a_destination_that_refuses_is_left_alone_then_probed_with_one_message() {
     for n in 0..10 {
         s.upsert(item(n, "a", 0));
     }
-    let first = taken(s.next(0, 3, &places(8)));
+    let first = taken(s.next(0, 3, &free_slots(8)));
     assert_eq!(first.len(), 3);
     for n in &first {
-        s.outcome("a", Outcome::Refused, 0, 500, &places(8));
+        s.outcome("a", Outcome::Refused, 0, 500, &free_slots(8));
         s.remove(id(*n));
     }
-    assert!(s.next(999, 10, &places(8)).is_empty());
-    let probe = taken(s.next(1_000, 10, &places(8)));
+    assert!(s.next(999, 10, &free_slots(8)).is_empty());
+    let probe = taken(s.next(1_000, 10, &free_slots(8)));
     assert_eq!(probe.len(), 1);
-    s.outcome("a", Outcome::Delivered, 1_001, 500, &places(8));
+    s.outcome("a", Outcome::Delivered, 1_001, 500, &free_slots(8));
     s.remove(id(probe[0]));
     // The refusal halved the concurrency limit, and each delivery raises it by one.
-    assert_eq!(taken(s.next(1_002, 10, &places(8))).len(), 5);
+    assert_eq!(taken(s.next(1_002, 10, &free_slots(8))).len(), 5);
 }
 
 #[test]
 fn a_destination_that_refuses_is_not_asked_out_of_turn_by_an_enqueue() {
     let mut s = with_relay(9);
-    assert!(s.reserve(id(1), "a", "r", 0, &places(9)));
-    s.outcome("a", Outcome::Refused, 0, 500, &places(9));
+    assert!(s.reserve(id(1), "a", "r", 0, &free_slots(9)));
+    s.outcome("a", Outcome::Refused, 0, 500, &free_slots(9));
     s.remove(id(1));
-    assert!(!s.reserve(id(2), "a", "r", 1_000_000, &places(9)));
+    assert!(!s.reserve(id(2), "a", "r", 1_000_000, &free_slots(9)));
     s.upsert(item(2, "a", 0));
-    assert_eq!(taken(s.next(1_000_000, 9, &places(9))), [2]);
+    assert_eq!(taken(s.next(1_000_000, 9, &free_slots(9))), [2]);
 }
 
 #[test]
@@ -137,8 +137,11 @@ fn a_destination_with_a_rate_begins_what_it_has_tokens_for() {
     s.worker("r", 0);
     assert!(s.short(100, 10, &rated).is_empty(), "nobody could take it");
     s.worker("r", 5);
-    assert!(s.short(100, 10, &places(9)).is_empty(), "no rate any more");
-    assert_eq!(taken(s.next(100, 10, &places(9))), [2, 3, 4]);
+    assert!(
+        s.short(100, 10, &free_slots(9)).is_empty(),
+        "no rate any more"
+    );
+    assert_eq!(taken(s.next(100, 10, &free_slots(9))), [2, 3, 4]);
 }
 
 #[test]
@@ -147,19 +150,19 @@ fn a_lack_of_connection_slots_lowers_concurrency_until_mail_is_delivered() {
     for n in 0..16 {
         s.upsert(item(n, "a", 0));
     }
-    let first = taken(s.next(0, 100, &places(8)));
+    let first = taken(s.next(0, 100, &free_slots(8)));
     assert_eq!(first.len(), 8);
     for n in &first {
         s.leased(id(*n), "a", 7, 100_000);
     }
-    s.no_connection_slot(id(first[0]), 6, 10, &places(8));
+    s.no_connection_slot(id(first[0]), 6, 10, &free_slots(8));
     // A lease is matched by its epoch, and leases that are returned together lower the limit only
     // once.
     for n in &first {
-        s.no_connection_slot(id(*n), 7, 10, &places(8));
+        s.no_connection_slot(id(*n), 7, 10, &free_slots(8));
         s.remove(id(*n));
     }
-    assert_eq!(taken(s.next(20, 100, &places(8))).len(), 4);
-    s.outcome("a", Outcome::Delivered, 30, 0, &places(8));
-    assert_eq!(taken(s.next(30, 100, &places(8))).len(), 1);
+    assert_eq!(taken(s.next(20, 100, &free_slots(8))).len(), 4);
+    s.outcome("a", Outcome::Delivered, 30, 0, &free_slots(8));
+    assert_eq!(taken(s.next(30, 100, &free_slots(8))).len(), 1);
 }

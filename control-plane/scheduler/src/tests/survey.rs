@@ -25,7 +25,7 @@ fn everything_that_waits_is_counted_once_whatever_the_parts_are() {
     });
     s.upsert(item(14, "gone", 0));
     s.remove(id(14));
-    assert_eq!(taken(s.next(1, 9, &places(9))), [1, 2]);
+    assert_eq!(taken(s.next(1, 9, &free_slots(9))), [1, 2]);
     for part in [1, 3, 100] {
         let all = all(&s, part);
         assert_eq!(all.len(), 2, "{all:?}");
@@ -51,7 +51,7 @@ fn everything_that_waits_is_counted_once_whatever_the_parts_are() {
 fn mail_that_is_being_delivered_has_an_age_and_a_recent_reason() {
     let mut s = with_relay(1);
     s.upsert(item(7, "a", 0));
-    assert_eq!(taken(s.next(1, 9, &places(9))), [7]);
+    assert_eq!(taken(s.next(1, 9, &free_slots(9))), [7]);
     let tally = all(&s, 100)["a"];
     assert_eq!((tally.under_way, tally.oldest_ms), (1, 7));
     s.record_error("a", 50, || "no greeting".into());
@@ -63,7 +63,7 @@ fn mail_that_is_being_delivered_has_an_age_and_a_recent_reason() {
 fn a_search_names_what_may_be_wanted_and_all_that_is_under_way() {
     let mut s = with_relay(1);
     s.upsert(item(1, "a", 0));
-    assert_eq!(taken(s.next(1, 9, &places(9))), [1]);
+    assert_eq!(taken(s.next(1, 9, &free_slots(9))), [1]);
     let bloom_filter = BloomFilter::default().with_recipient("ann@a");
     for (n, destination, due_ms) in [(2, "a", 5), (3, "a", 50), (4, "b", 50), (5, "a", 50)] {
         let item = item(n, destination, due_ms);
@@ -108,17 +108,17 @@ fn the_reason_that_blocks_a_destination_is_reported() {
     let mut s = Scheduler::new();
     s.upsert(item(1, "a", 0));
     s.upsert(item(2, "a", 0));
-    assert_eq!(s.block("a", 0, &places(1)), BlockReason::NoRelay);
+    assert_eq!(s.block("a", 0, &free_slots(1)), BlockReason::NoRelay);
     s.worker("r", 0);
-    assert_eq!(s.block("a", 0, &places(1)), BlockReason::Busy);
+    assert_eq!(s.block("a", 0, &free_slots(1)), BlockReason::Busy);
     s.worker("r", 9);
-    assert_eq!(s.block("a", 0, &places(1)), BlockReason::Nothing);
+    assert_eq!(s.block("a", 0, &free_slots(1)), BlockReason::Nothing);
     assert_eq!(s.block("a", 0, &rated), BlockReason::Tokens);
-    s.next(0, 1, &places(1));
-    assert_eq!(s.block("a", 0, &places(1)), BlockReason::Full);
-    s.outcome("a", Outcome::Refused, 0, 500, &places(1));
-    assert_eq!(s.block("a", 10, &places(1)), BlockReason::Paused(1_000));
-    assert_eq!(s.block("a", 1_000, &places(1)), BlockReason::Probing);
+    s.next(0, 1, &free_slots(1));
+    assert_eq!(s.block("a", 0, &free_slots(1)), BlockReason::Full);
+    s.outcome("a", Outcome::Refused, 0, 500, &free_slots(1));
+    assert_eq!(s.block("a", 10, &free_slots(1)), BlockReason::Paused(1_000));
+    assert_eq!(s.block("a", 1_000, &free_slots(1)), BlockReason::Probing);
 }
 
 #[test]
@@ -128,17 +128,20 @@ fn lifting_a_pause_allows_one_probe_at_once() {
         s.upsert(item(n, "a", 0));
     }
     for at in [0, 1_000, 3_000, 7_000] {
-        let n = taken(s.next(at, 1, &places(8)))[0];
-        s.outcome("a", Outcome::Refused, at, 500, &places(8));
+        let n = taken(s.next(at, 1, &free_slots(8)))[0];
+        s.outcome("a", Outcome::Refused, at, 500, &free_slots(8));
         s.remove(id(n));
     }
-    assert!(s.next(7_001, 9, &places(8)).is_empty());
+    assert!(s.next(7_001, 9, &free_slots(8)).is_empty());
     s.lift_pause("a");
-    let asks = taken(s.next(7_001, 9, &places(8)));
+    let asks = taken(s.next(7_001, 9, &free_slots(8)));
     assert_eq!(asks.len(), 1);
     // After a pause was lifted, another refusal starts with a short pause again.
-    s.outcome("a", Outcome::Refused, 7_002, 500, &places(8));
-    assert_eq!(s.block("a", 7_003, &places(8)), BlockReason::Paused(9_002));
+    s.outcome("a", Outcome::Refused, 7_002, 500, &free_slots(8));
+    assert_eq!(
+        s.block("a", 7_003, &free_slots(8)),
+        BlockReason::Paused(9_002)
+    );
 }
 
 #[test]

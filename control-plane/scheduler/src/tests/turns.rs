@@ -10,7 +10,7 @@ fn a_black_hole_delays_nobody_else() {
         s.upsert(item(n, "hole", 0));
     }
     s.upsert(item(99, "good", 0));
-    let got = taken(s.next(0, 100, &places(2)));
+    let got = taken(s.next(0, 100, &free_slots(2)));
     assert_eq!(got.len(), 3);
     assert!(got.contains(&99));
 }
@@ -28,7 +28,7 @@ fn a_bulk_sender_delays_nobody_else() {
         sender: "one",
         ..item(900, "a", 0)
     });
-    assert!(taken(s.next(0, 3, &places(1000))).contains(&900));
+    assert!(taken(s.next(0, 3, &free_slots(1000))).contains(&900));
 }
 
 /// Fifty unresponsive destinations and a sender with nine tenths of the mail must not delay anyone
@@ -52,7 +52,7 @@ fn black_holes_and_bulk_delay_nobody() {
     }
     add(&mut s, "good", "bulk", 900);
     let last = add(&mut s, "good", "one", 100);
-    let got = taken(s.next(0, 500, &places(4)));
+    let got = taken(s.next(0, 500, &free_slots(4)));
     // In the first round, each unresponsive destination gets four leases. So does "good", with two
     // of them for the small sender.
     assert_eq!(got.len(), 51 * 4);
@@ -63,10 +63,10 @@ fn black_holes_and_bulk_delay_nobody() {
     let mut good: Vec<u64> = got.into_iter().filter(|n| *n > 50 * 200).collect();
     for round in 1..=50 {
         for n in good {
-            s.outcome("good", Outcome::Delivered, round, 0, &places(4));
+            s.outcome("good", Outcome::Delivered, round, 0, &free_slots(4));
             s.remove(id(n));
         }
-        good = taken(s.next(round, 400, &places(4)));
+        good = taken(s.next(round, 400, &free_slots(4)));
         assert_eq!(good.len(), 4);
         delivered += small(&good);
     }
@@ -83,7 +83,7 @@ proptest! {
             s.upsert(NewItem { sender: "bulk", ..item(n as u64, &name, 0) });
         }
         s.upsert(NewItem { sender: "one", ..item(900_000, "d0", 0) });
-        let got = taken(s.next(0, 2 * destinations, &places(1_000_000)));
+        let got = taken(s.next(0, 2 * destinations, &free_slots(1_000_000)));
         prop_assert!(got.contains(&900_000));
     }
 }
@@ -96,18 +96,18 @@ fn the_body_is_where_it_was_accepted_else_where_connections_are_warm() {
         prefer: "r",
         ..item(1, "a", 0)
     });
-    let one = s.next(0, 1, &places(9));
+    let one = s.next(0, 1, &free_slots(9));
     assert_eq!(one[0].worker, "r");
     s.upsert(item(2, "a", 0));
-    assert_eq!(s.next(0, 1, &places(9))[0].worker, "r");
+    assert_eq!(s.next(0, 1, &free_slots(9))[0].worker, "r");
     s.upsert(item(3, "b", 0));
-    assert_eq!(s.next(0, 1, &places(9))[0].worker, "q");
+    assert_eq!(s.next(0, 1, &free_slots(9))[0].worker, "q");
     s.worker_gone("r");
     s.upsert(NewItem {
         prefer: "r",
         ..item(4, "a", 0)
     });
-    assert_eq!(s.next(0, 1, &places(9))[0].worker, "q");
+    assert_eq!(s.next(0, 1, &free_slots(9))[0].worker, "q");
 }
 
 /// Relays take turns because the destination may have blocklisted one of them.
@@ -126,18 +126,18 @@ fn relays_take_turns_while_a_destination_refuses_and_who_is_let_in_stays() {
     }
     let mut asked = Vec::new();
     for now in (0..6_000_000).step_by(1_000_000) {
-        let one = s.next(now, 1, &places(9)).remove(0);
+        let one = s.next(now, 1, &free_slots(9)).remove(0);
         let outcome = match one.worker.as_str() {
             "p" => Outcome::Delivered,
             _ => Outcome::Refused,
         };
-        s.outcome("a", outcome, now, 500, &places(9));
+        s.outcome("a", outcome, now, 500, &free_slots(9));
         s.remove(one.items[0].id);
         asked.push(one.worker);
     }
     assert_eq!(asked, ["q", "r", "p", "q", "r", "p"]);
     s.upsert(item(6, "a", 0));
-    assert_eq!(s.next(6_000_000, 1, &places(9))[0].worker, "p");
+    assert_eq!(s.next(6_000_000, 1, &free_slots(9))[0].worker, "p");
 }
 
 /// Limits under which only the relay "far" may deliver mail from the sender "picky".
@@ -145,7 +145,7 @@ struct Apart;
 
 impl Limits for Apart {
     fn of(&self, destination: &str) -> Limit {
-        places(9)(destination)
+        free_slots(9)(destination)
     }
     fn suits(&self, relay: &str, _: &str, sender: &str) -> bool {
         sender != "picky" || relay == "far"
@@ -181,7 +181,7 @@ fn rfc6710_5_1_urgent_mail_goes_first_and_starves_nobody() {
             ..item(n, "a", 0)
         });
     }
-    let got = taken(s.next(0, 60, &places(100)));
+    let got = taken(s.next(0, 60, &free_slots(100)));
     assert_eq!(got.len(), 60);
     let of = |rest: u64| got.iter().position(|n| n % 3 == rest).unwrap();
     assert!(got[..4].iter().all(|n| n % 3 == 2), "{got:?}");
@@ -202,11 +202,11 @@ fn rfc6710_5_1_a_destination_with_urgent_mail_does_not_wait_for_all_others() {
             ..item(n, "urgent", 0)
         });
     }
-    let got = taken(s.next(0, 50, &places(100)));
+    let got = taken(s.next(0, 50, &free_slots(100)));
     let urgent = got.iter().filter(|n| **n >= 200).count();
     assert_eq!((urgent, got[0] >= 200), (40, true), "{got:?}");
     // Every message is assigned exactly once.
-    let mut all = [got, taken(s.next(0, 500, &places(100)))].concat();
+    let mut all = [got, taken(s.next(0, 500, &free_slots(100)))].concat();
     all.sort_unstable();
     assert!(all.len() == 200 && all.windows(2).all(|w| w[0] < w[1]));
 }

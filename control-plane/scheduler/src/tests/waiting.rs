@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 fn nothing_is_assigned_before_it_is_due_or_without_credit() {
     let mut s = with_relay(0);
     s.upsert(item(1, "a", 50));
-    assert!(s.next(49, 10, &places(9)).is_empty());
+    assert!(s.next(49, 10, &free_slots(9)).is_empty());
     s.worker("r", 5);
-    assert!(s.next(49, 10, &places(9)).is_empty());
-    assert_eq!(taken(s.next(50, 10, &places(9))), [1]);
+    assert!(s.next(49, 10, &free_slots(9)).is_empty());
+    assert_eq!(taken(s.next(50, 10, &free_slots(9))), [1]);
     assert_eq!(s.credits("r"), 4);
-    assert!(s.next(50, 10, &places(9)).is_empty());
+    assert!(s.next(50, 10, &free_slots(9)).is_empty());
 }
 
 #[test]
@@ -29,11 +29,11 @@ fn what_expires_is_named_whether_it_waits_is_due_blocked_or_held() {
     });
     s.upsert(expiring(4, "full", 0));
     assert!(s.expired_messages(9, 10).is_empty());
-    assert!(s.next(9, 10, &places(0)).is_empty());
+    assert!(s.next(9, 10, &free_slots(0)).is_empty());
     let mut named = s.expired_messages(10, 10);
     named.sort_unstable();
     assert_eq!(named, [id(1), id(2), id(3), id(4)]);
-    assert!(s.next(100, 10, &places(9)).is_empty());
+    assert!(s.next(100, 10, &free_slots(9)).is_empty());
     assert_eq!(s.waiting(), 0);
 }
 
@@ -44,9 +44,9 @@ fn a_held_message_is_never_due_until_it_is_let_go() {
         held: true,
         ..item(1, "a", 0)
     });
-    assert!(s.next(1_000, 10, &places(9)).is_empty());
+    assert!(s.next(1_000, 10, &free_slots(9)).is_empty());
     s.upsert(item(1, "a", 0));
-    assert_eq!(taken(s.next(1_000, 10, &places(9))), [1]);
+    assert_eq!(taken(s.next(1_000, 10, &free_slots(9))), [1]);
 }
 
 #[test]
@@ -56,26 +56,26 @@ fn a_message_to_two_destinations_has_two_items() {
     s.upsert(item(1, "b", 5));
     s.upsert(item(1, "a", 0));
     assert_eq!(s.waiting(), 2);
-    assert_eq!(taken(s.next(0, 9, &places(1))), [1]);
-    assert_eq!(taken(s.next(5, 9, &places(1))), [1]);
+    assert_eq!(taken(s.next(0, 9, &free_slots(1))), [1]);
+    assert_eq!(taken(s.next(5, 9, &free_slots(1))), [1]);
     s.remove(id(1));
     s.upsert(item(2, "a", 0));
     s.upsert(item(2, "b", 0));
-    assert_eq!(taken(s.next(5, 9, &places(1))).len(), 2);
+    assert_eq!(taken(s.next(5, 9, &free_slots(1))).len(), 2);
 }
 
 #[test]
 fn the_same_slot_is_used_again_without_confusion() {
     let mut s = with_relay(100);
     s.upsert(item(1, "a", 0));
-    assert!(s.next(0, 0, &places(1)).is_empty());
+    assert!(s.next(0, 0, &free_slots(1)).is_empty());
     // A due item is removed and its slot is reused, so its stale ticket must not release the new
     // item early.
     s.remove(id(1));
     s.upsert(item(2, "a", 50));
-    assert!(s.next(10, 10, &places(9)).is_empty());
-    assert_eq!(taken(s.next(50, 10, &places(9))), [2]);
-    let seen: BTreeSet<u64> = taken(s.next(60, 10, &places(9))).into_iter().collect();
+    assert!(s.next(10, 10, &free_slots(9)).is_empty());
+    assert_eq!(taken(s.next(50, 10, &free_slots(9))), [2]);
+    let seen: BTreeSet<u64> = taken(s.next(60, 10, &free_slots(9))).into_iter().collect();
     assert!(seen.is_empty());
 }
 
@@ -92,9 +92,9 @@ fn nothing_is_left_of_a_shard_that_goes() {
             });
         }
     }
-    s.next(50, 30, &places(3));
+    s.next(50, 30, &free_slots(3));
     s.drop_shard(ShardId::new(1).unwrap());
-    assert!(s.next(100, 1000, &places(1000)).iter().all(|a| {
+    assert!(s.next(100, 1000, &free_slots(1000)).iter().all(|a| {
         let mut ids = a.items.iter().map(|i| i.id);
         ids.all(|id| id.shard() == ShardId::new(2).unwrap())
     }));
@@ -114,7 +114,7 @@ fn a_deferred_message_costs_little_memory_and_no_work() {
             s.upsert(item(n, &destination, 10_000_000 + n));
         }
         s.upsert(item(n + 1, "now.example", 0));
-        assert_eq!(taken(s.next(1, 10, &places(1))), [n + 1]);
+        assert_eq!(taken(s.next(1, 10, &free_slots(1))), [n + 1]);
         (s.steps, s.memory() as u64 / n)
     };
     let (few, _) = steps(1_000);
@@ -148,7 +148,7 @@ fn ten_million_messages_fit_the_default_memory_limit_of_two_nodes() {
     }
     // All are due, and each has a ticket in the queue of its destination.
     s.worker("r", 1);
-    assert_eq!(taken(s.next(10_000_000, 1, &places(1))).len(), 1);
+    assert_eq!(taken(s.next(10_000_000, 1, &free_slots(1))).len(), 1);
     let peak = peak_memory();
     println!("{} messages wait in {peak} MiB", s.waiting());
     assert!(peak <= 2048 - 640);
@@ -163,11 +163,11 @@ fn a_step_costs_the_same_however_much_waits() {
         }
         // The first call processes the backlog of due timers. After that, cost depends only on the
         // work done.
-        s.next(0, 100, &places(1));
+        s.next(0, 100, &free_slots(1));
         let before = s.steps;
         for round in 0..100 {
             s.remove(id(round));
-            s.next(1, 100, &places(1));
+            s.next(1, 100, &free_slots(1));
         }
         s.steps - before
     };

@@ -120,9 +120,11 @@ fn invalid<T>(why: impl Into<String>) -> Result<T, ProofError> {
 impl Proof {
     /// Assembles a proof from its parts, without verifying them.
     pub fn new(
-        (offer, answer): (String, String),
+        offer: String,
+        answer: String,
         log: Vec<Logged>,
-        (checkpoint, key): (String, String),
+        checkpoint: String,
+        key: String,
     ) -> Self {
         Self {
             format: FORMAT.to_owned(),

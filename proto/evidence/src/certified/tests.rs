@@ -78,9 +78,11 @@ fn proof(offer: &Offer, answer: &str, steps: &[(&str, &[u8], u64)]) -> Proof {
         BASE64.encode(&tree.root())
     );
     Proof::new(
-        (note::sign(&offer.text(), &key), answer.to_owned()),
+        note::sign(&offer.text(), &key),
+        answer.to_owned(),
         log,
-        (note::sign(&head, &key), key.public().line()),
+        note::sign(&head, &key),
+        key.public().line(),
     )
 }
 

@@ -153,10 +153,7 @@ fn a_message_in_chunks_is_stored_as_one_that_came_by_data() {
     let replies: Vec<&str> = output.lines().skip(2).collect();
     assert_eq!(
         replies[..2],
-        [
-            "250 2.0.0 12 bytes received",
-            "250 2.0.0 0 bytes received"
-        ]
+        ["250 2.0.0 12 bytes received", "250 2.0.0 0 bytes received"]
     );
     assert!(replies[2].starts_with("250 2.0.0 Accepted "), "{output}");
     assert_eq!(replies[3..], ["250 2.0.0 Ok"]);
