@@ -25,7 +25,7 @@ pub(crate) use plan::{
 
 use crate::{body_cache::BodyCache, budget::Reservation};
 use keys::{KeyCache, Keys};
-use sealane_content::{MAX_MESSAGE_BYTES, ProtectError};
+use sealane_content::{MAX_MESSAGE_BYTES, NotDecrypted, ProtectError};
 use sealane_evidence::{SigningKey, reseal};
 use sealane_policy::{PolicySnapshot, ProtectionRule};
 use sealane_types::{DomainName, MessageId};
@@ -220,9 +220,10 @@ impl Protector {
     }
 
     /// Returns how a message to these recipients of a domain was encrypted, and the decrypted
-    /// message. Returns `None` if it has to stay as it is.
+    /// message. Returns `None` if it has to stay as it is, and logs why if it is encrypted.
     pub(crate) fn decrypt(
         &self,
+        id: MessageId,
         policy: &PolicySnapshot,
         domain: &DomainName,
         mut recipients: Vec<Addressee>,
@@ -231,7 +232,14 @@ impl Protector {
         let keys = self.keys(policy, policy.protection(domain)?).ok()?;
         Addressee::apply_rules(&mut recipients, policy, &[]);
         let names: Vec<_> = recipients.iter().map(Addressee::own_names).collect();
-        let (kind, decrypted) = keys.decrypt(message, &names)?;
+        let (kind, decrypted) = match keys.decrypt(message, &names) {
+            Ok(decrypted) => decrypted,
+            Err(NotDecrypted::NotMimeEncrypted) => return None,
+            Err(reason) => {
+                tracing::info!(message_id = %id, destination = %domain, %reason, "mail stays encrypted");
+                return None;
+            }
+        };
         let field = format!("Decrypted-By: {}; {}\r\n", self.hostname, kind.as_str());
         Some((kind.as_str(), [field.as_bytes(), &decrypted].concat()))
     }

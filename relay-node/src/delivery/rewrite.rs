@@ -187,8 +187,13 @@ fn decrypt(
     lease: &Lease,
     message: &[u8],
 ) -> Option<Rewrite> {
-    let (kind, decrypted) =
-        protector.decrypt(policy, &lease.destination, addressees(lease), message)?;
+    let (kind, decrypted) = protector.decrypt(
+        lease.key.id,
+        policy,
+        &lease.destination,
+        addressees(lease),
+        message,
+    )?;
     tracing::info!(message_id = %lease.key.id, destination = %lease.destination, kind, "decrypted for its domain");
     let note = |number| (number, format!("{kind} decrypted"));
     Some((

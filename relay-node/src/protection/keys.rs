@@ -1,7 +1,7 @@
 //! Keys and certificates that the policy has for a domain.
 use sealane_content::{
-    ContentFormat, Identities, Identity, Keyring, OpenpgpKey, ProtectError, Recipients, SigningKey,
-    decrypt, sign, sign_openpgp,
+    ContentFormat, Identities, Identity, Keyring, NotDecrypted, OpenpgpKey, ProtectError,
+    Recipients, SigningKey, sign, sign_openpgp, try_decrypt,
 };
 use sealane_seven_bit::{Converter, Survey};
 use sealane_wire::v1;
@@ -88,10 +88,10 @@ impl Keys {
         &self,
         message: &[u8],
         recipients: &[Vec<String>],
-    ) -> Option<(ContentFormat, Vec<u8>)> {
+    ) -> Result<(ContentFormat, Vec<u8>), NotDecrypted> {
         let smime = self.smime.decrypt(message, recipients);
         let smime = smime.map(|decrypted| (ContentFormat::Smime, decrypted));
-        smime.or_else(|| decrypt(message, None, Some(self.openpgp.as_ref()?)))
+        smime.map_or_else(|| try_decrypt(message, None, self.openpgp.as_ref()), Ok)
     }
 }
 

@@ -362,7 +362,13 @@ fn the_key_of_a_user_decrypts_for_nobody_else() {
                 &format!("rfc822;{}@shop.example", named.replace('+', "+2B")),
             )
         });
-        let opened = protector.decrypt(&policy, &domain, recipients.collect(), &message);
+        let opened = protector.decrypt(
+            sealane_types::MessageId::from_slice(&[1; 16]).unwrap(),
+            &policy,
+            &domain,
+            recipients.collect(),
+            &message,
+        );
         assert_eq!(opened.is_some(), expected, "{owner} {mailboxes:?} {named}");
     }
 }
