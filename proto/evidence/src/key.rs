@@ -215,7 +215,8 @@ impl Keys {
         self.of_texts().find(|key| key.id() == id)
     }
 
-    /// Returns the keys that sign texts.
+    /// Returns the keys that sign trace fields, checkpoints, proofs of delivery and certified
+    /// offers. Keys for cosignatures are left out.
     pub(crate) fn of_texts(&self) -> impl Iterator<Item = &PublicKey> {
         self.0.iter().filter(|key| !key.is_cosigner())
     }

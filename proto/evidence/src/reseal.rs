@@ -22,7 +22,7 @@ pub struct StoredField<'a> {
 }
 
 impl<'a> StoredField<'a> {
-    /// Finds the field in the first bytes of a message.
+    /// Finds the topmost Relay-Trace field in the first bytes of a message.
     pub fn find(start: &'a [u8]) -> Option<Self> {
         let mut offset = 0;
         for field in Fields::new(start) {

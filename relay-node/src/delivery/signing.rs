@@ -104,7 +104,8 @@ impl Signing {
     }
 
     /// Returns the signers of the first author whose domain has active keys, or `None` if there is
-    /// no such author. The submitter must be allowed to send from the domains of all authors.
+    /// no such author. Unless the cluster generated the message, the submitter must be allowed to
+    /// send from the domains of all authors.
     fn choose_signers(
         &self,
         lease: &Lease,

@@ -45,7 +45,8 @@ pub(crate) fn note<T: WriteTables>(
     }))
 }
 
-/// Merges a new refusal into a client's record. The latest values win, unless they are empty.
+/// Merges a new refusal into a client's record. Connections are summed and the first time is kept.
+/// Other fields take the new value, unless `helo` or `sender` is empty.
 fn joined(known: Option<v1::TlsRefusal>, client: v1::TlsRefusal, now: u64) -> v1::TlsRefusal {
     let Some(known) = known else {
         return v1::TlsRefusal {

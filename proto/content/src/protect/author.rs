@@ -14,7 +14,8 @@ pub enum Author {
     Address(String),
     /// The message has no From field, or one with only a local name, as cron writes it.
     Missing,
-    /// Mail programs would disagree on the author. The text gives the cause and the remedy.
+    /// Mail programs could disagree on the author, or the header is too large to parse. The text
+    /// gives the cause and the remedy.
     Ambiguous(&'static str),
 }
 
