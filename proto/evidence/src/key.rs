@@ -255,7 +255,7 @@ mod tests {
             ("# mine\n".to_owned(), "has no key"),
             (
                 format!("\n{}", &line[..line.len() - 4]),
-                "line 2: the key has not 32",
+                "line 2: the key is not 32 bytes long",
             ),
             (format!("x{line}"), "do not belong together"),
             ("mail".to_owned(), "line 1: is no key"),
