@@ -362,7 +362,9 @@ impl Run {
         );
         // Every fault comes once before any comes twice.
         let mut next: Vec<Fault> = Vec::new();
-        while began.elapsed() < time {
+        // On a busy machine, the checks before the first fault can take all of a short run's time.
+        while began.elapsed() < time || (self.stats.faults.is_empty() && self.stats.ineffective < 2)
+        {
             let Some(fault) = next.pop() else {
                 self.check_no_plaintext()
                     .await
