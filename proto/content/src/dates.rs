@@ -1,8 +1,7 @@
 //! Reports the expiry of certificates, CRLs and keys, so that operators can renew them.
 use crate::{
     armor::{self, PUBLIC_KEY},
-    openpgp, printable,
-    saved::text,
+    openpgp, printable, saved,
 };
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, pem::PemObject};
 use x509_parser::{
@@ -26,7 +25,7 @@ pub(crate) fn day(at: i64) -> String {
 /// they are expired. Anything that cannot be parsed is skipped.
 pub fn expiring(pem: &[u8], now: u64) -> Vec<String> {
     let now = i64::try_from(now).unwrap_or(i64::MAX);
-    let pem = &*text(pem);
+    let pem = &*saved::pem(pem);
     let mut out = Vec::new();
     let mut end = |what: String, at: i64, ahead: i64| {
         if at < now {

@@ -29,6 +29,35 @@ pub(crate) fn text(file: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
+/// Returns a file of certificates or CRLs with each BEGIN marker at the start of a line.
+///
+/// The PEM parser silently skips any other block, and a CRL that is skipped revokes nothing. Such
+/// blocks are indented, or come from joining files that lack the last line end, begin with a byte
+/// order mark or are in UTF-16. A block that is commented out stays so.
+pub(crate) fn pem(file: &[u8]) -> Vec<u8> {
+    let text = String::from_utf8_lossy(&text(file)).replace('\0', "");
+    let is_margin =
+        |c: char| c.is_whitespace() || matches!(c, '\u{feff}' | char::REPLACEMENT_CHARACTER);
+    let mut out = String::with_capacity(text.len());
+    for line in text
+        .split(['\r', '\n'])
+        .map(|line| line.trim_matches(is_margin))
+    {
+        if line.starts_with("-----END ") {
+            out.push_str(&line.replace("-----BEGIN ", "\n-----BEGIN "));
+        } else {
+            out.push_str(line);
+        }
+        out.push('\n');
+    }
+    out.into_bytes()
+}
+
+/// Whether the result of [`pem`] has DER in it, which always has the tag of an object identifier.
+pub(crate) fn has_der(pem: &[u8]) -> bool {
+    pem.contains(&crate::ber::OBJECT_ID)
+}
+
 /// Whether a line without its LF begins a message in an mbox file. `From : a@b` is a header field
 /// (RFC 5322 section 4.5.2), and some mail programs begin one at a bare CR.
 fn is_mbox_separator(line: &[u8]) -> bool {
@@ -61,6 +90,12 @@ fn with_crlf(file: &[u8]) -> Cow<'_, [u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_block_that_is_commented_out_stays_so() {
+        let file = "# -----BEGIN CERTIFICATE-----\n#AAAA\n# -----END CERTIFICATE-----";
+        assert_eq!(pem(file.as_bytes()), format!("{file}\n").as_bytes());
+    }
 
     #[test]
     fn a_file_gives_the_bytes_that_were_sent() {

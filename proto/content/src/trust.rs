@@ -3,7 +3,7 @@ use crate::{
     certificate,
     openpgp::{self, Certificate},
     revocations::{self, Crl},
-    saved::text,
+    saved::{self, text},
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use std::fmt;
@@ -70,8 +70,13 @@ impl Trust {
 
     /// Trusts issuers of S/MIME and PEM certificates, or single certificates, in PEM.
     pub fn with_roots(mut self, pem: &[u8]) -> Result<Self, TrustError> {
+        let pem = saved::pem(pem);
+        if saved::has_der(&pem) {
+            let why = "has binary data: convert a certificate in DER with `openssl x509 -inform DER -in FILE`";
+            return Err(TrustError::new(why));
+        }
         let before = self.roots.len();
-        for (number, der) in (1..).zip(CertificateDer::pem_slice_iter(&text(pem))) {
+        for (number, der) in (1..).zip(CertificateDer::pem_slice_iter(&pem)) {
             let damaged =
                 format!("certificate {number} cannot be read: it is damaged, so export it again");
             let der =
@@ -89,7 +94,13 @@ impl Trust {
 
     /// Loads the CRLs in a PEM file. The signature of a CRL is verified when it is used.
     pub fn with_revocations(mut self, pem: &[u8]) -> Result<Self, TrustError> {
-        self.revocations = revocations::read(&text(pem))?;
+        let pem = saved::pem(pem);
+        if saved::has_der(&pem) {
+            let why =
+                "has binary data: convert a CRL in DER with `openssl crl -inform DER -in FILE`";
+            return Err(TrustError::new(why));
+        }
+        self.revocations = revocations::read(&pem)?;
         Ok(self)
     }
 

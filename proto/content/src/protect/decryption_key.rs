@@ -52,7 +52,7 @@ impl DecryptionKey {
     /// Reads a private key and its certificate from PEM. Other certificates, such as those of the
     /// issuers, may stand before or after it. No error repeats anything of the key.
     pub fn from_pem(certificates: &[u8], key: &[u8]) -> Result<Self, ProtectError> {
-        let certificates = saved::text(certificates);
+        let certificates = saved::pem(certificates);
         let certificates = CertificateDer::pem_slice_iter(&certificates);
         let certificates: Vec<_> = certificates.map_while(Result::ok).collect();
         if certificates.is_empty() {

@@ -78,7 +78,14 @@ pub fn read_pkcs12(file: &[u8], password: &str) -> Result<Vec<ImportedKey>, Pkcs
         let why = format!("it is larger than {kib} KiB: export one key with its certificates");
         return Err(unusable(&why));
     }
-    let archive = open(&Pfx::parse(&binary(file)?)?, password)?;
+    let file = binary(file)?;
+    let mut after_first = Reader(&file);
+    if after_first.next().is_ok() && Pfx::parse(after_first.0).is_ok() {
+        return Err(unusable(
+            "it has several PKCS #12 files in one: give each file separately",
+        ));
+    }
+    let archive = open(&Pfx::parse(&file)?, password)?;
     if archive.keys.is_empty() {
         return Err(unusable(
             "it has no private key: export the certificate together with its key",

@@ -76,7 +76,7 @@ impl Recipients {
     /// mailbox has no other certificate.
     pub fn from_pem(pem: &[u8]) -> Result<Self, ProtectError> {
         let (mut all, mut unsupported, mut issuer) = (Vec::new(), Vec::new(), None);
-        for (number, der) in (1..).zip(CertificateDer::pem_slice_iter(&saved::text(pem))) {
+        for (number, der) in (1..).zip(CertificateDer::pem_slice_iter(&saved::pem(pem))) {
             let Ok(der) = der else {
                 return error(format!("certificate {number} is damaged"));
             };

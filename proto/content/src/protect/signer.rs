@@ -236,7 +236,7 @@ impl PrivateKey {
 
 /// Returns the certificates of a PEM text in DER. There is at least one.
 pub(super) fn read_certificates(pem: &[u8]) -> Result<Vec<Vec<u8>>, ProtectError> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&saved::text(pem)).collect();
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&saved::pem(pem)).collect();
     match all {
         Ok(all) if !all.is_empty() => Ok(all.iter().map(|der| der.to_vec()).collect()),
         _ => error("the certificate is missing or not in PEM"),

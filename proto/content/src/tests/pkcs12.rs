@@ -121,6 +121,10 @@ fn a_file_that_cannot_be_used_is_refused_with_its_cause() {
             export(&openssl, "", "-iter 1000001 -keypbe NONE -certpbe NONE"),
             "too many iterations",
         ),
+        (
+            export(&openssl, "", "").repeat(2),
+            "give each file separately",
+        ),
         (export(&with_alice("rsa:1024"), "", ""), "2048 to 8192 bits"),
     ] {
         let why = refusal(&file, "");

@@ -153,3 +153,41 @@ fn certificates_and_keys_that_expire_soon_are_reported() {
     assert!(warnings(3630).contains("the certificate of CN=root expires on "));
     assert!(warnings(3660).contains("the certificate of CN=root expired on "));
 }
+
+#[test]
+fn a_crl_counts_however_it_was_appended_to_another() {
+    let (openssl, other) = (Openssl::new(), Openssl::new());
+    openssl.person("alice", "ec:P-256", "mail");
+    let known = Trust::default()
+        .with_roots(&openssl.read("root.pem"))
+        .unwrap();
+    let signer = "-sign -signer alice.pem -inkey alice.key";
+    let message = openssl.cms("Content-Type: text/plain\n\nDear court\n", signer);
+    let first = other.list(30, None);
+    let second = String::from_utf8(openssl.list(30, Some("alice"))).unwrap();
+    let with_mark = format!("\u{feff}{second}");
+    let utf16: Vec<u8> = with_mark
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    let indented = format!("  {}", second.replace('\n', "\n  "));
+    for first in [&first[..], first.trim_ascii_end()] {
+        for second in [
+            second.as_bytes(),
+            with_mark.as_bytes(),
+            indented.as_bytes(),
+            &utf16,
+        ] {
+            let trust = known
+                .clone()
+                .with_revocations(&[first, second].concat())
+                .unwrap();
+            let findings = found(FROM_ALICE, &message, &trust);
+            assert!(one(&findings).2.contains("is revoked"), "{findings:?}");
+        }
+    }
+    openssl.run("crl -in list.pem -outform DER -out list.der");
+    let mixed = known.with_revocations(&[first, openssl.read("list.der")].concat());
+    let why = mixed.unwrap_err().to_string();
+    assert!(why.contains("openssl crl -inform DER"), "{why}");
+}
