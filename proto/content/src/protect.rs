@@ -116,12 +116,16 @@ fn split(message: &[u8]) -> Split {
     out
 }
 
-/// Like [`split`], but the body begins at the first line that is not a field, as it does for most
-/// mail programs. Otherwise text that lacks the empty line before it would stay readable in the outer
-/// header. The `From ` line of an mbox file does not end the header.
+/// Whether most mail programs begin the body at this line, because it is neither a field nor the
+/// `From ` line of an mbox file.
+fn is_body_text(field: &Field<'_>) -> bool {
+    field.is_malformed() && !field.raw().starts_with(b"From ")
+}
+
+/// Like [`split`], but the body begins at the first line that is not a field. Otherwise text that
+/// lacks the empty line before it would stay readable in the outer header.
 fn split_for_encryption(message: &[u8]) -> Split {
-    let is_text = |field: &Field<'_>| field.is_malformed() && !field.raw().starts_with(b"From ");
-    let header = Fields::new(message).take_while(|field| !is_text(field));
+    let header = Fields::new(message).take_while(|field| !is_body_text(field));
     let (header, rest) = message.split_at(header.map(|field| field.raw().len()).sum());
     if Fields::new(rest).next().is_none() {
         return split(message);

@@ -1,7 +1,7 @@
 //! Builds the message that is delivered in place of an encrypted one.
 use super::{
-    DecryptionKey, NotDecrypted, decryption_key, openpgp::with_detached_signatures, push_field,
-    smtp_form::for_smtp, split,
+    DecryptionKey, NotDecrypted, decryption_key, is_body_text, openpgp::with_detached_signatures,
+    push_field, smtp_form::for_smtp, split,
 };
 use crate::{
     ContentFormat,
@@ -68,20 +68,49 @@ pub(super) fn smime_object(message: &[u8]) -> Option<Cow<'_, [u8]>> {
 
 /// Replaces the encrypted body of `message` with the entity in `plaintext`.
 pub(super) fn with_plaintext(message: &[u8], plaintext: &[u8]) -> Option<Vec<u8>> {
-    Some(joined(
-        message,
-        &with_final_crlf(for_smtp(plaintext, false)?),
-    ))
+    Some(joined(message, &unsigned_entity(plaintext)?))
+}
+
+/// Converts plaintext that no signature covers to an entity that SMTP can carry.
+fn unsigned_entity(plaintext: &[u8]) -> Option<Vec<u8>> {
+    for_smtp(&with_header(plaintext)?, false).map(with_final_crlf)
+}
+
+/// Inserts the empty line before the body, if a script encrypted text without it. The first
+/// paragraph would otherwise be taken for header fields, and dropped.
+///
+/// Returns `None` for binary data in place of a header, which is also what a wrong key yields.
+fn with_header(plaintext: &[u8]) -> Option<Cow<'_, [u8]>> {
+    const EXPECTED: [&str; 6] = [
+        "Content-Type",
+        "Content-Transfer-Encoding",
+        "Content-Disposition",
+        "MIME-Version",
+        "From",
+        "Subject",
+    ];
+    let fields = || Fields::new(plaintext).take_while(|field| !is_body_text(field));
+    let has_header = fields().any(|field| EXPECTED.iter().any(|name| field.is(name)));
+    let length = if has_header {
+        fields().map(|field| field.raw().len()).sum()
+    } else {
+        0
+    };
+    let (header, rest) = plaintext.split_at(length);
+    if Fields::new(rest).next().is_none() {
+        return Some(Cow::Borrowed(plaintext));
+    }
+    // ISO-2022-JP has the escape character.
+    let is_binary =
+        |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace() && *byte != 0x1b;
+    (!rest.iter().any(is_binary)).then(|| Cow::Owned([header, b"\r\n", rest].concat()))
 }
 
 /// Returns the entity inside an OpenPGP message, with any signatures converted to
 /// `multipart/signed`.
 fn openpgp_entity(plaintext: openpgp::Plaintext) -> Result<Vec<u8>, NotDecrypted> {
     if plaintext.signatures.is_empty() {
-        let content = for_smtp(&plaintext.content, false);
-        return content
-            .map(with_final_crlf)
-            .ok_or(NotDecrypted::NoKeyOrDamaged);
+        return unsigned_entity(&plaintext.content).ok_or(NotDecrypted::NoKeyOrDamaged);
     }
     with_detached_signatures(&plaintext).ok_or(NotDecrypted::SignatureWouldBreak)
 }
@@ -123,4 +152,45 @@ fn subject(entity: &[u8]) -> Option<Field<'_>> {
     let fields = Fields::new(signed.map_or(entity, |[content, _]| content));
     let mut subjects = fields.filter(|field| field.is("Subject"));
     subjects.next().filter(|_| subjects.next().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn delivered(plaintext: &str) -> Option<String> {
+        let message = with_plaintext(b"Subject: a\r\n\r\n", plaintext.as_bytes())?;
+        let message = String::from_utf8_lossy(&message);
+        Some(message.replacen("Subject: a\r\nMIME-Version: 1.0\r\n", "", 1))
+    }
+
+    #[test]
+    fn text_without_a_header_is_delivered_whole() {
+        for text in [
+            "just text\n",
+            "Dear Ann,\nit is 9000.\n\nPia\n",
+            "Offer: 9000\nDeadline: Friday\n",
+        ] {
+            let entity = format!(
+                "Content-Type: text/plain\r\n\r\n{}",
+                text.replace('\n', "\r\n")
+            );
+            for header in ["", "\n", "Content-Type: text/plain\n\n"] {
+                assert_eq!(
+                    delivered(&format!("{header}{text}")).as_ref(),
+                    Some(&entity)
+                );
+            }
+        }
+        let entity = delivered("Content-Type: text/html\nDear Ann\n");
+        assert_eq!(
+            entity.as_deref(),
+            Some("Content-Type: text/html\r\n\r\nDear Ann\r\n")
+        );
+    }
+
+    #[test]
+    fn binary_data_without_a_header_stays_encrypted() {
+        assert_eq!(delivered("PK\u{3}\u{4}\n\nrest"), None);
+    }
 }

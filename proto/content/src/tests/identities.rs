@@ -188,7 +188,7 @@ fn valid_padding_under_two_content_keys_is_not_the_same_plaintext() {
         let key = PaddedBlockDecryptingKey::cbc_pkcs7(key).unwrap();
         let mut block = tail[18..].to_vec();
         let plaintext = key.decrypt(&mut block, DecryptionContext::Iv128(iv.into()));
-        plaintext.is_ok_and(|text| !text.contains(&b'\r') && !text.contains(&b'\n'))
+        plaintext.is_ok_and(|text| !text.iter().any(u8::is_ascii_control))
     };
     let mut keys = (0..100_000).map(u128::to_be_bytes);
     openssl.write("other", &keys.find(gives_one_line).unwrap());
