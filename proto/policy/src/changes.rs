@@ -102,6 +102,12 @@ fn fields(document: &v1::Document) -> BTreeMap<String, Value> {
 
 fn flatten(path: String, value: Value, out: &mut BTreeMap<String, Value>) {
     match value {
+        // The key is this object's only field, and the YAML form omits it.
+        Value::Object(_) if path == "sign.openpgp" => {
+            drop(out.insert(format!("{path}.key"), HIDDEN.into()))
+        }
+        // This field is true by default, so false is worth showing.
+        Value::Bool(false) if path == "encrypt.lookUp" => drop(out.insert(path, value)),
         Value::Object(all) => {
             for (name, value) in all {
                 flatten(format!("{path}.{name}"), value, out);
@@ -268,6 +274,23 @@ mod tests {
     fn words(old: &str, new: &str) -> Vec<String> {
         let reply = compare(&wire(old), &wire(new));
         reply.changes.iter().map(describe_change).collect()
+    }
+
+    #[test]
+    fn a_removed_openpgp_key_and_a_disabled_look_up_are_named() {
+        let protection = |openpgp, only_given| v1::Document {
+            kind: Some(Kind::Protection(v1::ProtectionDocument {
+                name: "law.example".to_owned(),
+                openpgp,
+                only_given,
+                prefer: vec!["*".to_owned()],
+                ..Default::default()
+            })),
+        };
+        let old = protection(Some(v1::OpenpgpKey::default()), false);
+        let changes = changes(&old, &protection(None, true));
+        let fields: Vec<_> = changes.iter().map(|change| change.field.as_str()).collect();
+        assert_eq!(fields, ["encrypt.lookUp", "sign.openpgp.key"]);
     }
 
     #[test]
