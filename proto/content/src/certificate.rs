@@ -51,7 +51,7 @@ pub(crate) fn evaluate(
         Ok(list) => list.map(|list| list.describe(now)),
         Err(Rejection::Refused(why)) => return answer(Signed::Policy, &why),
         Err(Rejection::Untrusted) => {
-            let why = "nobody who is trusted issued its certificate";
+            let why = "its certificate has no trusted issuer";
             return answer(Signed::Neutral, why);
         }
     };
@@ -72,7 +72,7 @@ pub(crate) fn evaluate(
         },
         None => answer(
             Signed::Policy,
-            &format!("the signer is not {sender}, whom the message is from"),
+            &format!("the signer is not {sender}, the author of the message"),
         ),
     }
 }

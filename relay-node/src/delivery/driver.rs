@@ -145,6 +145,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
 
 /// Returns a fixed description of an I/O error that is safe to put in a bounce.
 fn describe_error(error: &io::Error) -> &'static str {
+    // Under TLS 1.3, a host refuses our certificate only after our side of the handshake has ended.
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::AlertReceived(rustls::AlertDescription::CertificateRequired)) => {
+            return "the peer requires a client certificate";
+        }
+        Some(rustls::Error::AlertReceived(_)) => return "the peer sent a TLS alert",
+        _ => {}
+    }
     match error.kind() {
         io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
             "connection reset by the peer"
@@ -161,6 +169,13 @@ mod tests {
     use sealane_smtp::client::{ClientConfig, PeerKind};
 
     const LIMIT: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn a_demand_for_a_client_certificate_is_named() {
+        let alert = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateRequired);
+        let error = io::Error::new(io::ErrorKind::InvalidData, alert);
+        assert!(describe_error(&error).contains("client certificate"));
+    }
 
     /// Feeds a greeting to a session one byte per `pause`. Returns the reason why the session
     /// closed, and how long that took.

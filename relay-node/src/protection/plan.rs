@@ -360,7 +360,7 @@ impl OutboundMessage {
                 return without(
                     true,
                     format!(
-                        "no valid certificate or key is known of {}. Send to others separately",
+                        "{} has no known certificate or key that is valid and not revoked. Send to any other recipients separately",
                         recipient.named
                     ),
                 );

@@ -7,8 +7,7 @@ use std::io;
 
 /// The hint for a handshake without a common cipher suite: the suites that we support, and the
 /// usual remedy.
-const CIPHER_SUITE_HINT: &str = "we have AES-GCM and ChaCha20 with ECDHE, no CBC; an old Windows has that only with an ECDSA \
-                      certificate";
+const CIPHER_SUITE_HINT: &str = "we offer ECDHE with AES-GCM or ChaCha20, which an old Windows supports only with an ECDSA certificate";
 
 /// The maximum length of the text of an error that has no explanation of ours, in bytes.
 const MAX_ERROR_BYTES: usize = 200;
@@ -20,7 +19,7 @@ pub fn failed_with_host(error: &io::Error, implicit_tls: bool) -> String {
             "the port does not speak TLS from the first byte (implicitTls?)".to_owned()
         }
         Some(Error::InvalidMessage(what)) if is_no_tls(*what) => {
-            "what the host says after STARTTLS is no TLS".to_owned()
+            "the host's answer after STARTTLS is not TLS".to_owned()
         }
         Some(
             Error::AlertReceived(
@@ -45,7 +44,7 @@ pub fn failed_with_host(error: &io::Error, implicit_tls: bool) -> String {
         }
         None if is_closed(error) => {
             format!(
-                "the host hung up, perhaps for want of a common cipher suite: {CIPHER_SUITE_HINT}"
+                "the host hung up, perhaps because there is no common cipher suite: {CIPHER_SUITE_HINT}"
             )
         }
         _ => other(error),

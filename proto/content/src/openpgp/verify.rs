@@ -117,7 +117,7 @@ fn owner<'a>(certificate: &'a Certificate, context: Context<'_>) -> Result<&'a s
     let sender = context
         .sender
         .map_err(|why| format!("the signature holds, but {why}"))?;
-    let mut why = format!("the key is not that of {sender}, whom the message is from");
+    let mut why = format!("the key is not that of {sender}, the author of the message");
     if let Some(refusal) = certificate.refusal() {
         why = format!("{why}: {refusal}");
     }

@@ -238,7 +238,7 @@ fn long_names_use_up_the_budget_of_the_search() {
     let trust = Trust::default().with_roots(&openssl.read("root.pem"));
     let trust = trust.unwrap();
     // Five issuers of one name make 325 paths, which is within the limit on steps.
-    for (attributes, words) in [(1, "nobody who is trusted"), (1000, "too large")] {
+    for (attributes, words) in [(1, "no trusted issuer"), (1000, "too large")] {
         let issuer = name(&[0x55, 4, 3], attributes);
         let signer = named(&openssl, &issuer, &name(&[0x55, 4, 10], 1));
         let issuers = [(); 5].map(|()| named(&openssl, &issuer, &issuer));

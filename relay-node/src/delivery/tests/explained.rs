@@ -91,7 +91,7 @@ async fn the_reason_names_what_is_missing() {
         (
             StartTls::Garbage(b"250-this is no TLS at all\r\n"),
             false,
-            "TLS handshake failed: what the host says after STARTTLS is no TLS",
+            "TLS handshake failed: the host's answer after STARTTLS is not TLS",
         ),
     ] {
         let server = FakeServer::start(Script::good(starttls)).await;

@@ -253,7 +253,7 @@ async fn what_must_be_encrypted_never_leaves_in_clear() {
         none.outcome
             .reply
             .text
-            .contains("no valid certificate or key is known of bob@dest.example")
+            .contains("bob@dest.example has no known certificate or key")
     );
     assert_eq!((none.content, none.commands), (None, 0));
 
