@@ -100,6 +100,9 @@ impl HighWaterMark {
         clock: fn() -> Instant,
         database: bool,
     ) -> Result<Self, StoreError> {
+        if database && !files.names()?.iter().any(|name| name == NAME) {
+            return Err(StoreError::Damaged(format!("the file {NAME} is missing")));
+        }
         let file = files.open(NAME, OpenMode::Create)?;
         let newest = (0..SLOT_COUNT)
             .filter_map(|slot| Some((slot, read_slot(file.as_ref(), slot * SLOT_BYTES)?)))

@@ -18,6 +18,7 @@
 //! - A body is deleted when nothing refers to it **and** its log entry is purged.
 //! - A damaged tail of the WAL is cut off only if all acknowledged data precedes it. The high-water
 //!   mark file detects lost data (P14); it is written after syncs, and itself synced every second.
+//! - A volume is judged before it is recovered, so a start that refuses it changes no file.
 //! - RocksDB does not notice a truncated MANIFEST, so the store checks its length and checksum.
 //! - All data is read periodically to find latent damage ([`Scrub`]).
 //! - Damage found by a read ends the process, and the volume is refused from then on.

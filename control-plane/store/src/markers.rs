@@ -36,7 +36,7 @@ pub(crate) fn with_damage_marker(dir: &Path, then: OnFatal) -> OnFatal {
     })
 }
 
-pub(crate) fn mark_damaged(dir: &Path, damage: &StoreError) -> std::io::Result<()> {
+fn mark_damaged(dir: &Path, damage: &StoreError) -> std::io::Result<()> {
     let mut file = std::fs::File::create(dir.join(DAMAGED))?;
     std::io::Write::write_all(&mut file, damage.to_string().as_bytes())?;
     file.sync_all()?;

@@ -18,12 +18,15 @@ mod database;
 mod held;
 mod options;
 mod overlay;
+mod preview;
 mod reads;
 mod tables;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 mod wal;
+
+pub(crate) use preview::Preview;
 
 use crate::{
     core::Options,
@@ -99,7 +102,7 @@ impl Reads for Rocks {
 
 impl Engine for Rocks {
     fn last(&self, range: Range<'_>) -> Result<Option<OwnedRow>, StoreError> {
-        reads::last(&self.database, &range)
+        reads::last(self.database.as_ref(), &range)
     }
     fn batch(&self) -> Box<dyn Batch + '_> {
         Box::new(RocksBatch {
@@ -112,7 +115,8 @@ impl Engine for Rocks {
         self.database.sync()
     }
     fn pin(&self) -> Box<dyn Reads + '_> {
-        Box::new(reads::Pinned::new(&self.database))
+        let state = self.database.state();
+        Box::new(reads::Pinned::of(&state.overlay, &self.database.tables))
     }
     fn allow_garbage_collection(&self, bytes: u64) -> Result<(), StoreError> {
         self.database.tables.allow_garbage_collection(bytes)

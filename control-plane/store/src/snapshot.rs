@@ -339,7 +339,7 @@ impl InstallSource {
 
     /// Opens the file and checks its length, because a file truncated between two batches would
     /// look complete.
-    fn open(&self, files: &dyn Files) -> Result<Box<dyn VolumeFile>, StoreError> {
+    pub(crate) fn open(&self, files: &dyn Files) -> Result<Box<dyn VolumeFile>, StoreError> {
         let damaged = |how: &str| {
             let name = &self.name;
             StoreError::Damaged(format!(

@@ -10,14 +10,11 @@ use crate::{
     layout::{FieldReader, META, MetaField, frame, meta_key, put_bytes},
     log::LogPosition,
     manifest::{DB_NAME, ManifestPrefix},
-    markers::{
-        WITH_WAL, WITHOUT_WAL, check_damaged, check_format, mark_damaged, set_format,
-        with_damage_marker,
-    },
-    rocks::Rocks,
+    markers::{WITH_WAL, WITHOUT_WAL, check_damaged, check_format, set_format, with_damage_marker},
+    rocks::{Preview, Rocks},
     scrub::Scrub,
     snapshot,
-    syncer::{Pump, Syncer},
+    syncer::{Drive, Pump, Syncer},
 };
 use sealane_types::GroupId;
 use std::{
@@ -50,47 +47,74 @@ pub struct Store {
 
 impl Store {
     /// Opens or creates the volume at `dir`, and completes any work that a crash interrupted.
-    /// Refuses a volume that has lost acknowledged data.
+    /// Refuses a volume that has lost acknowledged data, and leaves its files unchanged.
     pub fn open(dir: &Path, mut options: Options) -> Result<Self, StoreError> {
         std::fs::create_dir_all(dir)?;
-        let ballast = Ballast::before_start(dir, options.ballast)?;
         let files = Arc::new(Directory(dir.to_owned()));
+        let database = files.names()?.iter().any(|n| n == DB_NAME);
         check_format(files.as_ref())?;
         check_damaged(dir)?;
-        options.on_fatal = with_damage_marker(dir, options.on_fatal);
-        let database = files.names()?.iter().any(|n| n == DB_NAME);
-        let mut hwm = HighWaterMark::open(files.as_ref(), options.clock, database)?;
+        let hwm = HighWaterMark::open(files.as_ref(), options.clock, database)?;
         let known = hwm.manifest;
+        let hwm = Arc::new(Mutex::new(hwm));
         if let Some(known) = known {
             known.check(files.as_ref())?;
+            Self::judge(&files, &hwm, &options)?;
         }
-        let path = files.path().join(DB_NAME);
+
+        // The volume is accepted, and may be changed from here on.
+        let ballast = Ballast::before_start(dir, options.ballast)?;
+        options.on_fatal = with_damage_marker(dir, options.on_fatal);
         set_format(files.as_ref(), WITH_WAL)?;
-        let (rocks, shortened) = Rocks::open(&path, &options, known.is_none())?;
-        let rocks = Arc::new(rocks);
-        // RocksDB has started a new MANIFEST, so track it from the beginning.
-        hwm.manifest = Some(ManifestPrefix::default());
-        let hwm = Arc::new(Mutex::new(hwm));
-        HighWaterMark::track_manifest(&hwm, files.as_ref())?;
-        HighWaterMark::spawn_sync_thread(&hwm, files.clone(), options.on_fatal.clone())?;
-        let opened = Self::assemble(rocks.clone(), files, hwm, Some(ballast), options);
-        if let Some(why) = shortened {
-            // Record the loss now, because the next start would find a shorter but intact WAL.
-            // Other errors may be transient, and the high-water mark still records what was
-            // acknowledged.
-            if let Err(e) = &opened
-                && (e.is_damage() || matches!(e, StoreError::Lost { .. }))
-            {
-                mark_damaged(dir, e)?;
-            }
+        let (rocks, cut) = Rocks::open(&dir.join(DB_NAME), &options, known.is_none())?;
+        if let Some(why) = cut {
             tracing::warn!(
                 damage = %why,
                 "the WAL had a damaged tail, which was cut off: unsynced writes are lost, as after a power loss"
             );
         }
-        let mut store = opened?;
+        let rocks = Arc::new(rocks);
+        // RocksDB has started a new MANIFEST, so track it from the beginning.
+        hwm.lock().expect("no panic while held").manifest = Some(ManifestPrefix::default());
+        HighWaterMark::track_manifest(&hwm, files.as_ref())?;
+        HighWaterMark::spawn_sync_thread(&hwm, files.clone(), options.on_fatal.clone())?;
+        let mut store = Self::assemble(rocks.clone(), files, hwm, Some(ballast), options)?;
         store.rocks = Mutex::new(Some(rocks));
+        store.recover()?;
         Ok(store)
+    }
+
+    /// Refuses a volume that [`Self::recover`] would refuse, before recovery changes any file.
+    fn judge(
+        files: &Arc<Directory>,
+        hwm: &Arc<Mutex<HighWaterMark>>,
+        options: &Options,
+    ) -> Result<(), StoreError> {
+        let (preview, cut) = Preview::open(&files.path().join(DB_NAME), options)?;
+        let passive = Options {
+            on_fatal: Arc::new(|_| ()),
+            drive: Drive::Pump(Arc::new(|| ())),
+            ..options.clone()
+        };
+        let store = Self::assemble(Arc::new(preview), files.clone(), hwm.clone(), None, passive)?;
+        let check = |group: GroupStore| {
+            let installing = snapshot::interrupted(&group)?;
+            if let Some((source, _)) = &installing {
+                source.open(files.as_ref())?;
+            }
+            store.check_mark(&group, installing.and_then(|(_, applied)| applied.last))
+        };
+        let verdict = store
+            .groups()
+            .and_then(|all| all.into_iter().try_for_each(check));
+        match (verdict, cut) {
+            (Err(StoreError::Lost { group, what }), Some(StoreError::Damaged(damage))) => {
+                Err(StoreError::Damaged(format!(
+                    "{damage}, and without the rest group {group} lacks {what}"
+                )))
+            }
+            (verdict, _) => verdict,
+        }
     }
 
     /// Like [`Self::open`], but on the given engine and files, such as the simulation's. See
@@ -103,7 +127,9 @@ impl Store {
         check_format(files.as_ref())?;
         let hwm = HighWaterMark::open(files.as_ref(), options.clock, false)?;
         let hwm = Arc::new(Mutex::new(hwm));
-        Self::assemble(engine, files, hwm, None, options)
+        let store = Self::assemble(engine, files, hwm, None, options)?;
+        store.recover()?;
+        Ok(store)
     }
 
     fn assemble(
@@ -123,52 +149,54 @@ impl Store {
             on_stall: options.on_stall,
             groups: Mutex::default(),
         });
-        let store = Self {
+        Ok(Self {
             core,
             rocks: Mutex::default(),
-        };
-        store.recover()?;
-        Ok(store)
+        })
     }
 
-    /// Checks every group against the high-water mark and finishes interrupted snapshot installs.
-    fn recover(&self) -> Result<(), StoreError> {
-        let groups = match self.identity()? {
-            Some(i) => (0..=i.shards).map(GroupId).collect(),
-            None => Vec::new(),
-        };
-        let marked: Vec<GroupId> = self
-            .core
-            .hwm
-            .lock()
-            .expect("no panic while held")
-            .marks
-            .keys()
-            .copied()
-            .collect();
-        if groups.is_empty() && !marked.is_empty() {
-            return Err(StoreError::Lost {
-                group: 0,
-                what: "its identity".into(),
-            });
+    /// Returns all groups of the volume. It has none before it has an identity.
+    fn groups(&self) -> Result<Vec<GroupStore>, StoreError> {
+        if let Some(identity) = self.identity()? {
+            let ids = (0..=identity.shards).map(GroupId);
+            return Ok(ids.map(|id| self.group(id)).collect());
         }
+        let hwm = self.core.hwm.lock().expect("no panic while held");
+        if hwm.marks.is_empty() {
+            return Ok(Vec::new());
+        }
+        Err(StoreError::Lost {
+            group: 0,
+            what: "its identity".into(),
+        })
+    }
+
+    /// Checks a group's vote and log against the high-water mark. `installing` is the position of a
+    /// snapshot that is about to replace the log.
+    fn check_mark(
+        &self,
+        group: &GroupStore,
+        installing: Option<LogPosition>,
+    ) -> Result<(), StoreError> {
+        let (state, vote) = (group.log_state()?, group.read_vote()?);
+        let last = state.last.or(state.purged).max(installing);
+        let hwm = self.core.hwm.lock().expect("no panic while held");
+        hwm.check(group.id(), vote, last)
+    }
+
+    /// Finishes interrupted snapshot installs, and checks every group against the high-water mark.
+    fn recover(&self) -> Result<(), StoreError> {
+        let groups = self.groups()?;
         // Remove orphaned files first: the volume may be full, and finishing an installation needs
         // space.
         let mut needed = Vec::new();
-        for id in &groups {
-            needed.extend(snapshot::interrupted(&self.group(*id))?.map(|(source, _)| source.name));
+        for group in &groups {
+            needed.extend(snapshot::interrupted(group)?.map(|(source, _)| source.name));
         }
         snapshot::remove_orphans(self.core.files.as_ref(), &needed)?;
-        for id in groups {
-            let group = self.group(id);
-            snapshot::recover(&group)?;
-            let state = group.log_state()?;
-            let vote = group.read_vote()?;
-            self.core.hwm.lock().expect("no panic while held").check(
-                id,
-                vote,
-                state.last.or(state.purged),
-            )?;
+        for group in &groups {
+            snapshot::recover(group)?;
+            self.check_mark(group, None)?;
         }
         Ok(())
     }

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use sealane_state::{ReadTables, Table, WriteTables};
 use sealane_types::GroupId;
 use std::{
-    path::Path,
+    collections::BTreeMap,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, mpsc},
 };
 
@@ -111,4 +112,29 @@ fn vote(g: &GroupStore, term: u64) {
 /// Clears the cache of recent entries, so that reads go to the database.
 fn clear_entry_cache(g: &GroupStore) {
     *g.shared.recent.lock().unwrap() = Default::default();
+}
+
+/// Returns the content of every file below `dir`.
+fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut all = BTreeMap::new();
+    for path in std::fs::read_dir(dir).unwrap().map(|f| f.unwrap().path()) {
+        if path.is_dir() {
+            all.extend(contents(&path));
+        } else if let Ok(bytes) = std::fs::read(&path) {
+            all.insert(path, bytes);
+        }
+    }
+    all
+}
+
+/// Returns the error with which `open` refuses a volume twice, without changing any of its files.
+fn refused_unchanged(dir: &Path, open: impl Fn(&Path) -> Result<Store, StoreError>) -> StoreError {
+    let before = contents(dir);
+    let [first, second] = [(); 2].map(|()| open(dir).unwrap_err());
+    assert_eq!(first.to_string(), second.to_string());
+    let after = contents(dir);
+    let all = before.keys().chain(after.keys());
+    let changed: Vec<_> = all.filter(|f| before.get(*f) != after.get(*f)).collect();
+    assert!(changed.is_empty(), "{first}: changed {changed:?}");
+    first
 }

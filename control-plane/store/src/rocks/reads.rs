@@ -5,8 +5,8 @@
 use super::{
     change::family_index,
     database::Database,
-    overlay::{Layer, Layers, Value},
-    tables::{Lookup, Rows, Snapshot},
+    overlay::{Layer, Layers, Overlay, Value},
+    tables::{Lookup, Rows, Snapshot, Tables},
 };
 use crate::{
     engine::{Family, OwnedRow, Range, Reads, Row},
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 /// Access to the overlay and to RocksDB, either live or at a pinned snapshot.
-trait View {
+pub(super) trait View {
     fn overlaid(&self, family: Family, key: &[u8]) -> Option<Value>;
     fn stored(&self) -> Lookup<'_>;
     fn both(&self, range: &Range<'_>) -> (Arc<Layer>, Rows<'_>);
@@ -44,11 +44,10 @@ pub(super) struct Pinned<'a> {
 }
 
 impl<'a> Pinned<'a> {
-    pub(super) fn new(database: &'a Database) -> Self {
-        let state = database.state();
+    pub(super) fn of(overlay: &Overlay, tables: &'a Tables) -> Self {
         Self {
-            layers: state.overlay.layers().clone(),
-            snapshot: database.tables.snapshot(),
+            layers: overlay.layers().clone(),
+            snapshot: tables.snapshot(),
         }
     }
 }
@@ -126,8 +125,8 @@ impl<V: View> Reads for V {
 }
 
 /// Returns the last row of a range.
-pub(super) fn last(database: &Database, range: &Range<'_>) -> Result<Option<OwnedRow>, StoreError> {
-    let (layer, mut rows) = database.both(range);
+pub(super) fn last(view: &impl View, range: &Range<'_>) -> Result<Option<OwnedRow>, StoreError> {
+    let (layer, mut rows) = view.both(range);
     rows.seek_to_last();
     while rows.key().is_some_and(|key| layer.get(key).is_some()) {
         rows.prev();

@@ -14,17 +14,24 @@ use crate::{
     error::StoreError,
     layout::{BODY, FAMILIES, FieldReader, META, MetaField, frame, meta_key, unframe},
 };
+use nix::{
+    fcntl::{FcntlArg, fcntl},
+    libc,
+};
 use rocksdb::{
-    Cache, ColumnFamily, DB, DBRawIterator, DBRecoveryMode, FlushOptions, LruCacheOptions,
-    ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, DBRecoveryMode, FlushOptions,
+    LruCacheOptions, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 use sealane_types::GroupId;
 use std::{
+    fs::File,
     io,
     path::Path,
     sync::atomic::{AtomicU64, Ordering},
 };
 
+/// Name of the file on which RocksDB holds an fcntl(2) lock while the database is open.
+const LOCK: &str = "LOCK";
 /// RocksDB's error texts for a missing file or column family. RocksDB does not classify these as
 /// corruption, but we do.
 const MISSING_FILE_TEXTS: [&str; 2] = ["No such file or directory", "Column family not found"];
@@ -66,6 +73,40 @@ fn has_own_log(dir: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
+/// Returns whether a process has the database in `dir` open for writing.
+fn is_locked(dir: &Path) -> io::Result<bool> {
+    let file = match File::open(dir.join(LOCK)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(false),
+        file => file?,
+    };
+    let mut lock = libc::flock {
+        l_type: libc::F_WRLCK as libc::c_short,
+        l_whence: libc::SEEK_SET as libc::c_short,
+        l_start: 0,
+        l_len: 0,
+        l_pid: 0,
+    };
+    fcntl(&file, FcntlArg::F_GETLK(&mut lock))?;
+    Ok(libc::c_int::from(lock.l_type) != libc::F_UNLCK)
+}
+
+/// Returns the options of the database and of its column families.
+fn descriptors(
+    options: &Options,
+    mode: DBRecoveryMode,
+    tracked: bool,
+) -> Result<(rocksdb::Options, Vec<ColumnFamilyDescriptor>), rocksdb::Error> {
+    let mut lru = LruCacheOptions::default();
+    lru.set_capacity(options.cache);
+    // Use few, large cache shards, because few threads access the cache.
+    lru.set_num_shard_bits(2);
+    let cache = Cache::new_lru_cache_opts(&lru);
+    let mut all = options::database(options, tracked)?;
+    all.set_wal_recovery_mode(mode);
+    let families = FAMILIES.iter().map(|f| options::family(f, options, &cache));
+    Ok((all, families.collect::<Result<_, _>>()?))
+}
+
 impl Tables {
     fn new(db: DB) -> Self {
         let age_cutoff = AtomicU64::new(0);
@@ -92,18 +133,11 @@ impl Tables {
         options: &Options,
         new: bool,
     ) -> Result<(Self, Option<StoreError>), StoreError> {
-        let mut lru = LruCacheOptions::default();
-        lru.set_capacity(options.cache);
-        // Use few, large cache shards, because few threads access the cache.
-        lru.set_num_shard_bits(2);
-        let cache = Cache::new_lru_cache_opts(&lru);
         let open = |mode, tracked| {
-            let mut all = options::database(options, tracked)?;
+            let (mut all, families) = descriptors(options, mode, tracked)?;
             all.create_if_missing(new);
             all.create_missing_column_families(new);
-            all.set_wal_recovery_mode(mode);
-            let families = FAMILIES.iter().map(|f| options::family(f, options, &cache));
-            DB::open_cf_descriptors(&all, dir, families.collect::<Result<Vec<_>, _>>()?)
+            DB::open_cf_descriptors(&all, dir, families)
         };
         if dir.join("CURRENT").exists() && !has_own_log(dir)? {
             // The log file is missing because the first start was interrupted, or a power loss lost
@@ -111,7 +145,33 @@ impl Tables {
             // once without tracking to create the file.
             drop(open(DBRecoveryMode::TolerateCorruptedTailRecords, false)?);
         }
-        match open(DBRecoveryMode::TolerateCorruptedTailRecords, true) {
+        Self::recover(|mode| open(mode, true))
+    }
+
+    /// Like [`Self::open`], but changes no file. Refuses a database that is open elsewhere, because
+    /// files that change while they are read would look damaged.
+    pub(super) fn open_read_only(
+        dir: &Path,
+        options: &Options,
+    ) -> Result<(Self, Option<StoreError>), StoreError> {
+        if is_locked(dir)? {
+            return Err(StoreError::Io(format!(
+                "another process holds the lock file {}: stop it, or give this node its own dataDir",
+                dir.join(LOCK).display()
+            )));
+        }
+        let tracked = has_own_log(dir)?;
+        Self::recover(|mode| {
+            let (all, families) = descriptors(options, mode, tracked)?;
+            DB::open_cf_descriptors_read_only(&all, dir, families, false)
+        })
+    }
+
+    /// Opens the database with the strictest recovery mode that succeeds.
+    fn recover(
+        open: impl Fn(DBRecoveryMode) -> Result<DB, rocksdb::Error>,
+    ) -> Result<(Self, Option<StoreError>), StoreError> {
+        match open(DBRecoveryMode::TolerateCorruptedTailRecords) {
             Ok(db) => Ok((Self::new(db), None)),
             Err(e) => {
                 let found = StoreError::from(e);
@@ -119,7 +179,7 @@ impl Tables {
                     return Err(found);
                 }
                 // If the damage is not in the log, point-in-time recovery fails as well.
-                match open(DBRecoveryMode::PointInTime, true) {
+                match open(DBRecoveryMode::PointInTime) {
                     Ok(db) => Ok((Self::new(db), Some(found))),
                     Err(_) => Err(found),
                 }

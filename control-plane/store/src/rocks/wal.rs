@@ -59,6 +59,69 @@ fn sync_directory(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
+/// The part of a WAL that precedes any damage.
+#[derive(Debug)]
+pub(super) struct Intact {
+    /// The start positions of segments that a checkpoint has retired but not deleted yet.
+    retired: Vec<u64>,
+    sealed: VecDeque<Arc<Segment>>,
+    last: Arc<Segment>,
+    end: u64,
+    /// The damage that follows `end` in the last segment, if any.
+    pub(super) cut: Option<StoreError>,
+}
+
+/// Calls `each` for every record of the WAL, in order. No file is changed.
+///
+/// A power loss can leave any part of an unsynced record, so damage in the last segment is expected
+/// and ends the WAL. Damage anywhere else is an error.
+pub(super) fn read(
+    database: &Path,
+    known: Extent,
+    mut each: impl FnMut(Vec<Change>, RecordLocation) -> Result<(), StoreError>,
+) -> Result<Intact, StoreError> {
+    let dir = database.join(FOLDER);
+    let lacks = |at: u64| StoreError::Damaged(format!("{} lacks byte {at}", dir.display()));
+    let starts = match Segment::list(&dir) {
+        Err(e) if e.kind() == ErrorKind::NotFound => Vec::new(),
+        starts => starts?,
+    };
+    let (retired, starts) = starts.split_at(starts.partition_point(|at| *at < known.begin));
+    let (mut segments, mut end, mut cut) = (VecDeque::new(), known.begin, None);
+    for start in starts {
+        if *start != end || cut.is_some() {
+            return Err(cut.unwrap_or_else(|| lacks(end)));
+        }
+        let segment = Arc::new(Segment::open(&dir, *start)?);
+        // A killed process can leave unsynced records in the page cache. Sync them before RocksDB
+        // receives them.
+        segment.file.sync_all()?;
+        let mut rest = Bytes::from(fs::read(&segment.path)?);
+        while let Some(record) = record::decode(&rest, end) {
+            let logged = RecordLocation {
+                segment: segment.clone(),
+                bodies: end + record.head as u64,
+                end: end + record.length as u64,
+            };
+            (end, rest) = (logged.end, rest.slice(record.length..));
+            each(record.changes, logged)?;
+        }
+        let how = format!("is damaged from byte {} on", end - start);
+        cut = (!rest.is_empty()).then(|| segment.damaged(&how));
+        segments.push_back(segment);
+    }
+    let Some(last) = segments.pop_back().filter(|_| end >= known.end) else {
+        return Err(cut.unwrap_or_else(|| lacks(end)));
+    };
+    Ok(Intact {
+        retired: retired.to_vec(),
+        sealed: segments,
+        last,
+        end,
+        cut,
+    })
+}
+
 impl Wal {
     /// Creates an empty WAL, after deleting whatever an interrupted [`Self::remove`] left.
     pub(super) fn create(database: &Path, segment_size: u64) -> io::Result<Self> {
@@ -91,66 +154,33 @@ impl Wal {
         }
     }
 
-    /// Opens the WAL and calls `each` for every record, in order. If a damaged tail was cut off,
-    /// also returns that damage.
+    /// Opens the WAL for writing, and calls `each` for every record as [`read`] does. If a damaged
+    /// tail was cut off, also returns that damage.
     ///
-    /// A power loss can leave any part of an unsynced record, so damage in the last segment is
-    /// expected and ends the WAL. Only the high-water mark can tell whether acknowledged data was
-    /// lost with it (storage rule P14). Damage anywhere else is an error, and the files are left
-    /// unchanged.
+    /// Only the high-water mark can tell whether acknowledged data is lost with that tail (storage
+    /// rule P14), so the caller must have judged a [`super::Preview`] first.
     pub(super) fn replay(
         database: &Path,
         segment_size: u64,
         known: Extent,
-        mut each: impl FnMut(Vec<Change>, RecordLocation) -> Result<(), StoreError>,
+        each: impl FnMut(Vec<Change>, RecordLocation) -> Result<(), StoreError>,
     ) -> Result<(Self, Option<StoreError>), StoreError> {
         let dir = database.join(FOLDER);
-        let lacks = |at: u64| StoreError::Damaged(format!("{} lacks byte {at}", dir.display()));
-        let starts = match Segment::list(&dir) {
-            Err(e) if e.kind() == ErrorKind::NotFound => Vec::new(),
-            starts => starts?,
-        };
-        let (retired, starts) = starts.split_at(starts.partition_point(|at| *at < known.begin));
-        let (mut segments, mut end, mut cut) = (VecDeque::new(), known.begin, None);
-        for start in starts {
-            if *start != end || cut.is_some() {
-                return Err(cut.unwrap_or_else(|| lacks(end)));
-            }
-            let segment = Arc::new(Segment::open(&dir, *start)?);
-            // A killed process can leave unsynced records in the page cache. Sync them before
-            // RocksDB receives them.
-            segment.file.sync_all()?;
-            let mut rest = Bytes::from(fs::read(&segment.path)?);
-            while let Some(record) = record::decode(&rest, end) {
-                let logged = RecordLocation {
-                    segment: segment.clone(),
-                    bodies: end + record.head as u64,
-                    end: end + record.length as u64,
-                };
-                (end, rest) = (logged.end, rest.slice(record.length..));
-                each(record.changes, logged)?;
-            }
-            let how = format!("is damaged from byte {} on", end - start);
-            cut = (!rest.is_empty()).then(|| segment.damaged(&how));
-            segments.push_back(segment);
+        let intact = read(database, known, each)?;
+        if intact.cut.is_some() {
+            intact.last.file.set_len(intact.end - intact.last.start)?;
+            intact.last.file.sync_all()?;
         }
-        let Some(last) = segments.pop_back().filter(|_| end >= known.end) else {
-            return Err(cut.unwrap_or_else(|| lacks(end)));
-        };
-        if cut.is_some() {
-            last.file.set_len(end - last.start)?;
-            last.file.sync_all()?;
-        }
-        for start in retired {
-            Segment::open(&dir, *start)?.remove()?;
+        for start in intact.retired {
+            Segment::open(&dir, start)?.remove()?;
         }
         sync_directory(&dir)?;
         let wal = Self {
-            sealed: segments,
-            end,
-            ..Self::at(dir, segment_size, last)
+            sealed: intact.sealed,
+            end: intact.end,
+            ..Self::at(dir, segment_size, intact.last)
         };
-        Ok((wal, cut))
+        Ok((wal, intact.cut))
     }
 
     /// Writes one record and syncs it. After an error, nothing may be written again (storage rule

@@ -103,8 +103,10 @@ fn orphaned_staging_files_are_removed_before_an_install_resumes() {
     };
     let other = b.path().join("snapshot-2-7.part");
     std::fs::write(&other, b"as much as a whole shard").unwrap();
-    // Truncate the staged file, so that the installation fails as it would on a full volume.
-    std::fs::write(b.path().join(&name), b"cut in the middle").unwrap();
+    // Damage the staged file, so that the installation fails as it would on a full volume.
+    let mut staged = std::fs::read(b.path().join(&name)).unwrap();
+    staged[20] ^= 1;
+    std::fs::write(b.path().join(&name), staged).unwrap();
     let options = Options {
         on_fatal: Arc::new(|_| ()),
         ..Options::default()
@@ -157,7 +159,7 @@ fn an_install_does_not_resume_from_a_truncated_or_missing_file() {
             }
             None => std::fs::remove_file(path).unwrap(),
         }
-        let refused = open_again(b.path()).unwrap_err();
+        let refused = refused_unchanged(b.path(), open_again);
         let error_text = refused.to_string();
         assert!(matches!(refused, StoreError::Damaged(_)), "{error_text}");
         assert!(error_text.contains("snapshot-") && error_text.contains("sealane node replace"));

@@ -31,11 +31,7 @@ fn p6_a_volume_that_lost_synced_data_is_refused() {
     }
     std::fs::remove_dir_all(live.join("db")).unwrap();
     std::fs::rename(&copy, live.join("db")).unwrap();
-    let options = Options {
-        on_fatal: Arc::new(|_| ()),
-        ..Options::default()
-    };
-    let e = Store::open(&live, options).unwrap_err();
+    let e = refused_unchanged(&live, open_again);
     assert!(matches!(e, StoreError::Lost { group: 1, .. }), "{e}");
     assert!(e.to_string().contains("must not vote"), "{e}");
 }
@@ -181,10 +177,41 @@ fn damage_before_acknowledged_data_is_refused_at_every_start() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&wal, bytes).unwrap();
-    let first = open_again(dir.path()).unwrap_err();
-    assert!(matches!(first, StoreError::Lost { .. }), "{first}");
-    let second = open_again(dir.path()).unwrap_err();
-    assert!(matches!(second, StoreError::Damaged(_)), "{second}");
+    let refused = refused_unchanged(dir.path(), open_again);
+    assert!(matches!(refused, StoreError::Damaged(_)), "{refused}");
+}
+
+#[test]
+fn a_volume_with_a_changed_byte_in_a_dead_body_is_refused_and_left_unchanged() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(dir.path());
+    s.set_identity(&identity()).unwrap();
+    let g = s.group(GroupId(1));
+    append(&g, vec![entry(1, b"delivered long ago")]);
+    let mut t = g.transaction();
+    t.release_body(1);
+    t.commit().unwrap();
+    g.purge(at(1)).unwrap();
+    append(&g, vec![entry(2, b"still queued")]);
+    s.core.hwm.lock().unwrap().write(true).unwrap();
+    drop((g, s));
+    // An accepted start would delete these two files.
+    for name in ["BALLAST", "snapshot-1-0.part"] {
+        std::fs::write(dir.path().join(name), b"stale").unwrap();
+    }
+    let (wal, whole) = contents(&dir.path().join("db/wal")).pop_first().unwrap();
+    let mut flipped = whole.clone();
+    flipped[whole.windows(9).position(|w| w == b"delivered").unwrap()] ^= 1;
+    std::fs::write(&wal, flipped).unwrap();
+
+    let error_text = refused_unchanged(dir.path(), open_again).to_string();
+    assert!(
+        error_text.contains(".log is damaged from byte") && error_text.contains("node replace"),
+        "{error_text}"
+    );
+    std::fs::write(&wal, whole).unwrap();
+    let g = open(dir.path()).group(GroupId(1));
+    assert_eq!(g.read_body(2).unwrap().unwrap(), "still queued");
 }
 
 #[test]
@@ -200,8 +227,7 @@ fn a_volume_without_its_high_water_mark_is_refused() {
             std::fs::write(&wal, &bytes).unwrap();
             std::fs::remove_file(&mark).unwrap();
         }
-        let refused = open_again(dir.path()).unwrap_err();
-        let error_text = refused.to_string();
+        let error_text = refused_unchanged(dir.path(), open_again).to_string();
         assert!(
             error_text.contains("high-water") && error_text.contains("sealane node replace"),
             "{error_text}"
@@ -254,7 +280,7 @@ fn a_lost_column_family_is_not_recreated() {
     let mut db = plain(dir.path());
     db.drop_cf("sm").unwrap();
     drop(db);
-    let refused = open_again(dir.path()).unwrap_err();
+    let refused = refused_unchanged(dir.path(), open_again);
     assert!(matches!(refused, StoreError::Damaged(_)), "{refused}");
 }
 
