@@ -3,6 +3,7 @@
 //! It may import all other folders; only the binary and tests import it.
 mod background;
 mod parts;
+mod ports;
 mod services;
 mod tasks;
 
@@ -70,13 +71,19 @@ async fn serve(
     identity: Identity,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
+    ports::check(config).await?;
     let data_dir = config.data_dir.clone();
     let options = store_options(config);
     let opening = tokio::task::spawn_blocking(move || Store::open(&data_dir, options));
     let store = warn_while_pending(opening, warn_still_opening)
         .await?
         .with_context(|| format!("dataDir: {}", config.data_dir.display()))?;
-    Box::pin(serve_on(config, identity, Arc::new(store), stop)).await
+    let store = Arc::new(store);
+    let served = Box::pin(serve_on(config, identity, store.clone(), stop)).await;
+    // Do this after a failed start too, or the volume would stay in a format that the previous
+    // version may not know.
+    blocking::in_place(|| store.shutdown());
+    served
 }
 
 /// Awaits `work`, and calls `late` after every [`SLOW_OPEN_INTERVAL`] interval in which it has not
@@ -101,7 +108,7 @@ fn warn_still_opening() {
     );
 }
 
-/// Runs a node on an already opened store, until `stop`. [`run`] additionally opens the volume,
+/// Runs a node on an already opened store, until `stop`. [`run`] additionally opens and closes the volume,
 /// sets up telemetry and signal handling, and reloads the node's certificate.
 pub async fn serve_on(
     config: &ControlPlaneConfig,
@@ -201,7 +208,6 @@ pub async fn serve_on(
     }
     last.cancel();
     join(tasks).await;
-    blocking::in_place(|| store.shutdown());
     Ok(())
 }
 

@@ -1,0 +1,66 @@
+//! Checks that a node which fails at its start leaves a volume that an older version can open.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use sealane_tests::cluster::Cluster;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const NODE: &str = "control-plane-1";
+const OTHER: &str = "control-plane-2";
+
+/// Returns the content of every file below `folder`, except for the large ballast.
+pub(crate) fn contents(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
+    let mut all = BTreeMap::new();
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            all.extend(contents(&path)?);
+        } else if !path.ends_with("BALLAST") {
+            all.insert(path.clone(), fs::read(path)?);
+        }
+    }
+    Ok(all)
+}
+
+/// Starts a node that must exit by itself, and returns what it logged.
+pub(crate) async fn failed_start(cluster: &mut Cluster, name: &str) -> Result<String> {
+    let from = cluster.log_length(name);
+    cluster.start(name)?;
+    cluster.ended(name, from, TIMEOUT).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_start_leaves_the_volume_in_its_format() -> Result<()> {
+    let mut cluster = Cluster::builder().relays(1).start().await?;
+    for name in [NODE, OTHER] {
+        cluster.terminate(name, TIMEOUT).await?;
+    }
+    let volume = cluster.layout.data(NODE);
+    let before = contents(&volume)?;
+
+    let taken = TcpListener::bind(cluster.layout.control_planes[0].listen)?;
+    let log = failed_start(&mut cluster, NODE).await?;
+    ensure!(log.contains("listen: "), "{log}");
+    ensure!(contents(&volume)? == before, "a file was changed");
+    drop(taken);
+
+    // A node has to open a volume to learn that it belongs to another node.
+    let own = cluster.layout.data(OTHER);
+    fs::remove_dir_all(&own)?;
+    fs::rename(&volume, &own)?;
+    let log = failed_start(&mut cluster, OTHER).await?;
+    ensure!(log.contains("this is the volume of"), "{log}");
+    ensure!(fs::read(own.join("FORMAT"))? == [1] && !own.join("db/wal").exists());
+
+    fs::rename(&own, &volume)?;
+    for name in [NODE, OTHER] {
+        cluster.start(name)?;
+    }
+    cluster.ready(NODE, TIMEOUT).await?;
+    cluster.pass()
+}
