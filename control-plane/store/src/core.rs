@@ -1,6 +1,7 @@
 //! The state that a store shares with its groups, and the options for opening a store.
 use crate::{
     ballast::Ballast,
+    encryption::{SealedEngine, WrappingKeys},
     engine::{Batch, Engine, WhenStalled, Written},
     entry_cache::{EntryCache, LogSizes},
     error::{OnFatal, StoreError},
@@ -35,6 +36,9 @@ pub struct Options {
     pub drive: Drive,
     /// The monotonic clock.
     pub clock: fn() -> Instant,
+    /// The keys that open an encrypted volume. With the first, [`crate::Store::begin_encryption`]
+    /// encrypts one that is not.
+    pub keys: Option<WrappingKeys>,
 }
 
 /// A hook that runs the given closure, which may block for a long time.
@@ -59,6 +63,7 @@ impl Default for Options {
             on_stall: Arc::new(|write| write()),
             drive: Drive::Thread,
             clock: Instant::now,
+            keys: None,
         }
     }
 }
@@ -66,6 +71,8 @@ impl Default for Options {
 /// The database, syncer and files that the store and all its groups share.
 pub(crate) struct Core {
     pub(crate) engine: Arc<dyn Engine>,
+    /// The same object as `engine`, if a key is configured.
+    pub(crate) sealed: Option<Arc<SealedEngine>>,
     pub(crate) syncer: Syncer,
     pub(crate) hwm: Arc<Mutex<HighWaterMark>>,
     pub(crate) files: Arc<dyn Files>,

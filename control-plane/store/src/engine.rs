@@ -6,11 +6,8 @@
 //! leaves a prefix of them. No batch is guaranteed to be durable before [`Engine::flush`] returns.
 //! Framing, checksums, group commit, callback order and the lifetime of bodies are handled above
 //! this interface.
-use crate::{
-    error::StoreError,
-    layout::{BODY, frame, unframe},
-};
-use bytes::Bytes;
+pub use crate::layout::{Encoding, Payload};
+use crate::{error::StoreError, layout::BODY};
 
 /// The name of a column family, one of [`crate::layout::FAMILIES`].
 pub type Family = &'static str;
@@ -43,9 +40,11 @@ pub trait Reads {
     /// Calls `row` for each row of the range, in key order.
     fn scan(&self, range: Range<'_>, row: &mut Row<'_>) -> Result<(), StoreError>;
     /// Returns the payload of a message body, after verifying its checksum.
-    fn body(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    fn body(&self, key: &[u8]) -> Result<Option<Payload>, StoreError> {
         let record = self.get(BODY, key)?;
-        record.map(|record| unframe(BODY, key, record)).transpose()
+        record
+            .map(|record| Payload::of(BODY, key, record))
+            .transpose()
     }
 }
 
@@ -74,8 +73,25 @@ pub trait Engine: Reads + Send + Sync + std::fmt::Debug {
     fn reclaim(&self, _bytes: u64) -> Result<(), StoreError> {
         Ok(())
     }
+    /// Removes from the files every value that was deleted or overwritten before the call, with
+    /// about `_bytes` bytes of temporary space. May take minutes.
+    fn erase(&self, _bytes: u64) -> Result<Erasure, StoreError> {
+        Ok(Erasure::Done)
+    }
     /// Stops flushes and compactions. The database accepts no writes afterwards.
     fn stop_background_work(&self) {}
+}
+
+/// The outcome of [`Engine::erase`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use]
+pub enum Erasure {
+    /// No file holds a deleted value.
+    Done,
+    /// A backup or a snapshot transfer that began earlier still reads the deleted values.
+    InUse,
+    /// The volume lacks the space to rewrite its files.
+    NoSpace,
 }
 
 /// A set of changes that is applied atomically.
@@ -88,8 +104,8 @@ pub trait Batch {
         self.put(family, key, value);
     }
     /// Stores a message body, which will probably be deleted soon.
-    fn put_body(&mut self, key: &[u8], payload: &Bytes) {
-        self.put(BODY, key, &frame(&[payload]));
+    fn put_body(&mut self, key: &[u8], payload: Payload) {
+        self.put(BODY, key, &payload.frame());
     }
     /// Deletes one record.
     fn delete(&mut self, family: Family, key: &[u8]);

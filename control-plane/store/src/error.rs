@@ -57,6 +57,26 @@ pub enum StoreError {
         /// The newest format version that this release reads.
         known: u8,
     },
+    /// The volume is encrypted, and no key is configured.
+    #[error(
+        "the volume is encrypted, and no key is configured: set encryption.keyFile or \
+         encryption.keyCommand to the key with the fingerprint {needed}. Nothing was changed"
+    )]
+    KeyMissing {
+        /// The fingerprint of the key that opens the volume.
+        needed: String,
+    },
+    /// None of the configured keys opens the volume.
+    #[error(
+        "the volume is encrypted with another key: it needs the key with the fingerprint {needed}, and \
+         encryption.keyFile or encryption.keyCommand gives {given}. Nothing was changed"
+    )]
+    WrongKey {
+        /// The fingerprint of the key that opens the volume.
+        needed: String,
+        /// The fingerprints of the configured keys.
+        given: String,
+    },
 }
 
 /// A callback that runs once when storage has failed. The default aborts the process.

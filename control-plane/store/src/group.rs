@@ -1,7 +1,7 @@
 //! Storage for the Raft log and the state machine of one group.
 use crate::{
     core::{Core, GroupShared},
-    engine::{Batch, Range},
+    engine::{Batch, Payload, Range, Reads},
     entry_cache::{EntryCache, LogSizes, cost},
     error::StoreError,
     high_water::SyncedWrite,
@@ -96,7 +96,7 @@ impl GroupStore {
                     StoredPayload::Membership(b) => b,
                     StoredPayload::Command { header, body } => {
                         if !body.is_empty() {
-                            batch.put_body(&key, body);
+                            batch.put_body(&key, Payload::plain(body.clone()));
                         }
                         header
                     }
@@ -210,7 +210,7 @@ impl GroupStore {
             if body_len > 0
                 && let StoredPayload::Command { body, .. } = &mut entry.payload
             {
-                let stored = pinned.body(key)?;
+                let stored = read_body(pinned.as_ref(), key)?;
                 let stored = stored.filter(|b| b.len() as u64 == u64::from(body_len));
                 *body = stored.ok_or_else(|| StoreError::Corrupt {
                     family: BODY,
@@ -465,6 +465,13 @@ impl GroupStore {
     /// Returns the message body that was stored with a log entry.
     pub fn read_body(&self, log_index: u64) -> Result<Option<Bytes>, StoreError> {
         let key = index_key(self.id(), log_index);
-        self.core.check_read(self.core.engine.body(&key))
+        self.core
+            .check_read(read_body(self.core.engine.as_ref(), &key))
     }
+}
+
+fn read_body(from: &dyn Reads, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    from.body(key)?
+        .map(|body| body.value(BODY, key))
+        .transpose()
 }

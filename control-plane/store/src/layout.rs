@@ -9,7 +9,7 @@
 //! | `sm` | group, table byte, key | record of the state machine |
 //!
 //! Numbers are big-endian. Every non-empty value is framed: a version byte, the payload, and a
-//! little-endian CRC-32C over both.
+//! little-endian CRC-32C over both. `encryption/cipher.rs` describes a sealed payload.
 //!
 //! `rocks/wal/record.rs` describes the format of the write-ahead log, and `markers.rs` the format
 //! versions of a volume.
@@ -21,8 +21,6 @@ use bytes::Bytes;
 use sealane_types::GroupId;
 use smallvec::SmallVec;
 
-/// The version byte at the start of every framed record.
-pub(crate) const VERSION: u8 = 1;
 const CRC: usize = 4;
 
 pub(crate) const META: &str = "raft_meta";
@@ -66,6 +64,11 @@ pub(crate) fn meta_key(group: GroupId, field: MetaField) -> [u8; 5] {
     k
 }
 
+/// Returns the key of [`MetaField::Wal`], the one row that the engine writes by itself.
+pub(crate) fn extent_key() -> [u8; 5] {
+    meta_key(GroupId::META, MetaField::Wal)
+}
+
 pub(crate) fn index_key(group: GroupId, index: u64) -> [u8; 12] {
     let mut k = [0; 12];
     k[..4].copy_from_slice(&group.0.to_be_bytes());
@@ -89,56 +92,141 @@ pub(crate) fn sm_key(group: GroupId, table: u8, key: &[u8]) -> Key {
     k
 }
 
+/// The version byte at the start of every framed record, which says how the payload is encoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Encoding {
+    /// The payload is the value.
+    Plain = 1,
+    /// The payload is the encrypted value.
+    Sealed = 2,
+}
+
+impl Encoding {
+    /// Builds a frame around the concatenated parts of a payload.
+    pub(crate) fn frame(self, payload: &[&[u8]]) -> Vec<u8> {
+        let len: usize = payload.iter().map(|p| p.len()).sum();
+        let mut out = Vec::with_capacity(1 + len + CRC);
+        out.push(self as u8);
+        payload.iter().for_each(|p| out.extend_from_slice(p));
+        let crc = crc32c(&out);
+        out.extend_from_slice(&crc.to_le_bytes());
+        out
+    }
+
+    /// Returns the checksum that [`Self::frame`] would append to this payload.
+    pub(crate) fn checksum(self, payload: &[u8]) -> u32 {
+        crc32c_append(crc32c(&[self as u8]), payload)
+    }
+
+    /// Builds a frame with the known checksum `crc` around a payload of `length` bytes, which
+    /// `fill` writes in place.
+    pub(crate) fn frame_with<E>(
+        self,
+        length: usize,
+        crc: u32,
+        fill: impl FnOnce(&mut [u8]) -> Result<(), E>,
+    ) -> Result<Vec<u8>, E> {
+        let mut out = vec![self as u8; 1 + length + CRC];
+        out[1 + length..].copy_from_slice(&crc.to_le_bytes());
+        fill(&mut out[1..=length])?;
+        Ok(out)
+    }
+}
+
+/// The content of a frame.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Payload {
+    /// How the bytes are encoded.
+    pub encoding: Encoding,
+    /// The bytes between the version byte and the checksum.
+    pub bytes: Bytes,
+}
+
+impl Payload {
+    pub(crate) fn plain(bytes: Bytes) -> Self {
+        let encoding = Encoding::Plain;
+        Self { encoding, bytes }
+    }
+
+    /// Verifies a framed record, and returns its content.
+    pub(crate) fn of(
+        family: &'static str,
+        key: &[u8],
+        record: Vec<u8>,
+    ) -> Result<Self, StoreError> {
+        let (encoding, payload) = verify(family, key, &record)?;
+        let end = 1 + payload.len();
+        let bytes = Bytes::from(record).slice(1..end);
+        Ok(Self { encoding, bytes })
+    }
+
+    pub(crate) fn frame(&self) -> Vec<u8> {
+        self.encoding.frame(&[&self.bytes])
+    }
+
+    /// Returns the value. A sealed one is damage, because an encrypted volume opens it earlier.
+    pub(crate) fn value(self, family: &'static str, key: &[u8]) -> Result<Bytes, StoreError> {
+        match self.encoding {
+            Encoding::Plain => Ok(self.bytes),
+            Encoding::Sealed => Err(corrupt(
+                family,
+                key,
+                "it is encrypted, and the volume is not",
+            )),
+        }
+    }
+}
+
+/// Builds a plain frame.
 pub(crate) fn frame(payload: &[&[u8]]) -> Vec<u8> {
-    let len: usize = payload.iter().map(|p| p.len()).sum();
-    let mut out = Vec::with_capacity(1 + len + CRC);
-    out.push(VERSION);
-    payload.iter().for_each(|p| out.extend_from_slice(p));
-    let crc = crc32c(&out);
-    out.extend_from_slice(&crc.to_le_bytes());
-    out
+    Encoding::Plain.frame(payload)
 }
 
-/// Returns the checksum that [`frame`] would append to this payload.
-pub(crate) fn checksum(payload: &[u8]) -> u32 {
-    crc32c_append(crc32c(&[VERSION]), payload)
-}
-
-/// Builds a frame with the known checksum `crc` around a payload of `length` bytes, which `fill`
-/// writes in place.
-pub(crate) fn frame_with<E>(
-    length: usize,
-    crc: u32,
-    fill: impl FnOnce(&mut [u8]) -> Result<(), E>,
-) -> Result<Vec<u8>, E> {
-    let mut out = vec![VERSION; 1 + length + CRC];
-    out[1 + length..].copy_from_slice(&crc.to_le_bytes());
-    fill(&mut out[1..=length])?;
-    Ok(out)
-}
-
+/// Verifies a plain frame, and returns its payload.
 pub(crate) fn unframe(
     family: &'static str,
     key: &[u8],
     value: Vec<u8>,
 ) -> Result<Bytes, StoreError> {
-    let corrupt = |reason: String| StoreError::Corrupt {
+    Payload::of(family, key, value)?.value(family, key)
+}
+
+/// Returns the payload of a frame without verifying it, or `None` if the record is too short.
+pub(crate) fn unverified(record: &[u8]) -> Option<&[u8]> {
+    record.get(1..record.len().checked_sub(CRC)?)
+}
+
+/// Verifies a frame, and returns its encoding and payload.
+pub(crate) fn verify<'a>(
+    family: &'static str,
+    key: &[u8],
+    record: &'a [u8],
+) -> Result<(Encoding, &'a [u8]), StoreError> {
+    let Some(payload) = unverified(record) else {
+        return Err(corrupt(family, key, format!("{} bytes", record.len())));
+    };
+    let (framed, crc) = record.split_at(1 + payload.len());
+    if crc != crc32c(framed).to_le_bytes() {
+        return Err(corrupt(family, key, "checksum does not match"));
+    }
+    let known = [Encoding::Plain, Encoding::Sealed];
+    match known.into_iter().find(|e| *e as u8 == framed[0]) {
+        Some(encoding) => Ok((encoding, payload)),
+        None => Err(corrupt(
+            family,
+            key,
+            format!("version {} is not known", framed[0]),
+        )),
+    }
+}
+
+pub(crate) fn corrupt(family: &'static str, key: &[u8], reason: impl Into<String>) -> StoreError {
+    StoreError::Corrupt {
         family,
         key: hex(key),
-        reason,
-    };
-    let Some(body) = value.len().checked_sub(CRC).filter(|n| *n >= 1) else {
-        return Err(corrupt(format!("{} bytes", value.len())));
-    };
-    let (framed, crc) = value.split_at(body);
-    let computed = crc32c(framed);
-    if crc != computed.to_le_bytes() {
-        return Err(corrupt("checksum does not match".into()));
+        reason: reason.into(),
     }
-    if framed[0] != VERSION {
-        return Err(corrupt(format!("version {} is not known", framed[0])));
-    }
-    Ok(Bytes::from(value).slice(1..body))
 }
 
 pub(crate) fn hex(key: &[u8]) -> String {

@@ -23,6 +23,7 @@
 //! - All data is read periodically to find latent damage ([`Scrub`]).
 //! - Damage found by a read ends the process, and the volume is refused from then on.
 //! - A read that fails with an I/O error also ends the process, but the node may restart.
+//! - With a key, every value is sealed before it reaches the WAL, RocksDB or a staged snapshot.
 //! - A full volume can be opened, because a ballast file is deleted first to free space.
 //!
 //! The modules form layers. Each line imports only from the lines below it:
@@ -32,7 +33,7 @@
 //!  snapshot  transaction           exporting and installing a group's state │ its tables
 //!  group  scrub  rocks             a group's log and vote │ periodic full read │ RocksDB and the WAL
 //!  core                            state shared by the store and its groups
-//!  syncer                          group commit: one sync for all groups
+//!  syncer  encryption              group commit: one sync for all groups │ keys and sealed values
 //!  high_water  markers  inspect    high-water mark │ format and damage markers │ raw records
 //!  manifest  ballast  entry_cache  MANIFEST check │ reserved space │ cache of the newest entries
 //!  log                             positions, votes, entries
@@ -50,6 +51,7 @@ mod ballast;
 mod core;
 mod crc;
 mod descriptors;
+mod encryption;
 pub mod engine;
 mod entry_cache;
 mod error;
@@ -72,11 +74,13 @@ mod tests;
 mod transaction;
 
 pub use core::{OnStall, Options};
+pub use encryption::{EncryptionStatus, KeyTextError, WrappingKeys};
+pub use engine::Erasure;
 pub use error::StoreError;
 pub use group::GroupStore;
 pub use log::{Applied, LogPosition, LogState, StoredEntry, StoredPayload, VoteRecord};
 pub use scrub::Scrub;
 pub use snapshot::{Export, SnapshotRecord, SnapshotStage, StagedSnapshot};
-pub use store::{NodeIdentity, Store};
+pub use store::{Conversion, NodeIdentity, Store};
 pub use syncer::{Drive, Flushed, Pump, PumpAction};
 pub use transaction::{ApplyTxn, Reader};

@@ -15,6 +15,8 @@ pub(crate) const WITHOUT_WAL: u8 = 1;
 /// Format version with the same rows, some of which may exist only in our WAL. Older releases
 /// cannot read that WAL.
 pub(crate) const WITH_WAL: u8 = 2;
+/// Format version in which values may be sealed, with or without a WAL. A volume never leaves it.
+pub(crate) const ENCRYPTED: u8 = 3;
 /// Name of the marker file that condemns a volume. It contains a description of the damage.
 const DAMAGED: &str = "DAMAGED";
 
@@ -57,8 +59,9 @@ pub(crate) fn check_damaged(dir: &Path) -> Result<(), StoreError> {
     }
 }
 
-/// Refuses a volume whose `FORMAT` file names an unknown version. Creates the file on a new volume.
-pub(crate) fn check_format(files: &dyn Files) -> Result<(), StoreError> {
+/// Returns the version in the `FORMAT` file, and refuses an unknown one. Creates the file on a new
+/// volume.
+pub(crate) fn check_format(files: &dyn Files) -> Result<u8, StoreError> {
     let stated = match files.open(FORMAT, OpenMode::Read) {
         Ok(file) => {
             let mut version = [0];
@@ -69,18 +72,18 @@ pub(crate) fn check_format(files: &dyn Files) -> Result<(), StoreError> {
     };
     let database = files.names()?.iter().any(|n| n == DB_NAME);
     match stated {
-        Some([WITHOUT_WAL | WITH_WAL]) => Ok(()),
+        Some([known @ (WITHOUT_WAL | WITH_WAL | ENCRYPTED)]) => Ok(known),
         // A power loss can leave the file with its length but zeroed content, so a 0 is tolerated
         // as long as no database exists.
         Some([found]) if database || found != 0 || mutant!(RefusesEmptyFormat) => {
             Err(StoreError::Format {
                 found,
-                known: WITH_WAL,
+                known: ENCRYPTED,
             })
         }
         None if database => Err(StoreError::Format {
             found: 0,
-            known: WITH_WAL,
+            known: ENCRYPTED,
         }),
         // This is the first start, or an earlier one died before the version byte reached the disk.
         // The file must be durable before the database is created, because a database without it is
@@ -88,7 +91,7 @@ pub(crate) fn check_format(files: &dyn Files) -> Result<(), StoreError> {
         _ => {
             set_format(files, WITHOUT_WAL)?;
             files.sync_directory()?;
-            Ok(())
+            Ok(WITHOUT_WAL)
         }
     }
 }

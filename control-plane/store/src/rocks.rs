@@ -30,9 +30,11 @@ pub(crate) use preview::Preview;
 
 use crate::{
     core::Options,
-    engine::{Batch, Engine, Family, OwnedRow, Range, Reads, Row, WhenStalled, Written},
+    engine::{
+        Batch, Engine, Erasure, Family, OwnedRow, Payload, Range, Reads, Row, WhenStalled, Written,
+    },
     error::StoreError,
-    layout::{BODY, Key, checksum},
+    layout::{BODY, Key},
 };
 use bytes::{Bytes, BytesMut};
 use change::Change;
@@ -95,7 +97,7 @@ impl Reads for Rocks {
     fn scan(&self, range: Range<'_>, row: &mut Row<'_>) -> Result<(), StoreError> {
         self.database.scan(range, row)
     }
-    fn body(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    fn body(&self, key: &[u8]) -> Result<Option<Payload>, StoreError> {
         self.database.body(key)
     }
 }
@@ -131,6 +133,15 @@ impl Engine for Rocks {
         checkpoint::run_full(&self.database)?;
         self.database.tables.compact(bytes)
     }
+    fn erase(&self, bytes: u64) -> Result<Erasure, StoreError> {
+        if self.unflushed_bytes()? > bytes {
+            return Ok(Erasure::NoSpace);
+        }
+        self.database.sync()?;
+        let deletions = self.database.tables.sequence();
+        checkpoint::run_full(&self.database)?;
+        self.database.tables.erase(deletions, bytes)
+    }
     fn stop_background_work(&self) {
         self.database.refuse_writes();
         self.database.tables.stop_background_work();
@@ -165,11 +176,11 @@ impl Batch for RocksBatch<'_> {
             transient: true,
         });
     }
-    fn put_body(&mut self, key: &[u8], payload: &Bytes) {
+    fn put_body(&mut self, key: &[u8], payload: Payload) {
         self.changes.push(Change::Body {
             key: Key::from_slice(key),
-            payload: payload.clone(),
-            crc: checksum(payload),
+            crc: payload.encoding.checksum(&payload.bytes),
+            payload,
         });
     }
     fn delete(&mut self, family: Family, key: &[u8]) {

@@ -10,6 +10,7 @@ mod kept;
 
 use crate::{
     crc::crc32c,
+    encryption::StagingCipher,
     engine::Range,
     error::StoreError,
     files::{Cursor, Files, OpenMode, VolumeFile},
@@ -204,6 +205,7 @@ impl GroupStore {
         let file = BufWriter::new(Cursor::new(files.open(&name, OpenMode::CreateNew)?));
         Ok(SnapshotStage {
             file,
+            cipher: StagingCipher::new(self.core.sealed.as_deref(), &name),
             part: StagingFile { name, files },
             bytes: 0,
             count: 0,
@@ -274,8 +276,9 @@ impl GroupStore {
         })?;
         self.recent().purge(last);
         let mut file = BufReader::new(Cursor::new(staged));
+        let mut cipher = StagingCipher::new(self.core.sealed.as_deref(), &source.name);
         let mut referenced = Vec::new();
-        while let Some(records) = self.core.check_read(read_batch(&mut file))? {
+        while let Some(records) = self.core.check_read(read_batch(&mut file, &mut cipher))? {
             self.core.write_once(|batch| {
                 for r in records {
                     match r.table {
@@ -367,7 +370,10 @@ fn damaged(reason: &str) -> StoreError {
     }
 }
 
-fn read_batch(file: &mut impl Read) -> Result<Option<Vec<SnapshotRecord>>, StoreError> {
+fn read_batch(
+    file: &mut impl Read,
+    cipher: &mut StagingCipher,
+) -> Result<Option<Vec<SnapshotRecord>>, StoreError> {
     let mut head = [0; 8];
     match file.read_exact(&mut head) {
         Ok(()) => {}
@@ -382,7 +388,7 @@ fn read_batch(file: &mut impl Read) -> Result<Option<Vec<SnapshotRecord>>, Store
     if bytes.len() != len || crc != crc32c(&bytes).to_be_bytes() {
         return Err(damaged("batch checksum does not match"));
     }
-    let mut f = crate::layout::FieldReader::new("snapshot", bytes.into());
+    let mut f = crate::layout::FieldReader::new("snapshot", cipher.open(bytes)?.into());
     let mut out = Vec::new();
     while let Ok(table) = f.u8() {
         out.push(SnapshotRecord {
@@ -431,6 +437,7 @@ pub struct SnapshotStage {
     /// deleted.
     file: BufWriter<Cursor>,
     part: StagingFile,
+    cipher: StagingCipher,
     bytes: u64,
     count: u64,
     /// The last log index that this replica had applied when the transfer began.
@@ -458,12 +465,13 @@ impl SnapshotStage {
         self.digest.update(&encoded);
         self.count += records.len() as u64;
         self.bytes += encoded.len() as u64;
+        let encoded = self.cipher.seal(encoded);
         self.file.write_all(
             &u32::try_from(encoded.len())
                 .unwrap_or(u32::MAX)
                 .to_be_bytes(),
         )?;
-        self.file.write_all(&crc.to_be_bytes())?;
+        self.file.write_all(&crc32c(&encoded).to_be_bytes())?;
         self.file.write_all(&encoded)?;
         Ok(())
     }

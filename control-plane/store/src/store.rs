@@ -1,8 +1,13 @@
 //! Opening and closing a volume, and the records that belong to the node rather than to a group.
+mod encrypting;
+
+pub use encrypting::Conversion;
+
 use crate::{
     ballast::Ballast,
     core::{Core, GroupShared, Options},
-    engine::Engine,
+    encryption::{Keyring, SealedEngine},
+    engine::{Engine, Erasure},
     error::StoreError,
     files::{Directory, Files},
     group::GroupStore,
@@ -10,7 +15,10 @@ use crate::{
     layout::{FieldReader, META, MetaField, frame, meta_key, put_bytes},
     log::LogPosition,
     manifest::{DB_NAME, ManifestPrefix},
-    markers::{WITH_WAL, WITHOUT_WAL, check_damaged, check_format, set_format, with_damage_marker},
+    markers::{
+        ENCRYPTED, WITH_WAL, WITHOUT_WAL, check_damaged, check_format, set_format,
+        with_damage_marker,
+    },
     rocks::{Preview, Rocks},
     scrub::Scrub,
     snapshot,
@@ -52,20 +60,23 @@ impl Store {
         std::fs::create_dir_all(dir)?;
         let files = Arc::new(Directory(dir.to_owned()));
         let database = files.names()?.iter().any(|n| n == DB_NAME);
-        check_format(files.as_ref())?;
+        let format = check_format(files.as_ref())?;
         check_damaged(dir)?;
+        let keyring = Keyring::unlock(files.clone(), format, options.keys.take())?;
         let hwm = HighWaterMark::open(files.as_ref(), options.clock, database)?;
         let known = hwm.manifest;
         let hwm = Arc::new(Mutex::new(hwm));
         if let Some(known) = known {
             known.check(files.as_ref())?;
-            Self::judge(&files, &hwm, &options)?;
+            Self::judge(&files, &hwm, keyring.clone(), &options)?;
         }
 
         // The volume is accepted, and may be changed from here on.
         let ballast = Ballast::before_start(dir, options.ballast)?;
         options.on_fatal = with_damage_marker(dir, options.on_fatal);
-        set_format(files.as_ref(), WITH_WAL)?;
+        if format != ENCRYPTED {
+            set_format(files.as_ref(), WITH_WAL)?;
+        }
         let (rocks, cut) = Rocks::open(&dir.join(DB_NAME), &options, known.is_none())?;
         if let Some(why) = cut {
             tracing::warn!(
@@ -78,7 +89,7 @@ impl Store {
         hwm.lock().expect("no panic while held").manifest = Some(ManifestPrefix::default());
         HighWaterMark::track_manifest(&hwm, files.as_ref())?;
         HighWaterMark::spawn_sync_thread(&hwm, files.clone(), options.on_fatal.clone())?;
-        let mut store = Self::assemble(rocks.clone(), files, hwm, Some(ballast), options)?;
+        let mut store = Self::assemble(rocks.clone(), keyring, files, hwm, Some(ballast), options)?;
         store.rocks = Mutex::new(Some(rocks));
         store.recover()?;
         Ok(store)
@@ -88,6 +99,7 @@ impl Store {
     fn judge(
         files: &Arc<Directory>,
         hwm: &Arc<Mutex<HighWaterMark>>,
+        keyring: Option<Arc<Keyring>>,
         options: &Options,
     ) -> Result<(), StoreError> {
         let (preview, cut) = Preview::open(&files.path().join(DB_NAME), options)?;
@@ -96,7 +108,14 @@ impl Store {
             drive: Drive::Pump(Arc::new(|| ())),
             ..options.clone()
         };
-        let store = Self::assemble(Arc::new(preview), files.clone(), hwm.clone(), None, passive)?;
+        let store = Self::assemble(
+            Arc::new(preview),
+            keyring,
+            files.clone(),
+            hwm.clone(),
+            None,
+            passive,
+        )?;
         let check = |group: GroupStore| {
             let installing = snapshot::interrupted(&group)?;
             if let Some((source, _)) = &installing {
@@ -122,26 +141,31 @@ impl Store {
     pub fn open_on(
         engine: Arc<dyn Engine>,
         files: Arc<dyn Files>,
-        options: Options,
+        mut options: Options,
     ) -> Result<Self, StoreError> {
-        check_format(files.as_ref())?;
+        let format = check_format(files.as_ref())?;
+        let keyring = Keyring::unlock(files.clone(), format, options.keys.take())?;
         let hwm = HighWaterMark::open(files.as_ref(), options.clock, false)?;
         let hwm = Arc::new(Mutex::new(hwm));
-        let store = Self::assemble(engine, files, hwm, None, options)?;
+        let store = Self::assemble(engine, keyring, files, hwm, None, options)?;
         store.recover()?;
         Ok(store)
     }
 
     fn assemble(
         engine: Arc<dyn Engine>,
+        keyring: Option<Arc<Keyring>>,
         files: Arc<dyn Files>,
         hwm: Arc<Mutex<HighWaterMark>>,
         ballast: Option<Ballast>,
         options: Options,
     ) -> Result<Self, StoreError> {
+        let sealed = keyring.map(|keyring| Arc::new(SealedEngine::new(engine.clone(), keyring)));
+        let engine = sealed.clone().map_or(engine, |sealed| sealed);
         let syncer = Syncer::start(engine.clone(), hwm.clone(), options.on_fatal, options.drive)?;
         let core = Arc::new(Core {
             engine,
+            sealed,
             syncer,
             hwm,
             files,
@@ -359,6 +383,12 @@ impl Store {
         self.core.engine.reclaim(bytes)
     }
 
+    /// See [`Engine::erase`].
+    pub fn erase(&self, bytes: u64) -> Result<Erasure, StoreError> {
+        self.core.syncer.check()?;
+        self.core.engine.erase(bytes)
+    }
+
     /// Returns the handle that drives the syncer, or `None` if the syncer has its own thread.
     pub fn pump(&self) -> Option<Pump> {
         self.core.syncer.pump()
@@ -396,7 +426,10 @@ impl Store {
             return Err(StoreError::Io("the volume is nearly full".into()));
         }
         rocks.close()?;
-        Ok(set_format(self.core.files.as_ref(), WITHOUT_WAL)?)
+        if self.encryption().is_none() {
+            set_format(self.core.files.as_ref(), WITHOUT_WAL)?;
+        }
+        Ok(())
     }
 }
 

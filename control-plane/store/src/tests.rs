@@ -10,31 +10,23 @@ use std::{
     sync::{Arc, Mutex, mpsc},
 };
 
+mod encryption;
+mod erasure;
 mod failures;
+mod format_1;
 mod kept_bodies;
 mod log;
+mod opening;
 mod snapshots;
 mod space;
 mod syncs;
 mod volumes;
+mod with_a_key;
 
-fn open(dir: &Path) -> Store {
-    let options = Options {
-        on_fatal: Arc::new(|_| ()),
-        cache: 1 << 20,
-        write_buffers: 16 << 20,
-        ..Options::default()
-    };
-    Store::open(dir, options).unwrap()
-}
+use opening::{filled, open, open_again, open_with};
 
-fn open_again(dir: &Path) -> Result<Store, StoreError> {
-    let options = Options {
-        on_fatal: Arc::new(|_| ()),
-        ..Options::default()
-    };
-    Store::open(dir, options)
-}
+/// The key with which [`opening`] opens volumes. [`with_a_key`] shadows it.
+const KEY: Option<&str> = None;
 
 fn identity() -> NodeIdentity {
     NodeIdentity {
@@ -63,28 +55,6 @@ fn entry(index: u64, body: &'static [u8]) -> StoredEntry {
         position: at(index),
         payload,
     }
-}
-
-fn filled(dir: &Path) -> (Store, Applied) {
-    let s = open(dir);
-    let g = s.group(GroupId(1));
-    append(
-        &g,
-        (1..=20)
-            .map(|i| entry(i, b"a body of some length"))
-            .collect(),
-    );
-    let applied = Applied {
-        last: Some(at(15)),
-        membership_at: Some(at(1)),
-        membership: Bytes::from_static(b"m"),
-    };
-    let mut t = g.transaction();
-    (0..50u8).for_each(|n| t.put(Table::Message, &[n], &[n; 9]));
-    t.release_body(4);
-    t.set_applied(applied.clone());
-    t.commit().unwrap();
-    (s, applied)
 }
 
 /// Appends and waits for the sync.
@@ -137,4 +107,35 @@ fn refused_unchanged(dir: &Path, open: impl Fn(&Path) -> Result<Store, StoreErro
     let changed: Vec<_> = all.filter(|f| before.get(*f) != after.get(*f)).collect();
     assert!(changed.is_empty(), "{first}: changed {changed:?}");
     first
+}
+
+/// Returns whether any file below `dir` contains `text`.
+fn holds(dir: &Path, text: &[u8]) -> bool {
+    let has = |file: &Vec<u8>| file.windows(text.len()).any(|window| window == text);
+    contents(dir).values().any(has)
+}
+
+/// Returns `length` bytes that compression leaves as they are, and that differ for each `seed`.
+fn noise(seed: &str, length: usize) -> Bytes {
+    use sha2::{Digest, Sha256};
+    let blocks = (0..).flat_map(|block| Sha256::digest(format!("{seed} {block}")));
+    blocks.take(length).collect()
+}
+
+fn command(index: u64, header: Bytes, body: Bytes) -> StoredEntry {
+    StoredEntry {
+        position: at(index),
+        payload: StoredPayload::Command { header, body },
+    }
+}
+
+/// Changes a record as it is stored, that is, below the encryption.
+fn overwrite_stored(s: &Store, family: &'static str, key: &[u8], change: impl Fn(&mut Vec<u8>)) {
+    let sealed = s.core.sealed.as_ref();
+    let engine = sealed.map_or(&s.core.engine, |sealed| sealed.inner());
+    let mut record = engine.get(family, key).unwrap().unwrap();
+    change(&mut record);
+    let mut batch = engine.batch();
+    batch.put(family, key, &record);
+    let _written = batch.write(engine::WhenStalled::Wait).unwrap();
 }

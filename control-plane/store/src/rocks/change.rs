@@ -1,6 +1,6 @@
 //! The individual changes of a write batch.
 use crate::{
-    engine::Family,
+    engine::{Family, Payload},
     layout::{FAMILIES, Key},
 };
 use bytes::Bytes;
@@ -23,7 +23,7 @@ pub(super) enum Change {
     /// A record of the `body` family, without its frame. It stays in the WAL until a checkpoint.
     Body {
         key: Key,
-        payload: Bytes,
+        payload: Payload,
         /// The checksum of the framed record.
         crc: u32,
     },
@@ -53,7 +53,8 @@ impl Change {
     /// Returns the estimated memory use of the change, in bytes.
     pub(super) fn cost(&self) -> usize {
         match self {
-            Self::Put { value: bytes, .. } | Self::Body { payload: bytes, .. } => cost(bytes),
+            Self::Put { value, .. } => cost(value),
+            Self::Body { payload, .. } => cost(&payload.bytes),
             Self::Delete { .. } | Self::DeleteRange { .. } => OVERHEAD,
         }
     }

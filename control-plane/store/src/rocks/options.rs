@@ -8,6 +8,10 @@ use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
 };
 
+/// Size of the table files that one compaction reads at most, in bytes.
+pub(super) const MAX_COMPACTION_BYTES: u64 = 256 << 20;
+/// Size at which a blob file is full, in bytes.
+pub(super) const BLOB_FILE_BYTES: u64 = 64 << 20;
 /// Length of the group id at the start of a key, in bytes.
 const GROUP_PREFIX_LEN: usize = 4;
 /// Length of the key prefix that identifies a series: group, table and, where a table has several,
@@ -63,7 +67,7 @@ pub(super) fn family(
     cf.set_compression_type(DBCompressionType::Lz4);
     cf.set_level_compaction_dynamic_level_bytes(true);
     // Keep the temporary space of a compaction below the disk reserve, however large the queue is.
-    cf.set_max_compaction_bytes(256 << 20);
+    cf.set_max_compaction_bytes(MAX_COMPACTION_BYTES);
     // Use a memtable Bloom filter, because most lookups miss: a new message id, or a body that was
     // not released.
     cf.set_memtable_prefix_bloom_ratio(0.02);
@@ -80,7 +84,7 @@ pub(super) fn family(
             cf.set_enable_blob_gc(false);
             cf.set_blob_gc_age_cutoff(0.5);
             cf.set_blob_gc_force_threshold(0.25);
-            cf.set_blob_file_size(64 << 20);
+            cf.set_blob_file_size(BLOB_FILE_BYTES);
             cf.set_write_buffer_size((o.write_buffers / 4).max(8 << 20));
             cf = partition_by_series(&mut cf, GROUP_PREFIX_LEN, 8 << 20)?;
         }

@@ -5,9 +5,9 @@ use super::{
     wal::{RecordLocation, Segment},
 };
 use crate::{
-    engine::Family,
+    engine::{Encoding, Family, Payload},
     error::StoreError,
-    layout::{BODY, FAMILIES, Key, frame, frame_with},
+    layout::{BODY, FAMILIES, Key},
 };
 use bytes::Bytes;
 use std::{
@@ -26,13 +26,14 @@ pub(super) struct Location {
     segment: Arc<Segment>,
     position: u64,
     length: usize,
+    encoding: Encoding,
     crc: u32,
 }
 
 impl Location {
     /// Reads the body from the WAL, and frames it with the checksum from the time of writing.
     pub(super) fn read(&self) -> Result<Vec<u8>, StoreError> {
-        frame_with(self.length, self.crc, |payload| {
+        self.encoding.frame_with(self.length, self.crc, |payload| {
             self.segment.read(payload, self.position)
         })
     }
@@ -44,9 +45,9 @@ pub(super) enum Value {
     Deleted,
     Row(Bytes),
     /// The payload of a body that is not synced yet.
-    Body(Bytes),
+    Body(Payload),
     /// A body in the WAL, and its payload while that is cached.
-    Logged(Location, Option<Bytes>),
+    Logged(Location, Option<Payload>),
 }
 
 impl Value {
@@ -60,7 +61,7 @@ impl Value {
         Ok(match self {
             Self::Deleted => None,
             Self::Row(value) => Some(value.to_vec()),
-            Self::Body(payload) => Some(frame(&[payload])),
+            Self::Body(payload) => Some(payload.frame()),
             Self::Logged(location, _) => Some(location.read()?),
         })
     }
@@ -228,14 +229,15 @@ impl Overlay {
                     let location = Location {
                         segment: logged.segment.clone(),
                         position,
-                        length: payload.len(),
+                        length: payload.bytes.len(),
+                        encoding: payload.encoding,
                         crc: *crc,
                     };
-                    position += payload.len() as u64;
+                    position += payload.bytes.len() as u64;
                     if let Some(value) = self.layer_mut(BODY).value_set_by(number, key) {
                         *value = Value::Logged(location, Some(payload.clone()));
                     }
-                    let cost = payload.len().max(MIN_BODY_COST);
+                    let cost = payload.bytes.len().max(MIN_BODY_COST);
                     self.cached.push_back((number, key.clone(), cost));
                     self.cached_bytes += cost;
                 }

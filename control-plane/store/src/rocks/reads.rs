@@ -9,11 +9,10 @@ use super::{
     tables::{Lookup, Rows, Snapshot, Tables},
 };
 use crate::{
-    engine::{Family, OwnedRow, Range, Reads, Row},
+    engine::{Family, OwnedRow, Payload, Range, Reads, Row},
     error::StoreError,
-    layout::{BODY, Key, unframe},
+    layout::{BODY, Key},
 };
-use bytes::Bytes;
 use std::sync::Arc;
 
 /// Access to the overlay and to RocksDB, either live or at a pinned snapshot.
@@ -80,7 +79,7 @@ impl<V: View> Reads for V {
         }
     }
 
-    fn body(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    fn body(&self, key: &[u8]) -> Result<Option<Payload>, StoreError> {
         let record = match self.overlaid(BODY, key) {
             Some(Value::Body(payload) | Value::Logged(_, Some(payload))) => {
                 return Ok(Some(payload));
@@ -88,7 +87,9 @@ impl<V: View> Reads for V {
             Some(value) => value.record()?,
             None => self.stored().get(BODY, key)?,
         };
-        record.map(|record| unframe(BODY, key, record)).transpose()
+        record
+            .map(|record| Payload::of(BODY, key, record))
+            .transpose()
     }
 
     fn scan(&self, range: Range<'_>, row: &mut Row<'_>) -> Result<(), StoreError> {

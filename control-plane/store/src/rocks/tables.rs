@@ -3,6 +3,8 @@
 //!
 //! Its files therefore always hold a prefix of its writes, and each write includes the current
 //! [`Extent`] of our WAL. See `atomic_flush` in RocksDB's `options.h`.
+mod erasure;
+
 use super::{
     change::{Change, family_index},
     options,
@@ -12,7 +14,7 @@ use crate::{
     core::Options,
     engine::{Family, Range},
     error::StoreError,
-    layout::{BODY, FAMILIES, FieldReader, META, MetaField, frame, meta_key, unframe},
+    layout::{BODY, FAMILIES, FieldReader, META, extent_key, frame, unframe},
 };
 use nix::{
     fcntl::{FcntlArg, fcntl},
@@ -22,13 +24,7 @@ use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, DBRecoveryMode, FlushOptions,
     LruCacheOptions, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
-use sealane_types::GroupId;
-use std::{
-    fs::File,
-    io,
-    path::Path,
-    sync::atomic::{AtomicU64, Ordering},
-};
+use std::{fs::File, io, path::Path, sync::Mutex};
 
 /// Name of the file on which RocksDB holds an fcntl(2) lock while the database is open.
 const LOCK: &str = "LOCK";
@@ -52,15 +48,12 @@ impl From<rocksdb::Error> for StoreError {
 pub(super) struct Tables {
     db: DB,
     /// The share of blob files that compactions currently rewrite; see [`blob_gc_age_cutoff`].
-    age_cutoff: AtomicU64,
+    /// An erasure holds the lock while it runs.
+    age_cutoff: Mutex<u64>,
 }
 
 fn handle(db: &DB, family: Family) -> &ColumnFamily {
     db.cf_handle(family).expect("every family is opened")
-}
-
-fn extent_key() -> [u8; 5] {
-    meta_key(GroupId::META, MetaField::Wal)
 }
 
 /// Returns whether `dir` contains a file of RocksDB's own write-ahead log.
@@ -109,7 +102,7 @@ fn descriptors(
 
 impl Tables {
     fn new(db: DB) -> Self {
-        let age_cutoff = AtomicU64::new(0);
+        let age_cutoff = Mutex::new(0);
         Self { db, age_cutoff }
     }
 
@@ -261,22 +254,31 @@ impl Tables {
 
     /// See [`crate::engine::Engine::allow_garbage_collection`].
     pub(super) fn allow_garbage_collection(&self, bytes: u64) -> Result<(), StoreError> {
+        let Ok(mut current) = self.age_cutoff.try_lock() else {
+            return Ok(());
+        };
+        let (all, deleted) = self.blob_bytes()?;
+        self.set_age_cutoff(&mut current, blob_gc_age_cutoff(all, deleted, bytes))
+    }
+
+    /// Returns the size of all blob files, and that of the garbage in them, in bytes.
+    fn blob_bytes(&self) -> Result<(u64, u64), StoreError> {
         let all = self.property(BODY, "rocksdb.live-blob-file-size")?;
         let deleted = self.property(BODY, "rocksdb.live-blob-file-garbage-size")?;
-        let age_cutoff = blob_gc_age_cutoff(all, deleted, bytes);
-        if self.age_cutoff.load(Ordering::Relaxed) != age_cutoff {
+        Ok((all, deleted))
+    }
+
+    /// Makes compactions rewrite the oldest `share` of the blob files, in ten-thousandths.
+    fn set_age_cutoff(&self, current: &mut u64, share: u64) -> Result<(), StoreError> {
+        if *current != share {
+            let enabled = (share > 0).to_string();
+            let cutoff = format!("{}.{:04}", share / 10_000, share % 10_000);
             let options = [
-                (
-                    "enable_blob_garbage_collection",
-                    if age_cutoff > 0 { "true" } else { "false" },
-                ),
-                (
-                    "blob_garbage_collection_age_cutoff",
-                    &format!("0.{age_cutoff:04}"),
-                ),
+                ("enable_blob_garbage_collection", enabled.as_str()),
+                ("blob_garbage_collection_age_cutoff", cutoff.as_str()),
             ];
             self.db.set_options_cf(handle(&self.db, BODY), &options)?;
-            self.age_cutoff.store(age_cutoff, Ordering::Relaxed);
+            *current = share;
         }
         Ok(())
     }
@@ -382,6 +384,7 @@ impl<'a> Lookup<'a> {
 mod tests {
     use super::*;
     use crate::layout::{LOG, SM, sm_key};
+    use sealane_types::GroupId;
     use std::fs;
 
     /// Writes through RocksDB's own log, as a release with format 1 does.

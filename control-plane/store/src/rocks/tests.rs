@@ -39,12 +39,14 @@ pub(super) fn write(rocks: &Rocks, fill: impl FnOnce(&mut dyn Batch)) {
 
 /// Writes and syncs a body that fills a whole segment.
 pub(super) fn long_body(rocks: &Rocks, key: u8) {
-    write(rocks, |b| b.put_body(&[key], &vec![key; WAL / 8].into()));
+    write(rocks, |b| {
+        b.put_body(&[key], Payload::plain(vec![key; WAL / 8].into()))
+    });
     rocks.flush().unwrap();
 }
 
 pub(super) fn has_long_body(reads: &dyn Reads, key: u8) -> bool {
-    let body = reads.body(&[key]).unwrap();
+    let body = reads.body(&[key]).unwrap().map(|body| body.bytes);
     body.is_some_and(|body| body == vec![key; WAL / 8])
 }
 
@@ -86,7 +88,7 @@ fn assert_reads(reads: &dyn Reads, model: &Model) {
             assert_eq!(reads.get(family, &key).unwrap().as_ref(), expected);
             assert_eq!(reads.has(family, &key).unwrap(), expected.is_some());
             if family == BODY {
-                let body = reads.body(&key).unwrap();
+                let body = reads.body(&key).unwrap().map(|body| body.bytes);
                 assert_eq!(body.map(|b| frame(&[&b])).as_ref(), expected);
             }
         }
@@ -160,7 +162,7 @@ fn change(batch: &mut dyn Batch, model: &mut Model, operation: &Operation, fill:
         }
         Operation::Body(key, bytes) => {
             let payload = Bytes::from(vec![fill; bytes]);
-            batch.put_body(&[key], &payload);
+            batch.put_body(&[key], Payload::plain(payload.clone()));
             model.insert((BODY, vec![key]), frame(&[&payload]));
         }
         Operation::Delete(family, key) => {

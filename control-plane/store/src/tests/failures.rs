@@ -81,7 +81,7 @@ fn a_read_that_fails_ends_the_process_and_the_next_one_reads_again() {
         on_fatal: Arc::new(move |_| *end.lock().unwrap() += 1),
         ..Options::default()
     };
-    let s = Store::open(dir.path(), options).unwrap();
+    let s = open_with(dir.path(), options).unwrap();
     s.set_identity(&identity()).unwrap();
     let g = s.group(GroupId(1));
     append(&g, vec![entry(1, b"x")]);

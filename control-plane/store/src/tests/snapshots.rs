@@ -111,7 +111,7 @@ fn orphaned_staging_files_are_removed_before_an_install_resumes() {
         on_fatal: Arc::new(|_| ()),
         ..Options::default()
     };
-    assert!(Store::open(b.path(), options).is_err());
+    assert!(open_with(b.path(), options).is_err());
     assert!(!other.exists());
     assert!(b.path().join(&name).exists());
 }

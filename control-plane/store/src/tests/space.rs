@@ -34,7 +34,7 @@ fn delivered_mail_gives_its_space_back_though_no_new_mail_comes() {
     assert!(bytes < 50 * 200_000 / 4, "{bytes}");
 }
 
-fn blobs(dir: &Path) -> BTreeSet<OsString> {
+pub(super) fn blobs(dir: &Path) -> BTreeSet<OsString> {
     let files = std::fs::read_dir(dir.join("db")).unwrap();
     let names = files.map(|f| f.unwrap().file_name());
     names

@@ -8,7 +8,7 @@ fn p2_a_vote_is_answered_after_its_sync() {
         drive: Drive::Pump(Arc::new(|| ())),
         ..Options::default()
     };
-    let s = Store::open(dir.path(), options).unwrap();
+    let s = open_with(dir.path(), options).unwrap();
     let mut pump = s.pump().unwrap();
     let (tx, rx) = mpsc::channel();
     let vote = VoteRecord {
@@ -57,7 +57,7 @@ fn p4_after_a_failure_nothing_is_written_again() {
         on_fatal: Arc::new(move |_| *seen.lock().unwrap() += 1),
         ..Options::default()
     };
-    let s = Store::open(dir.path(), options).unwrap();
+    let s = open_with(dir.path(), options).unwrap();
     s.core.syncer.poison(&StoreError::Io("disk is gone".into()));
     s.core.syncer.poison(&StoreError::Io("again".into()));
     let g = s.group(GroupId(1));
@@ -83,7 +83,7 @@ fn without_a_thread_callbacks_wait_for_the_sync_too() {
         drive: Drive::Pump(Arc::new(move || *wakes.lock().unwrap() += 1)),
         ..Options::default()
     };
-    let s = Store::open(dir.path(), options).unwrap();
+    let s = open_with(dir.path(), options).unwrap();
     let mut pump = s.pump().unwrap();
     let g = s.group(GroupId(1));
     let done = Arc::new(Mutex::new(Vec::new()));

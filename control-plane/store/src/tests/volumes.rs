@@ -55,35 +55,9 @@ fn a_truncated_log_is_not_mistaken_for_a_lost_one() {
 }
 
 /// Opens the database with plain RocksDB, as a release that knows only format 1 does.
-fn plain(dir: &Path) -> rocksdb::DB {
+pub(super) fn plain(dir: &Path) -> rocksdb::DB {
     let families = crate::layout::FAMILIES;
     rocksdb::DB::open_cf(&rocksdb::Options::default(), dir.join("db"), families).unwrap()
-}
-
-#[test]
-fn an_orderly_stop_leaves_format_1_and_what_an_older_version_then_writes_is_read() {
-    use crate::layout::{BODY, frame, index_key};
-    let dir = tempfile::tempdir().unwrap();
-    let format = || std::fs::read(dir.path().join("FORMAT")).unwrap();
-    let (s, _) = filled(dir.path());
-    s.set_identity(&identity()).unwrap();
-    assert_eq!(format(), [2]);
-    s.shutdown();
-    drop(s);
-    assert_eq!(format(), [1]);
-    assert!(!dir.path().join("db/wal").exists());
-
-    let db = plain(dir.path());
-    let (bodies, key) = (db.cf_handle(BODY).unwrap(), index_key(GroupId(1), 20));
-    let found = db.get_cf(bodies, key).unwrap();
-    assert_eq!(found, Some(frame(&[b"a body of some length"])));
-    // This write stays in RocksDB's own log, as it would if that release were killed.
-    db.put_cf(bodies, key, frame(&[b"another"])).unwrap();
-    drop(db);
-
-    let g = open(dir.path()).group(GroupId(1));
-    assert_eq!(g.read_body(20).unwrap().unwrap(), "another");
-    assert_eq!(g.read_entries(1, 20, usize::MAX).unwrap().len(), 19);
 }
 
 #[test]
@@ -97,7 +71,7 @@ fn a_first_start_that_ended_early_is_no_damage() {
     });
     let dir = &dirs[0];
     std::fs::write(dir.path().join("FORMAT"), b"").unwrap();
-    let again = Store::open(dir.path(), Options::default()).unwrap_err();
+    let again = open_with(dir.path(), Options::default()).unwrap_err();
     assert!(matches!(again, StoreError::Format { found: 0, .. }));
     // The error must advise replacing the node, not only starting another version.
     assert!(
@@ -113,14 +87,7 @@ fn a_flipped_bit_in_a_record_is_noticed() {
     let g = s.group(GroupId(1));
     append(&g, vec![entry(1, b"x")]);
     let key = crate::layout::index_key(GroupId(1), 1);
-    let mut value = s.core.engine.get("raft_log", &key).unwrap().unwrap();
-    value[9] ^= 1;
-    s.core
-        .write_once(|b| {
-            b.put("raft_log", &key, &value);
-            Ok(())
-        })
-        .unwrap();
+    overwrite_stored(&s, "raft_log", &key, |record| record[9] ^= 1);
     clear_entry_cache(&g);
     assert!(matches!(
         g.read_entries(1, 2, 100),
@@ -132,7 +99,7 @@ fn a_flipped_bit_in_a_record_is_noticed() {
         Err(StoreError::Poisoned(_))
     ));
     drop((g, s));
-    let again = Store::open(dir.path(), Options::default()).unwrap_err();
+    let again = open_with(dir.path(), Options::default()).unwrap_err();
     assert!(matches!(again, StoreError::Damaged(_)), "{again}");
     assert!(
         again.to_string().contains("sealane node replace"),
@@ -187,7 +154,7 @@ fn a_volume_with_a_changed_byte_in_a_dead_body_is_refused_and_left_unchanged() {
     let s = open(dir.path());
     s.set_identity(&identity()).unwrap();
     let g = s.group(GroupId(1));
-    append(&g, vec![entry(1, b"delivered long ago")]);
+    append(&g, vec![entry(1, &[b'x'; 100_000])]);
     let mut t = g.transaction();
     t.release_body(1);
     t.commit().unwrap();
@@ -201,7 +168,7 @@ fn a_volume_with_a_changed_byte_in_a_dead_body_is_refused_and_left_unchanged() {
     }
     let (wal, whole) = contents(&dir.path().join("db/wal")).pop_first().unwrap();
     let mut flipped = whole.clone();
-    flipped[whole.windows(9).position(|w| w == b"delivered").unwrap()] ^= 1;
+    flipped[whole.len() / 2] ^= 1;
     std::fs::write(&wal, flipped).unwrap();
 
     let error_text = refused_unchanged(dir.path(), open_again).to_string();
@@ -294,7 +261,7 @@ fn a_database_that_is_taken_away_while_it_is_open_ends_the_process() {
         }),
         ..Options::default()
     };
-    let s = Store::open(dir.path(), options).unwrap();
+    let s = open_with(dir.path(), options).unwrap();
     std::fs::rename(dir.path().join("db"), dir.path().join("gone")).unwrap();
     let error_text = receiver.recv_timeout(std::time::Duration::from_secs(60));
     let error_text = error_text.unwrap();
@@ -363,7 +330,7 @@ fn scrubbing_ends(dir: &Path) {
         on_fatal: Arc::new(move |e| *end.lock().unwrap() = Some(e.to_string())),
         ..Options::default()
     };
-    let s = Store::open(dir, options).unwrap();
+    let s = open_with(dir, options).unwrap();
     assert_eq!(*ended.lock().unwrap(), None, "its start does not see it");
     let mut pass = s.scrub();
     while let Ok(piece) = pass.next_step() {

@@ -11,7 +11,8 @@
 //! The change list includes the length and checksum of each body. Numbers are big-endian.
 use crate::{
     crc::{crc32c, crc32c_append},
-    layout::{BODY, FAMILIES, FieldReader, Key, checksum, put_bytes},
+    engine::{Encoding, Payload},
+    layout::{BODY, FAMILIES, FieldReader, Key, put_bytes},
     rocks::change::{Change, family_index},
 };
 use bytes::Bytes;
@@ -26,6 +27,8 @@ const PUT: u8 = 1;
 const LOGGED_BODY: u8 = 2;
 const DELETE: u8 = 3;
 const DELETE_RANGE: u8 = 4;
+/// Like `LOGGED_BODY`, for a sealed payload. Only format 3 has it.
+const SEALED_BODY: u8 = 5;
 
 /// A record that was decoded and verified.
 #[derive(Debug, PartialEq, Eq)]
@@ -61,8 +64,12 @@ pub(super) fn head(changes: &[Change], position: u64) -> Vec<u8> {
                 family, key, value, ..
             } => list(PUT, family, key, value),
             Change::Body { key, payload, crc } => {
-                let facts = [length(payload.len()), crc.to_be_bytes()];
-                list(LOGGED_BODY, BODY, key, facts.as_flattened());
+                let facts = [length(payload.bytes.len()), crc.to_be_bytes()];
+                let kind = match payload.encoding {
+                    Encoding::Plain => LOGGED_BODY,
+                    Encoding::Sealed => SEALED_BODY,
+                };
+                list(kind, BODY, key, facts.as_flattened());
             }
             Change::Delete { family, key } => list(DELETE, family, key, &[]),
             Change::DeleteRange { family, from, to } => list(DELETE_RANGE, family, from, to),
@@ -78,7 +85,7 @@ pub(super) fn head(changes: &[Change], position: u64) -> Vec<u8> {
 /// Returns the slices that make up a record: `head`, the body payloads, and the padding.
 pub(super) fn parts<'a>(head: &'a [u8], changes: &'a [Change]) -> Vec<&'a [u8]> {
     let bodies = changes.iter().filter_map(|change| match change {
-        Change::Body { payload, .. } => Some(payload.as_ref()),
+        Change::Body { payload, .. } => Some(payload.bytes.as_ref()),
         _ => None,
     });
     let mut parts: Vec<&[u8]> = std::iter::once(head).chain(bodies).collect();
@@ -101,15 +108,22 @@ pub(super) fn decode(bytes: &Bytes, position: u64) -> Option<Decoded> {
         let (key, value) = (Key::from_slice(&list.bytes().ok()?), list.bytes().ok()?);
         changes.push(match kind {
             PUT => Change::put(family, key, value),
-            LOGGED_BODY => {
+            LOGGED_BODY | SEALED_BODY => {
+                let encoding = match kind {
+                    SEALED_BODY => Encoding::Sealed,
+                    _ => Encoding::Plain,
+                };
                 let mut facts = FieldReader::new("wal", value);
                 let (length, crc) = (facts.u32().ok()?, facts.u32().ok()?);
                 let begin = end;
                 end = end.checked_add(usize::try_from(length).ok()?)?;
-                (checksum(bytes.get(begin..end)?) == crc).then_some(())?;
+                (encoding.checksum(bytes.get(begin..end)?) == crc).then_some(())?;
                 Change::Body {
                     key,
-                    payload: bytes.slice(begin..end),
+                    payload: Payload {
+                        encoding,
+                        bytes: bytes.slice(begin..end),
+                    },
                     crc,
                 }
             }
@@ -144,8 +158,8 @@ mod tests {
             Change::put(SM, key.clone(), value.clone()),
             Change::Body {
                 key: key.clone(),
-                payload: "mail".into(),
-                crc: checksum(b"mail"),
+                payload: Payload::plain("mail".into()),
+                crc: Encoding::Plain.checksum(b"mail"),
             },
             Change::Delete {
                 family: LOG,
@@ -177,7 +191,7 @@ mod tests {
         let list: [&[u8]; 4] = [
             b"\x01\x04\0\0\0\x03key\0\0\0\x05value",
             b"\x02\x02\0\0\0\x03key\0\0\0\x08\0\0\0\x04",
-            &checksum(b"mail").to_be_bytes(),
+            &Encoding::Plain.checksum(b"mail").to_be_bytes(),
             b"\x03\x01\0\0\0\x03key\0\0\0\0\x04\x02\0\0\0\x03key\0\0\0\x05value",
         ];
         let checked = [b"\0\0\0\x46".as_slice(), &list.concat()].concat();

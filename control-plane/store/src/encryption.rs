@@ -1,0 +1,30 @@
+//! Encryption at rest. Values are sealed below the state machine and the Raft log, so replicas need
+//! not share a key, and neither replication nor determinism is affected.
+//!
+//! ```text
+//!  wrapping key ─ wraps ─► data key ─ HKDF, key id ─► subkey ─ AES-256-GCM, counter ─► value
+//!  (configured)            (file KEY)                 (memory)
+//! ```
+//!
+//! Row keys are not encrypted, because scans need their order.
+mod cipher;
+mod engine;
+mod key_file;
+mod keyring;
+mod staging;
+mod wrapping_key;
+
+pub(crate) use engine::SealedEngine;
+pub use keyring::EncryptionStatus;
+pub(crate) use keyring::Keyring;
+pub(crate) use staging::StagingCipher;
+pub use wrapping_key::{KeyTextError, WrappingKeys};
+
+/// The bytes of a 256-bit key, which are overwritten on drop.
+type Secret = zeroize::Zeroizing<[u8; 32]>;
+
+fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    aws_lc_rs::rand::fill(&mut bytes).expect("AWS-LC aborts if the system has no randomness");
+    bytes
+}

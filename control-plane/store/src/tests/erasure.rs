@@ -1,0 +1,85 @@
+//! Tests that deleted values leave the files of a volume.
+use super::*;
+
+/// A body for a blob file, a body for a table file, a log entry and a row.
+fn values(seed: &str) -> [Bytes; 4] {
+    [20_000, 1000, 100, 101].map(|length| noise(&format!("{seed} {length}"), length))
+}
+
+fn found(dir: &Path, seed: &str) -> [bool; 4] {
+    values(seed).map(|value| holds(dir, &value[20..60]))
+}
+
+/// Stores the [`values`] under `index` and the index after it.
+fn store(g: &GroupStore, index: u8, seed: &str) {
+    let [large, small, header, row] = values(seed);
+    let first = command(index.into(), header, large);
+    append(
+        g,
+        vec![first, command(u64::from(index) + 1, Bytes::new(), small)],
+    );
+    let mut t = g.transaction();
+    t.put(Table::Message, &[index], &row);
+    t.commit().unwrap();
+}
+
+fn delete_first(g: &GroupStore) {
+    let mut t = g.transaction();
+    t.delete(Table::Message, &[1]);
+    (1..=2).for_each(|index| t.release_body(index));
+    t.commit().unwrap();
+    g.purge(at(2)).unwrap();
+}
+
+#[test]
+fn deleted_values_leave_the_wal_the_tables_and_the_blob_files_and_others_stay() {
+    for in_rocksdb in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let s = open(dir.path());
+        s.set_identity(&identity()).unwrap();
+        let g = s.group(GroupId(1));
+        store(&g, 1, "deleted");
+        store(&g, 3, "queued");
+        if in_rocksdb {
+            s.reclaim(u64::MAX).unwrap();
+        }
+        delete_first(&g);
+        assert_eq!(found(dir.path(), "deleted"), [true; 4]);
+        assert_eq!(s.erase(u64::MAX).unwrap(), Erasure::Done);
+        drop((g, s));
+        assert_eq!(found(dir.path(), "deleted"), [false; 4]);
+        assert_eq!(found(dir.path(), "queued"), [true; 4]);
+        let body = open(dir.path()).group(GroupId(1)).read_body(3).unwrap();
+        assert_eq!(body.unwrap(), values("queued")[0]);
+    }
+}
+
+#[test]
+fn an_erasure_waits_for_an_older_reader_and_for_space() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(dir.path());
+    let g = s.group(GroupId(1));
+    store(&g, 1, "deleted");
+    store(&g, 3, "queued");
+    s.reclaim(u64::MAX).unwrap();
+    let backup = s.core.engine.pin();
+    delete_first(&g);
+    assert_eq!(s.erase(u64::MAX).unwrap(), Erasure::InUse);
+    drop(backup);
+    assert_eq!(s.erase(0).unwrap(), Erasure::NoSpace);
+    assert_eq!(s.erase(u64::MAX).unwrap(), Erasure::Done);
+    drop((g, s));
+    assert_eq!(found(dir.path(), "deleted"), [false; 4]);
+}
+
+#[test]
+fn queued_bodies_are_not_copied_unless_a_blob_file_holds_a_deleted_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(dir.path());
+    store(&s.group(GroupId(1)), 1, "queued");
+    let blobs_after_erasure = || {
+        assert_eq!(s.erase(u64::MAX).unwrap(), Erasure::Done);
+        super::space::blobs(dir.path())
+    };
+    assert_eq!(blobs_after_erasure(), blobs_after_erasure());
+}
