@@ -46,6 +46,8 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("/sealane.v1.Transport/ListWarmUps", &[Admin, Viewer]),
     ("/sealane.v1.Throttle/Ask", &[Relay]),
     ("/sealane.v1.Admin/WantCopies", &[Admin]),
+    ("/sealane.v1.Encryption/GetEncryption", &[Admin]),
+    ("/sealane.v1.Encryption/RotateEncryption", &[Admin]),
     ("/sealane.v1.Evidence/SigningKey", &[Relay]),
     ("/sealane.v1.Evidence/ListTraceKeys", &[Admin, Viewer]),
     ("/sealane.v1.Evidence/RotateTraceKey", &[Admin]),
