@@ -1,6 +1,8 @@
 //! The configuration of a control-plane node. It is fully validated before any socket is bound.
+mod encryption;
 mod trace;
 
+pub use encryption::EncryptionConfig;
 pub use trace::TraceConfig;
 
 use sealane_runtime::{
@@ -9,7 +11,10 @@ use sealane_runtime::{
     telemetry::TelemetryConfig,
 };
 use serde::Deserialize;
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{net::SocketAddr, ops::RangeInclusive, path::PathBuf, time::Duration};
+
+/// The allowed values of `eraseWithin`, in seconds.
+const ERASE_WITHIN: RangeInclusive<u64> = 10..=365 * 24 * 3600;
 
 /// The file given with `--config`.
 #[derive(Debug, Clone, Deserialize)]
@@ -60,6 +65,12 @@ pub struct ControlPlaneConfig {
     /// The periodic scan of the volume for latent damage.
     #[serde(default)]
     pub scrub: ScrubConfig,
+    /// Encryption of the volume.
+    #[serde(default)]
+    pub encryption: EncryptionConfig,
+    /// The time within which deleted data leaves the volume's files. 0s disables this. Default 1h.
+    #[serde(default = "default_erase_within")]
+    pub erase_within: ConfigSpan,
     /// Retention of the history of finished messages.
     #[serde(default)]
     pub history: HistoryConfig,
@@ -94,7 +105,8 @@ impl Default for HistoryConfig {
 pub struct ScrubConfig {
     /// Interval between the starts of two passes. Default 24h.
     pub every: ConfigSpan,
-    /// Maximum read rate, in bytes per second. Default 8MiB.
+    /// Maximum read rate, in bytes per second. It also limits the encryption of existing data.
+    /// Default 8MiB.
     pub rate: ByteSize,
 }
 
@@ -163,6 +175,9 @@ fn default_lease() -> ConfigSpan {
 }
 fn default_hold_after_relay_deaths() -> u32 {
     2
+}
+fn default_erase_within() -> ConfigSpan {
+    ConfigSpan(Duration::from_secs(3600))
 }
 fn default_shards() -> u32 {
     8
@@ -286,6 +301,12 @@ impl Validate for ControlPlaneConfig {
             "inFlight",
             "must be at least 8MiB",
         )?;
+        check(
+            self.erase_within.0.is_zero() || ERASE_WITHIN.contains(&self.erase_within.0.as_secs()),
+            "eraseWithin",
+            "must be 10s to 365d, or 0s to switch erasure off",
+        )?;
+        self.encryption.check()?;
         self.telemetry.validate()?;
         self.identity.validate()?;
         self.trace.check_files()

@@ -63,6 +63,9 @@ pub(crate) struct Metrics {
     disk_full: Gauge,
     scrubbed: Counter,
     scrub_passes: Counter,
+    encrypted: Gauge,
+    converted: Counter,
+    erased_until: Gauge,
     watched_messages: Family<DestinationLabel, Gauge>,
     watched_oldest_seconds: Family<DestinationLabel, Gauge>,
 }
@@ -90,6 +93,9 @@ impl Metrics {
             disk_full: Gauge::default(),
             scrubbed: Counter::default(),
             scrub_passes: Counter::default(),
+            encrypted: Gauge::default(),
+            converted: Counter::default(),
+            erased_until: Gauge::default(),
             watched_messages: Family::default(),
             watched_oldest_seconds: Family::default(),
         };
@@ -187,6 +193,17 @@ impl Metrics {
             m.scrub_passes.clone(),
         );
         r.register(
+            "volume_encrypted",
+            "1 if every value on the volume is encrypted",
+            m.encrypted.clone(),
+        );
+        r.register(
+            "volume_converted_bytes",
+            "Bytes that the encryption of existing data has gone through",
+            m.converted.clone(),
+        );
+        r.register("volume_erased_until_seconds", "Unix time before which deleted data is gone from the volume's files; 0 until the first erasure", m.erased_until.clone());
+        r.register(
             "watched_messages",
             "Messages that wait for a watched destination, in shards that this node leads",
             m.watched_messages.clone(),
@@ -248,6 +265,18 @@ impl Metrics {
     /// Counts a completed scrub pass.
     pub(crate) fn scrub_passed(&self) {
         self.scrub_passes.inc();
+    }
+    /// Sets whether every value on the volume is encrypted.
+    pub(crate) fn encrypted(&self, complete: bool) {
+        self.encrypted.set(complete.into());
+    }
+    /// Counts bytes that the encryption of existing data has gone through.
+    pub(crate) fn converted(&self, bytes: u64) {
+        self.converted.inc_by(bytes);
+    }
+    /// Sets the Unix time, in milliseconds, before which deleted data has been erased.
+    pub(crate) fn erased_until(&self, ms: u64) {
+        self.erased_until.set((ms / 1000).cast_signed());
     }
     /// Sets the local clock's offset from the majority's, in milliseconds; 0 means that the local
     /// clock is trusted.

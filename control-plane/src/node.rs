@@ -27,7 +27,7 @@ use sealane_runtime::{
     shutdown, telemetry,
     world::Listener,
 };
-use sealane_store::{NodeIdentity, Options, Store};
+use sealane_store::{NodeIdentity, Options, Store, WrappingKeys};
 use std::{
     sync::{
         Arc, Mutex,
@@ -73,7 +73,7 @@ async fn serve(
 ) -> anyhow::Result<()> {
     ports::check(config).await?;
     let data_dir = config.data_dir.clone();
-    let options = store_options(config);
+    let options = store_options(config, config.encryption.keys().await?);
     let opening = tokio::task::spawn_blocking(move || Store::open(&data_dir, options));
     let store = warn_while_pending(opening, warn_still_opening)
         .await?
@@ -108,8 +108,8 @@ fn warn_still_opening() {
     );
 }
 
-/// Runs a node on an already opened store, until `stop`. [`run`] additionally opens and closes the volume,
-/// sets up telemetry and signal handling, and reloads the node's certificate.
+/// Runs a node on an already opened store, until `stop`. [`run`] additionally opens and closes the
+/// volume, sets up telemetry and signal handling, and reloads the node's certificate.
 pub async fn serve_on(
     config: &ControlPlaneConfig,
     identity: Identity,
@@ -159,6 +159,10 @@ pub async fn serve_on(
     let listener = Listener::bind(config.listen)
         .await
         .with_context(|| format!("listen: {}", config.listen))?;
+    // This comes after every check that can end the start, because no older version can open the
+    // volume afterwards.
+    blocking::in_place(|| store.begin_encryption())
+        .with_context(|| format!("dataDir: {}", config.data_dir.display()))?;
     tracing::info!(node_id = node.node_id, cluster = %node.cluster_id, "starting");
 
     let (groups, changes) = start_groups(config, &identity, &store, &node, &clock).await?;
@@ -300,9 +304,10 @@ async fn start_groups(
 
 /// Returns the store's options. A stalled write leaves the async worker, so that it cannot delay
 /// heartbeats.
-fn store_options(config: &ControlPlaneConfig) -> Options {
+fn store_options(config: &ControlPlaneConfig, keys: Option<WrappingKeys>) -> Options {
     Options {
         ballast: config.disk_ballast.0,
+        keys,
         on_stall: std::sync::Arc::new(|write| tokio::task::block_in_place(write)),
         ..Options::default()
     }

@@ -7,6 +7,7 @@ pub(crate) mod backup;
 pub(crate) mod cluster;
 mod content;
 mod dkim_keys;
+pub(crate) mod encryption;
 mod filter;
 pub(crate) mod history;
 pub(crate) mod large_request;

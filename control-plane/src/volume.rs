@@ -1,7 +1,10 @@
 //! Maintenance of this node's volume: watching free space ([`disk`]), purging the logs
-//! ([`compaction`]) and finding latent damage ([`scrub`]).
+//! ([`compaction`]), finding latent damage ([`scrub`]), erasing deleted data ([`erasure`]) and
+//! encrypting existing data ([`conversion`]).
 //!
 //! It may import `raft` and no other folder of this crate.
 pub(crate) mod compaction;
+pub(crate) mod conversion;
 pub(crate) mod disk;
+pub(crate) mod erasure;
 pub(crate) mod scrub;

@@ -8,7 +8,7 @@ use crate::{
     evidence::{Cosigner, batches, witnesses},
     members::{leadership, membership, peer_check, reclaim, report},
     policy_view::expiry,
-    volume::{compaction, disk, scrub},
+    volume::{compaction, conversion, disk, erasure, scrub},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -116,4 +116,14 @@ fn keep_volume(tasks: &Tasks, common: &NodeHandles, stop: &CancellationToken) {
         stop.clone(),
     );
     tasks.spawn("scrub", scrub);
+    let volume = erasure::Volume {
+        groups: groups.clone(),
+        store: store.clone(),
+        space,
+        metrics: metrics.clone(),
+    };
+    let erasure = erasure::run(volume.clone(), config.erase_within.0, stop.clone());
+    tasks.spawn("erasure", erasure);
+    let conversion = conversion::run(volume, config.scrub.rate.0, stop.clone());
+    tasks.spawn("conversion", conversion);
 }

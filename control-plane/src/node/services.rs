@@ -12,17 +12,17 @@ use crate::{
     },
     raft::{self, RaftTransport},
     service::{
-        admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc, history::HistoryRpc,
-        large_request::LargeRequestRouter, policy::PolicyRpc, queue::QueueRpc,
+        admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc, encryption::EncryptionRpc,
+        history::HistoryRpc, large_request::LargeRequestRouter, policy::PolicyRpc, queue::QueueRpc,
         throttle::ThrottleRpc, transport::TransportRpc,
     },
 };
 use sealane_runtime::{grpc, world::Listener};
 use sealane_wire::v1::{
     admin_server::AdminServer, backup_server::BackupServer, certified_server::CertifiedServer,
-    cluster_server::ClusterServer, evidence_server::EvidenceServer, history_server::HistoryServer,
-    policy_server::PolicyServer, queue_server::QueueServer, throttle_server::ThrottleServer,
-    transport_server::TransportServer,
+    cluster_server::ClusterServer, encryption_server::EncryptionServer,
+    evidence_server::EvidenceServer, history_server::HistoryServer, policy_server::PolicyServer,
+    queue_server::QueueServer, throttle_server::ThrottleServer, transport_server::TransportServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -104,6 +104,12 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             groups: groups.clone(),
             proposer: proposer.clone(),
         }))
+        .add_service(EncryptionServer::new(EncryptionRpc::new(
+            config.name.clone(),
+            config.encryption.clone(),
+            common.store.clone(),
+            proposer.clone(),
+        )))
         .add_service(ThrottleServer::new(ThrottleRpc {
             groups: groups.clone(),
             proposer: proposer.clone(),

@@ -529,6 +529,12 @@ impl Group {
         }
     }
 
+    /// Lets [`Self::compact`] purge the entries up to `index`, however few they are. A member that
+    /// lacks them and does not catch up gets a snapshot.
+    pub(crate) fn expire(&self, index: u64) {
+        self.inner.retention.expire(index);
+    }
+
     /// Purges the applied entries that every member has, and those beyond the limits kept for
     /// lagging members. If the volume is `full`, it also purges entries that a member would need
     /// after a snapshot. This is cheap, because a snapshot here is only a log position.
@@ -550,7 +556,8 @@ impl Group {
         }
         let by_count = v.applied.saturating_sub(self.keep_entries);
         let by_size = self.inner.store.oldest_within(self.keep_bytes);
-        retention.exceed(by_count.max(by_size).min(v.applied));
+        let beyond = by_count.max(by_size).max(retention.expired());
+        retention.exceed(beyond.min(v.applied));
         let mut others = v.matched.clone();
         others.remove(&self.node_id);
         for member in retention.leave_behind(&others, v.applied, now) {
@@ -558,9 +565,10 @@ impl Group {
         }
         let limit = retention.limit(&others);
         let needed = if full { u64::MAX } else { limit };
-        let old = retention.settled().max(by_count).max(by_size);
+        let old = retention.settled().max(beyond);
         let upto = old.min(v.applied).min(needed);
-        let urgent = full || self.inner.store.is_long(v.purged, upto);
+        let urgent =
+            full || v.purged < retention.expired() || self.inner.store.is_long(v.purged, upto);
         let worth = if urgent { 1 } else { PURGE_AT_LEAST };
         if upto.saturating_sub(v.purged) < worth {
             return;

@@ -19,6 +19,8 @@ pub(super) struct Retention {
     settled: AtomicU64,
     /// The last log index that lies beyond the retention limits.
     beyond: AtomicU64,
+    /// The last log index that is too old to be kept, because deleted data must leave the volume.
+    expired: AtomicU64,
     /// For each member that is being sent a snapshot, the last log index that the snapshot covers.
     snapshots: Mutex<BTreeMap<u64, u64>>,
     /// For each member, the applied index that it last reported.
@@ -53,6 +55,16 @@ impl Retention {
     pub(super) fn forget(&self) {
         self.settled.store(0, Ordering::Relaxed);
         self.beyond.store(0, Ordering::Relaxed);
+        self.expired.store(0, Ordering::Relaxed);
+    }
+
+    /// Records that the entries up to `index` are too old to be kept.
+    pub(super) fn expire(&self, index: u64) {
+        self.expired.fetch_max(index, Ordering::Relaxed);
+    }
+
+    pub(super) fn expired(&self) -> u64 {
+        self.expired.load(Ordering::Relaxed)
     }
 
     fn late(&self) -> MutexGuard<'_, BTreeMap<u64, LaggingMember>> {

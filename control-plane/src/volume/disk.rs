@@ -58,7 +58,7 @@ impl Space {
 
     /// Returns the bytes that the database may use temporarily to reclaim space. While new mail is
     /// refused anyway, this includes most of the reserve.
-    fn room(self, full: bool, free: u64) -> u64 {
+    pub(super) fn room(self, full: bool, free: u64) -> u64 {
         free.saturating_sub(if full { self.left } else { self.enough() })
     }
 }

@@ -1,0 +1,98 @@
+//! Removes deleted data from the volume's files within `eraseWithin`, however quiet the node is.
+//!
+//! A round begins every half of that time. It notes what each group has applied, gives lagging
+//! members a sixth of the time to fetch those entries, purges them, and lets the store rewrite its
+//! files. That leaves a third of the time for the rewriting.
+use super::disk::Space;
+use crate::{metrics::Metrics, raft::Groups};
+use sealane_runtime::blocking;
+use sealane_store::{Erasure, Store, StoreError};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+/// Interval between checks whether the logs have been purged.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Maximum delay before a postponed erasure is tried again.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// What the tasks that rewrite a volume share.
+#[derive(Clone)]
+pub(crate) struct Volume {
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) space: Space,
+    pub(crate) metrics: Arc<Metrics>,
+}
+
+impl Volume {
+    /// Returns the temporary space that an erasure may use, in bytes.
+    pub(super) fn room(&self) -> Result<u64, StoreError> {
+        let free = self.store.free_bytes()?;
+        Ok(self.space.room(self.groups.is_full(), free) / 2)
+    }
+}
+
+/// Returns why an erasure has to be repeated, or `None` if it is done.
+pub(super) fn obstacle(outcome: Result<Erasure, StoreError>) -> Option<String> {
+    Some(match outcome {
+        Ok(Erasure::Done) => return None,
+        Ok(Erasure::InUse) => "a backup or a snapshot transfer still reads the data".to_owned(),
+        Ok(Erasure::NoSpace) => "the volume has too little free space".to_owned(),
+        Err(e) => e.to_string(),
+    })
+}
+
+/// Erases deleted data `within` the given time, until `stop`. Does nothing if that time is zero.
+pub(crate) async fn run(volume: Volume, within: Duration, stop: CancellationToken) {
+    if within.is_zero() {
+        return;
+    }
+    let rounds = async {
+        loop {
+            let next = Instant::now() + within / 2;
+            round(&volume, within).await;
+            sleep_until(next).await;
+        }
+    };
+    stop.run_until_cancelled(rounds).await;
+}
+
+async fn round(volume: &Volume, within: Duration) {
+    let groups = &volume.groups;
+    let began_ms = groups.clock().wall_ms();
+    let applied: Vec<_> = groups.iter().map(|g| (g.clone(), g.view().applied)).collect();
+    sleep(within / 6).await;
+
+    applied
+        .iter()
+        .for_each(|(group, index)| group.expire(*index));
+    // A replica that was emptied in the meantime has applied less.
+    let is_purged = || {
+        let mut views = applied.iter().map(|(group, index)| (group.view(), *index));
+        views.all(|(view, index)| view.purged >= index.min(view.applied))
+    };
+    let retry = RETRY_INTERVAL.min(within / 12);
+    let deadline = Instant::now() + retry;
+    while !is_purged() && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+    }
+    let purged = is_purged();
+
+    while let Some(cause) = erase(volume.clone()).await {
+        tracing::warn!(cause, "deleted data is not erased yet, will retry");
+        sleep(retry).await;
+    }
+    if purged {
+        volume.metrics.erased_until(began_ms);
+        tracing::info!("deleted data was erased from the volume's files");
+    } else {
+        tracing::warn!("old log entries are not erased yet, because a member is still catching up");
+    }
+}
+
+/// Lets the store rewrite its files, and returns the [`obstacle`].
+async fn erase(volume: Volume) -> Option<String> {
+    let erased = blocking::run(move || volume.store.erase(volume.room()?)).await;
+    erased.map_or_else(|e| Some(e.to_string()), obstacle)
+}
