@@ -21,6 +21,7 @@ mod context;
 mod dkim;
 mod doctor;
 mod egress;
+mod encryption;
 mod explain;
 mod input;
 mod leaders;
@@ -144,6 +145,9 @@ enum Command {
     /// Manage control-plane and relay nodes.
     #[command(subcommand)]
     Node(NodeCommand),
+    /// Show whether the volumes are encrypted, or rotate their key.
+    #[command(subcommand)]
+    Encryption(encryption::EncryptionCommand),
     /// Inspect and manage queued mail.
     #[command(subcommand)]
     Queue(queue::QueueCommand),
@@ -309,6 +313,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Completion { shell } => completion::completion(shell),
         Command::Man { dir } => completion::manual(&dir),
         Command::Pki(c) => pki::run(c),
+        Command::Encryption(c) => encryption::run(c, &cli.connection, output).await,
         Command::Cluster(ClusterCommand::Status) => {
             show::cluster_status(&cli.connection, output).await
         }
