@@ -8,6 +8,7 @@ mod plan;
 mod records;
 pub(crate) mod services;
 mod summary;
+mod volume_key;
 
 pub(crate) use machine::is_public;
 pub(crate) use plan::{CONFIG, CONTEXTS, RELAY_CONFIG};
@@ -257,6 +258,7 @@ fn bootstrap_files(
         }
         None => plan::self_signed(&machine.hostname),
     });
+    parts.extend(machine.encrypts.then(|| volume_key::part(&site.root)));
     parts.extend(machine.configurations());
     let policy = FirstPolicy {
         domains: domains.to_vec(),
@@ -290,16 +292,17 @@ pub(crate) async fn run(
     let domains = domains.collect::<anyhow::Result<Vec<_>>>()?;
     args.route.as_deref().map(check_route).transpose()?;
     let addresses = machine::addresses();
+    let mut files = Files::below(&site.root)?;
     let machine = Machine {
         name: "1".to_owned(),
         hostname,
         address: checked_address(args.address),
         peers: Vec::new(),
         bootstraps: true,
+        encrypts: volume_key::is_wanted(&files, true),
         v6: addresses.iter().any(|a| a.is_ipv6() && is_public(a)),
     };
     let parts = bootstrap_files(&args, connection.key.as_deref(), &site, &machine, &domains)?;
-    let mut files = Files::below(&site.root)?;
     files.refuse_foreign(&parts)?;
     prepare(&site).await?;
     let outcomes = files.write(parts, site.dry_run)?;

@@ -153,6 +153,11 @@ impl Files {
         self.real(path).exists()
     }
 
+    /// Returns whether setup has written this file, even if it is gone now.
+    pub(crate) fn wrote(&self, path: &str) -> bool {
+        self.ours.contains(path)
+    }
+
     /// Writes the missing files. Fails without writing anything if a target exists that setup did
     /// not create.
     pub(crate) fn write(

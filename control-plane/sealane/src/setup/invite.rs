@@ -5,7 +5,7 @@ use super::{
 };
 use crate::{
     Connection, Output,
-    local_config::{self, RelayConfig},
+    local_config::{self, ControlPlaneConfig, RelayConfig},
     pki::{CertificateAndKey, CertificateAuthority},
     show::print,
     states::NodeState,
@@ -60,6 +60,9 @@ pub(crate) struct Invitation {
     pub(crate) relay_node: CertificateAndKey,
     /// The certificate and key for the SMTP listeners.
     pub(crate) public: CertificateAndKey,
+    /// Whether the inviting machine encrypts its volume. The new one then does so too.
+    #[serde(default)]
+    pub(crate) encrypted: bool,
 }
 
 pub(crate) const VERSION: u32 = 1;
@@ -200,6 +203,8 @@ pub(crate) async fn run(
             key: text(&shown.key)?,
         },
         name: args.name.clone(),
+        encrypted: local_config::read(Path::new(CONFIG))
+            .is_ok_and(|c: ControlPlaneConfig| c.data_dir.join("KEY").exists()),
     };
     let status = connection.first(|c| async move {
         AdminClient::new(c)
@@ -336,6 +341,7 @@ mod tests {
             address: "10.0.0.1".parse().unwrap(),
             peers: Vec::new(),
             bootstraps: true,
+            encrypts: true,
             v6: false,
         };
         let mut parts = Vec::from(machine.configurations());

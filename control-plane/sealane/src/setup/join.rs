@@ -7,6 +7,7 @@ use super::{
     plan::{self, CA, Machine},
     prepare, services, start,
     summary::{files_json, files_text, not_started},
+    volume_key,
 };
 use crate::{Output, input, setup::Stage, show::print};
 use anyhow::{Context, bail, ensure};
@@ -76,6 +77,7 @@ fn parts(
         plan::given(&relay, Owner::Relay, &invitation.relay_node),
         plan::given(plan::PUBLIC, Owner::Relay, &invitation.public),
     ];
+    parts.extend(machine.encrypts.then(|| volume_key::part(&site.root)));
     parts.extend(machine.configurations());
     parts.extend(site.system_parts(machine, programs)?);
     Ok(parts)
@@ -84,18 +86,19 @@ fn parts(
 pub(crate) async fn run(args: JoinArgs, output: Output) -> anyhow::Result<()> {
     let site = InstallTarget::new(args.root.as_deref(), args.dry_run)?;
     let invitation = read(&args.file)?;
+    let mut files = Files::below(&site.root)?;
     let machine = Machine {
         name: invitation.name.clone(),
         hostname: invitation.hostname.clone(),
         address: checked_address(args.address.or(invitation.address)),
         peers: invitation.control.clone(),
         bootstraps: false,
+        encrypts: volume_key::is_wanted(&files, invitation.encrypted),
         v6: machine::addresses()
             .iter()
             .any(|a| a.is_ipv6() && is_public(a)),
     };
     let programs = args.programs.as_deref();
-    let mut files = Files::below(&site.root)?;
     let planned = files.write(parts(&invitation, &machine, &site, programs)?, true)?;
     if let Some((path, _)) = planned
         .iter()

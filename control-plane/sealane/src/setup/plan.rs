@@ -1,5 +1,8 @@
 //! Generates the contents of the files that setup installs on one machine.
-use super::files::{Contents, FileSet, Owner, Target};
+use super::{
+    files::{Contents, FileSet, Owner, Target},
+    volume_key,
+};
 use crate::pki::{CertificateAndKey, CertificateAuthority, Subject};
 use sealane_runtime::identity::Role;
 use std::{
@@ -47,6 +50,8 @@ pub(crate) struct Machine {
     pub(crate) peers: Vec<String>,
     /// Whether this machine bootstraps the cluster.
     pub(crate) bootstraps: bool,
+    /// Whether this machine encrypts its volume with a key that setup makes.
+    pub(crate) encrypts: bool,
     /// Whether the machine has a public IPv6 address.
     pub(crate) v6: bool,
 }
@@ -92,10 +97,14 @@ impl Machine {
         } else {
             ""
         };
+        let encryption = self
+            .encrypts
+            .then(volume_key::configuration)
+            .unwrap_or_default();
         format!(
             "# Written by sealane. docs/configuration.md describes every field.\nname: {}\nlisten: \"{}\"\n\
              # Where the other machines reach this one.\nadvertise: \"{}\"\ndataDir: {DATA}\nhostname: {}\n\
-             metricsListen: \"127.0.0.1:{CONTROL_METRICS}\"\ncluster:\n{bootstraps}  peers: {}\n{}",
+             metricsListen: \"127.0.0.1:{CONTROL_METRICS}\"\ncluster:\n{bootstraps}  peers: {}\n{}{encryption}",
             quoted(&name),
             self.wildcard_address(PORT),
             SocketAddr::from((self.address, PORT)),
@@ -280,7 +289,7 @@ pub(crate) fn unit_names() -> [&'static str; 2] {
 pub(crate) fn accounts(machine: &Machine) -> [FileSet; 2] {
     let sysusers = include_str!("../../systemd/sysusers.conf").to_owned();
     let line = |path: &str, user: &str| format!("z {path} 0600 {user} {user} - -\n");
-    let tmpfiles = [
+    let mut tmpfiles = vec![
         line(
             &format!("/etc/sealane/{}.key", machine.control_name()),
             "sealane-control",
@@ -291,6 +300,11 @@ pub(crate) fn accounts(machine: &Machine) -> [FileSet; 2] {
         ),
         line(&format!("{PUBLIC}.key"), "sealane-relay"),
     ];
+    tmpfiles.extend(
+        machine
+            .encrypts
+            .then(|| line(volume_key::PATH, "sealane-control")),
+    );
     [
         FileSet::text(Target::open("/etc/sysusers.d/sealane.conf"), sysusers),
         FileSet::text(

@@ -5,6 +5,7 @@ use super::{
     files::FileOutcome,
     plan::{CONFIG, Machine, PKI, RELAY_CONFIG},
     records::{self, Record},
+    volume_key,
 };
 use serde_json::json;
 
@@ -74,6 +75,12 @@ impl SetupSummary {
         if self.is_self_signed {
             text += "\nThe certificate that SMTP clients see is self-signed. Other servers accept it, but mail clients warn about it. \
                      Once you have a real one,\nrun this command again with --certificate FILE --key FILE.\n";
+        }
+        if self.machine.encrypts {
+            text += &format!(
+                "\nThe queue is encrypted with {}. Keep a copy of that file, apart from copies of the disk.\n",
+                volume_key::PATH
+            );
         }
         text + &format!(
             "\nKeep a copy of {PKI} in a safe place: whoever has ca.key can read all mail in the queue."
