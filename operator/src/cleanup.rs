@@ -1,6 +1,6 @@
 //! The finalizer, which shuts a deleted RelayCluster down in order. The relay nodes stop first,
 //! while the control plane can still take back their leases. Kubernetes then deletes the rest
-//! through owner references. The volumes and the CA are kept (docs/kubernetes.md).
+//! through owner references. The volumes, their key and the CA are kept (docs/kubernetes.md).
 use crate::{
     apply::ignore_missing, context::Context, events::CONTROLLER, failure::Failure,
     metrics::Outcome, observe, policies,
@@ -91,7 +91,7 @@ pub(crate) async fn finalize(
         Err(e) => return Err(e),
     }
     let kept = format!(
-        "the volumes of the control plane and the Secret {} stay: a RelayCluster of the same name takes them over with the queue. Delete them if the queue is not needed",
+        "the volumes of the control plane, their key and the Secret {} stay: a RelayCluster of the same name takes them over with the queue. Delete them if the queue is not needed",
         names.ca()
     );
     context

@@ -53,6 +53,11 @@ pub(crate) enum Failure {
         /// Which field, and what is wrong with it.
         why: String,
     },
+    /// The Secret with this name, which the control plane's pods mount, does not exist.
+    #[error(
+        "Secret {0} is missing, and a new key would not open the encrypted volumes: put it back from your copy. Until then no pod is changed, because it could not start again"
+    )]
+    VolumeKeyLost(String),
     /// A certificate could not be made.
     #[error(transparent)]
     Issue(#[from] IssueError),
@@ -82,7 +87,7 @@ impl Failure {
     /// Whether the failure will recur until someone changes the object or the cluster's rules.
     pub(crate) fn is_refusal(&self) -> bool {
         match self {
-            Self::Unreadable { .. } | Self::NameTaken { .. } => true,
+            Self::Unreadable { .. } | Self::NameTaken { .. } | Self::VolumeKeyLost(_) => true,
             Self::Api { cause, .. } => match cause {
                 kube::Error::Api(s) => {
                     s.is_invalid() || s.is_forbidden() || s.code == DENIED_BY_A_WEBHOOK

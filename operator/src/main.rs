@@ -3,9 +3,9 @@
 //!
 //! A reconciliation pass over one `RelayCluster` is a pipeline with one file per stage: observe
 //! ([`observe`], [`control_client`]) → validate, plan, build (the pure crate sealane-plan) →
-//! [`certificates`], [`apply`] → [`act`] → [`policies`] → [`status`]. [`reconcile`] runs the
-//! pipeline, [`controller`] schedules it, [`leader`] elects the process that may run it, and
-//! [`run`] starts all tasks.
+//! [`certificates`], [`volume_key`], [`apply`] → [`act`] → [`policies`] → [`status`].
+//! [`reconcile`] runs the pipeline, [`controller`] schedules it, [`leader`] elects the process that
+//! may run it, and [`run`] starts all tasks.
 #![forbid(unsafe_code)]
 
 mod act;
@@ -29,6 +29,7 @@ mod policies;
 mod reconcile;
 mod run;
 mod status;
+mod volume_key;
 
 use clap::Parser;
 use cli::{Cli, Command};

@@ -8,6 +8,7 @@ use crate::{
     metrics::Outcome,
     observe, policies,
     status::{self, StatusInput},
+    volume_key,
 };
 use kube::{Api, Resource, ResourceExt, runtime::controller::Action};
 use sealane_crd::{RelayCluster, RelayClusterStatus, condition, reason};
@@ -197,7 +198,8 @@ async fn change(
     plan: &mut Plan,
 ) -> Result<Option<RelayFacts>, Failure> {
     let apis = context.apis().await?;
-    let children = build::build(&plan.build_input(valid, apis));
+    let encrypted = volume_key::ensure(context, cluster, valid, seen).await?;
+    let children = build::build(&plan.build_input(valid, apis, encrypted));
     let applied = apply::apply(context, valid, &children, apis).await?;
     let (set, relays) = observe::workloads(&applied)?;
     plan.after_applying(seen.observed.stateful_set.as_ref(), set.as_ref());

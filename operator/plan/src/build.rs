@@ -67,13 +67,20 @@ pub struct BuildInput<'a> {
     pub relay_image: &'a str,
     /// Whether the Raft cluster has been bootstrapped.
     pub bootstrapped: bool,
+    /// Whether the Secret [`Names::volume_key`] exists, so that the volumes are encrypted.
+    pub encrypted: bool,
     /// The optional APIs that the server has.
     pub apis: Apis,
 }
 
 impl Plan {
     /// Returns the input for [`build`] that carries out this plan.
-    pub fn build_input<'a>(&'a self, cluster: &'a ValidCluster, apis: Apis) -> BuildInput<'a> {
+    pub fn build_input<'a>(
+        &'a self,
+        cluster: &'a ValidCluster,
+        apis: Apis,
+        encrypted: bool,
+    ) -> BuildInput<'a> {
         BuildInput {
             cluster,
             control_replicas: self.control_replicas,
@@ -81,6 +88,7 @@ impl Plan {
             storage: &self.storage,
             relay_image: &self.relay_image,
             bootstrapped: self.bootstrapped,
+            encrypted,
             apis,
         }
     }

@@ -29,6 +29,9 @@ pub const CERTIFICATES: &str = "certificates";
 /// Label of the operator's own pods, which NetworkPolicies let in.
 pub const OPERATOR_POD: (&str, &str) = ("app.kubernetes.io/name", "sealane-operator");
 
+/// The entry of the Secret [`Names::volume_key`] that holds the keys, one per line.
+pub const VOLUME_KEY_ENTRY: &str = "keys";
+
 /// The control plane's gRPC port.
 pub const GRPC_PORT: u16 = 7000;
 /// The port that serves /metrics, /livez and /readyz.
@@ -85,6 +88,10 @@ impl Names {
     /// Secret with the control plane's identities: NAME-control-N.crt and .key, ca.crt.
     pub fn control_identity(&self) -> String {
         format!("{}-control-identity", self.cluster)
+    }
+    /// Secret with the key that encrypts the control plane's volumes.
+    pub fn volume_key(&self) -> String {
+        format!("{}-volume-key", self.cluster)
     }
     /// The name of the control-plane pod with this ordinal, which is also its member name.
     pub fn control_pod(&self, ordinal: u32) -> String {

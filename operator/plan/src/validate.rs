@@ -15,6 +15,7 @@ pub const CONTROL_OWNED: &[&str] = &[
     "listen",
     "advertise",
     "dataDir",
+    "encryption",
     "identity",
     "cluster",
     "hostname",

@@ -361,3 +361,71 @@ async fn deletion_waits_for_the_relay_nodes_and_keeps_the_ca() {
     assert_eq!(finalizers(&api), json!([]));
     assert!(api.get("/api/v1/namespaces/ns/secrets/mail-ca").is_some());
 }
+
+const VOLUME_KEY: &str = "/api/v1/namespaces/ns/secrets/mail-volume-key";
+const CONTROL_SET: &str = "/apis/apps/v1/namespaces/ns/statefulsets/mail-control";
+const CONTROL_CONFIG: &str = "/api/v1/namespaces/ns/configmaps/mail-control-config";
+
+#[tokio::test]
+async fn a_new_cluster_gets_a_volume_key_that_is_never_made_again() {
+    let api = FakeApi::new();
+    put(&api, &spec());
+    let context = context(&api);
+    once(&api, &context).await;
+    let key = api.get(VOLUME_KEY).unwrap();
+    assert!(key["metadata"]["ownerReferences"].is_null(), "it stays");
+    let config = api.get(CONTROL_CONFIG).unwrap().to_string();
+    assert!(config.contains("keyFile: /etc/sealane/volume-key/keys"));
+    once(&api, &context).await;
+    assert_eq!(api.get(VOLUME_KEY).unwrap(), key);
+
+    let set = api.get(CONTROL_SET);
+    api.remove(VOLUME_KEY);
+    let failure = attempt(&api, &context).await.unwrap_err();
+    assert!(matches!(failure, Failure::VolumeKeyLost(_)), "{failure}");
+    assert_eq!(
+        condition_of(&api.get(CLUSTER).unwrap(), "Degraded").0,
+        "True"
+    );
+    assert_eq!((api.get(VOLUME_KEY), api.get(CONTROL_SET)), (None, set));
+
+    // Retained volumes may be encrypted, although nothing else is left of their cluster.
+    api.remove(CONTROL_SET);
+    let labels =
+        json!({"sealane.io/cluster": "mail", "app.kubernetes.io/component": "control-plane"});
+    api.put(
+        "/api/v1/namespaces/ns/persistentvolumeclaims/data-mail-control-0",
+        json!({"metadata": {"name": "data-mail-control-0", "labels": labels}}),
+    );
+    once(&api, &context).await;
+    assert_eq!(api.get(VOLUME_KEY), None);
+}
+
+#[tokio::test]
+async fn a_cluster_without_a_volume_key_stays_unchanged_until_it_is_given_one() {
+    let api = FakeApi::new();
+    put(&api, &spec());
+    let annotate = |annotations: Value| {
+        let mut cluster = api.get(CLUSTER).unwrap();
+        cluster["metadata"]["annotations"] = annotations;
+        api.put(CLUSTER, cluster);
+    };
+    let objects = || [VOLUME_KEY, CONTROL_SET, CONTROL_CONFIG].map(|path| api.get(path));
+    annotate(json!({"sealane.io/encryption": "off"}));
+    let context = context(&api);
+    once(&api, &context).await;
+    let before = objects();
+    assert_eq!(before[0], None);
+    annotate(json!({}));
+    once(&api, &context).await;
+    assert_eq!(objects(), before);
+
+    api.put(VOLUME_KEY, json!({"metadata": {"name": "mail-volume-key"}}));
+    once(&api, &context).await;
+    assert!(
+        api.get(CONTROL_SET)
+            .unwrap()
+            .to_string()
+            .contains("mail-volume-key")
+    );
+}

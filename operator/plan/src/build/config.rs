@@ -1,6 +1,6 @@
 //! Configuration files of both processes (docs/configuration.md), in ConfigMaps.
 use super::{BuildInput, meta, relay::listeners};
-use crate::names::{CONTROL, GRPC_PORT, METRICS_PORT, RELAY};
+use crate::names::{CONTROL, GRPC_PORT, METRICS_PORT, RELAY, VOLUME_KEY_ENTRY};
 use k8s_openapi::api::core::v1::ConfigMap;
 use sealane_crd::{ClientAddress, Telemetry};
 use serde_json::{Map, Value, json};
@@ -17,6 +17,8 @@ pub(super) const CONFIG_DIR: &str = "/etc/sealane/config";
 pub(super) const IDENTITY: &str = "/etc/sealane/identity";
 /// Mount path of the Secret with the SMTP server certificate.
 pub(super) const CERTIFICATE: &str = "/etc/sealane/certificate";
+/// Mount path of the Secret with the key that encrypts the volume.
+pub(super) const VOLUME_KEY: &str = "/etc/sealane/volume-key";
 /// Mount path of the data volume. The data lives in a subdirectory, because a new file system
 /// already contains `lost+found`.
 pub(super) const VOLUME: &str = "/var/lib/sealane";
@@ -123,7 +125,7 @@ pub(super) fn control(i: &BuildInput<'_>, ordinal: u32) -> Map<String, Value> {
         // bootstrapping an empty cluster.
         peers.push(n.control_client_address());
     }
-    object(
+    let mut config = object(
         json!({
             "name": name,
             "listen": any(GRPC_PORT),
@@ -145,7 +147,12 @@ pub(super) fn control(i: &BuildInput<'_>, ordinal: u32) -> Map<String, Value> {
             "telemetry": telemetry(&s.telemetry),
         }),
         &s.control_plane.config,
-    )
+    );
+    if i.encrypted {
+        let key_file = format!("{VOLUME_KEY}/{VOLUME_KEY_ENTRY}");
+        config.insert("encryption".to_owned(), json!({ "keyFile": key_file }));
+    }
+    config
 }
 
 /// Builds the configuration shared by all relay nodes. Each pod overrides `name` with the

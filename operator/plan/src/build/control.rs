@@ -71,6 +71,15 @@ fn pod_spec(i: &BuildInput<'_>) -> PodSpec {
     let n = i.cluster.names();
     let s = i.cluster.spec();
     let c = &s.control_plane;
+    let mut volumes = vec![
+        config_volume("config", n.control_config()),
+        secret_volume("identity", n.control_identity()),
+        scratch_volume("tmp"),
+    ];
+    volumes.extend(
+        i.encrypted
+            .then(|| secret_volume("volume-key", n.volume_key())),
+    );
     PodSpec {
         service_account_name: Some(n.control()),
         automount_service_account_token: Some(false),
@@ -89,17 +98,23 @@ fn pod_spec(i: &BuildInput<'_>) -> PodSpec {
         affinity: Some(anti_affinity(i.cluster, CONTROL)),
         topology_spread_constraints: Some(spread(i.cluster, CONTROL)),
         containers: vec![container(i)],
-        volumes: Some(vec![
-            config_volume("config", n.control_config()),
-            secret_volume("identity", n.control_identity()),
-            scratch_volume("tmp"),
-        ]),
+        volumes: Some(volumes),
         ..PodSpec::default()
     }
 }
 
 fn container(i: &BuildInput<'_>) -> Container {
     let s = i.cluster.spec();
+    let mut mounts = vec![
+        mount("data", config::VOLUME),
+        read_only("config", config::CONFIG_DIR),
+        read_only("identity", config::IDENTITY),
+        mount("tmp", "/tmp"),
+    ];
+    mounts.extend(
+        i.encrypted
+            .then(|| read_only("volume-key", config::VOLUME_KEY)),
+    );
     Container {
         name: CONTROL.to_owned(),
         image: Some(s.image.clone()),
@@ -121,12 +136,7 @@ fn container(i: &BuildInput<'_>) -> Container {
         security_context: Some(container_security()),
         // This puts the reason for a crash into the pod's status, from which we copy it into ours.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
-        volume_mounts: Some(vec![
-            mount("data", config::VOLUME),
-            read_only("config", config::CONFIG_DIR),
-            read_only("identity", config::IDENTITY),
-            mount("tmp", "/tmp"),
-        ]),
+        volume_mounts: Some(mounts),
         ..Container::default()
     }
 }

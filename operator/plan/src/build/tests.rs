@@ -109,6 +109,7 @@ fn objects(cluster: &ValidCluster, bootstrapped: bool) -> Vec<DynamicObject> {
         storage: &spec.control_plane.storage.size,
         relay_image: &spec.image,
         bootstrapped,
+        encrypted: false,
         apis: ALL,
     })
     .objects()
@@ -156,6 +157,7 @@ fn the_pod_template_changes_only_when_a_restart_is_needed() {
             storage: "10Gi",
             relay_image: "i",
             bootstrapped,
+            encrypted: false,
             apis: Apis::default(),
         };
         build(&input).stateful_set.spec.unwrap().template
@@ -201,6 +203,7 @@ fn relay_nodes_are_not_restarted_when_the_control_plane_grows() {
             storage: "10Gi",
             relay_image: "i",
             bootstrapped: true,
+            encrypted: false,
             apis: Apis::default(),
         };
         build(&input).deployment.spec.unwrap().template

@@ -74,6 +74,7 @@ fn configurations_have_documented_fields_only() {
             storage: "10Gi",
             relay_image: "i",
             bootstrapped: false,
+            encrypted: false,
             apis: Apis::default(),
         };
         for (config, known) in [
@@ -115,6 +116,7 @@ fn only_the_first_node_bootstraps_and_only_once() {
             storage: "10Gi",
             relay_image: "i",
             bootstrapped,
+            encrypted: false,
             apis: Apis::default(),
         };
         let c = config::control(&input, ordinal);
@@ -141,6 +143,7 @@ fn configuration_files_round_trip_through_yaml() {
         storage: "10Gi",
         relay_image: "i",
         bootstrapped: true,
+        encrypted: false,
         apis: Apis::default(),
     };
     let map = config::control_map(&input).data.unwrap();
