@@ -20,6 +20,7 @@
 #                                 ROUNDS=20 power losses of each kind; REPLICAS=5 copies in the mixed plan; LIE=1: disks
 #                                 lie about syncs, mail is lost, and the run has to fail; ARGS="--only NAME" for one
 #                                 fault, damage or case of its PLAN
+#                                 ENCRYPTION=1 encrypts the volumes, in `make bench` too
 #   make fuzz                     coverage-guided fuzzers, MINUTES=10 each; FUZZERS="content reencode" runs some of
 #                                 smtp, header, content, reencode and records
 #   make mutants                  break the product on purpose, one rule at a time, and show which test notices;
@@ -55,6 +56,7 @@ NODE_PACKAGES := runc containernetworking-plugins conntrack iptables iproute2 op
 BENCH := $(TARGET)/release/sealane-bench
 
 CHAOS := $(TARGET)/debug/sealane-chaos
+bench chaos: export SEALANE_TEST_ENCRYPTION := $(ENCRYPTION)
 
 .PHONY: help run kill start stop status built test test-k8s e2e-k8s bench sim chaos fuzz mutants deb fmt lint release product packages-run packages-test \
   packages-bench test-deb cargo-deb

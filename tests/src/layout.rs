@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! pki/          the cluster CA and one identity per process
+//! keys/         the key of each encrypted volume
 //! config/       one YAML file per process, and policy.yaml
 //! data/NAME/    a process's data (empty for a relay node)
 //! log/NAME.log  a process's output
@@ -14,6 +15,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -109,6 +111,8 @@ pub struct Settings {
     /// Whether relay nodes look up the sender domains of unauthenticated clients in DNS. Most tests
     /// have no name server.
     pub sender_domains: bool,
+    /// Whether each control-plane node encrypts its volume, with a key of its own.
+    pub encryption: bool,
 }
 
 impl Default for Settings {
@@ -130,6 +134,7 @@ impl Default for Settings {
             control_lines: BTreeMap::new(),
             relay_lines: "checks: { senders: false }\n".to_owned(),
             sender_domains: false,
+            encryption: false,
         }
     }
 }
@@ -175,6 +180,11 @@ impl Layout {
     #[must_use]
     pub fn config(&self, name: &str) -> PathBuf {
         self.root.join("config").join(format!("{name}.yaml"))
+    }
+
+    #[must_use]
+    pub fn volume_key(&self, name: &str) -> PathBuf {
+        self.root.join("keys").join(format!("{name}.key"))
     }
 
     #[must_use]
@@ -224,12 +234,43 @@ impl Layout {
             }
         }
         for node in &self.control_planes {
-            fs::write(self.config(&node.name), self.control_plane_yaml(node))?;
+            self.write_control_plane(node)?;
         }
         for node in &self.relays {
             fs::write(self.config(&node.name), self.relay_yaml(node))?;
         }
         Ok(())
+    }
+
+    /// Writes the configuration of a control-plane node, and its volume key if it needs one and has
+    /// none yet.
+    ///
+    /// # Errors
+    /// When a file cannot be written.
+    pub fn write_control_plane(&self, node: &ControlPlane) -> Result<()> {
+        let key = self.volume_key(&node.name);
+        if self.settings.encryption && !key.exists() {
+            let keys = self.root.join("keys");
+            fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(keys)?;
+            fs::write(key, new_volume_key())?;
+        }
+        Ok(fs::write(
+            self.config(&node.name),
+            self.control_plane_yaml(node),
+        )?)
+    }
+
+    fn encryption_yaml(&self, name: &str) -> String {
+        if !self.settings.encryption {
+            return String::new();
+        }
+        format!(
+            "encryption:\n  keyFile: {}\n",
+            quoted(&self.volume_key(name))
+        )
     }
 
     fn write_pki(&self) -> Result<()> {
@@ -320,7 +361,8 @@ impl Layout {
         format!(
             "name: {name}\nlisten: \"{listen}\"\nadvertise: \"{advertise}\"\ndataDir: {data}\nhostname: {cluster}.example\n\
              lease: {lease}\nmetricsListen: \"{metrics}\"\ncluster:\n  bootstrap: {bootstrap}\n  peers: [{peers}]\n  \
-             shards: {shards}\n  replicas: {replicas}\n{identity}{telemetry}{more}",
+             shards: {shards}\n  replicas: {replicas}\n{identity}{encryption}{telemetry}{more}",
+            encryption = self.encryption_yaml(&node.name),
             more = self
                 .settings
                 .control_lines
@@ -482,6 +524,12 @@ impl Layout {
         fs::write(&file, text)?;
         tools::run(self.admin().args(["policy", "apply", "-f"]).arg(&file))
     }
+}
+
+/// Returns a random key, as a line of a key file.
+#[must_use]
+pub fn new_volume_key() -> String {
+    data_encoding::HEXLOWER.encode(&rand::random::<[u8; 32]>()) + "\n"
 }
 
 /// File stem of a relay's certificate for SMTP clients.

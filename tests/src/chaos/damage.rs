@@ -26,6 +26,9 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 /// The timeout for detecting damage in data that is not read at start-up.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(40);
 
+/// The bytes with which a WAL record lists an encrypted body: kind, column family and key length.
+const SEALED_BODY: &str = "\x05\x02\0\0\0\x0c";
+
 /// What happens to a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Damage {
@@ -357,7 +360,12 @@ fn apply_damage(cluster: &Cluster, victim: &str, damage: Damage, copy: &Path) ->
     let (file, offset) = match damage {
         Damage::WalMiddle => largest(&wal, "log", "")?.at(|size| size / 2),
         Damage::WalTailAfterKill => {
-            let log = largest(&wal, "log", TOKEN_HEADER)?;
+            let encrypted = cluster.layout.settings.encryption;
+            let log = largest(
+                &wal,
+                "log",
+                if encrypted { SEALED_BODY } else { TOKEN_HEADER },
+            )?;
             let last_message = log.text_at;
             log.at(|_| last_message)
         }

@@ -3,6 +3,7 @@
 //! Column families and keys follow `control-plane/store/src/layout.rs`. A key begins with the
 //! group's number, in four bytes.
 
+mod sealed;
 mod wal;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use nix::sys::signal::Signal;
 use rocksdb::{DB, IteratorMode, Options};
 use sha2::{Digest, Sha256};
 
+use self::sealed::DataKey;
 use self::wal::Rows;
 use crate::cluster::Cluster;
 
@@ -50,21 +52,27 @@ pub(super) async fn compare(cluster: &mut Cluster) -> Result<usize> {
     for name in &names {
         cluster.signal(name, Signal::SIGKILL)?;
     }
-    let mut databases = Vec::new();
+    let (mut databases, mut keys) = (Vec::new(), BTreeMap::new());
     for name in names {
         cluster.reap(&name)?;
-        databases.push((cluster.layout.data(&name).join("db"), name));
+        let volume = cluster.layout.data(&name);
+        if volume.join("KEY").exists() {
+            let key = DataKey::of(&volume, &cluster.layout.volume_key(&name))?;
+            keys.insert(name.clone(), key);
+        }
+        databases.push((volume.join("db"), name));
     }
-    tokio::task::spawn_blocking(move || compared(&databases)).await?
+    tokio::task::spawn_blocking(move || compared(&databases, &keys)).await?
 }
 
-fn compared(databases: &[(PathBuf, String)]) -> Result<usize> {
+fn compared(databases: &[(PathBuf, String)], keys: &BTreeMap<String, DataKey>) -> Result<usize> {
     // For each group and position: the digest, and the first node found with it.
     let mut known = BTreeMap::new();
     let mut compared = 0;
     let mut groups = BTreeMap::new();
     for (database, node) in databases {
-        let replicas = replicas(database).with_context(|| format!("what {node} holds"))?;
+        let replicas =
+            replicas(database, keys.get(node)).with_context(|| format!("what {node} holds"))?;
         for (group, replica) in replicas {
             groups.entry(group).or_insert(false);
             let digest: [u8; 32] = replica.rows.finalize().into();
@@ -103,7 +111,7 @@ struct Replica {
 }
 
 /// Reads both column families of a closed database, with its WAL replayed, by their WAL numbers.
-fn families(database: &Path) -> Result<BTreeMap<u8, Rows>> {
+fn families(database: &Path, key: Option<&DataKey>) -> Result<BTreeMap<u8, Rows>> {
     let mut options = Options::default();
     // Use the product's setting. Otherwise RocksDB would try to record the change, which fails in
     // read-only mode.
@@ -116,12 +124,17 @@ fn families(database: &Path) -> Result<BTreeMap<u8, Rows>> {
         families.insert(number, rows.collect::<Result<Rows, _>>()?);
     }
     wal::replay(database, &mut families)?;
+    if let Some(key) = key {
+        for (name, rows) in [METAS, ROWS].into_iter().zip(families.values_mut()) {
+            key.open_all(name, rows)?;
+        }
+    }
     Ok(families)
 }
 
 /// Reads the replica of each group from a closed database.
-fn replicas(database: &Path) -> Result<BTreeMap<u32, Replica>> {
-    let mut families = families(database)?;
+fn replicas(database: &Path, key: Option<&DataKey>) -> Result<BTreeMap<u32, Replica>> {
+    let mut families = families(database, key)?;
     let mut family = |number| families.remove(&number).unwrap_or_default();
     let mut replicas = BTreeMap::new();
     let mut installing = Vec::new();
@@ -157,6 +170,10 @@ fn group(key: &[u8]) -> Result<u32> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+
+    fn compared(databases: &[(PathBuf, String)]) -> Result<usize> {
+        super::compared(databases, &BTreeMap::new())
+    }
 
     /// Creates a database in which group 1 has one row and the applied position `applied`.
     fn database(folder: &Path, node: &str, applied: &str, row: &str) -> (PathBuf, String) {

@@ -14,6 +14,9 @@ use crate::powerloss::Disk;
 use crate::sink::{Sink, SinkConfig};
 use crate::{ports, tools};
 
+/// The environment variable that, if it is 1, makes clusters encrypt their volumes by default.
+const ENCRYPTION: &str = "SEALANE_TEST_ENCRYPTION";
+
 /// The configuration of a test cluster.
 #[derive(Debug)]
 pub struct Builder {
@@ -290,7 +293,10 @@ impl Cluster {
             control_planes: 3,
             initial_nodes: None,
             relays: 2,
-            settings: Settings::default(),
+            settings: Settings {
+                encryption: std::env::var(ENCRYPTION).is_ok_and(|value| value == "1"),
+                ..Settings::default()
+            },
             delays: "[1s, 1s, 2s, 5s]".to_owned(),
             next_hop: None,
             cluster: "test".to_owned(),

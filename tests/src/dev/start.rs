@@ -114,6 +114,7 @@ fn plan(folder: &RunFolder, args: &RunArgs) -> Result<State> {
                 lease: "15s".to_owned(),
                 otlp: args.otlp.clone(),
                 log_filter: args.log.clone(),
+                encryption: true,
                 ..Settings::default()
             },
         },

@@ -13,6 +13,7 @@ mod chaos;
 mod chaos_mixed;
 mod damaged_volumes;
 mod durability_strace;
+mod encryption;
 mod failed_starts;
 mod failover;
 mod full_and_slow_disks;

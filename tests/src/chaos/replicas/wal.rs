@@ -13,6 +13,7 @@ const BLOCK: usize = 4 << 10;
 const PUT: u8 = 1;
 const BODY: u8 = 2;
 const DELETE: u8 = 3;
+const SEALED_BODY: u8 = 5;
 
 /// The rows of one family.
 pub(super) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -49,7 +50,7 @@ fn record<'a>(rest: &mut &'a [u8]) -> Option<Vec<Change<'a>>> {
     let (mut changes, mut bytes) = (Vec::new(), 8 + list.len());
     while let Some(&[kind, family]) = list.split_off(..2) {
         let (key, mut second) = (string(&mut list)?, string(&mut list)?);
-        if kind == BODY {
+        if matches!(kind, BODY | SEALED_BODY) {
             bytes += length(&mut second)?;
         } else {
             changes.push((kind, family, key, second));

@@ -1,0 +1,187 @@
+//! Checks what a stolen volume reveals: with encryption, without it, and after mail was deleted.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use memchr::memmem;
+use sealane_tests::cluster::Cluster;
+use sealane_tests::layout::new_volume_key;
+use sealane_tests::ledger::Ledger;
+use sealane_tests::load::{self, Load};
+use sealane_tests::policy::SERVED;
+use sealane_tests::sink::{Action, Rule, Stage};
+use sealane_tests::wait;
+use serde_json::Value;
+
+use crate::failed_starts::{contents, failed_start};
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+const NODES: [&str; 3] = ["control-plane-1", "control-plane-2", "control-plane-3"];
+
+const BODY: &str = "quick brown fox";
+const PASSWORD: &str = "Zq7vKp2xWm9Rt4Ly";
+const DKIM_KEY: &str = "PRIVATE KEY";
+
+/// Returns the secrets that occur in the files of a node's volume.
+fn revealed(cluster: &Cluster, node: &str) -> Result<Vec<&'static str>> {
+    let files = contents(&cluster.layout.data(node))?;
+    let found = |text: &&str| {
+        files
+            .values()
+            .any(|f| memmem::find(f, text.as_bytes()).is_some())
+    };
+    Ok([BODY, PASSWORD, DKIM_KEY]
+        .into_iter()
+        .filter(found)
+        .collect())
+}
+
+/// Applies a policy with a password and a DKIM key, and queues mail that the next hop defers.
+async fn store_secrets(cluster: &Cluster) -> Result<Arc<Ledger>> {
+    cluster.sink.script().add(Rule {
+        stage: Stage::Mail,
+        containing: String::new(),
+        act: Action::Reply("451 4.3.0 not now".to_owned()),
+        times: None,
+    });
+    let policy = fs::read_to_string(cluster.layout.config("policy"))?;
+    let secrets = format!(
+        "---\nkind: DkimKey\nname: {SERVED}\nkeys:\n- selector: a\n---\nkind: Destination\n\
+         name: unused.example\ntls: {{ level: secure }}\n\
+         route: {{ host: localhost, port: 9, login: {{ username: u, password: {PASSWORD} }} }}\n"
+    );
+    cluster.apply_policy(&(policy + &secrets)).await?;
+    let ledger = Arc::new(Ledger::default());
+    load::run(Load::new(cluster.all_targets(), 2).messages(10), &ledger).await;
+    Ok(ledger)
+}
+
+async fn deliver(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
+    cluster.sink.script().clear();
+    ledger.settle(cluster.sink.store(), TIMEOUT).await?.holds()
+}
+
+/// Returns one field of each node in the output of `sealane encryption`.
+fn column<'a>(output: &'a Value, field: &str) -> Vec<&'a str> {
+    let nodes = output["nodes"].as_array().into_iter().flatten();
+    nodes.filter_map(|node| node[field].as_str()).collect()
+}
+
+async fn restart(cluster: &mut Cluster, node: &str) -> Result<()> {
+    cluster.kill(node)?;
+    cluster.start(node)?;
+    cluster.ready(node, TIMEOUT).await
+}
+
+fn replace_first_line(file: &Path, line: &str) -> Result<()> {
+    let text = fs::read_to_string(file)?;
+    let (_, rest) = text.split_once('\n').context("no line")?;
+    Ok(fs::write(file, format!("{line}{rest}"))?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn existing_volumes_are_encrypted_and_their_keys_rotated_while_mail_flows() -> Result<()> {
+    let builder = Cluster::builder().relays(1).settings(|s| {
+        s.shards = 1;
+        s.encryption = false;
+    });
+    let mut cluster = builder.start().await?;
+    let ledger = store_secrets(&cluster).await?;
+    wait::until("secrets on a volume without a key", TIMEOUT, || async {
+        ensure!(revealed(&cluster, NODES[0])? == [BODY, PASSWORD, DKIM_KEY]);
+        Ok(())
+    })
+    .await?;
+    let off = cluster.admin_json(&["encryption", "status"]).await?;
+    ensure!(column(&off, "state") == ["off"; 3], "{off}");
+    ensure!(cluster.admin_json(&["encryption", "rotate"]).await.is_err());
+
+    let flow = Load::new(cluster.all_targets(), 2).pause(Duration::from_millis(300));
+    let flow = load::start(flow, &ledger);
+    cluster.layout.settings.encryption = true;
+    for node in cluster.layout.control_planes.clone() {
+        cluster.layout.write_control_plane(&node)?;
+        restart(&mut cluster, &node.name).await?;
+    }
+    let before = wait::until("encrypted volumes", TIMEOUT, || async {
+        let status = cluster.admin_json(&["encryption", "status"]).await?;
+        ensure!(column(&status, "state") == ["encrypted"; 3], "{status}");
+        for node in NODES {
+            let found = revealed(&cluster, node)?;
+            ensure!(found.is_empty(), "{node} reveals {found:?}");
+        }
+        Ok(status)
+    })
+    .await?;
+
+    let files = NODES.map(|node| cluster.layout.volume_key(node));
+    let old_key = fs::read_to_string(&files[0])?;
+    for file in &files {
+        fs::write(file, new_volume_key() + &fs::read_to_string(file)?)?;
+    }
+    let rotated = cluster.admin_json(&["encryption", "rotate"]).await?;
+    ensure!(
+        column(&rotated, "replaced") == column(&before, "fingerprint"),
+        "{rotated}"
+    );
+    let audit = cluster.admin_json(&["audit"]).await?.to_string();
+    ensure!(audit.contains("encryption.rotate"), "{audit}");
+
+    let both = fs::read_to_string(&files[0])?;
+    replace_first_line(&files[0], "")?;
+    cluster.kill(NODES[0])?;
+    let volume = contents(&cluster.layout.data(NODES[0]))?;
+    let log = failed_start(&mut cluster, NODES[0]).await?;
+    ensure!(
+        log.contains("encrypted with another key") && !log.contains("damage"),
+        "{log}"
+    );
+    ensure!(
+        contents(&cluster.layout.data(NODES[0]))? == volume,
+        "a file was changed"
+    );
+    fs::write(&files[0], both.replace(&old_key, ""))?;
+    cluster.start(NODES[0])?;
+    cluster.ready(NODES[0], TIMEOUT).await?;
+
+    flow.stop().await;
+    deliver(&cluster, &ledger).await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delivered_mail_leaves_every_volume_of_an_idle_cluster_though_a_member_is_down()
+-> Result<()> {
+    let builder = Cluster::builder().relays(1).settings(|s| {
+        s.shards = 1;
+        s.encryption = false;
+        let lines = NODES.map(|node| (node.to_owned(), "eraseWithin: 20s\n".to_owned()));
+        s.control_lines.extend(lines);
+    });
+    let mut cluster = builder.start().await?;
+    let (_, away) = cluster.leader_and_follower(1).await?;
+    cluster.kill(&away)?;
+    let ledger = store_secrets(&cluster).await?;
+    let running: Vec<&str> = NODES.into_iter().filter(|node| *node != away).collect();
+    let until_revealed = async |cluster: &Cluster, nodes: &[&str], expected: bool| {
+        wait::until("the bodies on the volumes", TIMEOUT, || async {
+            for node in nodes {
+                let found = revealed(cluster, node)?.contains(&BODY);
+                ensure!(found == expected, "{node} has a body: {found}");
+            }
+            Ok(())
+        })
+        .await
+    };
+    until_revealed(&cluster, &running, true).await?;
+    deliver(&cluster, &ledger).await?;
+    until_revealed(&cluster, &running, false).await?;
+
+    cluster.start(&away)?;
+    cluster.ready(&away, TIMEOUT).await?;
+    until_revealed(&cluster, &NODES, false).await?;
+    cluster.pass()
+}
