@@ -49,7 +49,10 @@ async fn ask(command: EncryptionCommand, channel: Channel) -> Reply {
     };
     match reply {
         Ok(Ok(reply)) => Ok(reply.into_inner()),
-        Ok(Err(s)) if s.code() == Code::Unimplemented => {
+        // A node refuses a method that it does not know even to an administrator.
+        Ok(Err(s))
+            if s.code() == Code::PermissionDenied && s.message().starts_with("role admin ") =>
+        {
             Err("its version cannot encrypt: upgrade it".to_owned())
         }
         Ok(Err(s)) => Err(cause(&s)),
