@@ -83,3 +83,30 @@ fn queued_bodies_are_not_copied_unless_a_blob_file_holds_a_deleted_one() {
     };
     assert_eq!(blobs_after_erasure(), blobs_after_erasure());
 }
+
+#[test]
+fn a_backlog_that_does_not_fit_twice_is_copied_in_rounds() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(dir.path());
+    let g = s.group(GroupId(1));
+    let body = Bytes::from(vec![b'x'; 1 << 20]);
+    for index in 1..=70 {
+        append(&g, vec![command(index, Bytes::new(), body.clone())]);
+    }
+    s.reclaim(u64::MAX).unwrap();
+    let mut t = g.transaction();
+    t.release_body(70);
+    t.commit().unwrap();
+    g.purge(at(70)).unwrap();
+    assert_eq!(s.erase(32 << 20).unwrap(), Erasure::NoSpace);
+    assert_eq!(s.erase(64 << 20).unwrap(), Erasure::Done);
+    assert!((1..70).all(|index| g.read_body(index).unwrap().unwrap() == body));
+    drop((g, s));
+    let size = |name| {
+        std::fs::metadata(dir.path().join("db").join(name))
+            .unwrap()
+            .len()
+    };
+    let stored: u64 = super::space::blobs(dir.path()).into_iter().map(size).sum();
+    assert_eq!(stored >> 20, 69);
+}
