@@ -3,6 +3,7 @@
 //! It may import all other folders; only the binary and tests import it.
 mod background;
 mod parts;
+mod ports;
 mod services;
 mod tasks;
 
@@ -26,7 +27,7 @@ use sealane_runtime::{
     shutdown, telemetry,
     world::Listener,
 };
-use sealane_store::{NodeIdentity, Options, Store};
+use sealane_store::{NodeIdentity, Options, Store, WrappingKeys};
 use std::{
     sync::{
         Arc, Mutex,
@@ -70,13 +71,19 @@ async fn serve(
     identity: Identity,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
+    ports::check(config).await?;
     let data_dir = config.data_dir.clone();
-    let options = store_options(config);
+    let options = store_options(config, config.encryption.keys().await?);
     let opening = tokio::task::spawn_blocking(move || Store::open(&data_dir, options));
     let store = warn_while_pending(opening, warn_still_opening)
         .await?
         .with_context(|| format!("dataDir: {}", config.data_dir.display()))?;
-    Box::pin(serve_on(config, identity, Arc::new(store), stop)).await
+    let store = Arc::new(store);
+    let served = Box::pin(serve_on(config, identity, store.clone(), stop)).await;
+    // Do this after a failed start too, or the volume would stay in a format that the previous
+    // version may not know.
+    blocking::in_place(|| store.shutdown());
+    served
 }
 
 /// Awaits `work`, and calls `late` after every [`SLOW_OPEN_INTERVAL`] interval in which it has not
@@ -101,8 +108,8 @@ fn warn_still_opening() {
     );
 }
 
-/// Runs a node on an already opened store, until `stop`. [`run`] additionally opens the volume,
-/// sets up telemetry and signal handling, and reloads the node's certificate.
+/// Runs a node on an already opened store, until `stop`. [`run`] additionally opens and closes the
+/// volume, sets up telemetry and signal handling, and reloads the node's certificate.
 pub async fn serve_on(
     config: &ControlPlaneConfig,
     identity: Identity,
@@ -152,6 +159,10 @@ pub async fn serve_on(
     let listener = Listener::bind(config.listen)
         .await
         .with_context(|| format!("listen: {}", config.listen))?;
+    // This comes after every check that can end the start, because no older version can open the
+    // volume afterwards.
+    blocking::in_place(|| store.begin_encryption())
+        .with_context(|| format!("dataDir: {}", config.data_dir.display()))?;
     tracing::info!(node_id = node.node_id, cluster = %node.cluster_id, "starting");
 
     let (groups, changes) = start_groups(config, &identity, &store, &node, &clock).await?;
@@ -201,7 +212,6 @@ pub async fn serve_on(
     }
     last.cancel();
     join(tasks).await;
-    blocking::in_place(|| store.shutdown());
     Ok(())
 }
 
@@ -294,9 +304,10 @@ async fn start_groups(
 
 /// Returns the store's options. A stalled write leaves the async worker, so that it cannot delay
 /// heartbeats.
-fn store_options(config: &ControlPlaneConfig) -> Options {
+fn store_options(config: &ControlPlaneConfig, keys: Option<WrappingKeys>) -> Options {
     Options {
         ballast: config.disk_ballast.0,
+        keys,
         on_stall: std::sync::Arc::new(|write| tokio::task::block_in_place(write)),
         ..Options::default()
     }

@@ -18,6 +18,7 @@ mod database;
 mod held;
 mod options;
 mod overlay;
+mod preview;
 mod reads;
 mod tables;
 #[cfg(test)]
@@ -25,11 +26,15 @@ mod tables;
 mod tests;
 mod wal;
 
+pub(crate) use preview::Preview;
+
 use crate::{
     core::Options,
-    engine::{Batch, Engine, Family, OwnedRow, Range, Reads, Row, WhenStalled, Written},
+    engine::{
+        Batch, Engine, Erasure, Family, OwnedRow, Payload, Range, Reads, Row, WhenStalled, Written,
+    },
     error::StoreError,
-    layout::{BODY, Key, checksum},
+    layout::{BODY, Key},
 };
 use bytes::{Bytes, BytesMut};
 use change::Change;
@@ -92,14 +97,14 @@ impl Reads for Rocks {
     fn scan(&self, range: Range<'_>, row: &mut Row<'_>) -> Result<(), StoreError> {
         self.database.scan(range, row)
     }
-    fn body(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    fn body(&self, key: &[u8]) -> Result<Option<Payload>, StoreError> {
         self.database.body(key)
     }
 }
 
 impl Engine for Rocks {
     fn last(&self, range: Range<'_>) -> Result<Option<OwnedRow>, StoreError> {
-        reads::last(&self.database, &range)
+        reads::last(self.database.as_ref(), &range)
     }
     fn batch(&self) -> Box<dyn Batch + '_> {
         Box::new(RocksBatch {
@@ -112,7 +117,8 @@ impl Engine for Rocks {
         self.database.sync()
     }
     fn pin(&self) -> Box<dyn Reads + '_> {
-        Box::new(reads::Pinned::new(&self.database))
+        let state = self.database.state();
+        Box::new(reads::Pinned::of(&state.overlay, &self.database.tables))
     }
     fn allow_garbage_collection(&self, bytes: u64) -> Result<(), StoreError> {
         self.database.tables.allow_garbage_collection(bytes)
@@ -126,6 +132,15 @@ impl Engine for Rocks {
         // take disk space.
         checkpoint::run_full(&self.database)?;
         self.database.tables.compact(bytes)
+    }
+    fn erase(&self, bytes: u64) -> Result<Erasure, StoreError> {
+        if self.unflushed_bytes()? > bytes {
+            return Ok(Erasure::NoSpace);
+        }
+        self.database.sync()?;
+        let deletions = self.database.tables.sequence();
+        checkpoint::run_full(&self.database)?;
+        self.database.tables.erase(deletions, bytes)
     }
     fn stop_background_work(&self) {
         self.database.refuse_writes();
@@ -161,11 +176,11 @@ impl Batch for RocksBatch<'_> {
             transient: true,
         });
     }
-    fn put_body(&mut self, key: &[u8], payload: &Bytes) {
+    fn put_body(&mut self, key: &[u8], payload: Payload) {
         self.changes.push(Change::Body {
             key: Key::from_slice(key),
-            payload: payload.clone(),
-            crc: checksum(payload),
+            crc: payload.encoding.checksum(&payload.bytes),
+            payload,
         });
     }
     fn delete(&mut self, family: Family, key: &[u8]) {

@@ -5,19 +5,18 @@
 use super::{
     change::family_index,
     database::Database,
-    overlay::{Layer, Layers, Value},
-    tables::{Lookup, Rows, Snapshot},
+    overlay::{Layer, Layers, Overlay, Value},
+    tables::{Lookup, Rows, Snapshot, Tables},
 };
 use crate::{
-    engine::{Family, OwnedRow, Range, Reads, Row},
+    engine::{Family, OwnedRow, Payload, Range, Reads, Row},
     error::StoreError,
-    layout::{BODY, Key, unframe},
+    layout::{BODY, Key},
 };
-use bytes::Bytes;
 use std::sync::Arc;
 
 /// Access to the overlay and to RocksDB, either live or at a pinned snapshot.
-trait View {
+pub(super) trait View {
     fn overlaid(&self, family: Family, key: &[u8]) -> Option<Value>;
     fn stored(&self) -> Lookup<'_>;
     fn both(&self, range: &Range<'_>) -> (Arc<Layer>, Rows<'_>);
@@ -44,11 +43,10 @@ pub(super) struct Pinned<'a> {
 }
 
 impl<'a> Pinned<'a> {
-    pub(super) fn new(database: &'a Database) -> Self {
-        let state = database.state();
+    pub(super) fn of(overlay: &Overlay, tables: &'a Tables) -> Self {
         Self {
-            layers: state.overlay.layers().clone(),
-            snapshot: database.tables.snapshot(),
+            layers: overlay.layers().clone(),
+            snapshot: tables.snapshot(),
         }
     }
 }
@@ -81,7 +79,7 @@ impl<V: View> Reads for V {
         }
     }
 
-    fn body(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    fn body(&self, key: &[u8]) -> Result<Option<Payload>, StoreError> {
         let record = match self.overlaid(BODY, key) {
             Some(Value::Body(payload) | Value::Logged(_, Some(payload))) => {
                 return Ok(Some(payload));
@@ -89,7 +87,9 @@ impl<V: View> Reads for V {
             Some(value) => value.record()?,
             None => self.stored().get(BODY, key)?,
         };
-        record.map(|record| unframe(BODY, key, record)).transpose()
+        record
+            .map(|record| Payload::of(BODY, key, record))
+            .transpose()
     }
 
     fn scan(&self, range: Range<'_>, row: &mut Row<'_>) -> Result<(), StoreError> {
@@ -126,8 +126,8 @@ impl<V: View> Reads for V {
 }
 
 /// Returns the last row of a range.
-pub(super) fn last(database: &Database, range: &Range<'_>) -> Result<Option<OwnedRow>, StoreError> {
-    let (layer, mut rows) = database.both(range);
+pub(super) fn last(view: &impl View, range: &Range<'_>) -> Result<Option<OwnedRow>, StoreError> {
+    let (layer, mut rows) = view.both(range);
     rows.seek_to_last();
     while rows.key().is_some_and(|key| layer.get(key).is_some()) {
         rows.prev();

@@ -3,6 +3,8 @@
 //!
 //! Its files therefore always hold a prefix of its writes, and each write includes the current
 //! [`Extent`] of our WAL. See `atomic_flush` in RocksDB's `options.h`.
+mod erasure;
+
 use super::{
     change::{Change, family_index},
     options,
@@ -12,19 +14,20 @@ use crate::{
     core::Options,
     engine::{Family, Range},
     error::StoreError,
-    layout::{BODY, FAMILIES, FieldReader, META, MetaField, frame, meta_key, unframe},
+    layout::{BODY, FAMILIES, FieldReader, META, extent_key, frame, unframe},
+};
+use nix::{
+    fcntl::{FcntlArg, fcntl},
+    libc,
 };
 use rocksdb::{
-    Cache, ColumnFamily, DB, DBRawIterator, DBRecoveryMode, FlushOptions, LruCacheOptions,
-    ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, DBRecoveryMode, FlushOptions,
+    LruCacheOptions, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
-use sealane_types::GroupId;
-use std::{
-    io,
-    path::Path,
-    sync::atomic::{AtomicU64, Ordering},
-};
+use std::{fs::File, io, path::Path, sync::Mutex};
 
+/// Name of the file on which RocksDB holds an fcntl(2) lock while the database is open.
+const LOCK: &str = "LOCK";
 /// RocksDB's error texts for a missing file or column family. RocksDB does not classify these as
 /// corruption, but we do.
 const MISSING_FILE_TEXTS: [&str; 2] = ["No such file or directory", "Column family not found"];
@@ -45,15 +48,12 @@ impl From<rocksdb::Error> for StoreError {
 pub(super) struct Tables {
     db: DB,
     /// The share of blob files that compactions currently rewrite; see [`blob_gc_age_cutoff`].
-    age_cutoff: AtomicU64,
+    /// An erasure holds the lock while it runs.
+    age_cutoff: Mutex<u64>,
 }
 
 fn handle(db: &DB, family: Family) -> &ColumnFamily {
     db.cf_handle(family).expect("every family is opened")
-}
-
-fn extent_key() -> [u8; 5] {
-    meta_key(GroupId::META, MetaField::Wal)
 }
 
 /// Returns whether `dir` contains a file of RocksDB's own write-ahead log.
@@ -66,9 +66,43 @@ fn has_own_log(dir: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
+/// Returns whether a process has the database in `dir` open for writing.
+fn is_locked(dir: &Path) -> io::Result<bool> {
+    let file = match File::open(dir.join(LOCK)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(false),
+        file => file?,
+    };
+    let mut lock = libc::flock {
+        l_type: libc::F_WRLCK as libc::c_short,
+        l_whence: libc::SEEK_SET as libc::c_short,
+        l_start: 0,
+        l_len: 0,
+        l_pid: 0,
+    };
+    fcntl(&file, FcntlArg::F_GETLK(&mut lock))?;
+    Ok(libc::c_int::from(lock.l_type) != libc::F_UNLCK)
+}
+
+/// Returns the options of the database and of its column families.
+fn descriptors(
+    options: &Options,
+    mode: DBRecoveryMode,
+    tracked: bool,
+) -> Result<(rocksdb::Options, Vec<ColumnFamilyDescriptor>), rocksdb::Error> {
+    let mut lru = LruCacheOptions::default();
+    lru.set_capacity(options.cache);
+    // Use few, large cache shards, because few threads access the cache.
+    lru.set_num_shard_bits(2);
+    let cache = Cache::new_lru_cache_opts(&lru);
+    let mut all = options::database(options, tracked)?;
+    all.set_wal_recovery_mode(mode);
+    let families = FAMILIES.iter().map(|f| options::family(f, options, &cache));
+    Ok((all, families.collect::<Result<_, _>>()?))
+}
+
 impl Tables {
     fn new(db: DB) -> Self {
-        let age_cutoff = AtomicU64::new(0);
+        let age_cutoff = Mutex::new(0);
         Self { db, age_cutoff }
     }
 
@@ -92,18 +126,11 @@ impl Tables {
         options: &Options,
         new: bool,
     ) -> Result<(Self, Option<StoreError>), StoreError> {
-        let mut lru = LruCacheOptions::default();
-        lru.set_capacity(options.cache);
-        // Use few, large cache shards, because few threads access the cache.
-        lru.set_num_shard_bits(2);
-        let cache = Cache::new_lru_cache_opts(&lru);
         let open = |mode, tracked| {
-            let mut all = options::database(options, tracked)?;
+            let (mut all, families) = descriptors(options, mode, tracked)?;
             all.create_if_missing(new);
             all.create_missing_column_families(new);
-            all.set_wal_recovery_mode(mode);
-            let families = FAMILIES.iter().map(|f| options::family(f, options, &cache));
-            DB::open_cf_descriptors(&all, dir, families.collect::<Result<Vec<_>, _>>()?)
+            DB::open_cf_descriptors(&all, dir, families)
         };
         if dir.join("CURRENT").exists() && !has_own_log(dir)? {
             // The log file is missing because the first start was interrupted, or a power loss lost
@@ -111,7 +138,33 @@ impl Tables {
             // once without tracking to create the file.
             drop(open(DBRecoveryMode::TolerateCorruptedTailRecords, false)?);
         }
-        match open(DBRecoveryMode::TolerateCorruptedTailRecords, true) {
+        Self::recover(|mode| open(mode, true))
+    }
+
+    /// Like [`Self::open`], but changes no file. Refuses a database that is open elsewhere, because
+    /// files that change while they are read would look damaged.
+    pub(super) fn open_read_only(
+        dir: &Path,
+        options: &Options,
+    ) -> Result<(Self, Option<StoreError>), StoreError> {
+        if is_locked(dir)? {
+            return Err(StoreError::Io(format!(
+                "another process holds the lock file {}: stop it, or give this node its own dataDir",
+                dir.join(LOCK).display()
+            )));
+        }
+        let tracked = has_own_log(dir)?;
+        Self::recover(|mode| {
+            let (all, families) = descriptors(options, mode, tracked)?;
+            DB::open_cf_descriptors_read_only(&all, dir, families, false)
+        })
+    }
+
+    /// Opens the database with the strictest recovery mode that succeeds.
+    fn recover(
+        open: impl Fn(DBRecoveryMode) -> Result<DB, rocksdb::Error>,
+    ) -> Result<(Self, Option<StoreError>), StoreError> {
+        match open(DBRecoveryMode::TolerateCorruptedTailRecords) {
             Ok(db) => Ok((Self::new(db), None)),
             Err(e) => {
                 let found = StoreError::from(e);
@@ -119,7 +172,7 @@ impl Tables {
                     return Err(found);
                 }
                 // If the damage is not in the log, point-in-time recovery fails as well.
-                match open(DBRecoveryMode::PointInTime, true) {
+                match open(DBRecoveryMode::PointInTime) {
                     Ok(db) => Ok((Self::new(db), Some(found))),
                     Err(_) => Err(found),
                 }
@@ -201,22 +254,31 @@ impl Tables {
 
     /// See [`crate::engine::Engine::allow_garbage_collection`].
     pub(super) fn allow_garbage_collection(&self, bytes: u64) -> Result<(), StoreError> {
+        let Ok(mut current) = self.age_cutoff.try_lock() else {
+            return Ok(());
+        };
+        let (all, deleted) = self.blob_bytes()?;
+        self.set_age_cutoff(&mut current, blob_gc_age_cutoff(all, deleted, bytes))
+    }
+
+    /// Returns the size of all blob files, and that of the garbage in them, in bytes.
+    fn blob_bytes(&self) -> Result<(u64, u64), StoreError> {
         let all = self.property(BODY, "rocksdb.live-blob-file-size")?;
         let deleted = self.property(BODY, "rocksdb.live-blob-file-garbage-size")?;
-        let age_cutoff = blob_gc_age_cutoff(all, deleted, bytes);
-        if self.age_cutoff.load(Ordering::Relaxed) != age_cutoff {
+        Ok((all, deleted))
+    }
+
+    /// Makes compactions rewrite the oldest `share` of the blob files, in ten-thousandths.
+    fn set_age_cutoff(&self, current: &mut u64, share: u64) -> Result<(), StoreError> {
+        if *current != share {
+            let enabled = (share > 0).to_string();
+            let cutoff = format!("{}.{:04}", share / 10_000, share % 10_000);
             let options = [
-                (
-                    "enable_blob_garbage_collection",
-                    if age_cutoff > 0 { "true" } else { "false" },
-                ),
-                (
-                    "blob_garbage_collection_age_cutoff",
-                    &format!("0.{age_cutoff:04}"),
-                ),
+                ("enable_blob_garbage_collection", enabled.as_str()),
+                ("blob_garbage_collection_age_cutoff", cutoff.as_str()),
             ];
             self.db.set_options_cf(handle(&self.db, BODY), &options)?;
-            self.age_cutoff.store(age_cutoff, Ordering::Relaxed);
+            *current = share;
         }
         Ok(())
     }
@@ -322,6 +384,7 @@ impl<'a> Lookup<'a> {
 mod tests {
     use super::*;
     use crate::layout::{LOG, SM, sm_key};
+    use sealane_types::GroupId;
     use std::fs;
 
     /// Writes through RocksDB's own log, as a release with format 1 does.
