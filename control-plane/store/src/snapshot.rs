@@ -7,6 +7,7 @@
 //!
 //! Bodies that the receiver already has are sent only as references; see [`kept`].
 mod kept;
+mod tables;
 
 use crate::{
     crc::crc32c,
@@ -145,12 +146,9 @@ impl GroupStore {
             Ok(())
         };
         let group = self.id();
-        let (sm, bodies) = (
-            (sm_key(group, 0, b""), sm_key(group, u8::MAX, b"")),
-            (
-                index_key(group, 0),
-                index_key(group, last.saturating_add(1)),
-            ),
+        let bodies = (
+            index_key(group, 0),
+            index_key(group, last.saturating_add(1)),
         );
         let range = |family, from, to| Range {
             family,
@@ -160,11 +158,8 @@ impl GroupStore {
         };
         // An error from the sink stops the scan, and is returned to the caller.
         let mut refused = Ok(());
-        let read = pinned.scan(range(SM, &sm.0, &sm.1), &mut |key, value| {
+        let read = tables::scan_without(pinned.as_ref(), group, left_out, &mut |key, value| {
             let table = key.get(4).copied().unwrap_or_default();
-            if left_out.iter().any(|t| *t as u8 == table) {
-                return Ok(true);
-            }
             let record = SnapshotRecord {
                 table,
                 key: Bytes::copy_from_slice(key).slice(5..),
