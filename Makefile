@@ -46,7 +46,7 @@ RUN_PACKAGES := $(BUILD_PACKAGES) libunbound8 swaks libnet-ssleay-perl openssl
 # perf, for ARGS=--profile.
 BENCH_PACKAGES := linux-perf
 TEST_PACKAGES := $(RUN_PACKAGES) postfix libsasl2-modules strace tcpdump iproute2 iptables nsd ldnsutils unbound dns-root-data gnutls-bin \
-  gnupg gpgsm sq rnp opendkim-tools sslscan python3 python3-dkim python3-nacl msmtp s-nail nodejs node-nodemailer libidn12 rspamd \
+  age gnupg gpgsm sq rnp opendkim-tools sslscan python3 python3-dkim python3-nacl msmtp s-nail nodejs node-nodemailer libidn12 rspamd \
   $(if $(shell command -v go),,golang-go)
 
 # containerd only where there is none: it comes in more than one package.

@@ -39,6 +39,7 @@ const DRIVERS: &[&str] = &[
     "sealane-mail-checks",
     "sealane-client",
     "sealane-store",
+    "sealane-backup-file",
     "sealane-policy-check",
 ];
 
