@@ -1,21 +1,26 @@
 //! `sealane backup create` and `inspect`.
+pub(crate) mod input_file;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
+
 use crate::{
-    Connection, Output, backup_keys,
+    Connection, Output,
+    backup_keys::{self, PassphraseFile},
     backup_summary::{self, BackupSummary, Progress, size},
     leaders::{AttemptError, Nodes},
     show::{age, date, now_ms, print, table},
 };
-use anyhow::{Context, bail};
+use anyhow::Context;
 use bytes::Bytes;
 use clap::Subcommand;
 use data_encoding::HEXLOWER;
+use input_file::InputFile;
 use sealane_backup::{BackupCipher, Digest, PrivateKeys, RewindPoint, Table, Writer};
+use sealane_backup_file::{Encryption, OutputFile};
 use sealane_wire::v1::{self, backup_client::BackupClient, export_frame::Frame};
 use serde_json::json;
 use std::{
-    fs::{File, OpenOptions},
-    io::{BufWriter, Seek, SeekFrom},
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -32,13 +37,13 @@ pub(crate) enum BackupCommand {
     /// is audited.
     ///
     /// The shards are copied one after another. Every message that was accepted before the command
-    /// began is in the backup, unless it was delivered in the meantime. The file contains message
-    /// bodies and password verifiers, so protect it like the data volumes. It gets its final name
-    /// only when it is complete.
+    /// began is in the backup, unless it was delivered in the meantime. The file gets its final
+    /// name only when it is complete. Without --encrypt, anybody who has it can read the messages
+    /// and the passwords for next hops.
     ///
     /// The policy's private keys, such as DKIM keys, are included only if you give a passphrase.
     ///
-    /// Example: sealane backup create --to /backups/$(date +%F).sealane --passphrase-file
+    /// Example: sealane backup create --to /backups/$(date +%F).sealane --encrypt --passphrase-file
     /// /root/backup.passphrase
     Create {
         /// The file to write. It must not exist yet.
@@ -48,6 +53,10 @@ pub(crate) enum BackupCommand {
         /// option, private keys are omitted.
         #[arg(long, value_name = "FILE")]
         passphrase_file: Option<PathBuf>,
+        /// Encrypt the whole file with that passphrase, in the age format. `backup inspect` and
+        /// `restore` then need the passphrase too, and `age --decrypt` can open the file.
+        #[arg(long, requires = "passphrase_file")]
+        encrypt: bool,
     },
     /// Verify a backup file and summarize its contents. Works offline.
     ///
@@ -55,6 +64,10 @@ pub(crate) enum BackupCommand {
     Inspect {
         /// A file written by `backup create`.
         file: PathBuf,
+        /// A file whose first line is the passphrase. A backup made with --encrypt needs it. With
+        /// it, the command also checks that the private keys can be decrypted.
+        #[arg(long, value_name = "FILE")]
+        passphrase_file: Option<PathBuf>,
     },
 }
 
@@ -67,76 +80,33 @@ pub(crate) async fn run(
         BackupCommand::Create {
             to,
             passphrase_file,
+            encrypt,
         } => {
-            let seal = backup_keys::seal(passphrase_file.as_deref())?;
-            create(connection, output, &to, seal).await
+            let passphrase = passphrase_file.map(PassphraseFile::new);
+            let seal = backup_keys::seal(passphrase.as_ref())?;
+            let encryption = passphrase
+                .as_ref()
+                .filter(|_| encrypt)
+                .map(PassphraseFile::encryption);
+            create(connection, output, &to, seal, encryption.transpose()?).await
         }
-        BackupCommand::Inspect { file } => inspect(output, &file),
+        BackupCommand::Inspect {
+            file,
+            passphrase_file,
+        } => {
+            let passphrase = passphrase_file.map(PassphraseFile::new);
+            inspect(output, &file, passphrase.as_ref())
+        }
     }
 }
 
 // ---- create
 
-/// A temporary output file, which is deleted on drop unless `keep` was called.
-#[derive(Debug)]
-struct TempFile {
-    path: PathBuf,
-    kept: bool,
-}
-
-impl Drop for TempFile {
-    fn drop(&mut self) {
-        if !self.kept {
-            let _ = std::fs::remove_file(&self.path);
-        }
-    }
-}
-
-fn folder(path: &Path) -> &Path {
-    path.parent()
-        .filter(|p| !p.as_os_str().is_empty())
-        .unwrap_or_else(|| Path::new("."))
-}
-
-impl TempFile {
-    /// Creates the temporary file in the same directory as `to`, so that it can be renamed
-    /// atomically.
-    fn open(to: &Path) -> anyhow::Result<(Self, File)> {
-        let name = to.file_name().context("--to needs the name of a file")?;
-        if to.exists() {
-            bail!(
-                "{} exists: name another file, or remove it first",
-                to.display()
-            );
-        }
-        let hidden = format!(".{}.{}.part", name.to_string_lossy(), std::process::id());
-        let path = folder(to).join(hidden);
-        let file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&path)
-            .with_context(|| path.display().to_string())?;
-        Ok((Self { path, kept: false }, file))
-    }
-
-    /// Syncs the file, renames it to `to`, and syncs the directory.
-    fn keep(mut self, file: &File, to: &Path) -> anyhow::Result<()> {
-        file.sync_all()?;
-        std::fs::rename(&self.path, to).with_context(|| to.display().to_string())?;
-        self.kept = true;
-        File::open(folder(to))?.sync_all()?;
-        Ok(())
-    }
-}
-
 /// The state of a backup in progress.
-#[derive(Debug)]
 struct BackupJob {
     /// The output file. It moves into `writer` once the first group has supplied the header.
-    file: Option<File>,
-    writer: Option<Writer<BufWriter<File>>>,
+    file: Option<OutputFile>,
+    writer: Option<Writer<OutputFile>>,
     /// The position after the last complete group, to which a failed export is rewound.
     mark: Option<RewindPoint>,
     header: v1::BackupHeader,
@@ -165,7 +135,6 @@ impl BackupJob {
         channel: Channel,
         group: u32,
     ) -> Result<GroupStats, AttemptError> {
-        self.rewind_file()?;
         let mut client = BackupClient::new(channel).max_decoding_message_size(MAX_FRAME_BYTES);
         let call = client.export(v1::ExportRequest {
             group,
@@ -207,8 +176,7 @@ impl BackupJob {
             )));
         }
         if let Some(file) = self.file.take() {
-            let out = BufWriter::with_capacity(1 << 20, file);
-            let writer = Writer::new(out, &header).map_err(anyhow::Error::from)?;
+            let writer = Writer::new(file, &header).map_err(anyhow::Error::from)?;
             self.mark = Some(writer.mark());
             self.writer = Some(writer);
             self.header = header;
@@ -257,14 +225,17 @@ impl BackupJob {
     }
 
     /// Truncates the file after the last complete group, discarding what an interrupted export
-    /// wrote.
-    fn rewind_file(&mut self) -> anyhow::Result<()> {
-        if let (Some(writer), Some(mark)) = (&mut self.writer, &self.mark) {
-            let out = writer.rewind(mark);
-            out.seek(SeekFrom::Start(mark.offset()))?;
-            out.get_ref().set_len(mark.offset())?;
+    /// wrote. Returns whether there was anything to discard.
+    fn rewind_file(&mut self) -> anyhow::Result<bool> {
+        let (Some(writer), Some(mark)) = (&mut self.writer, &self.mark) else {
+            return Ok(false);
+        };
+        let file = writer.rewind(mark);
+        let interrupted = file.written() > mark.offset();
+        if interrupted {
+            file.truncate(mark.offset())?;
         }
-        Ok(())
+        Ok(interrupted)
     }
 }
 
@@ -277,9 +248,11 @@ async fn create(
     output: Output,
     to: &Path,
     seal: Option<BackupCipher>,
+    encryption: Option<Encryption>,
 ) -> anyhow::Result<()> {
     let nodes = Nodes::find(connection).await?;
-    let (temp, file) = TempFile::open(to)?;
+    let encrypted = encryption.is_some();
+    let file = OutputFile::create(to, encryption)?;
     let mut job = BackupJob {
         file: Some(file),
         writer: None,
@@ -293,17 +266,27 @@ async fn create(
     let mut next = 0;
     while next == 0 || next <= job.header.shards {
         let what = format!("group {next}");
-        let export = async |channel| job.export_group(channel, next).await;
+        let mut timeout_restarted = false;
+        let export = async |channel| {
+            let rewound = job.rewind_file()?;
+            let exported = job.export_group(channel, next).await;
+            // Rewinding a large encrypted file can use up the retry timeout, so restart the
+            // timeout. Doing so only once keeps a group that always fails from looping for ever.
+            if rewound && !timeout_restarted {
+                timeout_restarted = true;
+                return exported.map_err(AttemptError::progressed);
+            }
+            exported
+        };
         groups.push(nodes.at_leader(&what, export).await?);
         next += 1;
     }
     let header = job.header.clone();
     let writer = job.writer.take().context("nothing was copied")?;
     drop(job);
-    let (out, digest) = writer.finish()?;
-    let file = out.into_inner().map_err(|e| e.into_error())?;
-    temp.keep(&file, to)?;
-    print_result(output, to, file.metadata()?.len(), digest, &header, &groups);
+    let (file, digest) = writer.finish()?;
+    let bytes = file.keep()?;
+    print_result(output, to, bytes, encrypted, digest, &header, &groups);
     Ok(())
 }
 
@@ -311,6 +294,7 @@ fn print_result(
     output: Output,
     to: &Path,
     bytes: u64,
+    encrypted: bool,
     digest: Digest,
     header: &v1::BackupHeader,
     groups: &[GroupStats],
@@ -323,7 +307,7 @@ fn print_result(
     let value = json!({
         "file": to.display().to_string(), "octets": bytes, "sha256": HEXLOWER.encode(&digest),
         "clusterId": header.cluster_id, "createdAt": date(header.created_at_ms), "messages": messages,
-        "withoutKeys": without,
+        "withoutKeys": without, "encrypted": encrypted,
         "groups": groups.iter().map(|g| json!({
             "group": g.position.group, "term": g.position.term, "index": g.position.index,
             "records": g.records, "messages": g.messages,
@@ -339,28 +323,40 @@ fn print_result(
             )
         };
         format!(
-            "{}: {messages} messages in {} shards, {}\nbackup {}{keys}",
+            "{}: {messages} messages in {} shards, {}\nbackup {}{keys}\n{}",
             to.display(),
             header.shards,
             size(bytes),
-            HEXLOWER.encode(&digest)
+            HEXLOWER.encode(&digest),
+            encryption_note(encrypted)
         )
     });
 }
 
+fn encryption_note(encrypted: bool) -> &'static str {
+    if encrypted {
+        "the whole file is encrypted: it cannot be read without its passphrase"
+    } else {
+        "messages and passwords are not encrypted: backup create --encrypt encrypts the whole file"
+    }
+}
+
 // ---- inspect
 
-fn inspect(output: Output, file: &Path) -> anyhow::Result<()> {
-    let found = backup_summary::read(file)?;
+fn inspect(output: Output, file: &Path, passphrase: Option<&PassphraseFile>) -> anyhow::Result<()> {
+    let mut found = backup_summary::read(InputFile::open(file, passphrase)?)?;
+    if passphrase.is_some() {
+        backup_keys::restore_keys(&mut found, passphrase, false)?;
+    }
     let c = &found.catalog;
     let value = json!({
-        "file": file.display().to_string(), "octets": c.bytes, "sha256": HEXLOWER.encode(&c.digest),
+        "file": file.display().to_string(), "octets": found.file.size(), "sha256": HEXLOWER.encode(&c.digest),
         "clusterId": c.header.cluster_id, "clusterName": c.header.cluster_name, "shards": c.header.shards,
         "replicas": c.header.replicas, "createdAt": date(c.header.created_at_ms), "software": c.header.software,
         "messages": found.messages(), "bodyOctets": found.bytes(),
         "policyRevision": found.policy.revision, "documents": found.documents,
         "sealedKeys": found.sealed.iter().map(|(name, _)| name).collect::<Vec<_>>(),
-        "withoutKeys": found.left_out,
+        "withoutKeys": found.left_out, "encrypted": found.file.is_encrypted(),
         "nodes": found.nodes.iter().map(|n| json!({ "id": n.id, "name": n.name, "address": n.address }))
             .collect::<Vec<_>>(),
         "groups": found.shards.iter().map(|s| json!({
@@ -412,9 +408,9 @@ fn format_text(file: &Path, found: &BackupSummary) -> String {
     let nodes: Vec<&str> = found.nodes.iter().map(|n| n.name.as_str()).collect();
     format!(
         "{}: whole and undamaged, {}\nbackup {}\ncluster {} ({}), {} shards, {} copies, made {} with {}\n\
-         nodes at that time: {}\npolicy revision {}: {}\n\n{shards}\n{} messages, {}{keys}",
+         nodes at that time: {}\npolicy revision {}: {}\n\n{shards}\n{} messages, {}{keys}\n{}",
         file.display(),
-        size(found.catalog.bytes),
+        size(found.file.size()),
         HEXLOWER.encode(&found.catalog.digest),
         header.cluster_id,
         header.cluster_name,
@@ -427,5 +423,6 @@ fn format_text(file: &Path, found: &BackupSummary) -> String {
         found.documents.join(", "),
         found.messages(),
         size(found.bytes()),
+        encryption_note(found.file.is_encrypted()),
     )
 }

@@ -1,33 +1,55 @@
-//! Handles the passphrase that protects the private keys in a backup.
+//! The passphrase of a backup, and the private keys that it protects.
 use crate::{backup_summary::BackupSummary, input};
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use sealane_backup::{BackupCipher, SALT_LEN, decrypt_documents};
+use sealane_backup_file::{Encryption, MAX_PASSPHRASE_FILE_BYTES, parse_passphrase};
 use sealane_policy::document_key;
-use std::path::Path;
+use std::{
+    cell::OnceCell,
+    path::{Path, PathBuf},
+};
+use zeroize::Zeroizing;
 
-/// Maximum size of a passphrase file, in bytes.
-const MAX_PASSPHRASE_FILE_BYTES: usize = 1 << 20;
+/// The file given as `--passphrase-file`. It is read when the passphrase is first needed, and only
+/// once, because it may be a pipe.
+pub(crate) struct PassphraseFile {
+    path: PathBuf,
+    passphrase: OnceCell<Zeroizing<Vec<u8>>>,
+}
 
-/// Reads the passphrase from the first line of a file, ignoring a byte order mark.
-fn passphrase(file: &Path) -> anyhow::Result<Vec<u8>> {
-    let text = input::read(file, MAX_PASSPHRASE_FILE_BYTES)?;
-    let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&text);
-    let line = text.split(|b| *b == b'\n').next().unwrap_or_default();
-    let line = line.strip_suffix(b"\r").unwrap_or(line);
-    ensure!(
-        !line.is_empty(),
-        "{}: the first line must contain the passphrase",
-        file.display()
-    );
-    Ok(line.to_vec())
+impl PassphraseFile {
+    pub(crate) fn new(path: PathBuf) -> Self {
+        Self {
+            path,
+            passphrase: OnceCell::new(),
+        }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn passphrase(&self) -> anyhow::Result<&[u8]> {
+        if let Some(known) = self.passphrase.get() {
+            return Ok(known);
+        }
+        let content = Zeroizing::new(input::read(&self.path, MAX_PASSPHRASE_FILE_BYTES)?);
+        let line = parse_passphrase(&content).with_context(|| self.path.display().to_string())?;
+        Ok(self.passphrase.get_or_init(|| line.to_vec().into()))
+    }
+
+    /// Returns the encryption of a whole backup with this passphrase.
+    pub(crate) fn encryption(&self) -> anyhow::Result<Encryption> {
+        Encryption::new(self.passphrase()?).with_context(|| self.path.display().to_string())
+    }
 }
 
 /// Derives the encryption keys for a new backup. Returns `None` without a passphrase file, in which
 /// case private keys are omitted.
-pub(crate) fn seal(file: Option<&Path>) -> anyhow::Result<Option<BackupCipher>> {
+pub(crate) fn seal(file: Option<&PassphraseFile>) -> anyhow::Result<Option<BackupCipher>> {
     let seal = file.map(|file| {
         let salt: [u8; SALT_LEN] = rand::random();
-        anyhow::Ok(BackupCipher::new(&passphrase(file)?, salt)?)
+        anyhow::Ok(BackupCipher::new(file.passphrase()?, salt)?)
     });
     seal.transpose()
 }
@@ -36,7 +58,7 @@ pub(crate) fn seal(file: Option<&Path>) -> anyhow::Result<Option<BackupCipher>> 
 /// whose keys remain missing. `without` allows encrypted keys to be skipped.
 pub(crate) fn restore_keys(
     summary: &mut BackupSummary,
-    file: Option<&Path>,
+    file: Option<&PassphraseFile>,
     without: bool,
 ) -> anyhow::Result<Vec<String>> {
     let mut missing = summary.left_out.clone();
@@ -55,9 +77,15 @@ pub(crate) fn restore_keys(
         return Ok(missing);
     };
     let sealed: Vec<_> = summary.sealed.iter().map(|(_, bytes)| bytes).collect();
-    let documents = decrypt_documents(&sealed, &passphrase(file)?).with_context(|| {
-        let file = file.display();
-        format!("{file}: the passphrase is not the one that the backup was made with")
+    let documents = decrypt_documents(&sealed, file.passphrase()?).with_context(|| {
+        let file = file.path().display();
+        if summary.file.is_encrypted() {
+            format!(
+                "{file}: the passphrase decrypts the backup, but the private keys in it have another one: run `age --decrypt` first, and give their passphrase for the result"
+            )
+        } else {
+            format!("{file}: the passphrase is not the one that the backup was made with")
+        }
     })?;
     for document in documents {
         let key = document_key(&document);
@@ -90,12 +118,17 @@ mod tests {
     fn a_passphrase_is_the_first_line_however_it_was_saved() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("passphrase");
+        let passphrase = || {
+            PassphraseFile::new(path.clone())
+                .passphrase()
+                .map(<[u8]>::to_vec)
+        };
         for text in ["a b", "a b\n", "a b\r\nmore\n", "\u{feff}a b\n"] {
             std::fs::write(&path, text).unwrap();
-            assert_eq!(passphrase(&path).unwrap(), b"a b", "{text:?}");
+            assert_eq!(passphrase().unwrap(), b"a b", "{text:?}");
         }
         std::fs::write(&path, "\n").unwrap();
-        let why = passphrase(&path).unwrap_err().to_string();
+        let why = format!("{:#}", passphrase().unwrap_err());
         assert!(why.contains("first line"), "{why}");
     }
 }

@@ -1,13 +1,12 @@
 //! Verifies a backup file, including every message's body, and summarizes its contents.
+use crate::backup::input_file::InputFile;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use sealane_backup::{Archive, Catalog, PrivateKeys, Table};
 use sealane_wire::v1::{self, recipient_record::State};
 use sha2::{Digest, Sha256};
 use std::{
-    fs::File,
     io::{BufReader, IsTerminal, Write},
-    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -82,8 +81,8 @@ pub(crate) struct Shard {
 }
 
 /// The summary of a verified backup.
-#[derive(Debug)]
 pub(crate) struct BackupSummary {
+    pub(crate) file: InputFile,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) shards: Vec<Shard>,
     pub(crate) policy: v1::PolicySet,
@@ -105,25 +104,21 @@ impl BackupSummary {
     }
 }
 
-pub(crate) fn open(path: &Path) -> anyhow::Result<File> {
-    File::open(path).with_context(|| path.display().to_string())
-}
-
 /// Verifies a backup in two passes: first its checksums, then the consistency of its messages and
 /// policy.
-pub(crate) fn read(path: &Path) -> anyhow::Result<BackupSummary> {
-    let whole = open(path)?.metadata()?.len();
+pub(crate) fn read(file: InputFile) -> anyhow::Result<BackupSummary> {
+    let whole = file.size();
     let mut progress = Progress::new();
-    let mut input = BufReader::with_capacity(1 << 20, open(path)?);
+    let mut input = BufReader::with_capacity(1 << 20, file.clone());
     let catalog = Catalog::read(&mut input, |at| {
         progress.show(|| format!("verifying: {} of {}", size(at), size(whole)));
     });
     let refused = || {
-        let path = path.display();
+        let path = file.path().display();
         format!("{path} is refused; take another backup, or another copy of this one")
     };
     let catalog = Arc::new(catalog.with_context(refused)?);
-    let mut archive = Archive::new(open(path)?, catalog.clone());
+    let mut archive = Archive::new(file.clone(), catalog.clone());
     let mut shards = Vec::new();
     for n in 1..=catalog.header.shards {
         let found = shard(&mut archive, n, &mut progress).with_context(refused)?;
@@ -131,6 +126,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<BackupSummary> {
     }
     let nodes = nodes(&mut archive).with_context(refused)?;
     let mut summary = BackupSummary {
+        file: file.clone(),
         catalog,
         shards,
         policy: v1::PolicySet::default(),
@@ -143,7 +139,11 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<BackupSummary> {
     Ok(summary)
 }
 
-fn shard(archive: &mut Archive<File>, n: u32, progress: &mut Progress) -> anyhow::Result<Shard> {
+fn shard(
+    archive: &mut Archive<InputFile>,
+    n: u32,
+    progress: &mut Progress,
+) -> anyhow::Result<Shard> {
     let group = usize::try_from(n)
         .ok()
         .and_then(|n| archive.catalog().groups.get(n));
@@ -176,7 +176,7 @@ fn shard(archive: &mut Archive<File>, n: u32, progress: &mut Progress) -> anyhow
     Ok(out)
 }
 
-fn policy(archive: &mut Archive<File>, summary: &mut BackupSummary) -> anyhow::Result<()> {
+fn policy(archive: &mut Archive<InputFile>, summary: &mut BackupSummary) -> anyhow::Result<()> {
     let mut rows = archive.scan(0, Some(Table::Policy), b"")?;
     while let Some(row) = rows.next(archive)? {
         if row.key.is_empty() {
@@ -197,7 +197,7 @@ fn policy(archive: &mut Archive<File>, summary: &mut BackupSummary) -> anyhow::R
     Ok(())
 }
 
-fn nodes(archive: &mut Archive<File>) -> anyhow::Result<Vec<v1::NodeRecord>> {
+fn nodes(archive: &mut Archive<InputFile>) -> anyhow::Result<Vec<v1::NodeRecord>> {
     let mut out = Vec::new();
     let mut rows = archive.scan(0, Some(Table::Node), b"")?;
     while let Some(row) = rows.next(archive)? {

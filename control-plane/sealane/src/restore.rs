@@ -9,7 +9,9 @@
 //! Every step is idempotent, and each shard records its progress, so running the command again
 //! resumes an interrupted restore.
 use crate::{
-    Connection, Output, backup_keys,
+    Connection, Output,
+    backup::input_file::InputFile,
+    backup_keys::{self, PassphraseFile},
     backup_summary::{self, BackupSummary, Progress, size},
     leaders::{AttemptError, Nodes},
     show::{date, print},
@@ -29,7 +31,6 @@ use sealane_wire::v1::{
 use serde_json::json;
 use std::{
     cell::Cell,
-    fs::File,
     io::{BufRead, IsTerminal, Write},
     path::PathBuf,
     sync::Arc,
@@ -56,11 +57,11 @@ pub(crate) struct RestoreArgs {
     /// Hold all restored mail with this reason, so that none is sent until it is released.
     #[arg(long, value_name = "REASON")]
     hold: Option<String>,
-    /// A file whose first line is the passphrase for the backup's private keys.
+    /// A file whose first line is the backup's passphrase.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
     /// Restore without the backup's encrypted private keys. Features that need them do not work
-    /// until you apply the keys again.
+    /// until you apply the keys again. A backup made with --encrypt always needs its passphrase.
     #[arg(long, conflicts_with = "passphrase_file")]
     without_keys: bool,
     /// Do not ask for confirmation.
@@ -69,10 +70,9 @@ pub(crate) struct RestoreArgs {
 }
 
 /// The state shared by the concurrent restores of all shards.
-#[derive(Debug)]
 struct RestoreJob {
     nodes: Nodes,
-    file: PathBuf,
+    file: InputFile,
     catalog: Arc<Catalog>,
     backup: Bytes,
     open: v1::RestoreOpen,
@@ -86,9 +86,9 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<()> {
     let hold = args.hold.unwrap_or_default();
-    let mut summary = backup_summary::read(&args.file)?;
-    let file = args.passphrase_file.as_deref();
-    let missing = backup_keys::restore_keys(&mut summary, file, args.without_keys)?;
+    let passphrase = args.passphrase_file.map(PassphraseFile::new);
+    let mut summary = backup_summary::read(InputFile::open(&args.file, passphrase.as_ref())?)?;
+    let missing = backup_keys::restore_keys(&mut summary, passphrase.as_ref(), args.without_keys)?;
     let header = &summary.catalog.header;
     let status = connection
         .first(|c| async move {
@@ -120,7 +120,7 @@ pub(crate) async fn run(
     }
     let job = RestoreJob {
         nodes: Nodes::find(connection).await?,
-        file: args.file,
+        file: summary.file.clone(),
         catalog: summary.catalog.clone(),
         backup: backup.clone(),
         open: v1::RestoreOpen {
@@ -393,8 +393,7 @@ impl RestoreJob {
         }
         let mut after = Bytes::new();
         if shard <= self.catalog.header.shards {
-            let file = backup_summary::open(&self.file)?;
-            let mut archive = Archive::new(file, self.catalog.clone());
+            let mut archive = Archive::new(self.file.clone(), self.catalog.clone());
             let last = session.record.last.clone();
             if last.is_empty() {
                 send_dedupe_records(session, &mut archive, shard).await?;
@@ -419,7 +418,7 @@ impl RestoreJob {
 /// gets its original answer.
 async fn send_dedupe_records(
     session: &mut Session,
-    archive: &mut Archive<File>,
+    archive: &mut Archive<InputFile>,
     shard: u32,
 ) -> Result<(), AttemptError> {
     let oldest = crate::show::now_ms().saturating_sub(DEDUPE_WINDOW_MS);
@@ -454,7 +453,7 @@ async fn send_dedupe_records(
 /// its original chunks.
 async fn message(
     session: &mut Session,
-    archive: &mut Archive<File>,
+    archive: &mut Archive<InputFile>,
     m: Message,
     after: Bytes,
 ) -> Result<(), AttemptError> {

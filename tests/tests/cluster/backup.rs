@@ -1,6 +1,7 @@
 //! Backs up a cluster under load and restores it into a fresh one. Every queued message must keep
 //! its attempts, next retry and expiry. A damaged backup is refused before anything is written.
 
+mod encrypted;
 mod format_1;
 
 use std::collections::BTreeMap;

@@ -1,0 +1,76 @@
+//! A backup file that is being read, and decrypted if it is encrypted.
+use crate::backup_keys::PassphraseFile;
+use anyhow::{Context, anyhow, bail};
+use sealane_backup_file::{OpenError, is_encrypted};
+use std::{
+    cell::RefCell,
+    fs::File,
+    io::{self, Read, Seek, SeekFrom},
+    path::Path,
+    rc::Rc,
+};
+
+trait Content: Read + Seek {}
+impl<T: Read + Seek> Content for T {}
+
+/// An open backup, which reads as plaintext. Nothing decrypted is written to disk.
+///
+/// Clones share one reader, so that the slow key derivation runs only once. Like duplicates of a
+/// file descriptor, they also share its position.
+#[derive(Clone)]
+pub(crate) struct InputFile {
+    path: Rc<Path>,
+    size: u64,
+    encrypted: bool,
+    content: Rc<RefCell<dyn Content>>,
+}
+
+impl InputFile {
+    /// Opens a backup. The passphrase is used only if the whole file is encrypted.
+    pub(crate) fn open(path: &Path, passphrase: Option<&PassphraseFile>) -> anyhow::Result<Self> {
+        let name = path.display();
+        let named = |error: OpenError| anyhow!("{name} {error}");
+        let file = File::open(path).with_context(|| name.to_string())?;
+        let size = file.metadata()?.len();
+        let encrypted = is_encrypted(&file).map_err(named)?;
+        let content: Rc<RefCell<dyn Content>> = match (encrypted, passphrase) {
+            (false, _) => Rc::new(RefCell::new(file)),
+            (true, None) => bail!("{name} is encrypted: add --passphrase-file FILE"),
+            (true, Some(passphrase)) => {
+                let plaintext = passphrase.encryption()?.decrypt(file);
+                Rc::new(RefCell::new(plaintext.map_err(named)?))
+            }
+        };
+        Ok(Self {
+            path: path.into(),
+            size,
+            encrypted,
+            content,
+        })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the size of the file on disk, in bytes.
+    pub(crate) fn size(&self) -> u64 {
+        self.size
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.encrypted
+    }
+}
+
+impl Read for InputFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.content.borrow_mut().read(buffer)
+    }
+}
+
+impl Seek for InputFile {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.content.borrow_mut().seek(to)
+    }
+}
