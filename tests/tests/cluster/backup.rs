@@ -2,7 +2,9 @@
 //! its attempts, next retry and expiry. A damaged backup is refused before anything is written.
 
 mod encrypted;
+mod fixture;
 mod format_1;
+mod format_2;
 
 use std::collections::BTreeMap;
 use std::fs;
