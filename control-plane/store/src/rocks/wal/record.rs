@@ -27,12 +27,14 @@ const LOGGED_BODY: u8 = 2;
 const DELETE: u8 = 3;
 const DELETE_RANGE: u8 = 4;
 
-/// A record that was decoded and verified.
+/// A decoded record.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Decoded {
     pub(super) changes: Vec<Change>,
     /// Offset of the first body within the record, in bytes.
     pub(super) head: usize,
+    /// Offset of the padding within the record, in bytes.
+    padding: usize,
     /// Length of the whole record including padding, in bytes.
     pub(super) length: usize,
 }
@@ -89,6 +91,12 @@ pub(super) fn parts<'a>(head: &'a [u8], changes: &'a [Change]) -> Vec<&'a [u8]> 
 
 /// Decodes the record at the start of `bytes`. Returns `None` if any byte is missing or altered.
 pub(super) fn decode(bytes: &Bytes, position: u64) -> Option<Decoded> {
+    decode_head(bytes, position).filter(|record| record.is_intact(bytes))
+}
+
+/// Like [`decode`], but verifies only the head. A body may be damaged, and is empty if it is cut
+/// off.
+pub(super) fn decode_head(bytes: &Bytes, position: u64) -> Option<Decoded> {
     let mut prefix = FieldReader::new("wal", bytes.clone());
     let (stated, list) = (prefix.u32().ok()?, prefix.bytes().ok()?);
     let head = PREFIX + list.len();
@@ -106,10 +114,10 @@ pub(super) fn decode(bytes: &Bytes, position: u64) -> Option<Decoded> {
                 let (length, crc) = (facts.u32().ok()?, facts.u32().ok()?);
                 let begin = end;
                 end = end.checked_add(usize::try_from(length).ok()?)?;
-                (checksum(bytes.get(begin..end)?) == crc).then_some(())?;
+                let payload = bytes.get(begin..end).unwrap_or_default();
                 Change::Body {
                     key,
-                    payload: bytes.slice(begin..end),
+                    payload: bytes.slice_ref(payload),
                     crc,
                 }
             }
@@ -122,13 +130,27 @@ pub(super) fn decode(bytes: &Bytes, position: u64) -> Option<Decoded> {
             _ => return None,
         });
     }
-    let length = end.next_multiple_of(BLOCK);
-    let zeros = bytes.get(end..length)?.iter().all(|byte| *byte == 0);
-    zeros.then_some(Decoded {
+    Some(Decoded {
         changes,
         head,
-        length,
+        padding: end,
+        length: end.next_multiple_of(BLOCK),
     })
+}
+
+impl Decoded {
+    /// Returns whether the bodies and the padding are as they were written. `bytes` begins with the
+    /// record.
+    pub(super) fn is_intact(&self, bytes: &[u8]) -> bool {
+        let padding = bytes.get(self.padding..self.length);
+        padding.is_some_and(|padding| padding.iter().all(|byte| *byte == 0))
+            && self.changes.iter().all(matches_checksum)
+    }
+}
+
+/// Returns `false` if the change is a body that does not match its checksum.
+pub(super) fn matches_checksum(change: &Change) -> bool {
+    !matches!(change, Change::Body { payload, crc, .. } if checksum(payload) != *crc)
 }
 
 #[cfg(test)]

@@ -24,9 +24,13 @@ pub(in crate::rocks) struct Segment {
 }
 
 impl Segment {
+    pub(super) fn path(dir: &Path, start: u64) -> PathBuf {
+        dir.join(format!("{start:020}.log"))
+    }
+
     /// Opens the segment that begins at `start`, creating it if necessary.
     pub(super) fn open(dir: &Path, start: u64) -> io::Result<Self> {
-        let path = dir.join(format!("{start:020}.log"));
+        let path = Self::path(dir, start);
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(false);
         let file = options.open(&path)?;
