@@ -28,6 +28,7 @@
 //! The modules form layers. Each line imports only from the lines below it:
 //!
 //! ```text
+//!  salvage                         reading what is intact on a refused volume
 //!  store                           opening a volume: identity, recovery, shutdown
 //!  snapshot  transaction           exporting and installing a group's state │ its tables
 //!  group  scrub  rocks             a group's log and vote │ periodic full read │ RocksDB and the WAL
@@ -62,6 +63,7 @@ mod log;
 mod manifest;
 mod markers;
 mod rocks;
+mod salvage;
 mod scrub;
 mod snapshot;
 mod store;
@@ -75,6 +77,7 @@ pub use core::{OnStall, Options};
 pub use error::StoreError;
 pub use group::GroupStore;
 pub use log::{Applied, LogPosition, LogState, StoredEntry, StoredPayload, VoteRecord};
+pub use salvage::{Finding, Salvage, SalvagedCluster};
 pub use scrub::Scrub;
 pub use snapshot::{Export, SnapshotRecord, SnapshotStage, StagedSnapshot};
 pub use store::{NodeIdentity, Store};

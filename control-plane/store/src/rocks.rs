@@ -20,6 +20,7 @@ mod options;
 mod overlay;
 mod preview;
 mod reads;
+mod scratch;
 mod tables;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
@@ -27,6 +28,7 @@ mod tests;
 mod wal;
 
 pub(crate) use preview::Preview;
+pub(crate) use scratch::{Replayed, Scratch};
 
 use crate::{
     core::Options,

@@ -132,7 +132,7 @@ impl Store {
         Ok(store)
     }
 
-    fn assemble(
+    pub(crate) fn assemble(
         engine: Arc<dyn Engine>,
         files: Arc<dyn Files>,
         hwm: Arc<Mutex<HighWaterMark>>,

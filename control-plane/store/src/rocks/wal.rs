@@ -3,6 +3,7 @@
 //! A position is a byte offset from the beginning of the WAL, across all segments. A segment is
 //! fully synced before the next one is created, so a power loss can tear only the last one.
 mod record;
+pub(super) mod remains;
 mod segment;
 
 pub(super) use segment::Segment;
