@@ -1,9 +1,9 @@
-//! `control-plane --config FILE [--name NAME]`
+//! `control-plane --config FILE [--name NAME] [salvage --to FILE]`
 #![forbid(unsafe_code)]
 
-use clap::Parser;
-use control_plane::{config::ControlPlaneConfig, node};
-use std::{path::PathBuf, process::ExitCode};
+use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
+use control_plane::{config::ControlPlaneConfig, node, salvage};
+use std::{io::Write, path::PathBuf, process::ExitCode};
 
 /// Sealane's control plane: keeps the replicated mail queue, policy and membership.
 ///
@@ -12,16 +12,47 @@ use std::{path::PathBuf, process::ExitCode};
 #[command(version)]
 struct Arguments {
     /// YAML configuration; docs/configuration.md describes every field.
-    #[arg(long, env = "SEALANE_CONFIG")]
-    config: PathBuf,
+    #[arg(long, env = "SEALANE_CONFIG", global = true)]
+    config: Option<PathBuf>,
     /// The node's name, in place of `name` in the configuration.
-    #[arg(long, env = "SEALANE_NAME")]
+    #[arg(long, env = "SEALANE_NAME", global = true)]
     name: Option<String>,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Subcommand, Debug)]
+enum Command {
+    /// Write the intact mail and policy of a damaged volume as a backup, and report what is lost.
+    ///
+    /// Use it when the node refuses its volume and no other node has the mail. The node must be
+    /// stopped. The volume is only read. `sealane restore` puts the backup into a new cluster.
+    ///
+    /// Example: control-plane salvage --config /etc/sealane/control-plane.yaml --to
+    /// /backups/salvaged.sealane
+    Salvage(salvage::Arguments),
 }
 
 fn main() -> ExitCode {
     sealane_runtime::panics::abort_unless_contained();
-    let Arguments { config, name } = Arguments::parse();
+    let Arguments {
+        config,
+        name,
+        command,
+    } = Arguments::parse();
+    // clap cannot require an option that may come before or after the subcommand.
+    let Some(config) = config else {
+        let missing = "--config <CONFIG> is required, unless SEALANE_CONFIG is set";
+        Arguments::command()
+            .error(ErrorKind::MissingRequiredArgument, missing)
+            .exit()
+    };
     let rename = |c: &mut ControlPlaneConfig| c.rename(name);
-    sealane_runtime::process::run("control-plane", &config, rename, node::run)
+    sealane_runtime::process::run("control-plane", &config, rename, |config| async move {
+        let Some(Command::Salvage(arguments)) = command else {
+            return Box::pin(node::run(config)).await;
+        };
+        let report = tokio::task::block_in_place(|| salvage::run(&config, &arguments))?;
+        Ok(write!(std::io::stdout(), "{report}")?)
+    })
 }

@@ -294,7 +294,7 @@ async fn start_groups(
 
 /// Returns the store's options. A stalled write leaves the async worker, so that it cannot delay
 /// heartbeats.
-fn store_options(config: &ControlPlaneConfig) -> Options {
+pub(crate) fn store_options(config: &ControlPlaneConfig) -> Options {
     Options {
         ballast: config.disk_ballast.0,
         on_stall: std::sync::Arc::new(|write| tokio::task::block_in_place(write)),

@@ -124,6 +124,12 @@ impl<W: Write> Writer<W> {
         Ok(())
     }
 
+    /// Ends a group whose records were read locally, so that there is no leader's digest to match.
+    pub fn end_local_group(&mut self) -> Result<(), BackupError> {
+        let (count, digest) = self.group.clone().unwrap_or_default();
+        self.end_group(count, &digest.finalize())
+    }
+
     /// Returns the current position, for [`Self::rewind`]. Call it only between two groups.
     pub fn mark(&self) -> RewindPoint {
         self.mark.clone()

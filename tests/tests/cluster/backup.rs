@@ -5,6 +5,7 @@ mod encrypted;
 mod fixture;
 mod format_1;
 mod format_2;
+mod salvage;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,0 +1,109 @@
+//! `control-plane salvage`: writes what is intact on a volume as a backup, and reports the rest.
+//!
+//! ```text
+//!  volume ─► sealane_store::Salvage ─► rows ─► copy ─► backup file
+//!            (read-only)                        └────► report
+//! ```
+//!
+//! A message is copied only if all its records are there and its content has the SHA-256 digest
+//! that was recorded when it was accepted. The module imports only `config` and `node`.
+mod copy;
+mod report;
+mod rows;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
+
+pub use report::Report;
+
+use crate::{config::ControlPlaneConfig, node};
+use anyhow::{Context, ensure};
+use sealane_backup::{BackupCipher, Writer};
+use sealane_backup_file::{Encryption, MAX_PASSPHRASE_FILE_BYTES, OutputFile, parse_passphrase};
+use sealane_runtime::world;
+use sealane_store::Salvage;
+use sealane_types::GroupId;
+use sealane_wire::v1;
+use std::{
+    fs::File,
+    io::{Read, Write},
+    path::{Path, PathBuf},
+};
+
+/// The arguments of the command.
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    /// The backup to write. It must not exist yet, and must be outside `dataDir`.
+    #[arg(long, value_name = "FILE")]
+    to: PathBuf,
+    /// A file whose first line is a passphrase. With it, the whole backup is encrypted, and includes
+    /// the policy's private keys.
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+}
+
+/// Salvages the node's volume. Blocks until the backup is complete and synced.
+pub fn run(config: &ControlPlaneConfig, arguments: &Arguments) -> anyhow::Result<Report> {
+    let (volume, to) = (&config.data_dir, &arguments.to);
+    ensure!(
+        !is_within(to, volume),
+        "--to: {} is inside dataDir, which must stay unchanged: name a file elsewhere",
+        to.display()
+    );
+    let keys = arguments.passphrase_file.as_deref().map(|file| {
+        derive_keys(file).with_context(|| format!("--passphrase-file: {}", file.display()))
+    });
+    let (encryption, cipher) = keys.transpose()?.unzip();
+    let mut file = OutputFile::create(to, encryption)?;
+    let salvage = Salvage::open(volume, node::store_options(config))
+        .with_context(|| format!("nothing was salvaged from dataDir {}", volume.display()))?;
+    let mut report = Report::new(to, &salvage, cipher.is_some());
+    write_backup(&salvage, cipher.as_ref(), &mut file, &mut report)
+        .with_context(|| format!("{} was not written", to.display()))?;
+    file.keep()?;
+    Ok(report)
+}
+
+/// Returns whether the new file `file` would be in `directory` or below it.
+fn is_within(file: &Path, directory: &Path) -> bool {
+    let parent = std::path::absolute(file).ok();
+    let parent = parent.and_then(|file| file.parent()?.canonicalize().ok());
+    parent
+        .zip(directory.canonicalize().ok())
+        .is_some_and(|(parent, directory)| parent.starts_with(directory))
+}
+
+/// Reads a passphrase file. Returns the encryption of the whole backup, and that of the private
+/// keys in it.
+fn derive_keys(file: &Path) -> anyhow::Result<(Encryption, BackupCipher)> {
+    let mut content = Vec::new();
+    File::open(file)?
+        .take(MAX_PASSPHRASE_FILE_BYTES as u64)
+        .read_to_end(&mut content)?;
+    let passphrase = parse_passphrase(&content)?;
+    let cipher = BackupCipher::new(passphrase, rand::random())?;
+    Ok((Encryption::new(passphrase)?, cipher))
+}
+
+fn write_backup(
+    salvage: &Salvage,
+    cipher: Option<&BackupCipher>,
+    out: impl Write,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let cluster = &salvage.cluster;
+    let header = v1::BackupHeader {
+        cluster_id: cluster.id.clone(),
+        cluster_name: cluster.name.clone(),
+        shards: cluster.shards,
+        replicas: cluster.replicas,
+        created_at_ms: world::now_ms(),
+        software: env!("CARGO_PKG_VERSION").to_owned(),
+    };
+    let mut writer = Writer::new(out, &header)?;
+    for id in (0..=cluster.shards).map(GroupId) {
+        copy::group(id, &salvage.group(id), cipher, &mut writer, report)?;
+    }
+    writer.finish()?;
+    Ok(())
+}
