@@ -52,7 +52,7 @@ fn main() -> ExitCode {
         let Some(Command::Salvage(arguments)) = command else {
             return Box::pin(node::run(config)).await;
         };
-        let report = tokio::task::block_in_place(|| salvage::run(&config, &arguments))?;
+        let report = salvage::run(&config, &arguments).await?;
         Ok(write!(std::io::stdout(), "{report}")?)
     })
 }

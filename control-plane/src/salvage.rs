@@ -20,8 +20,8 @@ use crate::{config::ControlPlaneConfig, node};
 use anyhow::{Context, ensure};
 use sealane_backup::{BackupCipher, Writer};
 use sealane_backup_file::{Encryption, MAX_PASSPHRASE_FILE_BYTES, OutputFile, parse_passphrase};
-use sealane_runtime::world;
-use sealane_store::Salvage;
+use sealane_runtime::{blocking, world};
+use sealane_store::{Options, Salvage};
 use sealane_types::GroupId;
 use sealane_wire::v1;
 use std::{
@@ -42,9 +42,17 @@ pub struct Arguments {
     passphrase_file: Option<PathBuf>,
 }
 
-/// Salvages the node's volume. Blocks until the backup is complete and synced.
-pub fn run(config: &ControlPlaneConfig, arguments: &Arguments) -> anyhow::Result<Report> {
-    let (volume, to) = (&config.data_dir, &arguments.to);
+/// Salvages the node's volume. Returns once the backup is complete and synced.
+///
+/// # Cancel safety
+/// Cancel safe: nothing is written before the last await.
+pub async fn run(config: &ControlPlaneConfig, arguments: &Arguments) -> anyhow::Result<Report> {
+    let options = node::store_options(config, config.encryption.keys().await?);
+    blocking::in_place(|| salvage(&config.data_dir, options, arguments))
+}
+
+fn salvage(volume: &Path, options: Options, arguments: &Arguments) -> anyhow::Result<Report> {
+    let to = &arguments.to;
     ensure!(
         !is_within(to, volume),
         "--to: {} is inside dataDir, which must stay unchanged: name a file elsewhere",
@@ -55,7 +63,7 @@ pub fn run(config: &ControlPlaneConfig, arguments: &Arguments) -> anyhow::Result
     });
     let (encryption, cipher) = keys.transpose()?.unzip();
     let mut file = OutputFile::create(to, encryption)?;
-    let salvage = Salvage::open(volume, node::store_options(config))
+    let salvage = Salvage::open(volume, options)
         .with_context(|| format!("nothing was salvaged from dataDir {}", volume.display()))?;
     let mut report = Report::new(to, &salvage, cipher.is_some());
     write_backup(&salvage, cipher.as_ref(), &mut file, &mut report)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use sealane_backup::{Archive, Catalog};
 use sealane_store::{
-    Applied, LogPosition, NodeIdentity, Options, Store, StoredEntry, StoredPayload,
+    Applied, LogPosition, NodeIdentity, Store, StoredEntry, StoredPayload, WrappingKeys,
 };
 use sealane_types::{MessageId, ShardId};
 use sealane_wire::v1::command::Op;
@@ -49,8 +49,13 @@ struct Node {
 
 impl Node {
     fn start() -> Self {
+        Self::start_with(options())
+    }
+
+    fn start_with(options: Options) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(dir.path(), options()).unwrap();
+        let store = Store::open(dir.path(), options).unwrap();
+        store.begin_encryption().unwrap();
         let identity = NodeIdentity {
             cluster_id: "id".into(),
             cluster_name: "name".into(),
@@ -188,8 +193,12 @@ impl Volume {
     /// Salvages the volume, and checks that this changes no file and yields a valid backup. Returns
     /// the numbers of the messages in it, and the report.
     fn salvage(&self) -> (Vec<u8>, String) {
+        self.salvage_with(options())
+    }
+
+    fn salvage_with(&self, options: Options) -> (Vec<u8>, String) {
         let before = self.files();
-        let salvage = Salvage::open(self.0.path(), options()).unwrap();
+        let salvage = Salvage::open(self.0.path(), options).unwrap();
         let mut report = Report::new(Path::new("backup"), &salvage, false);
         let mut backup = Vec::new();
         write_backup(&salvage, None, &mut backup, &mut report).unwrap();
@@ -272,6 +281,25 @@ fn a_message_whose_rows_were_in_a_lost_record_is_rebuilt_from_its_log_entry() {
         "{report}"
     );
     assert_eq!(lines(&report, "stale:").len(), 1, "{report}");
+}
+
+#[test]
+fn an_encrypted_volume_is_salvaged_with_its_key_and_no_other() {
+    let with_key = |digit: &str| Options {
+        keys: Some(
+            WrappingKeys::parse(format!("{digit}123456789abcdef").repeat(4).as_bytes()).unwrap(),
+        ),
+        ..options()
+    };
+    let mut node = Node::start_with(with_key("0"));
+    let records = [1, 2, 3].map(|n| node.enqueue(n));
+    let volume = node.kill();
+    volume.flip(WAL, records[1] + IN_CHANGE_LIST);
+    assert_eq!(volume.salvage_with(with_key("0")).0, [1, 3]);
+    for (options, expected) in [(options(), "no key is"), (with_key("1"), "another key")] {
+        let why = Salvage::open(volume.0.path(), options).unwrap_err();
+        assert!(why.to_string().contains(expected), "{why}");
+    }
 }
 
 #[test]

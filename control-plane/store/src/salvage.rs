@@ -16,6 +16,7 @@ pub use finding::Finding;
 
 use crate::{
     core::Options,
+    encryption::Keyring,
     error::StoreError,
     files::{Directory, Files},
     group::GroupStore,
@@ -66,15 +67,16 @@ impl Salvage {
     /// Reads the volume at `dir`, which no process may have open.
     ///
     /// # Errors
-    /// When RocksDB cannot be opened, or the volume does not tell its cluster.
-    pub fn open(dir: &Path, options: Options) -> Result<Self, StoreError> {
+    /// When its key is missing, RocksDB cannot be opened, or the volume does not tell its cluster.
+    pub fn open(dir: &Path, mut options: Options) -> Result<Self, StoreError> {
         let database = dir.join(DB_NAME);
         let files = Arc::new(ReadOnly(Directory(dir.to_owned())));
         if !files.names()?.iter().any(|name| name == DB_NAME) {
             let missing = format!("{} does not exist", database.display());
             return Err(StoreError::ReadFailed(missing));
         }
-        check_format(files.as_ref())?;
+        let format = check_format(files.as_ref())?;
+        let keyring = Keyring::unlock(files.clone(), format, options.keys.take())?;
         let options = Options {
             on_fatal: Arc::new(|_| ()),
             drive: Drive::Pump(Arc::new(|| ())),
@@ -86,6 +88,7 @@ impl Salvage {
         let mut recovery = Recovery {
             scratch: Arc::new(scratch),
             hwm: Arc::new(Mutex::new(hwm)),
+            keyring,
             files,
             options,
             applied: BTreeMap::new(),
@@ -110,6 +113,7 @@ impl Salvage {
 /// A salvage in progress.
 struct Recovery {
     scratch: Arc<Scratch>,
+    keyring: Option<Arc<Keyring>>,
     files: Arc<ReadOnly>,
     hwm: Arc<Mutex<HighWaterMark>>,
     options: Options,
@@ -126,7 +130,8 @@ impl Recovery {
     /// that replay changes, and refuses writes after its first failed read.
     fn store(&self) -> Result<Store, StoreError> {
         let (scratch, files) = (self.scratch.clone(), self.files.clone());
-        Store::assemble(scratch, files, self.hwm.clone(), None, self.options.clone())
+        let (keyring, hwm) = (self.keyring.clone(), self.hwm.clone());
+        Store::assemble(scratch, keyring, files, hwm, None, self.options.clone())
     }
 
     /// Records what the files beside the database reveal. `cut` is damage in RocksDB's own log.

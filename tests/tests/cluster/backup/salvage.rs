@@ -61,6 +61,7 @@ async fn the_intact_mail_of_a_refused_volume_is_salvaged_restored_and_delivered(
         let builder = Cluster::builder().control_planes(1).relays(1);
         builder.settings(|s| {
             s.shards = 2;
+            s.encryption = true;
             s.control_lines
                 .insert(NODE.into(), "diskBallast: 0\n".into());
         })
