@@ -304,7 +304,7 @@ async fn start_groups(
 
 /// Returns the store's options. A stalled write leaves the async worker, so that it cannot delay
 /// heartbeats.
-fn store_options(config: &ControlPlaneConfig, keys: Option<WrappingKeys>) -> Options {
+pub(crate) fn store_options(config: &ControlPlaneConfig, keys: Option<WrappingKeys>) -> Options {
     Options {
         ballast: config.disk_ballast.0,
         keys,

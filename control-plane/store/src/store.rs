@@ -152,7 +152,7 @@ impl Store {
         Ok(store)
     }
 
-    fn assemble(
+    pub(crate) fn assemble(
         engine: Arc<dyn Engine>,
         keyring: Option<Arc<Keyring>>,
         files: Arc<dyn Files>,

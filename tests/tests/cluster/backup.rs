@@ -1,7 +1,11 @@
 //! Backs up a cluster under load and restores it into a fresh one. Every queued message must keep
 //! its attempts, next retry and expiry. A damaged backup is refused before anything is written.
 
+mod encrypted;
+mod fixture;
 mod format_1;
+mod format_2;
+mod salvage;
 
 use std::collections::BTreeMap;
 use std::fs;
