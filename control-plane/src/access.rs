@@ -25,6 +25,8 @@ pub const TABLE: &[(&str, &[Role])] = &[
         &[Admin, Viewer, Operator],
     ),
     ("/sealane.v1.Admin/ListNodes", &[Admin, Viewer, Operator]),
+    ("/sealane.v1.Admin/ListPeers", &[Admin, Viewer]),
+    ("/sealane.v1.Admin/ListFailingRoutes", &[Admin, Viewer]),
     ("/sealane.v1.Admin/ListQueue", &[Admin, Viewer]),
     ("/sealane.v1.Admin/ShowMessage", &[Admin, Viewer]),
     ("/sealane.v1.Admin/ChangeMessages", &[Admin]),
