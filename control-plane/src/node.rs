@@ -172,6 +172,7 @@ pub async fn serve_on(
         store: store.clone(),
         clock,
         checked_peers,
+        reachability: Arc::default(),
         metrics,
         closing: closing.clone(),
     };

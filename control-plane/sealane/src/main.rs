@@ -31,6 +31,7 @@ mod pki;
 mod policy;
 mod proof;
 mod queue;
+mod reachability;
 mod restore;
 mod setup;
 mod show;

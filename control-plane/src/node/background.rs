@@ -6,7 +6,7 @@ use super::{
 use crate::{
     destinations::tokens::TokenClient,
     evidence::{Cosigner, batches, witnesses},
-    members::{leadership, membership, peer_check, reclaim, report},
+    members::{leadership, membership, peer_check, quorum, reclaim, report},
     policy_view::expiry,
     volume::{compaction, disk, scrub},
 };
@@ -82,11 +82,16 @@ fn keep_members(
         common.identity.clone(),
         groups(),
         common.store.clone(),
-        common.checked_peers.clone(),
-        common.metrics.clone(),
+        peer_check::Results {
+            checked_peers: common.checked_peers.clone(),
+            reachability: common.reachability.clone(),
+            metrics: common.metrics.clone(),
+        },
         stop(),
     );
     tasks.spawn("peer check", peer_check);
+    let election_max = common.config.raft.election_max.0;
+    tasks.spawn("quorum", quorum::run(groups(), election_max, stop()));
 }
 
 fn keep_volume(tasks: &Tasks, common: &NodeHandles, stop: &CancellationToken) {

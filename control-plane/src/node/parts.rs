@@ -2,7 +2,7 @@
 use crate::{
     config::ControlPlaneConfig,
     destinations::coordinator::LocalCoordinator,
-    members::{leadership::LeaderAdvertisements, proposer::Proposer},
+    members::{leadership::LeaderAdvertisements, proposer::Proposer, reachability::Reachability},
     metrics::Metrics,
     policy_view::PolicyView,
     queue::{deliver::ResultRecorder, dispatch::Dispatch},
@@ -30,6 +30,7 @@ pub(super) struct NodeHandles {
     pub(super) store: Arc<Store>,
     pub(super) clock: Arc<Clock>,
     pub(super) checked_peers: Arc<CheckedPeers>,
+    pub(super) reachability: Arc<Reachability>,
     pub(super) metrics: Arc<Metrics>,
     /// Set on shutdown: new mail is refused.
     pub(super) closing: Arc<AtomicBool>,

@@ -68,6 +68,7 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         recorder: mail.recorder.clone(),
         cluster_name: common.cluster_name.clone(),
         proposer: proposer.clone(),
+        reachability: common.reachability.clone(),
     });
     let backup = BackupServer::new(BackupRpc::new(
         groups.clone(),
