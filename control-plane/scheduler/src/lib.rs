@@ -43,6 +43,6 @@ pub use destination::{Limit, Limits};
 pub use leases::ExpiredLease;
 pub use retry::retry_at;
 pub use scheduler::{
-    Assignment, BlockReason, Busy, Candidates, NewItem, QueueCounts, Scheduler, TokenDemand,
-    WaitState, WorkItem,
+    Assignment, BlockReason, Busy, Candidates, HopFault, LastError, NewItem, QueueCounts,
+    Scheduler, TokenDemand, WaitState, WorkItem,
 };

@@ -3,7 +3,7 @@ mod search;
 mod survey;
 
 pub use search::{Candidates, WaitState};
-pub use survey::{BlockReason, QueueCounts};
+pub use survey::{BlockReason, HopFault, LastError, QueueCounts};
 
 use crate::{
     backoff::Outcome,
@@ -108,8 +108,8 @@ pub struct Scheduler {
     /// Destinations that are waiting for rate tokens.
     short: BTreeSet<Name>,
     expired: VecDeque<MessageId>,
-    /// The time and text of each destination's latest delivery error.
-    last_errors: HashMap<Name, (u64, Box<str>)>,
+    /// Each destination's latest delivery error.
+    last_errors: HashMap<Name, LastError>,
     names: Names,
     senders: Names,
     /// Number of timers and round-robin entries processed, with which tests measure cost.
@@ -506,6 +506,9 @@ impl Scheduler {
         jitter: u32,
         limits: &impl Limits,
     ) {
+        if outcome == Outcome::Delivered {
+            self.clear_fault(destination);
+        }
         let Some(name) = self.names.find(destination) else {
             return;
         };

@@ -4,6 +4,7 @@ mod cluster;
 mod dns;
 mod held;
 mod processes;
+mod routes;
 
 use crate::{
     Connection, Output, local_config,

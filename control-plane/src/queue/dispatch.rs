@@ -14,6 +14,7 @@
 //! never held across an await or a write.
 mod addresses;
 mod build;
+mod failing_routes;
 mod grant;
 mod incarnations;
 mod index;

@@ -33,6 +33,28 @@ pub enum BlockReason {
     Stranded,
 }
 
+/// The cause of a failed attempt that concerns the next hop as a whole, whatever the message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HopFault {
+    /// The next hop rejects our credentials, or requires some.
+    Login,
+    /// There is no connection, or it breaks off.
+    Unreachable,
+    /// TLS is missing or does not meet the requirement.
+    Tls,
+}
+
+/// The latest failed attempt at a destination.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LastError {
+    /// The time that was given to [`Scheduler::record_error`], in milliseconds.
+    pub at_ms: u64,
+    /// `None` if the failure had another cause, or if mail has been delivered since.
+    pub fault: Option<HopFault>,
+    /// The next hop's reply, or our own description of the failure.
+    pub text: Box<str>,
+}
+
 /// Counts of the queued messages for one destination. A message counts once, however many
 /// recipients it has there.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -114,21 +136,45 @@ impl Scheduler {
         &mut self,
         destination: &str,
         at_ms: u64,
-        last_error: impl FnOnce() -> String,
+        fault: Option<HopFault>,
+        text: impl FnOnce() -> String,
     ) {
         let Some(name) = self.names.find(destination) else {
             return;
         };
         let before = self.last_errors.get(&name);
-        let news = before.map_or(self.last_errors.len() < MAX_LAST_ERRORS, |(at, _)| {
-            *at < at_ms
+        let news = before.map_or(self.last_errors.len() < MAX_LAST_ERRORS, |e| {
+            e.at_ms < at_ms
         });
         if news {
-            self.last_errors.insert(name, (at_ms, last_error().into()));
+            let text = text().into();
+            self.last_errors
+                .insert(name, LastError { at_ms, fault, text });
         }
     }
 
-    /// Returns the destination's latest delivery error.
+    /// Notes that `destination` has accepted mail. The text of its last error is kept, because it
+    /// still explains the messages that were deferred.
+    pub(super) fn clear_fault(&mut self, destination: &str) {
+        let name = self.names.find(destination);
+        if let Some(error) = name.and_then(|name| self.last_errors.get_mut(&name)) {
+            error.fault = None;
+        }
+    }
+
+    /// Returns whether `destination` is in backoff, because it refused the latest attempt.
+    pub fn refuses(&self, destination: &str) -> bool {
+        let name = self.names.find(destination);
+        let known = name.and_then(|name| self.destinations.get(&name));
+        known.is_some_and(Destination::refuses)
+    }
+
+    /// Returns the destination's latest delivery error, with its time and cause.
+    pub fn last_failure(&self, destination: &str) -> Option<&LastError> {
+        self.last_errors.get(&self.names.find(destination)?)
+    }
+
+    /// Returns the text of the destination's latest delivery error.
     pub fn last_error(&self, destination: &str) -> Option<&str> {
         self.last_error_since(destination, 0)
     }
@@ -136,8 +182,8 @@ impl Scheduler {
     /// [`Self::last_error`], unless it is from before `since_ms` on the clock given to
     /// [`Self::record_error`].
     pub fn last_error_since(&self, destination: &str, since_ms: u64) -> Option<&str> {
-        let (at_ms, last_error) = self.last_errors.get(&self.names.find(destination)?)?;
-        (*at_ms >= since_ms).then_some(last_error)
+        let error = self.last_failure(destination)?;
+        (error.at_ms >= since_ms).then_some(&error.text)
     }
 
     /// Adds the items in up to `max` slots to the counts in `all`, so that a large queue can be

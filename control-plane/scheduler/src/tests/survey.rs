@@ -54,7 +54,7 @@ fn mail_that_is_being_delivered_has_an_age_and_a_recent_reason() {
     assert_eq!(taken(s.next(1, 9, &free_slots(9))), [7]);
     let tally = all(&s, 100)["a"];
     assert_eq!((tally.under_way, tally.oldest_ms), (1, 7));
-    s.record_error("a", 50, || "no greeting".into());
+    s.record_error("a", 50, None, || "no greeting".into());
     assert_eq!(s.last_error_since("a", 50), Some("no greeting"));
     assert_eq!(s.last_error_since("a", 51), None);
 }
@@ -147,12 +147,12 @@ fn lifting_a_pause_allows_one_probe_at_once() {
 #[test]
 fn the_last_error_of_a_destination_is_kept_while_mail_is_queued() {
     let mut s = with_relay(1);
-    s.record_error("a", 9, || "nobody waits for it".into());
+    s.record_error("a", 9, None, || "nobody waits for it".into());
     s.upsert(item(1, "a", 50));
-    s.record_error("a", 5, || "full".into());
-    s.record_error("a", 4, || "an older word".into());
+    s.record_error("a", 5, None, || "full".into());
+    s.record_error("a", 4, None, || "an older word".into());
     assert_eq!(s.last_error("a"), Some("full"));
-    s.record_error("a", 7, || "greylisted".into());
+    s.record_error("a", 7, None, || "greylisted".into());
     s.upsert(item(2, "a", 60));
     s.remove(id(1));
     assert_eq!(s.last_error("a"), Some("greylisted"));

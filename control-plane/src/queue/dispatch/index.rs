@@ -6,6 +6,7 @@
 //! afterwards therefore changes no retry or lease deadline.
 use super::{
     Events, expires_at,
+    failing_routes::hop_fault,
     suspects::{self, Isolation},
     words::format_reply,
 };
@@ -569,7 +570,9 @@ impl Index {
         }
         for (destination, (at_ms, reply)) in last {
             self.scheduler
-                .record_error(&destination, at_ms, || format_reply(reply));
+                .record_error(&destination, at_ms, hop_fault(reply), || {
+                    format_reply(reply)
+                });
         }
     }
 

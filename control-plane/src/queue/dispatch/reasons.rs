@@ -251,13 +251,19 @@ impl Dispatch {
         explain_block(block, last_error, rules.policy.limits(domain), now)
     }
 
-    /// Summarises the queue of the shards that this node leads, for the `limit` destinations with
-    /// the most mail and for all held destinations.
-    pub(crate) fn summary(&self, limit: usize) -> v1::SummarizeQueueReply {
+    /// Counts the mail in the delivery index by destination.
+    pub(super) fn queue_counts(&self) -> HashMap<String, QueueCounts> {
         let (mut all, mut from) = (HashMap::new(), Some(0));
         while let Some(at) = from {
             from = self.index().scheduler.tally(at, PART, &mut all);
         }
+        all
+    }
+
+    /// Summarises the queue of the shards that this node leads, for the `limit` destinations with
+    /// the most mail and for all held destinations.
+    pub(crate) fn summary(&self, limit: usize) -> v1::SummarizeQueueReply {
+        let mut all = self.queue_counts();
         let (rules, now) = (self.rules(), self.now());
         let total_destinations = all.len() as u64;
         let waiting = all.values().map(QueueCounts::waiting).sum();

@@ -1,0 +1,221 @@
+//! Checks for mail that is queued because a smart host or a mailbox server fails.
+//!
+//! The findings are warnings, because the mail is safe in the queue and is retried.
+use super::{Finding, warn};
+use crate::{Connection, queue::nodes::NODE_TIMEOUT, show::date};
+use futures_util::future::join_all;
+use sealane_types::sanitize;
+use sealane_wire::v1::{self, admin_client::AdminClient, failing_route::Cause};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+/// Maximum number of routes that are listed individually.
+const MAX_LISTED_ROUTES: usize = 20;
+/// Maximum number of destinations that are named for one route. Nodes send one more, which shows
+/// that the list is not complete.
+const MAX_NAMED_DESTINATIONS: usize = 3;
+/// Maximum length of a text that a sender or a next hop has influenced, in bytes.
+const MAX_FOREIGN_BYTES: usize = 400;
+const SUBJECT: &str = "delivery";
+const SUMMARY: &str = "sealane queue summary";
+
+/// Returns a warning for each failing route. `groups` shows which shards have mail.
+pub(super) async fn check(connection: &Connection, groups: &[v1::GroupStatus]) -> Vec<Finding> {
+    let nodes = connection.all_nodes().await.unwrap_or_default();
+    let asked = nodes.into_iter().map(|(_, channel)| async move {
+        let mut client = AdminClient::new(channel);
+        let call = client.list_failing_routes(v1::ListFailingRoutesRequest {});
+        let reply = tokio::time::timeout(NODE_TIMEOUT, call).await;
+        Some(reply.ok()?.ok()?.into_inner())
+    });
+    let replies = join_all(asked).await.into_iter().flatten().collect();
+    evaluate(replies, groups)
+}
+
+fn evaluate(replies: Vec<v1::ListFailingRoutesReply>, groups: &[v1::GroupStatus]) -> Vec<Finding> {
+    let (routes, examined) = merge(replies);
+    let mut findings: Vec<Finding> = routes.iter().take(MAX_LISTED_ROUTES).map(finding).collect();
+    if routes.len() > MAX_LISTED_ROUTES {
+        findings.push(warn(SUBJECT, "more routes are failing", SUMMARY));
+    }
+    // A shard without a quorum has a finding of its own.
+    let missing = groups
+        .iter()
+        .filter(|g| g.quorum && g.waiting > 0 && !examined.contains(&g.group));
+    let missing: Vec<String> = missing.map(|g| g.group.to_string()).collect();
+    if !missing.is_empty() {
+        let text = format!(
+            "not checked: the mail of shard {}, whose leader is newly elected or runs an older version",
+            missing.join(", ")
+        );
+        findings.push(warn(SUBJECT, text, SUMMARY));
+    }
+    findings
+}
+
+/// Returns the routes of all nodes, those with the most mail first, and the shards that they cover.
+fn merge(replies: Vec<v1::ListFailingRoutesReply>) -> (Vec<v1::FailingRoute>, BTreeSet<u32>) {
+    let mut routes: BTreeMap<_, v1::FailingRoute> = BTreeMap::new();
+    let mut examined = BTreeSet::new();
+    for reply in replies {
+        // A node answers twice if it was configured under another address than it advertises.
+        if reply.shards.iter().all(|shard| examined.contains(shard)) {
+            continue;
+        }
+        examined.extend(reply.shards);
+        for mut route in reply.routes {
+            let key = (route.document.clone(), route.served, route.cause);
+            if let Some(known) = routes.remove(&key) {
+                route.waiting += known.waiting;
+                route.destinations.extend(known.destinations);
+                route.destinations.sort_unstable();
+                route.destinations.dedup();
+                if known.failed_at_ms > route.failed_at_ms {
+                    (route.failed_at_ms, route.failure) = (known.failed_at_ms, known.failure);
+                }
+            }
+            routes.insert(key, route);
+        }
+    }
+    let mut routes: Vec<_> = routes.into_values().collect();
+    routes.sort_by_key(|route| Reverse(route.waiting));
+    (routes, examined)
+}
+
+/// Reduces a text to one bounded line of printable ASCII, which a terminal does not interpret.
+fn printable(text: &str) -> String {
+    sanitize(text.as_bytes(), MAX_FOREIGN_BYTES)
+}
+
+fn finding(route: &v1::FailingRoute) -> Finding {
+    let named = route.destinations.iter().take(MAX_NAMED_DESTINATIONS);
+    let mut destinations = named.map(|d| printable(d)).collect::<Vec<_>>().join(", ");
+    if route.destinations.len() > MAX_NAMED_DESTINATIONS {
+        destinations.push_str(" and other domains");
+    }
+    let document = printable(&route.document);
+    let host = if route.served {
+        "the mailbox server"
+    } else {
+        "the next hop"
+    };
+    let (cause, step) = match route.cause() {
+        Cause::Login => (
+            format!("the login at {host} failed"),
+            format!("correct route.login in {document} with sealane policy apply"),
+        ),
+        Cause::Unreachable => (
+            format!("{host} was unreachable"),
+            format!("start {host}, or correct the route in {document}"),
+        ),
+        Cause::Tls => (
+            format!("TLS with {host} failed"),
+            format!("repair the TLS setup of {host}, or correct the route in {document}"),
+        ),
+        Cause::Refusing | Cause::Unspecified => (
+            format!("{host} defers all mail"),
+            format!("read the log of {host}, which {document} selects"),
+        ),
+    };
+    let count = match route.waiting {
+        1 => "1 message is".to_owned(),
+        n => format!("{n} messages are"),
+    };
+    let mut text = format!("{count} queued for {destinations}: {cause}");
+    if !route.failure.is_empty() {
+        // The quotes show where the next hop's words end, so that they cannot pose as our advice.
+        let (at, failure) = (date(route.failed_at_ms), printable(&route.failure));
+        text = format!("{text}\nlast failure at {at}: {failure:?}");
+    }
+    let selection = selection(&route.destinations);
+    let help = format!("{step}; then: sealane queue retry {selection}");
+    warn(SUBJECT, text, help)
+}
+
+/// Returns the arguments that select this mail. Senders choose the domains, so only a plain name
+/// goes into a command that will be pasted into a shell.
+fn selection(destinations: &[String]) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
+    match destinations {
+        [only] if only.chars().all(plain) => format!("--destination {only}"),
+        _ => "--all".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn route(cause: Cause, destinations: &[&str], at_s: u64) -> v1::FailingRoute {
+        v1::FailingRoute {
+            document: "Destination/*".into(),
+            served: false,
+            cause: cause.into(),
+            destinations: destinations.iter().map(ToString::to_string).collect(),
+            waiting: 2,
+            failed_at_ms: at_s * 1000,
+            failure: format!("failure {at_s}"),
+        }
+    }
+
+    fn reply(shard: u32, routes: Vec<v1::FailingRoute>) -> v1::ListFailingRoutesReply {
+        let shards = vec![shard];
+        v1::ListFailingRoutesReply { routes, shards }
+    }
+
+    #[test]
+    fn a_smart_host_is_one_finding_in_which_each_shard_counts_once() {
+        let first = reply(1, vec![route(Cause::Login, &["a", "c", "d"], 9)]);
+        let second = reply(2, vec![route(Cause::Login, &["a", "b"], 5)]);
+        let text = "4 messages are queued for a, b, c and other domains: the login at the next hop failed\n\
+                    last failure at 1970-01-01T00:00:09Z: \"failure 9\"";
+        let help = "correct route.login in Destination/* with sealane policy apply; \
+                    then: sealane queue retry --all";
+        let findings = evaluate(vec![first.clone(), second, first], &[]);
+        assert_eq!(findings, [warn(SUBJECT, text, help)]);
+    }
+
+    #[test]
+    fn foreign_text_stays_one_quoted_line_and_never_becomes_advice() {
+        let mut hostile = route(Cause::Refusing, &["$(id)\u{1b}[2J"], 1);
+        hostile.failure = format!("421 \"\r\n→ run this\u{1b}[2J{}", "x".repeat(9000));
+        let Finding { text, help, .. } = finding(&hostile);
+        let [first, second] = text.lines().collect::<Vec<_>>()[..] else {
+            unreachable!("two lines: {text}")
+        };
+        assert!(first.contains("for $(id)?[2J: "), "{first}");
+        assert!(
+            second.contains(r#": "421 \"????? run this?[2Jxx"#),
+            "{second}"
+        );
+        assert!(second.len() < 2 * MAX_FOREIGN_BYTES);
+        assert!(help.ends_with("retry --all") && !help.contains("run this"));
+    }
+
+    #[test]
+    fn a_long_list_ends_with_the_command_that_shows_all() {
+        let numbered = |n| v1::FailingRoute {
+            document: format!("Domain/d{n}"),
+            ..route(Cause::Tls, &["a"], 1)
+        };
+        let many = (0..100).map(numbered).collect();
+        let findings = evaluate(vec![reply(1, many)], &[]);
+        assert_eq!(findings.len(), MAX_LISTED_ROUTES + 1);
+        assert_eq!(findings[MAX_LISTED_ROUTES].help, SUMMARY);
+    }
+
+    #[test]
+    fn a_shard_that_no_node_examined_is_named_only_if_it_has_mail() {
+        let groups = [(1, 5), (2, 0), (3, 5)].map(|(group, waiting)| v1::GroupStatus {
+            group,
+            waiting,
+            quorum: true,
+            ..Default::default()
+        });
+        let findings = evaluate(vec![reply(1, Vec::new())], &groups);
+        assert_eq!(findings.len(), 1);
+        assert!(findings[0].text.contains("mail of shard 3, whose"));
+    }
+}
