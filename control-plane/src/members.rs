@@ -5,6 +5,7 @@
 //! readiness ([`readiness`]). Each leader moves its group towards the desired placement
 //! ([`membership`], [`leadership`]) and [`report`]s the result to group 0. Replicas that were moved
 //! away are deleted ([`reclaim`]). [`proposer`] sends a command to the leader of any group.
+//! Operators learn of silent peers from [`reachability`], and of a lost majority from [`quorum`].
 //!
 //! It may import `raft` and no other folder of this crate.
 pub(crate) mod bootstrap;
@@ -12,6 +13,8 @@ pub(crate) mod leadership;
 pub(crate) mod membership;
 pub(crate) mod peer_check;
 pub(crate) mod proposer;
+pub(crate) mod quorum;
+pub(crate) mod reachability;
 pub(crate) mod readiness;
 pub(crate) mod reclaim;
 pub(crate) mod report;

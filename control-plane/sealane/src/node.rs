@@ -2,7 +2,9 @@
 //! factor.
 use crate::{
     Connection, Output, Wait,
-    show::{date, print, table},
+    policy::with_revisions,
+    reachability::{PeerReports, Reachability, describe},
+    show::{date, now_ms, print, table},
     states::NodeState,
 };
 use sealane_wire::v1::{self, admin_client::AdminClient, change_node_request::Action};
@@ -29,18 +31,29 @@ pub(crate) async fn fetch_nodes(connection: &Connection) -> anyhow::Result<v1::L
         .await
 }
 
-fn as_json(reply: &v1::ListNodesReply) -> Value {
+fn as_json(reply: &v1::ListNodesReply, reports: &PeerReports) -> Value {
+    let reachable = |n| reports.of(n).map(|r| r == Reachability::Reachable);
+    let unreachable_since = |n| match reports.of(n) {
+        Some(Reachability::Unreachable { since_ms }) => since_ms.map(date),
+        _ => None,
+    };
     json!({ "settled": reply.settled, "nodes": reply.nodes.iter().map(|n| json!({
         "kind": kind(n), "name": n.name, "id": n.node_id, "address": n.address, "state": n.state, "leads": n.leads,
         "replicas": n.replicas, "wantedReplicas": n.wanted_replicas,
         "shardLeads": n.shard_leads, "wantedShardLeads": n.wanted_shard_leads,
         "since": date(n.connected_since_ms), "policyRevision": n.policy_revision,
+        "reachable": reachable(n), "unreachableSince": unreachable_since(n),
     })).collect::<Vec<_>>() })
 }
 
 pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Result<()> {
-    let reply = crate::policy::with_revisions(connection, fetch_nodes(connection).await?).await;
-    print(output, &as_json(&reply), || {
+    let nodes = fetch_nodes(connection).await?;
+    let (reply, reports) = tokio::join!(
+        Box::pin(with_revisions(connection, nodes)),
+        Box::pin(PeerReports::gather(connection))
+    );
+    print(output, &as_json(&reply, &reports), || {
+        let mut notes = String::new();
         let mut t = table(&[
             "KIND", "NAME", "ID", "ADDRESS", "STATE", "SHARDS", "LEADS", "POLICY", "SINCE",
         ]);
@@ -53,6 +66,14 @@ pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Res
                     "-".to_owned()
                 }
             };
+            let (state, since) = match reports.of(n) {
+                Some(Reachability::Unreachable { since_ms }) => {
+                    notes = format!("{notes}\n{}", describe(n, since_ms, now_ms()));
+                    let since = since_ms.map_or_else(|| "-".to_owned(), date);
+                    (format!("{}, unreachable", n.state), since)
+                }
+                _ => (n.state.clone(), date(n.connected_since_ms)),
+            };
             t.add_row([
                 kind(n).to_owned(),
                 n.name.clone(),
@@ -62,7 +83,7 @@ pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Res
                     n.node_id.to_string()
                 },
                 n.address.clone(),
-                n.state.clone(),
+                state,
                 of(n.replicas, n.wanted_replicas),
                 of(n.shard_leads, n.wanted_shard_leads),
                 if n.policy_revision == 0 {
@@ -70,7 +91,7 @@ pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Res
                 } else {
                     n.policy_revision.to_string()
                 },
-                date(n.connected_since_ms),
+                since,
             ]);
         }
         let moving = if reply.settled {
@@ -78,7 +99,7 @@ pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Res
         } else {
             "\nreplicas are moving, or a group has no leader: `sealane cluster status` shows which"
         };
-        format!("{t}{moving}")
+        format!("{t}{notes}{moving}")
     });
     Ok(())
 }

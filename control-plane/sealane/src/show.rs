@@ -83,8 +83,9 @@ pub(crate) struct ClusterView {
     pub(crate) groups: Vec<v1::GroupStatus>,
     /// The unreachable nodes, each with its error.
     pub(crate) causes: Vec<String>,
-    /// Each node's address and current time, in milliseconds since the Unix epoch.
-    pub(crate) clocks: Vec<(String, u64)>,
+    /// Each node's address, and how far its clock is from this machine's, in milliseconds. Older
+    /// nodes do not report their time, and are left out.
+    pub(crate) clock_skews: Vec<(String, u64)>,
     /// The nodes that refuse new mail because their volume is full.
     pub(crate) full: Vec<String>,
 }
@@ -95,7 +96,7 @@ pub(crate) async fn gather(connection: &Connection) -> anyhow::Result<ClusterVie
     // The best status of each group so far, and whether it came from the group's leader.
     let mut groups: BTreeMap<u32, (v1::GroupStatus, bool)> = BTreeMap::new();
     let mut head: Option<v1::ClusterStatusReply> = None;
-    let (mut causes, mut clocks, mut full) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut causes, mut clock_skews, mut full) = (Vec::new(), Vec::new(), Vec::new());
     for (address, channel) in connection.all_nodes().await? {
         let mut client = AdminClient::new(channel);
         let call = client.cluster_status(v1::ClusterStatusRequest {});
@@ -112,7 +113,10 @@ pub(crate) async fn gather(connection: &Connection) -> anyhow::Result<ClusterVie
                         groups.insert(g.group, (g.clone(), by_leader));
                     }
                 }
-                clocks.push((address.clone(), r.now_ms));
+                // Compare at once, because the next node may take seconds to time out.
+                if r.now_ms > 0 {
+                    clock_skews.push((address.clone(), r.now_ms.abs_diff(now_ms())));
+                }
                 if r.volume_full {
                     full.push(address);
                 }
@@ -129,7 +133,7 @@ pub(crate) async fn gather(connection: &Connection) -> anyhow::Result<ClusterVie
         head,
         groups: groups.into_values().map(|(g, _)| g).collect(),
         causes,
-        clocks,
+        clock_skews,
         full,
     })
 }

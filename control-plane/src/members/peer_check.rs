@@ -2,8 +2,9 @@
 //! volume has lost acknowledged data, and what time it is.
 //!
 //! A node must ask, because nobody contacts it once it has been removed. Removal is permanent, so
-//! one member's answer suffices. For the clock comparison, see [`sealane_runtime::clock`].
-use super::cluster_client;
+//! one member's answer suffices. For the clock comparison, see [`sealane_runtime::clock`]. Who
+//! answers at all is recorded in [`Reachability`].
+use super::{cluster_client, reachability::Reachability};
 use crate::{
     config::ControlPlaneConfig,
     metrics::Metrics,
@@ -30,8 +31,8 @@ const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a peer's clock reading stays valid. It covers several failed rounds.
 pub(crate) const CLOCK_SAMPLE_LIFETIME: Duration = Duration::from_secs(60);
-/// Delay before an extra round when a peer's Raft request is waiting for one. It limits the rate of
-/// such rounds.
+/// Delay before an extra round when a peer's Raft request or an operator is waiting for one. It
+/// limits the rate of such rounds.
 const ON_DEMAND_DELAY: Duration = Duration::from_millis(20);
 /// Interval between rounds until a peer has answered and the clock has been compared.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(500);
@@ -94,17 +95,29 @@ pub(crate) async fn before_start(
     Ok(peer_check)
 }
 
-/// Asks the peers periodically until `stop`, and promptly when a peer's Raft request is waiting for
-/// the check.
+/// Where the results of each round are recorded.
+#[derive(Debug)]
+pub(crate) struct Results {
+    pub(crate) checked_peers: Arc<CheckedPeers>,
+    pub(crate) reachability: Arc<Reachability>,
+    pub(crate) metrics: Arc<Metrics>,
+}
+
+/// Asks the peers periodically until `stop`, and promptly when a peer's Raft request or an operator
+/// is waiting for the check.
 pub(crate) async fn run(
     config: ControlPlaneConfig,
     tls: Identity,
     groups: Arc<Groups>,
     store: Arc<Store>,
-    checked_peers: Arc<CheckedPeers>,
-    metrics: Arc<Metrics>,
+    results: Results,
     stop: CancellationToken,
 ) {
+    let Results {
+        checked_peers,
+        reachability,
+        metrics,
+    } = results;
     let clock = groups.shared_clock();
     loop {
         // Ask more often until a peer has answered and the clock has been compared.
@@ -117,6 +130,7 @@ pub(crate) async fn run(
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             () = checked_peers.wanted() => tokio::time::sleep(ON_DEMAND_DELAY).await,
+            () = reachability.wanted() => tokio::time::sleep(ON_DEMAND_DELAY).await,
             () = stop.cancelled() => return,
         }
         let known = groups.registry();
@@ -125,6 +139,7 @@ pub(crate) async fn run(
             .nodes
             .values()
             .filter(|n| n.id != me && !known.refused(n.id));
+        let members: BTreeSet<u64> = others.clone().map(|n| n.id).collect();
         let mut addresses: BTreeSet<String> = others.map(|n| n.address.clone()).collect();
         addresses.extend(config.cluster.peers.iter().cloned());
         blocking::in_place(|| remember(&groups));
@@ -146,9 +161,11 @@ pub(crate) async fn run(
             store.poison(&e);
             return;
         }
-        for peer in asked.durable.keys() {
+        let answered: BTreeSet<u64> = asked.durable.into_keys().collect();
+        for peer in &answered {
             checked_peers.add(*peer);
         }
+        reachability.record(&known, &members, &answered, clock.now());
         let wrong = clock.skew_ms();
         metrics.clock(wrong);
         if wrong != 0 {

@@ -4,7 +4,7 @@ mod replication_factor;
 
 use super::content::Pieces;
 use crate::{
-    members::proposer::Proposer,
+    members::{proposer::Proposer, reachability::Reachability},
     policy_view::PolicyView,
     queue::{deliver::ResultRecorder, dispatch::Dispatch},
     raft::{Group, Groups},
@@ -36,6 +36,7 @@ pub(crate) struct AdminRpc {
     pub(crate) recorder: Arc<ResultRecorder>,
     pub(crate) cluster_name: String,
     pub(crate) proposer: Proposer,
+    pub(crate) reachability: Arc<Reachability>,
 }
 
 pub(super) fn storage(e: impl std::fmt::Display) -> Status {
@@ -179,6 +180,25 @@ impl AdminService for AdminRpc {
             settled: registry.settled(),
             registry_revision: registry.revision,
         }))
+    }
+
+    async fn list_peers(
+        &self,
+        _: Request<v1::ListPeersRequest>,
+    ) -> Result<Response<v1::ListPeersReply>, Status> {
+        let peers = self.reachability.refreshed().await;
+        Ok(Response::new(v1::ListPeersReply {
+            answered_by: self.groups.node_id(),
+            peers: peers.ok_or_else(|| Status::unavailable("the peers were not asked in time"))?,
+        }))
+    }
+
+    async fn list_failing_routes(
+        &self,
+        _: Request<v1::ListFailingRoutesRequest>,
+    ) -> Result<Response<v1::ListFailingRoutesReply>, Status> {
+        let reply = blocking::in_place(|| self.dispatch.failing_routes());
+        Ok(Response::new(reply))
     }
 
     async fn list_queue(

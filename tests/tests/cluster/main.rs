@@ -17,6 +17,7 @@ mod failover;
 mod full_and_slow_disks;
 mod growth;
 mod harness;
+mod health;
 mod instances;
 mod interop_postfix;
 mod limits;

@@ -46,5 +46,9 @@ async fn a_rolling_restart_loses_nothing_and_repeats_nothing() -> Result<()> {
         "a connection broke behind the final dot: {verdict}"
     );
     ensure!(verdict.duplicates == 0, "{verdict}");
+    for node in &cluster.layout.control_planes {
+        let log = cluster.log(&node.name);
+        ensure!(!log.contains("quorum lost"), "a false alarm: {log}");
+    }
     cluster.pass()
 }

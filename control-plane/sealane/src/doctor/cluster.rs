@@ -1,16 +1,18 @@
 //! Checks the health of the cluster, as its nodes report it.
-use super::{Finding, fail, held, ok, warn};
+use super::{Finding, Severity, fail, held, ok, routes, warn};
 use crate::{
     Connection,
+    node::fetch_nodes,
+    reachability::{PeerReports, Reachability, describe},
     show::{self, now_ms, placed},
 };
 use sealane_policy::MAX_RESPONSE_BYTES;
-use sealane_wire::v1::{
-    self, admin_client::AdminClient, node_info::Kind, policy_client::PolicyClient,
-};
+use sealane_wire::v1::{self, node_info::Kind, policy_client::PolicyClient};
 
 /// Maximum tolerated difference between a node's clock and this machine's, in milliseconds.
 const MAX_CLOCK_SKEW_MS: u64 = 5_000;
+/// The first advice for an unreachable node.
+const REVIVE: &str = "start it, or repair its network";
 
 /// Runs the cluster checks. Also returns the current policy, if it could be fetched.
 pub(super) async fn check(connection: &Connection) -> (Vec<Finding>, Option<v1::PolicySet>) {
@@ -22,23 +24,27 @@ pub(super) async fn check(connection: &Connection) -> (Vec<Finding>, Option<v1::
             return (vec![fail("cluster", format!("{e:#}"), help)], None);
         }
     };
-    let mut all = evaluate(&view, now_ms());
-    let nodes = connection.first(|c| async move {
-        AdminClient::new(c)
-            .list_nodes(v1::ListNodesRequest {})
-            .await
-    });
-    if let Ok(reply) = nodes.await {
-        all.push(relays(&reply.nodes));
-    }
-    all.extend(held::check(connection).await);
     let policy = connection.first(|c| async move {
         PolicyClient::new(c)
             .max_decoding_message_size(MAX_RESPONSE_BYTES)
             .get(v1::PolicyGetRequest {})
             .await
     });
-    (all, policy.await.ok())
+    // Ask concurrently, because a node that hangs costs each of these a timeout.
+    let (nodes, reports, held, routes, policy) = tokio::join!(
+        Box::pin(fetch_nodes(connection)),
+        Box::pin(PeerReports::gather(connection)),
+        Box::pin(held::check(connection)),
+        Box::pin(routes::check(connection, &view.groups)),
+        Box::pin(policy)
+    );
+    let nodes = nodes.ok().map(|reply| reply.nodes);
+    let members = nodes.as_deref().unwrap_or_default();
+    let mut all = evaluate(&view, members, &reports, now_ms());
+    all.extend(nodes.as_deref().map(relays));
+    all.extend(held);
+    all.extend(routes);
+    (all, policy.ok())
 }
 
 fn relays(nodes: &[v1::NodeInfo]) -> Finding {
@@ -51,8 +57,56 @@ fn relays(nodes: &[v1::NodeInfo]) -> Finding {
     }
 }
 
-fn evaluate(view: &show::ClusterView, now: u64) -> Vec<Finding> {
+fn name(group: &v1::GroupStatus) -> String {
+    match group.group {
+        0 => "meta".to_owned(),
+        n => format!("shard {n}"),
+    }
+}
+
+/// Returns a warning if any group has a voter among the `unreachable` nodes.
+fn missing_replicas(groups: &[v1::GroupStatus], unreachable: &[u64]) -> Option<Finding> {
+    let reachable = |g: &v1::GroupStatus| {
+        let voters = g.voters.iter();
+        voters.filter(|id| !unreachable.contains(id)).count()
+    };
+    let degraded = groups.iter().filter(|g| reachable(g) < g.voters.len());
+    let weakest = degraded.clone().min_by_key(|g| reachable(g))?;
+    let text = format!(
+        "{} of {} groups have replicas on unreachable nodes; {} has {} of its {} left",
+        degraded.count(),
+        groups.len(),
+        name(weakest),
+        reachable(weakest),
+        weakest.voters.len()
+    );
+    Some(warn("copies", text, "bring the unreachable nodes back"))
+}
+
+fn evaluate(
+    view: &show::ClusterView,
+    nodes: &[v1::NodeInfo],
+    reports: &PeerReports,
+    now: u64,
+) -> Vec<Finding> {
     let mut all = Vec::new();
+    let mut unreachable = Vec::new();
+    // A replacement has to be committed in group 0.
+    let can_replace = view.groups.iter().any(|g| g.group == 0 && g.quorum);
+    for node in nodes {
+        if let Some(Reachability::Unreachable { since_ms }) = reports.of(node) {
+            let help = if can_replace {
+                format!(
+                    "{REVIVE}; if its machine is lost: sealane node replace {}",
+                    node.name
+                )
+            } else {
+                format!("{REVIVE}; if most machines are lost, restore a backup into a new cluster")
+            };
+            all.push(warn("node", describe(node, since_ms, now), help));
+            unreachable.push(node.node_id);
+        }
+    }
     for cause in &view.causes {
         let help = "start it; if its machine is lost: sealane node replace";
         all.push(warn(
@@ -61,10 +115,6 @@ fn evaluate(view: &show::ClusterView, now: u64) -> Vec<Finding> {
             help,
         ));
     }
-    let name = |g: &v1::GroupStatus| match g.group {
-        0 => "meta".to_owned(),
-        n => format!("shard {n}"),
-    };
     let named = |groups: Vec<&v1::GroupStatus>| {
         let names: Vec<String> = groups.into_iter().map(name).collect();
         names.join(", ")
@@ -104,7 +154,11 @@ fn evaluate(view: &show::ClusterView, now: u64) -> Vec<Finding> {
             format!("{} replicas of each group", head.replicas),
         ),
     };
-    all.push(replicas);
+    let degraded = missing_replicas(&view.groups, &unreachable);
+    if replicas.severity != Severity::Ok || degraded.is_none() {
+        all.push(replicas);
+    }
+    all.extend(degraded);
     if view.head.policy_revision == 0 {
         let help = "relay nodes accept no mail: sealane policy apply -f policy.yaml";
         all.push(fail("policy", "there is none", help));
@@ -112,11 +166,9 @@ fn evaluate(view: &show::ClusterView, now: u64) -> Vec<Finding> {
         let text = format!("revision {}", view.head.policy_revision);
         all.push(ok("policy", text));
     }
-    // Older nodes do not report their time, and appear as 0.
-    let with_time = view.clocks.iter().filter(|(_, at)| *at > 0);
-    let off: Vec<String> = with_time
-        .filter(|(_, at)| at.abs_diff(now) > MAX_CLOCK_SKEW_MS)
-        .map(|(address, at)| format!("{address} by {} s", at.abs_diff(now) / 1000))
+    let off: Vec<String> = (view.clock_skews.iter())
+        .filter(|(_, skew_ms)| *skew_ms > MAX_CLOCK_SKEW_MS)
+        .map(|(address, skew_ms)| format!("{address} by {} s", skew_ms / 1000))
         .collect();
     if off.is_empty() {
         all.push(ok("clocks", "agree with this machine's clock"));
@@ -139,7 +191,7 @@ fn evaluate(view: &show::ClusterView, now: u64) -> Vec<Finding> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::doctor::Severity;
+    use crate::reachability::tests::{node, reply};
 
     fn group(group: u32, quorum: bool) -> v1::GroupStatus {
         v1::GroupStatus {
@@ -160,21 +212,46 @@ mod tests {
             },
             groups: vec![group(0, true), group(1, true)],
             causes: Vec::new(),
-            clocks: vec![("a:1".into(), 1_000_000), ("old:1".into(), 0)],
+            clock_skews: vec![("a:1".into(), 40)],
             full: Vec::new(),
         }
     }
 
     fn severity(view: &show::ClusterView, subject: &str) -> (Severity, String) {
-        let all = evaluate(view, 1_000_000);
+        let all = evaluate(view, &[], &PeerReports::default(), 1_000_000);
         let found = all.iter().find(|f| f.subject == subject).unwrap();
         (found.severity, found.text.clone())
     }
 
     #[test]
     fn a_healthy_cluster_passes_every_check() {
-        let all = evaluate(&healthy(), 1_000_000);
+        let all = evaluate(
+            &healthy(),
+            &[node(1)],
+            &PeerReports(vec![reply(1, &[])]),
+            1_000_000,
+        );
         assert!(all.iter().all(|f| f.severity == Severity::Ok), "{all:?}");
+    }
+
+    #[test]
+    fn an_unreachable_node_is_named_and_its_replicas_do_not_count() {
+        let mut view = healthy();
+        view.head.replicas = 3;
+        for group in &mut view.groups {
+            (group.voters, group.wanted) = (vec![1, 2, 3], vec![1, 2, 3]);
+        }
+        let peers = [(2, 1_000_000, 0), (3, 820_000, 825_000)];
+        let reports = PeerReports(vec![reply(1, &peers)]);
+        let all = evaluate(&view, &[1, 2, 3].map(node), &reports, 1_000_000);
+        let about = |subject| {
+            let found = all.iter().filter(|f| f.subject == subject);
+            found.map(|f| (f.severity, &*f.text)).collect::<Vec<_>>()
+        };
+        let node = "n3 (a3:1) has been unreachable since 1970-01-01T00:13:40Z (3m)";
+        assert_eq!(about("node"), [(Severity::Warn, node)]);
+        let copies = "2 of 2 groups have replicas on unreachable nodes; meta has 2 of its 3 left";
+        assert_eq!(about("copies"), [(Severity::Warn, copies)]);
     }
 
     #[test]
@@ -184,7 +261,7 @@ mod tests {
         view.head.policy_revision = 0;
         view.head.shortage = "3 copies wanted, 1 node".into();
         view.head.wanted_replicas = 3;
-        view.clocks.push(("b:1".into(), 1_009_000));
+        view.clock_skews.push(("b:1".into(), 9_000));
         assert_eq!(
             severity(&view, "quorum"),
             (Severity::Fail, "none for shard 7".into())

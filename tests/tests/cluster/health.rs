@@ -1,0 +1,216 @@
+//! Checks what `node list`, `doctor` and the logs show when nodes are dead or next hops fail.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use sealane_tests::cluster::Cluster;
+use sealane_tests::load::{self, ListenerKind};
+use sealane_tests::policy::{self, PASSWORD, SERVED, SUBMITTER};
+use sealane_tests::sink::{Action, Rule, Stage};
+use sealane_tests::{ports, wait};
+use serde_json::Value;
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+const SURVIVOR: &str = "control-plane-1";
+const VICTIMS: [&str; 2] = ["control-plane-2", "control-plane-3"];
+
+/// The result of `sealane doctor`.
+#[derive(Debug)]
+struct Diagnosis {
+    exit_code: Option<i32>,
+    report: Value,
+}
+
+impl Diagnosis {
+    async fn of(cluster: &Cluster) -> Result<Self> {
+        let mut command = cluster.layout.admin();
+        command.args(["doctor", "--no-dns", "-o", "json"]);
+        let output = tokio::task::spawn_blocking(move || command.output()).await??;
+        Ok(Self {
+            exit_code: output.status.code(),
+            report: serde_json::from_slice(&output.stdout)?,
+        })
+    }
+
+    /// Returns the findings about `subject`, each as "level: text: help".
+    fn about(&self, subject: &str) -> Vec<String> {
+        let checks = self.report["checks"].as_array().into_iter().flatten();
+        let line = |check: &Value| {
+            let parts = ["level", "text", "help"].map(|f| check[f].as_str().unwrap_or_default());
+            parts.join(": ")
+        };
+        let found = checks.filter(|check| check["subject"] == subject);
+        found.map(line).collect()
+    }
+
+    /// Checks that one finding about `subject` contains all of `parts`.
+    fn shows(&self, subject: &str, parts: &[&str]) -> Result<()> {
+        let found = self.about(subject);
+        let complete = |line: &String| parts.iter().all(|part| line.contains(part));
+        ensure!(found.iter().any(complete), "no {parts:?} in {self:?}");
+        Ok(())
+    }
+}
+
+/// Waits until `node list` shows exactly the `dead` nodes as unreachable.
+async fn listed_as_unreachable(cluster: &Cluster, dead: &[&str]) -> Result<()> {
+    wait::until("the node list", TIMEOUT, || async {
+        let list = cluster.admin_json(&["node", "list"]).await?;
+        let nodes = list["nodes"].as_array().context("nodes")?;
+        for node in nodes.iter().filter(|n| n["kind"] == "control-plane") {
+            let is_dead = dead.iter().any(|name| node["name"] == *name);
+            ensure!(node["state"] == "active", "{node}");
+            ensure!(node["reachable"] == !is_dead, "{node}");
+            ensure!(node["unreachableSince"].is_string() == is_dead, "{node}");
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Counts the lines in the survivor's log that contain all of `parts`.
+fn count_lines(cluster: &Cluster, parts: &[&str]) -> usize {
+    let complete = |line: &&str| parts.iter().all(|part| line.contains(part));
+    cluster.log(SURVIVOR).lines().filter(complete).count()
+}
+
+async fn logged_once(cluster: &Cluster, parts: &[&str]) -> Result<()> {
+    wait::until("a line in the log", TIMEOUT, || async {
+        let count = count_lines(cluster, parts);
+        ensure!(count == 1, "{count} lines with {parts:?}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_nodes_are_shown_and_a_lost_quorum_is_one_error() -> Result<()> {
+    let mut cluster = Cluster::builder()
+        .settings(|s| s.shards = 2)
+        .start()
+        .await?;
+    listed_as_unreachable(&cluster, &[]).await?;
+    ensure!(count_lines(&cluster, &["node unreachable"]) == 0);
+
+    cluster.kill(VICTIMS[0])?;
+    listed_as_unreachable(&cluster, &VICTIMS[..1]).await?;
+    logged_once(&cluster, &[" WARN ", "node unreachable", VICTIMS[0]]).await?;
+    wait::until("warnings, but no failure", TIMEOUT, || async {
+        let doctor = Diagnosis::of(&cluster).await?;
+        doctor.shows("node", &["warn: ", VICTIMS[0], "unreachable since 20"])?;
+        doctor.shows("node", &[&format!("node replace {}", VICTIMS[0])])?;
+        doctor.shows("copies", &["warn: ", "2 of its 3"])?;
+        ensure!(doctor.about("copies").len() == 1, "{doctor:?}");
+        ensure!(doctor.exit_code == Some(0), "{doctor:?}");
+        Ok(())
+    })
+    .await?;
+    ensure!(count_lines(&cluster, &["quorum lost"]) == 0);
+
+    cluster.kill(VICTIMS[1])?;
+    listed_as_unreachable(&cluster, &VICTIMS).await?;
+    logged_once(&cluster, &[" ERROR ", "quorum lost"]).await?;
+    logged_once(&cluster, &[" WARN ", "node unreachable", VICTIMS[1]]).await?;
+    let doctor = Diagnosis::of(&cluster).await?;
+    doctor.shows(
+        "node",
+        &[VICTIMS[1], "unreachable since 20", "restore a backup"],
+    )?;
+    doctor.shows("quorum", &["fail: "])?;
+    ensure!(doctor.exit_code == Some(1), "{doctor:?}");
+
+    for name in VICTIMS {
+        cluster.start(name)?;
+        logged_once(&cluster, &["node reachable again", name]).await?;
+    }
+    logged_once(&cluster, &["quorum restored"]).await?;
+    listed_as_unreachable(&cluster, &[]).await?;
+    ensure!(count_lines(&cluster, &["quorum lost"]) == 1);
+    ensure!(count_lines(&cluster, &["node unreachable"]) == 2);
+    cluster.pass()
+}
+
+/// Submits a message, and waits until the queue shows that it was deferred with `reply`.
+async fn defer(cluster: &Cluster, domain: &str, reply: &str) -> Result<()> {
+    let target = cluster.targets(ListenerKind::Submission)[0];
+    let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
+    let to = [format!("ann@{domain}")];
+    let sent = client.transaction("sender@client.example", &to, b"Subject: x\r\n\r\nx\r\n");
+    let sent = sent.await?;
+    ensure!(sent.code == 250, "{sent}");
+    client.quit().await;
+    wait::until("a deferred message", TIMEOUT, || async {
+        let arguments = ["queue", "list", "--destination", domain];
+        let list = cluster.admin_json(&arguments).await?;
+        ensure!(list.to_string().contains(reply), "{list}");
+        Ok(())
+    })
+    .await
+}
+
+fn always_reply(cluster: &Cluster, stage: Stage, reply: &str) {
+    cluster.sink.script().add(Rule {
+        stage,
+        containing: String::new(),
+        act: Action::Reply(reply.to_owned()),
+        times: None,
+    });
+}
+
+async fn route_served_domain(cluster: &Cluster, mailbox_server: SocketAddr) -> Result<()> {
+    let document = policy::elsewhere(SERVED, mailbox_server, "[1h]");
+    cluster.apply_policy(&document).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_a_failed_login_and_a_mailbox_server_that_is_down() -> Result<()> {
+    let builder = Cluster::builder().settings(|s| s.shards = 2);
+    let cluster = builder.delays("[1h]").start().await?;
+    route_served_domain(&cluster, ports::free()?).await?;
+
+    always_reply(&cluster, Stage::Rcpt, "450 4.7.1 greylisted");
+    defer(&cluster, "ordinary.example", "greylisted").await?;
+    wait::until("no finding for ordinary mail", TIMEOUT, || async {
+        let doctor = Diagnosis::of(&cluster).await?;
+        ensure!(doctor.about("delivery").is_empty(), "{doctor:?}");
+        ensure!(doctor.exit_code == Some(0), "{doctor:?}");
+        Ok(())
+    })
+    .await?;
+
+    always_reply(&cluster, Stage::Mail, "530 5.7.0 log in first\u{1b}[2J");
+    defer(&cluster, "partner.example", "log in first").await?;
+    defer(&cluster, SERVED, "refused").await?;
+    wait::until("both findings", TIMEOUT, || async {
+        let doctor = Diagnosis::of(&cluster).await?;
+        let login = [
+            "for partner.example: the login at the next hop failed",
+            "log in first?[2J",
+            "correct route.login in Destination/*",
+            "sealane queue retry --destination partner.example",
+        ];
+        doctor.shows("delivery", &login)?;
+        let down = [SERVED, "the mailbox server was unreachable", "refused"];
+        doctor.shows("delivery", &down)?;
+        ensure!(doctor.exit_code == Some(0), "{doctor:?}");
+        Ok(())
+    })
+    .await?;
+
+    // Following the advice delivers the mail, and ends the warnings.
+    cluster.sink.script().clear();
+    route_served_domain(&cluster, cluster.sink.address()).await?;
+    wait::until("no finding", TIMEOUT, || async {
+        for domain in ["partner.example", SERVED] {
+            let retry = ["queue", "retry", "--destination", domain];
+            cluster.admin_json(&retry).await?;
+        }
+        let doctor = Diagnosis::of(&cluster).await?;
+        ensure!(doctor.about("delivery").is_empty(), "{doctor:?}");
+        ensure!(cluster.sink.store().count()? == 2, "not delivered");
+        Ok(())
+    })
+    .await?;
+    cluster.pass()
+}
