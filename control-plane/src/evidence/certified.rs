@@ -241,7 +241,7 @@ impl Certified for CertifiedRpc {
             actor: "certified delivery".to_owned(),
         });
         if let Err(e) = self.proposer.propose(id.shard().group(), wake).await {
-            tracing::debug!(message = %id, error = %e, "an accepted message waits for its next attempt");
+            tracing::debug!(message_id = %id, error = %e, "an accepted message waits for its next attempt");
         }
         self.caught_up(&record).await?;
         self.reply(record).map(Response::new)

@@ -375,7 +375,7 @@ impl Dispatch {
                 let mut index = self.index();
                 match queries::message(&reader, id) {
                     Ok(m) => index.replace(id, m.as_ref(), at),
-                    Err(e) => tracing::error!(message = %id, error = %e, "message unreadable"),
+                    Err(e) => tracing::error!(message_id = %id, error = %e, "message unreadable"),
                 }
             }
         });

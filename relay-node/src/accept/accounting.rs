@@ -53,7 +53,7 @@ pub(super) fn record(acceptor: &Acceptor, span: &Span, envelope: &Envelope, mess
         }
         Ok(Submitted::Unknown) => {
             metrics.unknown();
-            tracing::warn!(message.id = %message.id, "outcome unknown: closing without a reply");
+            tracing::warn!(message_id = %message.id, "outcome unknown: closing without a reply");
             "unknown"
         }
         Err(refused) => {

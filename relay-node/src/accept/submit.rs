@@ -263,11 +263,11 @@ impl Enqueue {
             Err(SubmitError::StorageFull(_)) => Err(Refused::no_space()),
             Err(e @ SubmitError::Rejected(_)) => {
                 // The fault is ours and not the message's, so defer it instead of rejecting it.
-                tracing::error!(message.id = %self.id, error = %e, "the queue rejects a message");
+                tracing::error!(message_id = %self.id, error = %e, "the queue rejects a message");
                 Err(unavailable(""))
             }
             Err(e @ (SubmitError::NotProposed(_) | SubmitError::Transient(_))) => {
-                tracing::debug!(message.id = %self.id, error = %e, "not enqueued");
+                tracing::debug!(message_id = %self.id, error = %e, "not enqueued");
                 Err(unavailable(&self.queue.client.shortage()))
             }
         }
@@ -278,7 +278,7 @@ fn upload_failed(id: MessageId, e: &UploadError) -> Refused {
     match e {
         UploadError::StorageFull(_) => Refused::no_space(),
         UploadError::Rejected(_) => {
-            tracing::error!(message.id = %id, error = %e, "the queue rejects a piece of a message");
+            tracing::error!(message_id = %id, error = %e, "the queue rejects a piece of a message");
             unavailable("")
         }
         UploadError::NotProposed(_) | UploadError::Transient(_) => unavailable(""),

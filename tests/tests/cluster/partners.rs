@@ -73,8 +73,8 @@ async fn mail_between_clusters_uses_the_smtps_relay_listener() -> Result<()> {
     let line = line.with_context(|| format!("no refusal in {log}"))?;
     for part in [
         "peer=127.0.0.1",
-        r#"reverse_path="scan@own.example""#,
-        r#"reason="plaintext""#,
+        "reverse_path=scan@own.example",
+        "reason=plaintext",
         r#"reply="530 "#,
     ] {
         ensure!(line.contains(part), "no {part} in {line}");

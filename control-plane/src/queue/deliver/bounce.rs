@@ -92,11 +92,11 @@ impl ResultRecorder {
         let ended = self.end(group, message, leased.epoch, over, Op::Results);
         match ended.await {
             Ok(ended) => {
-                tracing::info!(message = %message.id, "recipients expired: no TLS that is good enough");
+                tracing::info!(message_id = %message.id, "recipients expired: no TLS that is good enough");
                 ended
             }
             Err(e) => {
-                tracing::debug!(message = %message.id, error = %e, "expiry not recorded, will retry");
+                tracing::debug!(message_id = %message.id, error = %e, "expiry not recorded, will retry");
                 false
             }
         }

@@ -217,15 +217,15 @@ impl ResultRecorder {
             Ok(Committed { reply, .. }) => match reply.result {
                 Some(Answer::Counted(c)) if c.effective > 0 => {
                     self.metrics.dsn();
-                    tracing::info!(message = %message.id, recipients = c.effective, "delay DSN enqueued");
+                    tracing::info!(message_id = %message.id, recipients = c.effective, "delay DSN enqueued");
                 }
                 Some(Answer::Refused(r)) => {
-                    tracing::warn!(message = %message.id, field = r.field, reason = r.reason, "delay DSN refused");
+                    tracing::warn!(message_id = %message.id, field = r.field, reason = r.reason, "delay DSN refused");
                 }
                 _ => {}
             },
             Err(e) => {
-                tracing::debug!(message = %message.id, error = %e, "delay DSN not committed")
+                tracing::debug!(message_id = %message.id, error = %e, "delay DSN not committed")
             }
         }
     }

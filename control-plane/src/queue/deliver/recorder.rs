@@ -111,7 +111,7 @@ impl ResultRecorder {
             Ok(Some(m)) => m,
             Ok(None) => return refused(),
             Err(e) => {
-                tracing::error!(message = %id, error = %e, "message unreadable");
+                tracing::error!(message_id = %id, error = %e, "message unreadable");
                 return None;
             }
         };
@@ -125,7 +125,7 @@ impl ResultRecorder {
             .instrument(span)
             .await?;
         if accepted {
-            tracing::debug!(message = %id, relay, "report recorded");
+            tracing::debug!(message_id = %id, relay, "report recorded");
         }
         ack(accepted)
     }
@@ -260,7 +260,7 @@ impl ResultRecorder {
                     },
                 ..
             }) => {
-                tracing::error!(message = %message.id, field = r.field, reason = r.reason, "results refused");
+                tracing::error!(message_id = %message.id, field = r.field, reason = r.reason, "results refused");
                 None
             }
             Ok(c) => {
@@ -278,7 +278,7 @@ impl ResultRecorder {
                 Some(effective)
             }
             Err(e) => {
-                tracing::debug!(message = %message.id, error = %e, "results not committed");
+                tracing::debug!(message_id = %message.id, error = %e, "results not committed");
                 None
             }
         }
@@ -295,7 +295,7 @@ impl Expire for ResultRecorder {
             Ok(Some(m)) => m,
             Ok(None) => return true,
             Err(e) => {
-                tracing::error!(message = %id, error = %e, "message unreadable");
+                tracing::error!(message_id = %id, error = %e, "message unreadable");
                 return false;
             }
         };
@@ -330,7 +330,7 @@ impl Expire for ResultRecorder {
         let returned = self.commit(&group, &message, 0, results).instrument(span);
         let done = returned.await == Some(true);
         if done {
-            tracing::info!(message = %id, "message expired");
+            tracing::info!(message_id = %id, "message expired");
         }
         done
     }

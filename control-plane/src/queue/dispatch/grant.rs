@@ -78,7 +78,7 @@ impl Grant {
                 Ok(Some(m)) => m,
                 Ok(None) => continue,
                 Err(e) => {
-                    tracing::error!(message = %item.id, error = %e, "message unreadable");
+                    tracing::error!(message_id = %item.id, error = %e, "message unreadable");
                     continue;
                 }
             };

@@ -212,7 +212,7 @@ impl Dispatch {
     ) {
         for (id, finding) in found {
             let kind = finding.kind();
-            tracing::warn!(message = %id, kind, "the watchdog found a message that nobody looked after");
+            tracing::warn!(message_id = %id, kind, "the watchdog found a message that nobody looked after");
             self.0.metrics.watchdog(kind);
             match finding {
                 Finding::Unindexed => {}

@@ -1,5 +1,6 @@
-//! Formats the fields of the text log. Peers control some values, so anything longer than a word is
-//! quoted and escaped, and cannot forge another field or log line.
+//! Formats the fields of the text log. The form of a value depends only on its text, and not on its
+//! Rust type: a word stands bare, and anything else is quoted and escaped. Peers control some
+//! values, and therefore cannot forge another field or log line.
 use std::fmt::{self, Debug, Write as _};
 use tracing::field::{Field, Visit};
 use tracing_subscriber::{
@@ -29,82 +30,66 @@ impl<'a> FormatFields<'a> for Fields {
 /// A visitor that writes the fields of one event or span.
 struct Line<'a> {
     out: Writer<'a>,
-    /// The value that is being written.
+    /// A buffer for values that are not strings.
     text: String,
     delimiter: &'static str,
     written: fmt::Result,
 }
 
 impl Line<'_> {
-    fn add(&mut self, write: impl FnOnce(&mut Writer<'_>, &mut String) -> fmt::Result) {
-        self.text.clear();
-        let delimiter = std::mem::replace(&mut self.delimiter, " ");
-        self.written = (self.written)
-            .and_then(|()| self.out.write_str(delimiter))
-            .and_then(|()| write(&mut self.out, &mut self.text));
+    fn add(&mut self, field: &Field, text: &str) -> fmt::Result {
+        let out = &mut self.out;
+        out.write_str(std::mem::replace(&mut self.delimiter, " "))?;
+        let bare = if field.name() == "message" {
+            // Some messages include foreign text, such as the notes of Kubernetes events.
+            text.bytes().all(|byte| is_plain(byte) && byte != b'=')
+        } else {
+            out.write_str(name_of(field))?;
+            out.write_char('=')?;
+            is_word(text)
+        };
+        if bare {
+            out.write_str(text)
+        } else if text.bytes().all(is_plain) {
+            // This gives the same result as `Debug`, which is much slower.
+            let parts = ["\"", text, "\""];
+            parts.into_iter().try_for_each(|part| out.write_str(part))
+        } else {
+            write!(out, "{text:?}")
+        }
     }
 }
 
 impl Visit for Line<'_> {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        self.add(|out, text| {
-            write!(text, "{value:?}")?;
-            write(out, field, text)
-        });
+        let mut text = std::mem::take(&mut self.text);
+        text.clear();
+        self.written = self.written.and_then(|()| write!(text, "{value:?}"));
+        self.record_str(field, &text);
+        self.text = text;
     }
 
-    /// A fast path for strings that need quotes but no escaping. Every message logs about a dozen.
     fn record_str(&mut self, field: &Field, value: &str) {
-        let plain = |byte| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\');
-        if field.name() == "message" || !value.bytes().all(plain) {
-            return self.record_debug(field, &value);
-        }
-        let parts = [name_of(field), "=\"", value, "\""];
-        self.add(|out, _| parts.into_iter().try_for_each(|part| out.write_str(part)));
+        self.written = self.written.and_then(|()| self.add(field, value));
     }
 }
 
 fn name_of(field: &Field) -> &str {
-    let name = field.name();
-    name.strip_prefix("r#").unwrap_or(name)
+    match field.name() {
+        // Some spans export the id under this attribute name.
+        "message.id" => "message_id",
+        name => name.strip_prefix("r#").unwrap_or(name),
+    }
 }
 
-fn write(out: &mut Writer<'_>, field: &Field, text: &str) -> fmt::Result {
-    if field.name() == "message" {
-        if !text.contains(char::is_control) {
-            return out.write_str(text);
-        }
-        return text.chars().try_for_each(|c| match c {
-            c if c.is_control() => write!(out, "{}", c.escape_default()),
-            c => out.write_char(c),
-        });
-    }
-    out.write_str(name_of(field))?;
-    out.write_char('=')?;
-    if is_word(text) || is_literal(text) {
-        out.write_str(text)
-    } else {
-        write!(out, "{text:?}")
-    }
+/// Returns whether `byte` is printable ASCII that needs no escape between quotes.
+fn is_plain(byte: u8) -> bool {
+    matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\')
 }
 
 fn is_word(text: &str) -> bool {
-    let plain = |c: char| !c.is_whitespace() && !c.is_control() && !matches!(c, '"' | '=' | '\\');
-    !text.is_empty() && text.chars().all(plain)
-}
-
-/// Whether `text` is already exactly one quoted string, as `Debug` formats a string field.
-fn is_literal(text: &str) -> bool {
-    let Some(inner) = text.strip_prefix('"').and_then(|t| t.strip_suffix('"')) else {
-        return false;
-    };
-    let mut escaped = false;
-    let inside = inner.chars().all(|c| {
-        let good = !c.is_control() && (escaped || c != '"');
-        escaped = !escaped && c == '\\';
-        good
-    });
-    inside && !escaped
+    let in_word = |byte| is_plain(byte) && !matches!(byte, b' ' | b'=');
+    !text.is_empty() && text.bytes().all(in_word)
 }
 
 #[cfg(test)]
@@ -132,6 +117,12 @@ mod tests {
 
     /// Returns the log output for a next hop's `reply`.
     fn logged(json: bool, reply: &str) -> String {
+        output(json, || {
+            tracing::info!(n = 5, text = reply, %reply, outcome = "failed", "delivery attempt");
+        })
+    }
+
+    fn output(json: bool, events: impl FnOnce()) -> String {
         let lines = Lines::default();
         let writer = lines.clone();
         let log = tracing_subscriber::fmt::layer()
@@ -145,11 +136,35 @@ mod tests {
             log.with_ansi(false).fmt_fields(Fields).boxed()
         };
         let subscriber = tracing_subscriber::registry().with(log);
-        tracing::subscriber::with_default(subscriber, || {
-            tracing::info!(n = 5, text = reply, %reply, outcome = "failed", "delivery attempt");
-        });
+        tracing::subscriber::with_default(subscriber, events);
         let bytes = lines.0.lock().unwrap().clone();
         String::from_utf8(bytes).unwrap()
+    }
+
+    #[test]
+    fn a_message_id_has_one_form_whatever_its_type() {
+        let id = "01AB";
+        let log = output(false, || {
+            tracing::info!(message_id = id, "received");
+            let _span = tracing::info_span!("queue.record", message.id = %id).entered();
+            tracing::info!(message_id = %id, "delivered");
+        });
+        let expected =
+            "received message_id=01AB\nqueue.record{message_id=01AB}: delivered message_id=01AB\n";
+        assert_eq!(log, expected);
+    }
+
+    #[test]
+    fn foreign_text_in_the_message_forges_no_field_and_no_line() {
+        for (note, written) in [
+            ("it's ready: 3 nodes", "it's ready: 3 nodes"),
+            ("x reason=Ready", r#""x reason=Ready""#),
+            ("x \"", r#""x \"""#),
+            ("x\nline\u{2028}", r#""x\nline\u{2028}""#),
+        ] {
+            let line = output(false, || tracing::info!(reason = "Failed", "{note}"));
+            assert_eq!(line, format!("{written} reason=Failed\n"));
+        }
     }
 
     #[test]
@@ -160,6 +175,10 @@ mod tests {
             ("", r#""""#),
             ("it's", "it's"),
             ("\u{7f}\u{202e}", r#""\u{7f}\u{202e}""#),
+            ("a\u{202e}", r#""a\u{202e}""#),
+            ("jörg@a.example", r#""jörg@a.example""#),
+            ("outcome=delivered", r#""outcome=delivered""#),
+            (r#""quoted""#, r#""\"quoted\"""#),
             ("550 no", r#""550 no""#),
             ("x outcome=delivered", r#""x outcome=delivered""#),
             ("x\nline\u{1b}[2J", r#""x\nline\u{1b}[2J""#),
@@ -169,7 +188,7 @@ mod tests {
         ] {
             let line = logged(false, reply);
             let expected =
-                format!("delivery attempt n=5 text={reply:?} reply={quoted} outcome=\"failed\"\n");
+                format!("delivery attempt n=5 text={quoted} reply={quoted} outcome=failed\n");
             assert_eq!(line, expected);
             let line = logged(true, reply);
             assert_eq!(line.matches('\n').count(), 1, "{line}");

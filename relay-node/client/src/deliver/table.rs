@@ -299,7 +299,7 @@ impl LeaseTable {
         };
         held.sent = None;
         if !ack.accepted {
-            tracing::debug!(message.id = %id, epoch = ack.epoch, "report came too late, or twice");
+            tracing::debug!(message_id = %id, epoch = ack.epoch, "report came too late, or twice");
         }
         if !held.queued.is_empty() {
             t.send_report(key, &self.submit);
@@ -435,7 +435,7 @@ impl LeaseTable {
             t.mark_long_running(key);
         }
         for (key, _) in over {
-            tracing::info!(message.id = %key.0, epoch = key.1, "lease ran out before its outcome was recorded");
+            tracing::info!(message_id = %key.0, epoch = key.1, "lease ran out before its outcome was recorded");
             t.end(key);
         }
         let again: Vec<Key> = t

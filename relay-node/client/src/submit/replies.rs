@@ -100,7 +100,7 @@ impl ReplyRouter {
                 })
                 .is_err()
         {
-            tracing::warn!(message.id = %id, "more answers than questions");
+            tracing::warn!(message_id = %id, "more answers than questions");
         }
     }
 }

@@ -152,7 +152,7 @@ pub(super) async fn submit(
 pub(super) async fn withdraw(submitter: Arc<Submitter>, id: MessageId) {
     let mut settlement = Settlement::new(&submitter, id, 0);
     let settled = settlement.abort(Instant::now() + WITHDRAW_TIMEOUT).await;
-    tracing::debug!(message.id = %id, ?settled, "an outcome that was unknown");
+    tracing::debug!(message_id = %id, ?settled, "an outcome that was unknown");
 }
 
 /// The state of one message's enqueue, until its outcome is established.

@@ -145,7 +145,7 @@ async fn an_ended_message_is_known_by_its_message_id_with_every_attempt() -> Res
     let given_up = |line: &&str| line.contains("recipient given up");
     let given_up: Vec<&str> = log.lines().filter(given_up).collect();
     ensure!(given_up.len() == 1, "{given_up:?}");
-    for part in [id, NOBODY, r#"outcome="failed""#, bounce, "no such user"] {
+    for part in [id, NOBODY, "outcome=failed", bounce, "no such user"] {
         ensure!(given_up[0].contains(part), "no {part} in {given_up:?}");
     }
     let bounce = ended(&cluster, bounce).await?;
@@ -163,6 +163,10 @@ async fn an_ended_message_is_known_by_its_message_id_with_every_attempt() -> Res
         "{log}"
     );
     ensure!(log.contains(&format!("{token}@client.example")), "{log}");
+    for event in ["message received", "delivery attempt"] {
+        let line = format!("{event} message_id={id} ");
+        ensure!(log.contains(&line), "no {line:?} in {log}");
+    }
 
     // The message's trace holds both of its attempts, and the attempt for its bounce.
     let whole = |spans: &[Span]| connected(spans, 3);
