@@ -183,6 +183,7 @@ pub async fn serve_on(
         store: store.clone(),
         clock,
         checked_peers,
+        reachability: Arc::default(),
         metrics,
         closing: closing.clone(),
     };

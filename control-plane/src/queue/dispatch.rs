@@ -14,6 +14,7 @@
 //! never held across an await or a write.
 mod addresses;
 mod build;
+mod failing_routes;
 mod grant;
 mod incarnations;
 mod index;
@@ -374,7 +375,7 @@ impl Dispatch {
                 let mut index = self.index();
                 match queries::message(&reader, id) {
                     Ok(m) => index.replace(id, m.as_ref(), at),
-                    Err(e) => tracing::error!(message = %id, error = %e, "message unreadable"),
+                    Err(e) => tracing::error!(message_id = %id, error = %e, "message unreadable"),
                 }
             }
         });
