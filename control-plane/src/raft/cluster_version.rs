@@ -129,13 +129,10 @@ impl Group {
         {
             return;
         }
-        // This command needs the current cluster version and changes nothing. The metadata group
-        // refuses it, but records the version like any other group.
-        let nothing = v1::ReleaseOp {
-            holder_died: true,
-            ..Default::default()
+        let record = v1::RecordClusterVersionOp {
+            version: CLUSTER_VERSION,
         };
-        let written = self.propose(Op::Release(nothing), Bytes::new());
+        let written = self.propose(Op::RecordClusterVersion(record), Bytes::new());
         if let Ok(Ok(_)) = tokio::time::timeout(RECORD_TIMEOUT, written).await {
             tracing::info!(group = %self.id(), level = CLUSTER_VERSION, "all members support this node's cluster version");
         }

@@ -361,6 +361,12 @@ async fn a_leader_writes_nothing_that_a_member_of_an_older_version_does_not_know
     assert!(released.is_ok(), "{released:?}");
     assert_eq!(reached(&group.store().reader()).unwrap(), 2);
 
+    // The leader's own version is not recorded while the member is one version behind.
+    level.store(CLUSTER_VERSION - 1, Ordering::Relaxed);
+    answered(&group).await;
+    group.record_cluster_version().await;
+    assert_eq!(reached(&group.store().reader()).unwrap(), 2);
+
     level.store(CLUSTER_VERSION, Ordering::Relaxed);
     // Retry, because a reply with the older version may still be in flight.
     let upgraded = async {

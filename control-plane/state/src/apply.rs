@@ -139,6 +139,8 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
     let group = s.group;
     let meta = group == GroupId::META;
     match op {
+        // `apply` has already recorded the version, as it does for any command that needs one.
+        Op::RecordClusterVersion(_) => without_body(Answer::Counted(v1::Counted::default())),
         Op::InitCluster(o) if meta => without_body(nodes::init_cluster(s, o)?),
         Op::AllocateNode(o) if meta => without_body(nodes::allocate(s, o)?),
         Op::ChangeNode(o) if meta => without_body(nodes::change(s, &o)?),

@@ -7,21 +7,35 @@
 //! | cluster version | what it adds |
 //! |---|---|
 //! | 1 | the commands and fields that the tables in this file describe |
-//! | 2 | everything that is neither in version 1 nor in `additions.rs` |
+//! | 2 | everything for which neither these tables nor `additions.rs` name a version |
 //! | 3 | `from: strict`, users' S/MIME keys and the count of relay deaths |
+//! | 4 | the command that records a version |
 //!
-//! Add new fields and commands to `additions.rs`.
+//! Any change to the result of applying a log needs a version that no existing build has. Raise
+//! [`CLUSTER_VERSION`], and gate the change in one of three ways:
+//!
+//! - A new command gets a row in `COMMAND`.
+//! - A new field gets a row in `additions.rs`. Without the field, the command must do what it did.
+//! - A new rule for an unchanged command applies only once the group has [`reached`] the version.
+//!   The leader records the version in the log as soon as all members support it, so all replicas
+//!   switch at the same entry.
 mod additions;
 
 use crate::{
     records::CLUSTER_VERSION_KEY,
     tables::{ReadTables, Table, TableError, WriteTables},
 };
-use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
+use prost::{
+    Message,
+    encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint},
+};
+use sealane_records::v1;
 use std::iter::from_fn;
 
 /// The cluster version of this build.
-pub const CLUSTER_VERSION: u32 = 3;
+pub const CLUSTER_VERSION: u32 = 4;
+/// The number of the field `record_cluster_version` in `Command`.
+const RECORD_CLUSTER_VERSION: u32 = 83;
 
 /// The schema of a Protobuf message in cluster version 1.
 struct V1Schema {
@@ -163,12 +177,31 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (80, 2, &ONE),             // forget_certified
     (81, 2, &ONE),             // publish_checkpoint
     (82, 2, &ONE),             // cosign
+    (83, 4, &ONE),             // record_cluster_version
 ];
 
 /// Returns the field numbers in `COMMAND`.
 #[cfg(test)]
 pub(crate) fn commands() -> impl Iterator<Item = u32> {
     COMMAND.iter().map(|(number, ..)| *number)
+}
+
+/// Returns whether the field at `path`, which begins in `Command`, has a version above 2.
+#[cfg(test)]
+pub(crate) fn is_added(path: &[u32]) -> bool {
+    let mut added = COMMAND.iter().filter(|(_, version, _)| *version > 2);
+    added.any(|(number, ..)| path == [*number]) || additions::is_listed(path)
+}
+
+/// Returns the cluster version that a field of `Command` needs, apart from the additions in it.
+fn version_of(field: &Field<'_>) -> u32 {
+    let row = COMMAND.iter().find(|(n, ..)| *n == field.number);
+    let listed = row.map_or(1, |(_, version, _)| *version);
+    let record = field
+        .content
+        .filter(|_| field.number == RECORD_CLUSTER_VERSION);
+    let record = record.and_then(|op| v1::RecordClusterVersionOp::decode(op).ok());
+    listed.max(record.map_or(0, |op| op.version))
 }
 
 /// Returns the version 1 schema of a field of `Command`, or `None` if the field is newer.
@@ -287,17 +320,23 @@ pub fn needed_by(command: &[u8]) -> u32 {
     if is_version_1(command) {
         return 1;
     }
-    additions::highest_version(command).unwrap_or(2)
+    let versions = fields(command).map(|field| version_of(&field));
+    versions
+        .chain(additions::highest_version(command))
+        .fold(2, u32::max)
 }
 
 /// Returns an encoded `Command` without the fields that `version` does not understand, or `None` if
 /// it has no such fields.
 pub fn for_version(version: u32, command: &[u8]) -> Result<Option<Vec<u8>>, NeedsUpgrade> {
-    if version <= 1 {
-        for_version_1(command)
-    } else {
-        additions::remove_above(version, command)
+    if fields(command).any(|field| version_of(&field) > version.max(1)) {
+        return Err(NeedsUpgrade);
     }
+    let reduced = additions::remove_above(version, command)?;
+    if version > 1 {
+        return Ok(reduced);
+    }
+    Ok(for_version_1(reduced.as_deref().unwrap_or(command))?.or(reduced))
 }
 
 /// Returns whether cluster version 1 understands all of an encoded `Command`.

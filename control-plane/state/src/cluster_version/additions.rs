@@ -1,4 +1,4 @@
-//! The fields and commands that were added after cluster version 2.
+//! The fields that were added to existing commands after cluster version 2.
 use super::{NeedsUpgrade, fields};
 use prost::encoding::{WireType, encode_key, encode_varint};
 
@@ -35,6 +35,11 @@ const ADDITIONS: &[Addition] = &[
     required(3, &[42, 1, 6, 16]), // apply_policy.documents.protection.smime_users
     required(3, &[47, 5, 6, 16]), // restore_cluster.documents.protection.smime_users
 ];
+
+#[cfg(test)]
+pub(super) fn is_listed(path: &[u32]) -> bool {
+    ADDITIONS.iter().any(|addition| addition.path == path)
+}
 
 fn used_by(command: &[u8]) -> impl Iterator<Item = &'static Addition> {
     ADDITIONS.iter().filter(|a| contains(command, a.path))

@@ -1,7 +1,9 @@
 //! Tests of how commands are reduced or refused for members with an older cluster version.
 use super::*;
-use crate::cluster_version::{NeedsUpgrade, commands, for_version, needed_by, reached};
-use prost_types::FileDescriptorSet;
+use crate::cluster_version::{
+    CLUSTER_VERSION, NeedsUpgrade, commands, for_version, is_added, needed_by, reached,
+};
+use prost_types::{DescriptorProto, FileDescriptorSet};
 use sealane_records::v1::document::Kind;
 
 fn encoded(op: Op) -> Vec<u8> {
@@ -47,7 +49,7 @@ fn every_field_of_a_command_has_a_cluster_version() {
             format!(
                 "({}, {}, &ONE), // {}",
                 f.number(),
-                crate::cluster_version::CLUSTER_VERSION,
+                CLUSTER_VERSION,
                 f.name()
             )
         })
@@ -56,6 +58,48 @@ fn every_field_of_a_command_has_a_cluster_version() {
         missing.is_empty(),
         "add to COMMAND in cluster_version.rs: {missing:#?}"
     );
+}
+
+/// Counts the fields in and below the message type `name` that have no version above 2. `path`
+/// leads from `Command` to the message.
+fn fields_of_version_2(types: &[&DescriptorProto], name: &str, path: &[u32]) -> usize {
+    let Some(message) = types.iter().find(|m| m.name() == name) else {
+        return 0;
+    };
+    let counts = message.field.iter().map(|field| {
+        let path = [path, &[u32::try_from(field.number()).unwrap()]].concat();
+        if is_added(&path) {
+            return 0;
+        }
+        let name = field.type_name().trim_start_matches(".sealane.v1.");
+        1 + fields_of_version_2(types, name, &path)
+    });
+    counts.sum()
+}
+
+#[test]
+fn no_field_is_added_inside_a_command_without_a_cluster_version() {
+    let set = FileDescriptorSet::decode(sealane_records::DESCRIPTORS).unwrap();
+    let types: Vec<_> = set.file.iter().flat_map(|f| &f.message_type).collect();
+    assert_eq!(
+        fields_of_version_2(&types, "Command", &[]),
+        0,
+        "list each path to the new field in cluster_version/additions.rs; this number never changes"
+    );
+}
+
+#[test]
+fn any_cluster_version_can_be_recorded_but_only_for_members_that_have_it() {
+    let mut log = Log::default();
+    for version in 4..CLUSTER_VERSION + 3 {
+        let op = Op::RecordClusterVersion(v1::RecordClusterVersionOp { version });
+        for older in 1..version {
+            assert_eq!(cut_for(older, op.clone()), Err(NeedsUpgrade));
+        }
+        assert_eq!(cut_for(version, op.clone()), Ok(op.clone()));
+        log.commit(op, 0);
+        assert_eq!(reached(&log.tables).unwrap(), version);
+    }
 }
 
 #[test]
