@@ -5,7 +5,10 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_runtime::blocking;
-use sealane_state::{DEDUPE_WINDOW_MS, evidence::certified};
+use sealane_state::{
+    DEDUPE_WINDOW_MS,
+    evidence::{self, certified},
+};
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
 use std::{sync::Arc, time::Duration};
@@ -53,13 +56,14 @@ pub(crate) async fn run(
                 .iter()
                 .filter(|g| g.is_leader() && g.id() != GroupId::META)
             {
-                let op = cut_offs(
+                let mut op = cut_offs(
                     groups.clock().wall_ms(),
                     &history,
                     &trace,
                     groups.shards(),
                     groups.is_full(),
                 );
+                op.last_logged_batch = Some(last_logged_batch(&groups, group.id()));
                 if !sweep(SWEEP_TIMEOUT, || forget(group.clone(), Op::Sweep(op))).await {
                     tracing::debug!(group = %group.id(), "sweep timed out, will retry");
                     break;
@@ -68,6 +72,12 @@ pub(crate) async fn run(
             forget_certified(&groups, &trace).await;
         }
     }
+}
+
+/// Returns the last trace batch of a shard that group 0 has received. If that cannot be read, it
+/// returns 0, which keeps all batches until the next sweep.
+fn last_logged_batch(groups: &Groups, shard: GroupId) -> u64 {
+    blocking::in_place(|| evidence::logged(&groups.meta().store().reader(), shard.0)).unwrap_or(0)
 }
 
 /// Repeats `round` as long as it deletes a full `SWEEP_LIMIT` of records. Returns `false` if a
@@ -126,6 +136,7 @@ fn cut_offs(
         trace_before_ms: trace
             .retention
             .map_or(0, |span| now.saturating_sub(ms(span.0)).max(1)),
+        last_logged_batch: None,
     }
 }
 

@@ -34,6 +34,7 @@ const ADDITIONS: &[Addition] = &[
     required(3, &[47, 5, 2, 44]), // restore_cluster.documents.submitter.author_check
     required(3, &[42, 1, 6, 16]), // apply_policy.documents.protection.smime_users
     required(3, &[47, 5, 6, 16]), // restore_cluster.documents.protection.smime_users
+    optional(4, &[17, 91]),       // sweep.last_logged_batch
 ];
 
 #[cfg(test)]

@@ -98,17 +98,14 @@ fn rows(
     last: u64,
 ) -> Result<Vec<(u64, Hash, MessageId)>, TableError> {
     let from = key(RECORD, &[&first.to_be_bytes()]);
-    let rows = t
-        .scan(TABLE, &from, &[BY_ID], MAX_BATCH_RECORDS)?
-        .into_iter();
+    let to = key(RECORD, &[&last.to_be_bytes(), &[0]]);
+    let rows = t.scan(TABLE, &from, &to, MAX_BATCH_RECORDS)?.into_iter();
     let rows = rows.map(|(at, row)| {
         let id = row.get(32..).map(MessageId::from_slice);
         let id = id.and_then(Result::ok).ok_or_else(|| broken(TABLE))?;
         Ok((number(TABLE, at.get(1..))?, hash(TABLE, row.get(..32))?, id))
     });
-    let mut rows = rows.collect::<Result<Vec<_>, _>>()?;
-    rows.retain(|(at, _, _)| *at <= last);
-    Ok(rows)
+    rows.collect()
 }
 
 /// Returns the first batch whose last log index is greater than `behind`.
@@ -164,16 +161,30 @@ pub(crate) fn has(t: &impl ReadTables, id: MessageId) -> Result<bool, TableError
     Ok(t.get(TABLE, &key(BY_ID, &[id.as_bytes()]))?.is_some())
 }
 
-/// Deletes the oldest batch if it was closed before `before_ms` (0 disables this), together with
-/// the history records that were retained only for it. Returns the number of its records.
+/// Deletes the oldest batches for as long as `is_expired` holds, and returns the number of their
+/// records. It begins no further batch once that number has reached `limit`.
 pub(crate) fn sweep<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
-    before_ms: u64,
+    limit: u32,
+    is_expired: impl Fn(&v1::TraceBatchRecord) -> bool,
 ) -> Result<u32, TableError> {
-    let oldest = next_batch(s.tables, 0)?.filter(|b| b.closed_at_ms < before_ms.min(s.latest));
-    let Some(batch) = oldest else {
-        return Ok(0);
-    };
+    let (mut deleted, mut behind) = (0_u32, 0);
+    while let Some(batch) = next_batch(s.tables, behind)?.filter(&is_expired) {
+        deleted = deleted.saturating_add(delete(s, &batch)?);
+        behind = batch.last;
+        if deleted >= limit {
+            break;
+        }
+    }
+    Ok(deleted)
+}
+
+/// Deletes a batch, together with the history records that were retained only for it. Returns the
+/// number of its records.
+fn delete<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    batch: &v1::TraceBatchRecord,
+) -> Result<u32, TableError> {
     let rows = rows(s.tables, batch.first, batch.last)?;
     for (index, _, id) in &rows {
         let record = key(RECORD, &[&index.to_be_bytes()]);

@@ -9,15 +9,15 @@
 //! | HistoryIndex | 2, log index (u64 BE), message id | `MessageHistoryEnd` |
 //!
 //! A message that is delivered at the first attempt costs its `MessageHistory` and two index rows
-//! of a few dozen bytes. Nothing else in the state machine depends on these tables, so a replica
-//! with less history makes the same decisions.
+//! of a few dozen bytes. Only the expiry of trace batches depends on these tables, so a replica
+//! with less history makes the same decisions about mail.
 pub mod look_up;
 pub(crate) mod tls;
 
 use crate::{
     records::{clock, decode, get, prefix_end, put},
     step::ApplyContext,
-    tables::{Table, TableError, WriteTables},
+    tables::{ReadTables, Table, TableError, WriteTables},
 };
 use sealane_records::v1::{self, recipient_record::State};
 use sealane_types::MessageId;
@@ -263,6 +263,14 @@ pub(crate) fn sweep<T: WriteTables>(
         put(s.tables, Table::HistoryIndex, CURSOR, &cursor);
     }
     Ok(u32::try_from(limit - room).unwrap_or(u32::MAX))
+}
+
+/// Returns the log index at which the message ended that [`sweep`] deleted last, or 0 if it has
+/// deleted none.
+pub(crate) fn swept_index(t: &impl ReadTables) -> Result<u64, TableError> {
+    let cursor: v1::MessageHistoryCursor = get(t, Table::HistoryIndex, CURSOR)?.unwrap_or_default();
+    let index = cursor.swept_to.get(1..).and_then(<[u8]>::first_chunk);
+    Ok(index.map_or(0, |index| u64::from_be_bytes(*index)))
 }
 
 /// Extracts the message id from a key of the history index.

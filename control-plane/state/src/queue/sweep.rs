@@ -27,17 +27,37 @@ pub(crate) fn sweep<T: WriteTables>(
     let stays = |t: &T, id| Ok(o.trace_before_ms > 0 && batches::has(t, id)?);
     let (before, messages) = (o.history_before_ms, o.history_messages);
     let history_rows = history::sweep(s, before, messages, limit, stays)?;
-    let records_before = match o.trace_before_ms {
-        0 => before,
-        records_before => records_before,
-    };
-    let proven = batches::sweep(s, records_before)?;
+    let proven = sweep_batches(s, &o)?;
     let effective = uploads.saturating_add(fates).saturating_add(history_rows);
     let effective = effective.saturating_add(proven);
     Ok(Answer::Counted(v1::Counted {
         effective,
         accepted: Vec::new(),
     }))
+}
+
+/// Deletes expired trace batches, and returns the number of their records.
+///
+/// Without a retention period of their own, batches follow the history: one expires as soon as the
+/// history has dropped a message that ended after the batch's last message arrived. Whatever limits
+/// the history thus limits the batches too.
+fn sweep_batches<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    o: &v1::SweepOp,
+) -> Result<u32, TableError> {
+    let (before_ms, before_index) = match o.trace_before_ms {
+        0 => (o.history_before_ms, history::swept_index(s.tables)?),
+        before_ms => (before_ms, 0),
+    };
+    let before_ms = before_ms.min(s.latest);
+    let is_old = |batch: &v1::TraceBatchRecord| batch.closed_at_ms < before_ms;
+    match o.last_logged_batch {
+        Some(logged) => batches::sweep(s, o.limit, |batch| {
+            batch.last <= logged && (is_old(batch) || batch.last < before_index)
+        }),
+        // Up to cluster version 3, a sweep deletes one batch at most.
+        None => batches::sweep(s, 0, is_old),
+    }
 }
 
 fn sweep_uploads<T: WriteTables>(

@@ -140,6 +140,21 @@ fn the_lease_of_a_dead_relay_is_taken_back_during_an_upgrade_too() {
 }
 
 #[test]
+fn a_sweep_keeps_its_old_rule_for_trace_batches_below_version_4() {
+    let sweep = |last_logged_batch| {
+        Op::Sweep(v1::SweepOp {
+            limit: 3,
+            last_logged_batch,
+            ..Default::default()
+        })
+    };
+    for version in 1..4 {
+        assert_eq!(cut_for(version, sweep(Some(0))), Ok(sweep(None)));
+    }
+    assert_eq!(cut_for(4, sweep(Some(0))), Ok(sweep(Some(0))));
+}
+
+#[test]
 fn a_restored_message_loses_its_count_of_deaths_below_version_3() {
     let restore = |dead_holders| {
         let recipient = v1::RecipientRecord {

@@ -36,10 +36,10 @@ fn sweep(log: &mut Log, history_before_ms: u64, trace_before_ms: u64) -> Vec<(bo
         history_before_ms,
         history_messages: 1000,
         trace_before_ms,
+        last_logged_batch: Some(u64::MAX),
         ..Default::default()
     };
-    // Sweep several times, because each sweep deletes only one batch.
-    (0..4).for_each(|_| drop(log.commit(Op::Sweep(op), 0)));
+    log.commit(Op::Sweep(op), 0);
     let known = (1..=3).map(|n| {
         let record = message(&log.tables, id(n)).unwrap();
         let place = evidence::find(&log.tables, id(n)).unwrap();
@@ -89,6 +89,71 @@ fn without_a_time_of_their_own_records_go_with_the_history() {
     log.now = 10_000;
     let expected = [(false, false), (false, false), (true, true)];
     assert_eq!(sweep(&mut log, 2500, 0), expected);
+}
+
+/// Returns a log with `messages` delivered messages, each in a batch of its own, and a sweep for
+/// which none of them has expired.
+fn delivered(messages: u8) -> (Log, v1::SweepOp) {
+    let mut log = Log::default();
+    for n in 1..=messages {
+        log.now = 1000 * u64::from(n);
+        traced(&mut log, n);
+        deliver(&mut log, n);
+    }
+    let op = v1::SweepOp {
+        limit: 1000,
+        last_logged_batch: Some(u64::MAX),
+        ..Default::default()
+    };
+    (log, op)
+}
+
+/// Sweeps once, and returns the messages that still have a trace record.
+fn left_by(log: &mut Log, op: v1::SweepOp) -> Vec<u8> {
+    log.commit(Op::Sweep(op), 0);
+    let has_record = |n: &u8| evidence::find(&log.tables, id(*n)).unwrap().is_some();
+    (1..=u8::MAX).filter(has_record).collect()
+}
+
+#[test]
+fn one_sweep_deletes_expired_batches_up_to_its_limit_and_reports_that_it_reached_it() {
+    let (mut log, mut op) = delivered(23);
+    (op.trace_before_ms, op.limit) = (21_500, 15);
+    let reply = log.commit(Op::Sweep(op), 0);
+    assert!(matches!(reply, Answer::Counted(c) if c.effective == 15));
+    assert_eq!(left_by(&mut log, op), [22, 23]);
+}
+
+#[test]
+fn the_limit_on_the_number_of_messages_in_the_history_bounds_the_batches() {
+    let (mut log, mut op) = delivered(23);
+    op.history_messages = 3;
+    assert_eq!(left_by(&mut log, op), [21, 22, 23]);
+}
+
+#[test]
+fn a_retention_of_their_own_keeps_batches_however_short_the_history_is() {
+    let (mut log, mut op) = delivered(4);
+    (op.history_messages, op.trace_before_ms) = (1, 1500);
+    assert_eq!(left_by(&mut log, op), [2, 3, 4]);
+}
+
+#[test]
+fn a_batch_is_kept_until_group_0_has_received_it() {
+    let (mut log, mut op) = delivered(4);
+    let second = evidence::find(&log.tables, id(2)).unwrap().unwrap();
+    (op.history_messages, op.history_before_ms) = (1, u64::MAX);
+    op.last_logged_batch = Some(second.batch.last);
+    assert_eq!(left_by(&mut log, op), [3, 4]);
+}
+
+#[test]
+fn a_sweep_of_cluster_version_3_deletes_one_batch_and_only_by_its_age() {
+    let (mut log, mut op) = delivered(4);
+    (op.history_messages, op.last_logged_batch) = (1, None);
+    assert_eq!(left_by(&mut log, op), [1, 2, 3, 4]);
+    op.history_before_ms = u64::MAX;
+    assert_eq!(left_by(&mut log, op), [2, 3, 4]);
 }
 
 fn certified(log: &mut Log, op: Op) -> v1::CertifiedRecord {
