@@ -6,22 +6,26 @@
 //! ```
 //!
 //! A question that changes no record needs no log entry, and any node can [`answer`] it.
+mod evicted;
 mod greylist;
 mod logins;
 mod memory;
 mod rates;
 
 use crate::{
+    cluster_version::reached,
     step::{ApplyContext, refused},
     tables::{ReadTables, TableError, WriteTables},
 };
-use memory::{RecordKind, ThrottleRecords};
+use memory::{EvictedRecord, RecordKind, ThrottleRecords};
 use sealane_records::v1::{self, command_reply::Result as Answer, throttle_question::About};
 
 /// Maximum number of questions in one command.
 const MAX_QUESTIONS: usize = 1_000;
 /// Maximum length of a key, in bytes.
 const MAX_KEY_BYTES: usize = 64;
+/// The cluster version from which evicted greylist records are remembered.
+const REMEMBERS_EVICTED: u32 = 4;
 
 /// A change to one throttle record: its type, its key, and the new record or `None` to delete it.
 type Change = (RecordKind, Vec<u8>, Option<v1::ThrottleRecord>);
@@ -56,12 +60,26 @@ pub(crate) fn throttle<T: WriteTables>(
         // Use the entry's own time, not the group's, so that clients are not kept waiting after a
         // clock was wrongly ahead.
         let (wait, changes) = judge(&ThrottleRecords::new(s.tables, s.now), about)?;
-        for (kind, key, record) in changes {
-            memory::keep(s.tables, s.now, kind, &key, record)?;
+        for change in changes {
+            store(s.tables, s.now, change)?;
         }
         wait_ms.push(wait);
     }
     Ok(Answer::Throttle(v1::ThrottleReply { wait_ms }))
+}
+
+/// Writes a change. Greylist records that are evicted to make room go into the [`evicted`] filter.
+fn store(t: &mut impl WriteTables, now: u64, change: Change) -> Result<(), TableError> {
+    let (kind, key, record) = change;
+    let lost = memory::keep(t, now, kind, &key, record)?;
+    if kind != RecordKind::Greylisted || lost.is_empty() || reached(t)? < REMEMBERS_EVICTED {
+        return Ok(());
+    }
+    for EvictedRecord { key, until_ms } in lost {
+        let (kind, key, block) = evicted::add(&ThrottleRecords::new(t, now), &key, until_ms)?;
+        memory::keep(t, now, kind, &key, block)?;
+    }
+    Ok(())
 }
 
 fn fault(question: &v1::ThrottleQuestion) -> Option<&'static str> {

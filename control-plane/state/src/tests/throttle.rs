@@ -253,3 +253,60 @@ fn unauthenticated_clients_cannot_grow_the_table_beyond_its_limit() {
     // The record that expires last has survived the eviction.
     assert!(mail(&mut log, "long", 1, 9 * HOUR) > 0);
 }
+
+/// Greylists `thousands` times 1,000 new triplets, 100 a second. Returns how many were not deferred.
+fn flood(log: &mut Log, thousands: u32) -> usize {
+    let mut passed = 0;
+    for _ in 0..thousands {
+        log.now += 10_000;
+        let question = |n: u64| {
+            let key = Bytes::copy_from_slice(&(log.now + n).to_be_bytes());
+            let mail = v1::GreylistedMail {
+                sender: key.clone(),
+                message: key,
+                delay_ms: 300_000,
+            };
+            let about = Some(About::Greylisted(mail));
+            v1::ThrottleQuestion { about }
+        };
+        let questions = (0..1_000).map(question).collect();
+        let op = Op::Throttle(v1::ThrottleRequest { questions });
+        let Answer::Throttle(reply) = log.commit_in(GroupId::META, op, 0) else {
+            panic!()
+        };
+        passed += reply.wait_ms.iter().filter(|wait| **wait == 0).count();
+    }
+    passed
+}
+
+#[test]
+fn a_flood_of_new_triplets_does_not_push_out_a_retry_from_cluster_version_4() {
+    let mut log = start();
+    greylisted(&mut log, "s", "evicted under version 3");
+    flood(&mut log, 1);
+    log.now += 1_000;
+    for message in ["prompt", "slow", "too late"] {
+        greylisted(&mut log, message, message);
+    }
+    assert_eq!(flood(&mut log, 99), 0);
+    assert_eq!(rows(&log), 2 * 100_000 + 1, "older members have no filter");
+    assert_eq!(
+        greylisted(&mut log, "s", "evicted under version 3"),
+        300_000
+    );
+
+    let upgraded = v1::RecordClusterVersionOp { version: 4 };
+    log.commit_in(GroupId::META, Op::RecordClusterVersion(upgraded), 0);
+    assert_eq!(flood(&mut log, 2), 0);
+    let greylist = log.tables.scan(Table::Throttle, &[2], &[3], usize::MAX);
+    let greylist = greylist.unwrap();
+    assert_eq!(greylist.len(), 100_000);
+    assert!(!greylist.iter().any(|(key, _)| key.ends_with(b"prompt")));
+    assert_eq!(greylisted(&mut log, "prompt", "prompt"), 0);
+    assert_eq!(greylisted(&mut log, "prompt", "the next message"), 0);
+    assert_eq!(greylisted(&mut log, "new", "new"), 300_000);
+    log.now += 47 * HOUR;
+    assert_eq!(greylisted(&mut log, "slow", "slow"), 0);
+    log.now += 26 * HOUR;
+    assert_eq!(greylisted(&mut log, "too late", "too late"), 300_000);
+}

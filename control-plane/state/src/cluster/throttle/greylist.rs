@@ -1,6 +1,6 @@
 //! Greylisting: mail from an unknown sender is deferred once, because spam software rarely retries.
 //! A sender that does retry becomes known.
-use super::{RecordKind, ThrottleRecords, Verdict};
+use super::{RecordKind, ThrottleRecords, Verdict, evicted};
 use crate::tables::{ReadTables, TableError};
 use sealane_records::v1::{GreylistedMail, ThrottleRecord};
 
@@ -30,6 +30,9 @@ pub(super) fn judge<T: ReadTables>(
         return Ok((0, renewed.into_iter().collect()));
     }
     match memory.get(RecordKind::Greylisted, &mail.message)? {
+        // The filter does not know when the first attempt was. The oldest records are evicted first,
+        // so the retry is taken to be due.
+        None if evicted::may_contain(memory, &mail.message)? => Ok((0, vec![known()])),
         None => {
             let record = ThrottleRecord {
                 until_ms: now

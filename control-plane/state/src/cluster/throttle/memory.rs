@@ -40,6 +40,15 @@ pub(super) enum RecordKind {
     Name = 6,
     /// A user name and a network from which it has logged in successfully.
     KnownPair = 7,
+    /// One block of the filter of evicted `Greylisted` records.
+    Evicted = 8,
+}
+
+/// A record that was deleted before its expiry, because there were too many of its kind.
+pub(super) struct EvictedRecord {
+    pub(super) key: Vec<u8>,
+    /// When the record would have expired, in Unix milliseconds.
+    pub(super) until_ms: u64,
 }
 
 /// A read-only view of the throttle records that have not expired at `now`.
@@ -75,14 +84,15 @@ fn seconds(ms: u64) -> u32 {
     u32::try_from(ms.div_ceil(1000)).unwrap_or(u32::MAX)
 }
 
-/// Writes or deletes a record, and sweeps a few expired records of the same kind.
+/// Writes or deletes a record, and sweeps a few expired records of the same kind. Returns the
+/// records that it evicted.
 pub(super) fn keep(
     t: &mut impl WriteTables,
     now: u64,
     kind: RecordKind,
     key: &[u8],
     record: Option<ThrottleRecord>,
-) -> Result<(), TableError> {
+) -> Result<Vec<EvictedRecord>, TableError> {
     let counted = [COUNT, kind as u8];
     let before: ThrottleCount = get(t, Table::Throttle, &counted)?.unwrap_or_default();
     let mut count = before;
@@ -108,11 +118,11 @@ pub(super) fn keep(
             put(t, Table::Throttle, &row(kind, key), &record);
         }
     }
-    sweep(t, now, kind, &mut count)?;
+    let evicted = sweep(t, now, kind, &mut count)?;
     if count != before {
         put(t, Table::Throttle, &counted, &count);
     }
-    Ok(())
+    Ok(evicted)
 }
 
 fn forget(t: &mut impl WriteTables, kind: RecordKind, filed_s: u32, key: &[u8]) {
@@ -127,7 +137,8 @@ fn sweep(
     now: u64,
     kind: RecordKind,
     count: &mut ThrottleCount,
-) -> Result<(), TableError> {
+) -> Result<Vec<EvictedRecord>, TableError> {
+    let mut evicted = Vec::new();
     let (first, end) = (
         order(kind, count.swept_s, b""),
         prefix_end(&[ORDER, kind as u8]),
@@ -151,11 +162,16 @@ fn sweep(
                 t.put(Table::Throttle, &order(kind, record.filed_s, key), &[]);
                 put(t, Table::Throttle, &row(kind, key), &record);
             }
-            _ => {
+            record => {
                 forget(t, kind, filed_s, key);
                 count.records = count.records.saturating_sub(1);
+                let unexpired = record.filter(|record| record.until_ms > now);
+                evicted.extend(unexpired.map(|record| EvictedRecord {
+                    key: key.to_vec(),
+                    until_ms: record.until_ms,
+                }));
             }
         }
     }
-    Ok(())
+    Ok(evicted)
 }
