@@ -4,22 +4,24 @@ use crate::{
     raft::{Group, Groups},
 };
 use bytes::Bytes;
+use sealane_runtime::blocking;
 use sealane_state::evidence;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op};
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
-/// Interval between checks for new trace records. A shard without any causes no write.
-const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval between checks for new trace records, in milliseconds. A shard without any causes no
+/// write.
+pub(super) const INTERVAL_MS: u64 = 10_000;
 
-/// Logs new trace records every [`POLL_INTERVAL`], until `stop`.
+/// Logs new trace records at every multiple of [`INTERVAL_MS`] on the wall clock, until `stop`. All
+/// nodes thus hand over their batches together, just before the checkpoint that joins them.
 pub(crate) async fn run(groups: Arc<Groups>, proposer: Proposer, stop: CancellationToken) {
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
+        let wait = Duration::from_millis(INTERVAL_MS - groups.clock().wall_ms() % INTERVAL_MS);
         tokio::select! {
-            _ = ticks.tick() => {}
+            () = tokio::time::sleep(wait) => {}
             () = stop.cancelled() => return,
         }
         let led = groups.iter().filter(|g| g.id() != GroupId::META);
@@ -27,6 +29,11 @@ pub(crate) async fn run(groups: Arc<Groups>, proposer: Proposer, stop: Cancellat
             let done = stop.run_until_cancelled(log_new_traces(&groups, &proposer, &shard));
             if let Some(Err(e)) = done.await {
                 tracing::debug!(group = %shard.id(), error = %format!("{e:#}"), "traces are not in the log yet");
+                continue;
+            }
+            let done = stop.run_until_cancelled(report_deleted(&groups, &proposer, &shard));
+            if let Some(Err(e)) = done.await {
+                tracing::debug!(group = %shard.id(), error = %format!("{e:#}"), "deleted trace batches are not reported yet");
             }
         }
     }
@@ -42,12 +49,25 @@ async fn log_new_traces(groups: &Groups, proposer: &Proposer, shard: &Group) -> 
     let mut last = evidence::logged(&groups.meta().store().reader(), shard.id().0)?;
     while let Some(batch) = evidence::next_batch(&shard.store().reader(), last)? {
         last = batch.last;
-        let op = Op::LogTraceBatch(v1::LogTraceBatchOp {
+        let op = || evidence::log_command(&shard.store().reader(), shard.id().0, batch);
+        let op = Op::LogTraceBatch(blocking::in_place(op)?);
+        proposer.propose(GroupId::META, op).await?;
+    }
+    Ok(())
+}
+
+/// Tells group 0 which batches a shard has deleted, unless it knows already.
+async fn report_deleted(groups: &Groups, proposer: &Proposer, shard: &Group) -> anyhow::Result<()> {
+    let op = blocking::in_place(|| {
+        let meta = groups.meta().store().reader();
+        let op = v1::ForgetTraceBatchesOp {
             shard: shard.id().0,
-            batch: batch.last,
-            root: batch.root,
-            records: batch.records,
-        });
+            before: evidence::first_kept(&shard.store().reader())?,
+        };
+        let is_news = op.before > evidence::forgotten_before(&meta, op.shard)?;
+        anyhow::Ok(is_news.then_some(Op::ForgetTraceBatches(op)))
+    });
+    if let Some(op) = op? {
         proposer.propose(GroupId::META, op).await?;
     }
     Ok(())

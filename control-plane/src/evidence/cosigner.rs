@@ -4,7 +4,7 @@
 //!
 //! A node stores the last checkpoint that it signed on its own volume before it releases the
 //! signature. It therefore detects a rewritten log even if all other nodes agree on it.
-use super::signer;
+use super::{batches, signer};
 use crate::{members::proposer::Proposer, raft::Groups};
 use anyhow::Context;
 use prost::Message;
@@ -19,12 +19,12 @@ use sealane_store::Store;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op};
 use std::{sync::Arc, time::Duration};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Minimum interval between two checkpoints. Each costs one Raft entry, plus one per co-signature.
-const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
+/// Time that the shards get to hand over their batches before a checkpoint joins them, in
+/// milliseconds. A batch that takes longer waits for the next checkpoint.
+const HANDOVER_MS: u64 = 1000;
 
 /// The task that publishes and co-signs checkpoints. Each node runs one.
 pub(crate) struct Cosigner {
@@ -45,9 +45,12 @@ impl Cosigner {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
                 () = stop.cancelled() => return,
             }
-            if published.is_none_or(|at: Instant| at.elapsed() >= CHECKPOINT_INTERVAL) {
+            // There is at most one checkpoint for each round of batches.
+            let now_ms = self.groups.clock().wall_ms();
+            let round = now_ms.saturating_sub(HANDOVER_MS) / batches::INTERVAL_MS;
+            if published != Some(round) {
                 match stop.run_until_cancelled(self.publish()).await {
-                    Some(Ok(true)) => published = Some(Instant::now()),
+                    Some(Ok(true)) => published = Some(round),
                     Some(Ok(false)) | None => {}
                     Some(Err(e)) => {
                         tracing::debug!(error = %format!("{e:#}"), "the log has no new head yet")
@@ -70,8 +73,8 @@ impl Cosigner {
         }
     }
 
-    /// Publishes a checkpoint if this node leads group 0 and the log has grown. Returns whether it
-    /// did.
+    /// Publishes a checkpoint if this node leads group 0 and the log has grown or batches are
+    /// pending. Returns whether it did.
     async fn publish(&self) -> anyhow::Result<bool> {
         let meta = self.groups.meta();
         if !meta.is_leader() {
@@ -81,7 +84,8 @@ impl Cosigner {
             let state = meta.store().reader();
             let last = checkpoints::newest(&state)?.and_then(|head| Head::parse(&head.text));
             let grown = evidence::size(&state)? > last.map_or(0, |head| head.size);
-            let key = signer::newest(&state)?.filter(|_| grown);
+            let is_due = grown || evidence::has_pending(&state)?;
+            let key = signer::newest(&state)?.filter(|_| is_due);
             anyhow::Ok(key.map(|key| key.public().name().to_owned()))
         });
         let Some(origin) = origin? else {

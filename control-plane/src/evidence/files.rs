@@ -182,6 +182,7 @@ mod tests {
                 batch: n,
                 root: vec![1; 32].into(),
                 records: 1,
+                ..Default::default()
             };
             apply(n + 1, Op::LogTraceBatch(batch));
         }

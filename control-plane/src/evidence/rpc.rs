@@ -7,8 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_evidence::{
-    PublicKey, SigningKey, checkpoint::Head, field, hex, merkle, note, record, statement,
-    witness::Witness,
+    PublicKey, SigningKey, checkpoint::Head, field, note, record, statement, witness::Witness,
 };
 use sealane_runtime::{blocking, identity::WorkloadId};
 use sealane_state::{
@@ -179,22 +178,10 @@ fn prove(
     id: MessageId,
     key: &SigningKey,
 ) -> Result<Option<v1::TraceProof>, TableError> {
-    let Some(found) = evidence::find(&shard.store().reader(), id)? else {
+    let Some(proof) = evidence::inclusion(meta, &shard.store().reader(), id)? else {
         return Ok(None);
     };
-    let batch = &found.batch;
-    let Some(index) = evidence::index_of(meta, shard.id().0, batch.last)? else {
-        return Ok(None);
-    };
-    // A replica that once ran a release without evidence may hold a batch that differs from the
-    // logged one, so verify the proof first.
-    let entry = evidence::entry(meta, index)?.unwrap_or_default();
-    let logged = format!("root: {}\n", hex(&batch.root));
-    let root = batch.root[..].try_into().unwrap_or_default();
-    let holds = merkle::is_included(found.leaf, found.number, batch.records, &found.path, &root);
-    if !holds || !entry.ends_with(logged.as_bytes()) {
-        return Ok(None);
-    }
+    let index = proof.index;
     let (size, checkpoint) = match checkpoints::covering(meta, index)? {
         Some(head) => {
             let size = Head::parse(&head.text).map(|head| head.size);
@@ -208,14 +195,9 @@ fn prove(
     };
     let bytes = |path: Vec<[u8; 32]>| path.iter().map(|h| Bytes::copy_from_slice(h)).collect();
     Ok(Some(v1::TraceProof {
-        shard: shard.id().0,
-        batch: batch.last,
-        record: found.number,
-        records: batch.records,
-        to_batch: bytes(found.path),
-        index,
         to_log: bytes(files::inclusion(meta, index, size)?),
         checkpoint,
+        ..proof
     }))
 }
 

@@ -3,7 +3,7 @@
 use crate::{
     cluster::{holds, nodes, policy, sts, throttle, tls_refusals, tls_reports, warm_up},
     cluster_version,
-    evidence::{batches, certified, checkpoints, keys, log},
+    evidence::{batches, certified, checkpoints, keys, logged_batches},
     queue::{body, hold, leases, message, notices, results, steer, sweep},
     records::{clock, put},
     restore,
@@ -163,7 +163,8 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
             without_body(Answer::Audited(v1::Audited {}))
         }
         Op::MakeTraceKey(o) if meta => without_body(keys::make(s, o)?),
-        Op::LogTraceBatch(o) if meta => without_body(log::add(s, &o)?),
+        Op::LogTraceBatch(o) if meta => without_body(logged_batches::add(s, o)?),
+        Op::ForgetTraceBatches(o) if meta => without_body(checkpoints::forget_batches(s, &o)?),
         Op::OfferMessage(o) if meta => without_body(certified::offer(s, o)?),
         Op::FollowOffer(o) if meta => without_body(certified::follow(s, &o)?),
         Op::AnswerOffer(o) if meta => without_body(certified::answer(s, o)?),

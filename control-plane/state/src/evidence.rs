@@ -1,9 +1,10 @@
 //! Evidence for signed traces. Group 0 holds the signing keys and the evidence log, an append-only
-//! Merkle tree. Shards collect their trace records in batches, and the log has one leaf per batch.
-//! The steps of certified deliveries are leaves of the same log.
+//! Merkle tree. Shards collect their trace records in batches, and the batches of all shards are
+//! joined into one leaf of the log per checkpoint. The steps of certified deliveries are leaves of
+//! the same log.
 //!
 //! ```text
-//!  shard: enqueue ─► record ─► batch ──root──► log: group 0
+//!  shard: enqueue ─► record ─► batch ──root──► group 0: pending ─► joined batch ─► log
 //! ```
 //!
 //! A replica that applied entries under a release without this feature lacks some rows. It may then
@@ -12,14 +13,18 @@
 pub(crate) mod batches;
 pub mod certified;
 pub mod checkpoints;
+mod inclusion;
 pub(crate) mod keys;
-pub(crate) mod log;
+mod log;
+pub(crate) mod logged_batches;
 
-pub use batches::{InBatch, find, is_open, next_batch};
+pub use batches::{InBatch, find, first_kept, is_open, log_command, next_batch};
+pub use inclusion::inclusion;
 pub use keys::keys;
-pub use log::{entry, index_of, logged, node, size};
+pub use log::{entry, node, size};
+pub use logged_batches::{forgotten_before, has_pending, logged};
 
-use crate::tables::{Table, TableError};
+use crate::tables::{ReadTables, Table, TableError};
 use sealane_evidence::Hash;
 
 /// Builds a key from the byte for the row type and the remaining parts.
@@ -32,6 +37,12 @@ fn key(kind: u8, rest: &[&[u8]]) -> Vec<u8> {
 fn number(table: Table, bytes: Option<&[u8]>) -> Result<u64, TableError> {
     let bytes = bytes.and_then(|bytes| bytes.try_into().ok());
     bytes.map(u64::from_be_bytes).ok_or_else(|| broken(table))
+}
+
+/// Reads a row that holds one number. A missing row counts as 0.
+fn counter(t: &impl ReadTables, table: Table, key: &[u8]) -> Result<u64, TableError> {
+    let row = t.get(table, key)?;
+    row.map_or(Ok(0), |row| number(table, Some(&row)))
 }
 
 fn hash(table: Table, bytes: Option<&[u8]>) -> Result<Hash, TableError> {

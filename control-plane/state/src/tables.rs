@@ -50,7 +50,7 @@ pub enum Table {
     TraceKey = 19,
     /// A shard's trace records and their batches. `evidence/batches.rs` lists the keys.
     TraceBatch = 20,
-    /// The evidence log. `evidence/log.rs` lists the keys.
+    /// The evidence log. `evidence/log.rs` and `evidence/logged_batches.rs` list the keys.
     TraceLog = 21,
     /// address or network → `TlsRefusal`
     TlsRefusal = 23,

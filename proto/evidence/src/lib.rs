@@ -8,6 +8,7 @@
 //!  verify      checks the trace fields of a message
 //!  statement   the delivery status of a message                         signed by the control plane
 //!  merkle      the Merkle tree of the append-only log                   RFC 6962
+//!  joined      several batches as one tree, for one log entry
 //!  proof       inclusion proofs for trace fields
 //!  checkpoint  signed tree heads and cosignatures
 //!  certified   certified delivery: offer, answer and key release
@@ -23,6 +24,7 @@ pub mod certified;
 pub mod checkpoint;
 mod cover;
 pub mod field;
+pub mod joined;
 mod key;
 pub mod merkle;
 pub mod note;

@@ -10,7 +10,7 @@ pub fn leaf(entry: &[u8]) -> Hash {
     sha256(&[&[0], entry].concat())
 }
 
-fn parent(left: &Hash, right: &Hash) -> Hash {
+pub(crate) fn parent(left: &Hash, right: &Hash) -> Hash {
     sha256(&[&[1], &left[..], right].concat())
 }
 
@@ -32,7 +32,7 @@ pub fn append<E>(
 }
 
 /// Returns the largest power of two below `n`, which must be greater than 1.
-fn split(n: u64) -> u64 {
+pub(crate) fn split(n: u64) -> u64 {
     1 << (n - 1).ilog2()
 }
 

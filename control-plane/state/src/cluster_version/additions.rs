@@ -35,6 +35,7 @@ const ADDITIONS: &[Addition] = &[
     required(3, &[42, 1, 6, 16]), // apply_policy.documents.protection.smime_users
     required(3, &[47, 5, 6, 16]), // restore_cluster.documents.protection.smime_users
     optional(4, &[17, 91]),       // sweep.last_logged_batch
+    optional(4, &[59, 5]),        // log_trace_batch.padded_root
 ];
 
 #[cfg(test)]

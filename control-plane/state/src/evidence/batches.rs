@@ -7,7 +7,7 @@
 //! | 0, log index | hash of the record, message id |
 //! | 1, message id | log index |
 //! | 2, log index of the last record | `TraceBatchRecord` |
-use super::{broken, hash, key, number};
+use super::{broken, counter, hash, key, number};
 use crate::{
     queue::history,
     records::{decode, put},
@@ -16,7 +16,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_evidence::{
-    Hash,
+    Hash, joined,
     merkle::{self, Batch},
 };
 use sealane_records::v1::{self, command_reply::Result as Answer};
@@ -46,10 +46,7 @@ pub(crate) fn add<T: WriteTables>(
 }
 
 fn first_open(t: &impl ReadTables) -> Result<u64, TableError> {
-    match t.get(TABLE, b"")? {
-        Some(next) => number(TABLE, Some(&next)),
-        None => Ok(0),
-    }
+    counter(t, TABLE, b"")
 }
 
 /// Returns whether any record is not yet in a batch.
@@ -116,6 +113,41 @@ pub fn next_batch(
     let from = key(BATCH, &[&behind.saturating_add(1).to_be_bytes()]);
     let row = t.scan(TABLE, &from, b"", 1)?.into_iter().next();
     row.map(|(_, row)| decode(TABLE, row)).transpose()
+}
+
+/// Returns a batch number such that all batches before it are deleted, and no other is.
+pub fn first_kept(t: &impl ReadTables) -> Result<u64, TableError> {
+    // Read this first, so that a batch that is closed meanwhile does not count as deleted.
+    let open = first_open(t)?;
+    Ok(next_batch(t, 0)?.map_or(open, |batch| batch.last))
+}
+
+/// Returns the leaf hashes of a batch's records.
+pub(super) fn leaves(
+    t: &impl ReadTables,
+    batch: &v1::TraceBatchRecord,
+) -> Result<Vec<Hash>, TableError> {
+    let rows = rows(t, batch.first, batch.last)?.into_iter();
+    Ok(rows.map(|(_, hash, _)| hash).collect())
+}
+
+/// Builds the command that hands a batch of shard number `shard` to group 0.
+pub fn log_command(
+    t: &impl ReadTables,
+    shard: u32,
+    batch: v1::TraceBatchRecord,
+) -> Result<v1::LogTraceBatchOp, TableError> {
+    let leaves = leaves(t, &batch)?;
+    // If the batch was deleted since it was read, only its own root can still be logged.
+    let is_whole = leaves.len() as u64 == batch.records;
+    let padded_root = is_whole.then(|| Bytes::copy_from_slice(&joined::padded(leaves).root()));
+    Ok(v1::LogTraceBatchOp {
+        shard,
+        batch: batch.last,
+        root: batch.root,
+        records: batch.records,
+        padded_root: padded_root.unwrap_or_default(),
+    })
 }
 
 /// The position of a message's trace record in its batch, with the inclusion proof.

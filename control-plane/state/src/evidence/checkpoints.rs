@@ -6,10 +6,12 @@
 //! | empty | log sizes of the last two checkpoints |
 //! | 0, size | `CheckpointRecord` |
 //! | 1, "name+1a2b3c4d" | public key of a control-plane node, as a line of a key file |
+//! | 2 | `CheckpointCursor` |
 //!
-//! Checkpoints are never deleted, because the first one that covers an entry is the best evidence
-//! of when the entry existed.
-use super::{broken, key, log};
+//! The first checkpoint that covers an entry is the best evidence of when the entry existed, so it
+//! is kept for as long as a shard can prove a record of that entry. Of older checkpoints, one a day
+//! is kept.
+use super::{broken, key, log, logged_batches};
 use crate::{
     records::{decode, get, put},
     step::{ApplyContext, refused},
@@ -24,6 +26,10 @@ use sealane_records::v1::{self, command_reply::Result as Answer};
 const TABLE: Table = Table::Checkpoint;
 const HEAD: u8 = 0;
 const NODE_KEY: u8 = 1;
+const CURSOR: &[u8] = &[2];
+const DAY: u64 = 86_400_000;
+/// Maximum number of old checkpoints that one command examines.
+const MAX_THINNED: usize = 1000;
 /// Maximum number of co-signatures on a checkpoint. Verifiers of signed notes need not accept more
 /// than 16 signatures (C2SP signed-note, section "Format"), and two are the log's own.
 pub const MAX_COSIGNATURES: usize = 14;
@@ -95,16 +101,20 @@ pub fn covering(
 
 /// Returns the public co-signing keys of the control-plane nodes, as lines of a key file.
 pub fn cosigners(t: &impl ReadTables) -> Result<Vec<String>, TableError> {
-    let rows = t.scan(TABLE, &[NODE_KEY], b"", ALL)?.into_iter();
+    let rows = t
+        .scan(TABLE, &[NODE_KEY], &[NODE_KEY + 1], ALL)?
+        .into_iter();
     let rows = rows.map(|(_, row)| String::from_utf8(row.into()).map_err(|_| broken(TABLE)));
     rows.collect()
 }
 
-/// Publishes a checkpoint for the current size of the log, unless one exists already.
+/// Appends the pending batches, and publishes a checkpoint for the resulting size of the log, unless
+/// one exists already.
 pub(crate) fn publish<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     origin: &str,
 ) -> Result<Answer, TableError> {
+    logged_batches::append_pending(s)?;
     let size = log::size(s.tables)?;
     let (last, _) = last_two(s.tables)?;
     let is_new = size > last;
@@ -121,6 +131,43 @@ pub(crate) fn publish<T: WriteTables>(
         s.tables.put(TABLE, b"", &sizes);
     }
     Ok(counted(is_new))
+}
+
+/// Forgets batches that their shard has deleted, and thins out the checkpoints that no remaining
+/// batch needs. Replies with the number of batches.
+pub(crate) fn forget_batches<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    o: &v1::ForgetTraceBatchesOp,
+) -> Result<Answer, TableError> {
+    let forgotten = logged_batches::forget(s.tables, o)?;
+    // A checkpoint covers the entries below its size. The last two are still shown and signed.
+    let first_needed = logged_batches::first_needed_entry(s.tables)?.saturating_add(1);
+    let before = first_needed.min(last_two(s.tables)?.1);
+    thin_out(s.tables, before)?;
+    Ok(Answer::Counted(v1::Counted {
+        effective: u32::try_from(forgotten).unwrap_or(u32::MAX),
+        accepted: Vec::new(),
+    }))
+}
+
+/// Deletes all but the first checkpoint of each day among those with a size below `before`.
+fn thin_out(t: &mut impl WriteTables, before: u64) -> Result<(), TableError> {
+    let mut cursor: v1::CheckpointCursor = get(t, TABLE, CURSOR)?.unwrap_or_default();
+    let from = cursor.size.saturating_add(1);
+    if before <= from {
+        return Ok(());
+    }
+    let [from, to] = [from, before].map(|size| key(HEAD, &[&size.to_be_bytes()]));
+    for (row_key, row) in t.scan(TABLE, &from, &to, MAX_THINNED)? {
+        let day = decode::<v1::CheckpointRecord>(TABLE, row)?.at_ms / DAY;
+        if day == cursor.kept_day {
+            t.delete(TABLE, &row_key);
+        }
+        cursor.kept_day = day;
+        cursor.size = super::number(TABLE, row_key.get(1..))?;
+    }
+    put(t, TABLE, CURSOR, &cursor);
+    Ok(())
 }
 
 fn counted(is_new: bool) -> Answer {

@@ -155,6 +155,26 @@ fn a_sweep_keeps_its_old_rule_for_trace_batches_below_version_4() {
 }
 
 #[test]
+fn trace_batches_are_neither_joined_nor_forgotten_below_version_4() {
+    let batch = |padded_root: &'static [u8]| {
+        Op::LogTraceBatch(v1::LogTraceBatchOp {
+            root: vec![1; 32].into(),
+            padded_root: padded_root.into(),
+            ..Default::default()
+        })
+    };
+    let forget = Op::ForgetTraceBatches(v1::ForgetTraceBatchesOp::default());
+    for version in [2, 3] {
+        assert_eq!(cut_for(version, batch(&[2; 32])), Ok(batch(&[])));
+        assert_eq!(cut_for(version, forget.clone()), Err(NeedsUpgrade));
+    }
+    for op in [batch(&[2; 32]), forget] {
+        assert_eq!(needed_by(&encoded(op.clone())), 4);
+        assert_eq!(cut_for(4, op.clone()), Ok(op));
+    }
+}
+
+#[test]
 fn a_restored_message_loses_its_count_of_deaths_below_version_3() {
     let restore = |dead_holders| {
         let recipient = v1::RecipientRecord {

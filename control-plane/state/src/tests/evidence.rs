@@ -40,6 +40,7 @@ fn log_batch(log: &mut Log, shard: u32, batch: u64) -> u32 {
         batch,
         root: vec![7; 32].into(),
         records: 1,
+        ..Default::default()
     };
     counted(log.commit_in(GroupId::META, Op::LogTraceBatch(op), 0))
 }
@@ -129,7 +130,6 @@ fn the_log_takes_each_batch_once_and_only_grows() {
         ),
         (1, 6)
     );
-    assert_eq!(evidence::index_of(&log.tables, 1, 6).unwrap(), Some(2));
     let mut tree = Tree::new(|level, n| evidence::node(&log.tables, level, n));
     let path = tree.consistency(2, 3).unwrap();
     assert!(merkle::is_consistent(
