@@ -15,6 +15,7 @@ mod cluster_version;
 mod evidence;
 mod golden;
 mod groups;
+mod growth;
 mod held;
 mod history;
 mod joined_batches;

@@ -1,0 +1,366 @@
+//! The commands of a day in service. Senders, clients and destinations never repeat, so that a row
+//! that is not deleted shows as growth.
+use crate::{
+    DEDUPE_WINDOW_MS,
+    cluster_version::CLUSTER_VERSION,
+    tests::{
+        groups::{DAY, Groups, HOUR, ORIGIN, bytes_of},
+        *,
+    },
+};
+use v1::{login_step::Step, throttle_question::About};
+
+const SHARDS: u32 = 2;
+const ROUNDS_PER_SWEEP: u64 = 6;
+
+/// The settings `history.keep`, `history.messages` (for one shard) and `trace.retention`.
+pub(super) struct Retention {
+    pub(super) history_days: u64,
+    pub(super) history_messages: u64,
+    pub(super) trace_days: Option<u64>,
+}
+
+/// How often the events have happened that leave a row for ever.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Counts {
+    pub(super) rounds: u64,
+    pub(super) audited_actions: u64,
+    pub(super) certified_deliveries: u64,
+    pub(super) key_rotations: u64,
+}
+
+pub(super) struct Workload {
+    pub(super) groups: Groups,
+    pub(super) counts: Counts,
+    retention: Retention,
+    /// The message that was deferred yesterday.
+    deferred: Option<MessageId>,
+    /// The number of log entries that carried a body.
+    bodies: usize,
+}
+
+impl Workload {
+    pub(super) fn new(retention: Retention) -> Self {
+        let mut groups = Groups::new(SHARDS as usize);
+        let first = v1::NodeRecord {
+            id: 1,
+            name: "control-plane-1".into(),
+            ..Default::default()
+        };
+        let bootstrap = v1::InitClusterOp {
+            cluster_id: "c".into(),
+            shards: SHARDS,
+            replicas: 1,
+            first: Some(first),
+            ..Default::default()
+        };
+        groups.commit(0, Op::InitCluster(bootstrap));
+        for group in 0..=SHARDS {
+            let version = CLUSTER_VERSION;
+            let op = v1::RecordClusterVersionOp { version };
+            groups.commit(group, Op::RecordClusterVersion(op));
+        }
+        Self {
+            groups,
+            counts: Counts::default(),
+            retention,
+            deferred: None,
+            bodies: 0,
+        }
+    }
+
+    pub(super) fn run_day(&mut self) {
+        for hour in 1..=24 {
+            for shard in 1..=SHARDS {
+                let id = self.enqueue(shard);
+                self.attempt(id, Outcome::Delivered);
+            }
+            match hour {
+                9 => self.administer(),
+                12 => self.throttle_clients(),
+                15 => self.report_tls(),
+                18 => self.deliver_certified(),
+                24 => self.troubled_mail(),
+                _ => {}
+            }
+            self.groups.log_traces();
+            self.counts.rounds += 1;
+            if hour % ROUNDS_PER_SWEEP == 0 {
+                self.sweep();
+            }
+            self.groups.now += HOUR - self.groups.now % HOUR;
+        }
+    }
+
+    /// Asserts that all bodies are released, except those of the last day's deferred message and
+    /// abandoned upload.
+    pub(super) fn check_bodies(&self) {
+        let released: usize = self.groups.tables.iter().map(|t| t.released.len()).sum();
+        assert_eq!(self.bodies - released, 2);
+    }
+
+    fn today(&self) -> u32 {
+        u32::try_from(self.groups.now / DAY).unwrap()
+    }
+
+    /// Returns a name that has not been used before.
+    fn new_name(&self) -> String {
+        format!("d{}.example", self.groups.index)
+    }
+
+    fn commit_with_body(&mut self, shard: u32, op: Op) {
+        self.bodies += 1;
+        self.groups.commit_with(shard, op, 5);
+    }
+
+    fn enqueue(&mut self, shard: u32) -> MessageId {
+        self.bodies += 1;
+        self.groups.enqueue(shard)
+    }
+
+    /// Leases a message and records the outcome. A failure is bounced, and the bounce delivered.
+    fn attempt(&mut self, id: MessageId, outcome: Outcome) {
+        let shard = id.shard().group().0;
+        let lease = v1::LeaseOp {
+            holder: "relay-1".into(),
+            until_ms: self.groups.now + HOUR,
+            items: vec![v1::LeaseItem {
+                id: bytes_of(id),
+                recipients: vec![0],
+            }],
+        };
+        self.groups.commit(shard, Op::Lease(lease));
+        let mut results = v1::ResultsOp {
+            id: bytes_of(id),
+            epoch: self.groups.index,
+            results: vec![v1::RecipientResult {
+                outcome: outcome.into(),
+                retry_at_ms: self.groups.now,
+                ..Default::default()
+            }],
+            dsn: None,
+        };
+        if outcome == Outcome::Failed {
+            let (bounce, op) = self.groups.new_message(shard);
+            results.dsn = Some(op);
+            self.commit_with_body(shard, Op::Results(results));
+            self.attempt(bounce, Outcome::Delivered);
+        } else {
+            self.groups.commit(shard, Op::Results(results));
+        }
+    }
+
+    /// Bounces yesterday's deferred message and defers another, which gets a delay DSN. Withdraws a
+    /// message, and abandons an upload.
+    fn troubled_mail(&mut self) {
+        if let Some(id) = self.deferred.take() {
+            self.attempt(id, Outcome::Failed);
+        }
+        let withdrawn = bytes_of(self.enqueue(1));
+        self.groups
+            .commit(1, Op::Abort(v1::AbortOp { id: withdrawn }));
+        let chunk = v1::BodyChunkOp {
+            id: self.groups.new_message(1).1.id,
+            seq: 0,
+            length: 5,
+        };
+        self.commit_with_body(1, Op::Chunk(chunk));
+
+        let id = self.enqueue(2);
+        self.attempt(id, Outcome::Deferred);
+        self.deferred = Some(id);
+        self.groups.now += crate::MIN_DELAY_DSN_AGE_MS;
+        let (dsn, report) = self.groups.new_message(2);
+        let notice = v1::NoticeOp {
+            id: bytes_of(id),
+            recipients: vec![0],
+            report: Some(report),
+        };
+        self.commit_with_body(2, Op::Notice(notice));
+        self.attempt(dsn, Outcome::Delivered);
+    }
+
+    fn deliver_certified(&mut self) {
+        let message = self.groups.new_message(1).1.id;
+        let offer = v1::OfferMessageOp {
+            message: message.clone(),
+            offer: "to: bob@b.example".into(),
+            key: vec![1; 32].into(),
+            offer_id: vec![2; 32].into(),
+            answer_by_ms: self.groups.now + 3 * DAY,
+            ..Default::default()
+        };
+        let answer = v1::AnswerOfferOp {
+            message,
+            offer_id: offer.offer_id.clone(),
+            accepts: true,
+            ..Default::default()
+        };
+        self.groups.commit(0, Op::OfferMessage(offer));
+        self.groups.commit(0, Op::AnswerOffer(answer));
+        self.counts.certified_deliveries += 1;
+    }
+
+    fn throttle_clients(&mut self) {
+        let key = |role: &str| Bytes::from(format!("{role} {}", self.groups.index));
+        let greylisted = |role, delay_ms| {
+            About::Greylisted(v1::GreylistedMail {
+                sender: key(role),
+                message: key(role),
+                delay_ms,
+            })
+        };
+        let login = |role, step: Step| {
+            About::Login(v1::LoginStep {
+                network: key(role),
+                name: key(role),
+                step: step.into(),
+            })
+        };
+        let rate = About::Rate(v1::MailRate {
+            key: key("rate"),
+            most: 10,
+            per_ms: HOUR,
+        });
+        let questions = [
+            rate,
+            greylisted("never retries", 300_000),
+            greylisted("retries", 0),
+            greylisted("retries", 0),
+            login("guesses", Step::Failed),
+            login("logs in", Step::Succeeded),
+        ];
+        let questions = questions.map(|about| v1::ThrottleQuestion { about: Some(about) });
+        let questions = questions.into();
+        let refusal = v1::TlsRefusal {
+            network: self.new_name(),
+            ..Default::default()
+        };
+        let clients = vec![refusal];
+        for op in [
+            Op::Throttle(v1::ThrottleRequest { questions }),
+            Op::NoteTlsRefusals(v1::NoteTlsRefusalsRequest { clients }),
+        ] {
+            self.groups.commit(0, op);
+        }
+    }
+
+    /// Sends yesterday's TLS report and receives one, and delivers to a new domain that has an
+    /// MTA-STS policy, from an address that is being warmed up.
+    fn report_tls(&mut self) {
+        let take = Op::TakeTlsReport(v1::TakeTlsReportOp::default());
+        while let Answer::TlsReport(v1::TakeTlsReportReply {
+            report: Some(report),
+        }) = self.groups.commit(0, take.clone())
+        {
+            let (day, domain) = (report.day, report.sessions.unwrap().domain);
+            let finish = v1::FinishTlsReportOp { day, domain };
+            self.groups.commit(0, Op::FinishTlsReport(finish));
+        }
+        let (day, domain) = (self.today(), self.new_name());
+        let sessions = |domain: &str| v1::TlsSessions {
+            domain: domain.into(),
+            ..Default::default()
+        };
+        let counted = v1::CountTlsSessionsOp {
+            relay: "relay-1".into(),
+            sessions: Some(v1::CountTlsSessionsRequest {
+                session: 1,
+                sequence: 1,
+                day,
+                domains: vec![sessions(&domain)],
+            }),
+            received: None,
+        };
+        let received = v1::CountTlsSessionsOp {
+            received: Some(v1::ReceivedTlsReport {
+                day,
+                organization: domain.clone(),
+                sessions: Some(sessions("served.example")),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let policy = v1::StsPolicyOp {
+            domain: domain.clone(),
+            policy: Some(v1::StsPolicyRecord {
+                mode: v1::sts_policy_record::Mode::Enforce.into(),
+                max_age_s: 7 * DAY / 1000,
+                fetched_at_ms: self.groups.now,
+                ..Default::default()
+            }),
+        };
+        let warm_up = v1::CountWarmUpRequest {
+            address: "192.0.2.1".into(),
+            destination: domain,
+            day,
+            most: 10,
+        };
+        for op in [
+            Op::CountTlsSessions(counted),
+            Op::CountTlsSessions(received),
+            Op::StsPolicy(policy),
+            Op::CountWarmUp(warm_up),
+        ] {
+            self.groups.commit(0, op);
+        }
+    }
+
+    /// Changes the policy often enough to fill its history, holds another destination instead of
+    /// yesterday's, and replaces the trace key.
+    fn administer(&mut self) {
+        let actor = || "admin/ann".to_owned();
+        for _ in 0..12 {
+            let domain = v1::DomainDocument {
+                name: "served.example".into(),
+                recipients: vec![self.new_name()],
+                ..Default::default()
+            };
+            let kind = Some(v1::document::Kind::Domain(domain));
+            self.audited(Op::ApplyPolicy(v1::ApplyPolicyOp {
+                documents: vec![v1::Document { kind }],
+                actor: actor(),
+                note: Some(v1::PolicyNote::default()),
+                ..Default::default()
+            }));
+        }
+        for (destination, reason) in [(String::new(), ""), (self.new_name(), "maintenance")] {
+            self.audited(Op::HoldDestination(v1::HoldDestinationOp {
+                destination,
+                reason: reason.into(),
+                actor: actor(),
+            }));
+        }
+        self.audited(Op::MakeTraceKey(v1::MakeTraceKeyOp {
+            name: ORIGIN.into(),
+            seed: self.groups.index.to_be_bytes().repeat(4).into(),
+            actor: actor(),
+            ..Default::default()
+        }));
+        self.counts.key_rotations += 1;
+    }
+
+    fn audited(&mut self, op: Op) {
+        self.groups.commit(0, op);
+        self.counts.audited_actions += 1;
+    }
+
+    /// Sweeps with the cut-offs that the leaders derive from the configuration.
+    fn sweep(&mut self) {
+        let (now, retention) = (self.groups.now, &self.retention);
+        let days_ago = |days: u64| now - days * DAY;
+        let op = v1::SweepOp {
+            dedupe_before_ms: now - DEDUPE_WINDOW_MS,
+            upload_before_ms: now - HOUR,
+            limit: 1000,
+            history_before_ms: days_ago(retention.history_days),
+            history_messages: retention.history_messages,
+            trace_before_ms: retention.trace_days.map_or(0, days_ago),
+            last_logged_batch: None,
+        };
+        let before_ms = days_ago(retention.trace_days.unwrap_or(90));
+        (1..=SHARDS).for_each(|shard| self.groups.sweep(shard, op));
+        self.groups
+            .commit(0, Op::ForgetCertified(v1::ForgetCertifiedOp { before_ms }));
+    }
+}
