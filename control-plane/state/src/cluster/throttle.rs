@@ -68,7 +68,7 @@ pub(crate) fn throttle<T: WriteTables>(
     Ok(Answer::Throttle(v1::ThrottleReply { wait_ms }))
 }
 
-/// Writes a change. Greylist records that are evicted to make room go into the [`evicted`] filter.
+/// Writes a change. Greylist records that are evicted to make room are remembered in [`evicted`].
 fn store(t: &mut impl WriteTables, now: u64, change: Change) -> Result<(), TableError> {
     let (kind, key, record) = change;
     let lost = memory::keep(t, now, kind, &key, record)?;
@@ -76,8 +76,8 @@ fn store(t: &mut impl WriteTables, now: u64, change: Change) -> Result<(), Table
         return Ok(());
     }
     for EvictedRecord { key, until_ms } in lost {
-        let (kind, key, block) = evicted::add(&ThrottleRecords::new(t, now), &key, until_ms)?;
-        memory::keep(t, now, kind, &key, block)?;
+        let (kind, key, filter) = evicted::add(&ThrottleRecords::new(t, now), &key, until_ms)?;
+        memory::keep(t, now, kind, &key, filter)?;
     }
     Ok(())
 }

@@ -303,7 +303,7 @@ fn a_flood_of_new_triplets_does_not_push_out_a_retry_from_cluster_version_4() {
     assert_eq!(greylist.len(), 100_000);
     assert!(!greylist.iter().any(|(key, _)| key.ends_with(b"prompt")));
     assert_eq!(greylisted(&mut log, "prompt", "prompt"), 0);
-    assert_eq!(greylisted(&mut log, "prompt", "the next message"), 0);
+    assert_eq!(greylisted(&mut log, "prompt", "the next message"), 300_000);
     assert_eq!(greylisted(&mut log, "new", "new"), 300_000);
     log.now += 47 * HOUR;
     assert_eq!(greylisted(&mut log, "slow", "slow"), 0);

@@ -31,8 +31,9 @@ pub(super) fn judge<T: ReadTables>(
     }
     match memory.get(RecordKind::Greylisted, &mail.message)? {
         // The filter does not know when the first attempt was. The oldest records are evicted first,
-        // so the retry is taken to be due.
-        None if evicted::may_contain(memory, &mail.message)? => Ok((0, vec![known()])),
+        // so the retry is taken to be due. The sender does not become known, or one false positive
+        // would let all its mail pass.
+        None if evicted::may_contain(memory, &mail.message)? => Ok((0, Vec::new())),
         None => {
             let record = ThrottleRecord {
                 until_ms: now

@@ -10,6 +10,7 @@
 //! Extending a record's lifetime does not update the expiry index. The sweep re-indexes the record
 //! when it reaches the old entry.
 use crate::{
+    queries,
     records::{get, prefix_end, put},
     tables::{ReadTables, Table, TableError, WriteTables},
 };
@@ -40,7 +41,7 @@ pub(super) enum RecordKind {
     Name = 6,
     /// A user name and a network from which it has logged in successfully.
     KnownPair = 7,
-    /// One block of the filter of evicted `Greylisted` records.
+    /// A Bloom filter of evicted `Greylisted` records.
     Evicted = 8,
 }
 
@@ -69,6 +70,13 @@ impl<'a, T: ReadTables> ThrottleRecords<'a, T> {
     ) -> Result<Option<ThrottleRecord>, TableError> {
         let found: Option<ThrottleRecord> = get(self.tables, Table::Throttle, &row(kind, key))?;
         Ok(found.filter(|r| r.until_ms > self.now))
+    }
+
+    /// Returns the random id that the cluster got at its bootstrap.
+    pub(super) fn cluster_id(&self) -> Result<String, TableError> {
+        Ok(queries::cluster(self.tables)?
+            .unwrap_or_default()
+            .cluster_id)
     }
 }
 
