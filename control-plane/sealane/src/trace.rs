@@ -196,7 +196,7 @@ async fn show(connection: &Connection, id: &str, output: Output) -> anyhow::Resu
     print(output, &value, || {
         let log = match &logged {
             Some((_, shown)) => check::describe_log_position(shown),
-            None => "not in the log yet: that takes up to 15 seconds".to_owned(),
+            None => "no proof: it takes about 15 seconds to appear, and expires with trace.retention or the history".to_owned(),
         };
         let way = history.map(message::deliveries).unwrap_or_default();
         format!("{}\n{log}\n\n{way}", found.record)

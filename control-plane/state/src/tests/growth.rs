@@ -1,5 +1,5 @@
-//! 400 days of service in simulated time: every table is bounded, or grows as "What grows" in
-//! docs/operations.md says.
+//! 400 days of service in simulated time: every table is bounded, or grows as docs/growth.md
+//! says.
 //!
 //! Time is compressed. A round of trace batches takes an hour instead of ten seconds, and, as in
 //! service, there are six rounds to a sweep.
