@@ -6,6 +6,8 @@
 #   make stop                     stop all of it; with NAME=relay-node-1 one process, in order
 #   make status                   say what runs
 #   make test                     the whole suite; TESTS="--test cluster failover" runs a part of it
+#   make test-upgrade             upgrade a cluster from an older commit, which is built once, and roll it back;
+#                                 OLD=FOLDER takes older programs that are built already; not part of the gate
 #   make test-k8s                 the chart and the operator on a real API server, which is built once (needs Go);
 #                                 TESTS=NAME runs a part of it, SEALANE_UPDATE=1 writes the expected objects anew
 #   make e2e-k8s                  helm install on a real node of its own (kubelet, containerd, kube-proxy), as root, with
@@ -56,7 +58,7 @@ BENCH := $(TARGET)/release/sealane-bench
 
 CHAOS := $(TARGET)/debug/sealane-chaos
 
-.PHONY: help run kill start stop status built test test-k8s e2e-k8s bench sim chaos fuzz mutants deb fmt lint release product packages-run packages-test \
+.PHONY: help run kill start stop status built test test-upgrade test-k8s e2e-k8s bench sim chaos fuzz mutants deb fmt lint release product packages-run packages-test \
   packages-bench test-deb cargo-deb
 
 help:
@@ -91,6 +93,14 @@ test: packages-test
 	cargo build --workspace --bins --tests --locked
 	cargo test --workspace --locked $(strip $(TESTS))
 	$(if $(strip $(TESTS)),,$(TARGET)/debug/sealane-mutants --quick)
+
+# The commit from which an upgrade is tested. It has cluster version 2, and its programs stay in ~/.cache/sealane/upgrade.
+OLD_COMMIT := 7dfa09b1
+
+test-upgrade: packages-test
+	cargo build --workspace --bins --tests --locked
+	old=$$($(if $(OLD),realpath -e "$(OLD)",tests/upgrade/build $(OLD_COMMIT))) && SEALANE_OLD="$$old" \
+	  cargo test --workspace --locked --test cluster -- --ignored --nocapture upgrade::
 
 # Tests that say "ignored, needs Kubernetes" in `make test`. What is built once stays in ~/.cache/sealane/kubernetes.
 test-k8s: packages-test

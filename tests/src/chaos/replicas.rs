@@ -34,19 +34,23 @@ const ROWS_NUMBER: u8 = 4;
 /// The time for every node to sync what a majority has committed.
 const SYNC_WAIT: Duration = Duration::from_secs(1);
 
-/// Kills all control-plane nodes, which should be idle, and compares their states. Returns the
+/// Like [`compare_nodes`], for all nodes that have a simulated disk.
+pub(super) async fn compare(cluster: &mut Cluster) -> Result<usize> {
+    compare_nodes(cluster, cluster.disk_names()).await
+}
+
+/// Kills these control-plane nodes, which should be idle, and compares their states. Returns the
 /// number of comparisons between two replicas at the same position.
 ///
 /// # Errors
 /// When two such replicas differ, or most groups have no two replicas at the same position.
-pub(super) async fn compare(cluster: &mut Cluster) -> Result<usize> {
+pub async fn compare_nodes(cluster: &mut Cluster, names: Vec<String>) -> Result<usize> {
     // A node's last applied state reaches its volume only with its next sync, so apply a policy,
     // which makes every node sync. Then use SIGKILL: in a clean shutdown the nodes hand leadership
     // to each other, and each stops at a different entry.
     let policy = fs::read_to_string(cluster.layout.config("policy"))?;
     cluster.apply_policy(&policy).await?;
     tokio::time::sleep(SYNC_WAIT).await;
-    let names = cluster.disk_names();
     for name in &names {
         cluster.signal(name, Signal::SIGKILL)?;
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::Result;
@@ -22,6 +22,8 @@ pub struct Builder {
     initial_nodes: Option<usize>,
     relays: usize,
     settings: Settings,
+    /// The folder of the product's programs. `None`: those of this build.
+    binaries: Option<PathBuf>,
     pub(super) delays: String,
     pub(super) next_hop: Option<SocketAddr>,
     cluster: String,
@@ -57,6 +59,13 @@ impl Builder {
     #[must_use]
     pub fn settings(mut self, change: impl FnOnce(&mut Settings)) -> Self {
         change(&mut self.settings);
+        self
+    }
+
+    /// Runs the programs in `folder` instead of those of this build.
+    #[must_use]
+    pub fn binaries(mut self, folder: PathBuf) -> Self {
+        self.binaries = Some(folder);
         self
     }
 
@@ -175,7 +184,7 @@ impl Builder {
             .collect::<Result<_>>()?;
         Ok(Layout {
             root: root.to_owned(),
-            binaries: tools::folder()?,
+            binaries: self.binaries.clone().map_or_else(tools::folder, Ok)?,
             cluster: self.cluster.clone(),
             initial_nodes: self.initial_nodes.unwrap_or(self.control_planes),
             control_planes,
@@ -291,6 +300,7 @@ impl Cluster {
             initial_nodes: None,
             relays: 2,
             settings: Settings::default(),
+            binaries: None,
             delays: "[1s, 1s, 2s, 5s]".to_owned(),
             next_hop: None,
             cluster: "test".to_owned(),

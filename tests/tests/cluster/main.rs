@@ -32,3 +32,4 @@ mod rolling_restart;
 mod telemetry;
 mod tour;
 mod unknown_outcome;
+mod upgrade;

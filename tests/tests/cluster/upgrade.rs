@@ -1,0 +1,256 @@
+//! Runs two builds in one cluster: this one, and the older one whose programs are in the folder
+//! that `SEALANE_OLD` names. `make test-upgrade` provides them.
+
+mod evidence;
+mod scripts;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use sealane_tests::chaos::replicas;
+use sealane_tests::cluster::{Builder, Cluster, number};
+use sealane_tests::ledger::Ledger;
+use sealane_tests::load::{self, ListenerKind, Load};
+use sealane_tests::{tools, wait};
+
+use evidence::SavedEvidence;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// The timeout for what a sweep does. A node sweeps once a minute.
+const SWEEP_TIMEOUT: Duration = Duration::from_secs(200);
+const NODES: [&str; 3] = ["control-plane-1", "control-plane-2", "control-plane-3"];
+const RELAYS: [&str; 2] = ["relay-node-1", "relay-node-2"];
+/// The domain whose mail is held from before the upgrade until after it.
+const HELD: &str = "held.example";
+const HELD_MESSAGES: usize = 6;
+/// A policy document that needs cluster version 3.
+const NEW_POLICY: &str = "kind: Submitter\nname: ann\npassword: ann-secret\nsenders: [ann@client.example]\nfrom: strict\n";
+
+#[derive(Debug, Clone, Copy)]
+enum Build {
+    Old,
+    New,
+}
+
+impl Build {
+    fn folder(self) -> Result<PathBuf> {
+        match self {
+            Self::Old => std::env::var_os("SEALANE_OLD")
+                .map(PathBuf::from)
+                .context("SEALANE_OLD is not set: run `make test-upgrade`"),
+            Self::New => tools::folder(),
+        }
+    }
+
+    /// Returns this build's `sealane`, with the cluster's addresses and the admin identity.
+    fn admin(self, cluster: &Cluster) -> Result<Command> {
+        let mut layout = cluster.layout.clone();
+        layout.binaries = self.folder()?;
+        let mut command = layout.admin();
+        command.env("SEALANE_OUTPUT", "json");
+        Ok(command)
+    }
+
+    /// Starts a process with this build's program. The harness goes on using the old `sealane`.
+    fn start(self, cluster: &mut Cluster, name: &str) -> Result<()> {
+        let old = std::mem::replace(&mut cluster.layout.binaries, self.folder()?);
+        let started = cluster.start(name);
+        cluster.layout.binaries = old;
+        started
+    }
+
+    /// Restarts these processes with this build, one at a time, as the manual describes it.
+    async fn install(self, cluster: &mut Cluster, names: &[&str], ledger: &Ledger) -> Result<()> {
+        for name in names {
+            cluster.terminate(name, TIMEOUT).await?;
+            self.start(cluster, name)?;
+            cluster.ready(name, TIMEOUT).await?;
+            let sink = cluster.sink.store();
+            let (accepted, delivered) = (ledger.accepted(), sink.count()?);
+            wait::until(&format!("mail after {name}'s restart"), TIMEOUT, || async {
+                ensure!(ledger.accepted() >= accepted + 20, "too little is accepted");
+                ensure!(sink.count()? >= delivered + 20, "too little is delivered");
+                Ok(())
+            })
+            .await?;
+            println!("{name} runs the {self:?} build");
+        }
+        Ok(())
+    }
+}
+
+fn old_cluster() -> Result<Builder> {
+    let builder = Cluster::builder().binaries(Build::Old.folder()?).alone();
+    Ok(builder.settings(|settings| settings.shards = 3))
+}
+
+fn start_mail(cluster: &Cluster, ledger: &Arc<Ledger>) -> load::Running {
+    let load = Load::new(cluster.all_targets(), 6).pause(Duration::from_millis(200));
+    load::start(load, ledger)
+}
+
+/// Stops the load, and waits until only `held` messages are left in the queue.
+async fn stop_mail(cluster: &Cluster, load: load::Running, held: usize) -> Result<()> {
+    load.stop().await;
+    wait::until("the delivery of all other mail", TIMEOUT, || async {
+        let list = cluster.admin_json(&["queue", "list"]).await?;
+        ensure!(number(&list, "totalWaiting") == held as u64, "{list}");
+        Ok(())
+    })
+    .await
+}
+
+/// Queues mail that is held, some of it in several chunks, and returns the id of one message.
+async fn hold_mail(cluster: &Cluster, ledger: &Arc<Ledger>) -> Result<String> {
+    let hold = ["queue", "hold", "--new", "--reason", "upgrade"];
+    let hold = [&hold[..], &["--destination", HELD]].concat();
+    cluster.admin_json(&hold).await?;
+    for size in [500..=4000, 2_500_000..=3_000_000] {
+        let load = Load::new(cluster.targets(ListenerKind::Submission), 1).to_domain(HELD);
+        load::run(load.size(size).messages(HELD_MESSAGES / 2), ledger).await;
+    }
+    let list = cluster.admin_json(&["queue", "list"]).await?;
+    Ok(list["messages"][0]["id"].as_str().context("id")?.to_owned())
+}
+
+/// Kills the idle control plane, checks that its replicas have the same rows, and starts each node
+/// again with its entry in `builds`.
+async fn compare_replicas(cluster: &mut Cluster, builds: [Build; 3]) -> Result<()> {
+    let compared = replicas::compare_nodes(cluster, NODES.map(String::from).into()).await?;
+    println!("{compared} pairs of replicas are equal under {builds:?}");
+    for (name, build) in NODES.into_iter().zip(builds) {
+        build.start(cluster, name)?;
+    }
+    for name in NODES.into_iter().chain(RELAYS) {
+        cluster.ready(name, TIMEOUT).await?;
+    }
+    Ok(())
+}
+
+fn apply_new_policy(cluster: &Cluster, folder: &Path) -> Result<()> {
+    let file = folder.join("new-policy.yaml");
+    std::fs::write(&file, NEW_POLICY)?;
+    let mut apply = Build::New.admin(cluster)?;
+    tools::run(apply.args(["policy", "apply", "-f"]).arg(file)).map(drop)
+}
+
+/// Checks that the old program exits on the volume of an upgraded cluster, and leaves it usable.
+async fn check_no_way_back(cluster: &mut Cluster, name: &str) -> Result<()> {
+    cluster.terminate(name, TIMEOUT).await?;
+    let from = cluster.log_length(name);
+    Build::Old.start(cluster, name)?;
+    wait::until("the old program's refusal", TIMEOUT, || async {
+        let log = cluster.log_since(name, from);
+        ensure!(log.contains("changed by a later version"), "{log}");
+        Ok(())
+    })
+    .await?;
+    cluster.reap(name)?;
+    Build::New.start(cluster, name)?;
+    cluster.ready(name, TIMEOUT).await
+}
+
+async fn check_exactly_once(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
+    cluster.drained(TIMEOUT).await?;
+    let verdict = ledger.settle(cluster.sink.store(), TIMEOUT).await?;
+    println!("{verdict}");
+    verdict.holds()?;
+    ensure!(verdict.duplicates == 0, "delivered twice: {verdict}");
+    ensure!(verdict.permanent == 0, "rejected: {verdict}");
+    ensure!(verdict.unknown == 0, "left without a reply: {verdict}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an older build: make test-upgrade"]
+async fn an_upgrade_and_a_rollback_keep_mail_evidence_and_scripts_intact() -> Result<()> {
+    use Build::{New, Old};
+    let mut cluster = old_cluster()?.start().await?;
+    let (root, ledger) = (cluster.layout.root.clone(), Arc::new(Ledger::default()));
+    let held = hold_mail(&cluster, &ledger).await?;
+    let first = SavedEvidence::collect(&cluster, &ledger).await?;
+    let expected = scripts::run(&cluster, Old, &first, &held)?;
+    let found = scripts::run(&cluster, New, &first, &held)?;
+    scripts::check(&expected, &found).context("the new sealane with the old cluster")?;
+
+    // All nodes but the last are upgraded, and rolled back. An old program refuses a volume on which
+    // any group has a higher cluster version, so the rollback shows that none has.
+    let load = start_mail(&cluster, &ledger);
+    New.install(&mut cluster, &NODES[..2], &ledger).await?;
+    let mixed = SavedEvidence::collect(&cluster, &ledger).await?;
+    ensure!(!mixed.is_joined, "batches were joined before the last node");
+    let refused = apply_new_policy(&cluster, &root).err();
+    let refused = refused.context("a new field was accepted before the last node")?;
+    ensure!(refused.to_string().contains("older version"), "{refused}");
+    Old.install(&mut cluster, &NODES[..2], &ledger).await?;
+    let rolled_back = SavedEvidence::collect(&cluster, &ledger).await?;
+
+    New.install(&mut cluster, &NODES, &ledger).await?;
+    wait::until("the new cluster version", TIMEOUT, || async {
+        apply_new_policy(&cluster, &root)
+    })
+    .await?;
+    let old_relays = SavedEvidence::collect(&cluster, &ledger).await?;
+    New.install(&mut cluster, &RELAYS, &ledger).await?;
+    let last = SavedEvidence::collect(&cluster, &ledger).await?;
+    ensure!(last.is_joined, "batches are not joined after the upgrade");
+    check_no_way_back(&mut cluster, NODES[0]).await?;
+    stop_mail(&cluster, load, HELD_MESSAGES).await?;
+
+    for build in [Old, New] {
+        let found = scripts::run(&cluster, build, &first, &held)?;
+        let checked = scripts::check(&expected, &found);
+        checked.with_context(|| format!("the {build:?} sealane with the new cluster"))?;
+        for saved in [&first, &mixed, &rolled_back, &old_relays, &last] {
+            saved.verify(&cluster, build)?;
+        }
+    }
+    compare_replicas(&mut cluster, [New; 3]).await?;
+    let release = ["queue", "release", "--destination", HELD];
+    cluster.admin_json(&release).await?;
+    check_exactly_once(&cluster, &ledger).await?;
+    cluster.pass()
+}
+
+/// Waits until the cluster has deleted the trace records of these messages.
+async fn expired(cluster: &Cluster, ids: &[String]) -> Result<()> {
+    wait::until("the expiry of records", SWEEP_TIMEOUT, || async {
+        for id in ids {
+            let shown = cluster.admin_json(&["trace", "show", id]).await;
+            let error = shown.err().with_context(|| format!("{id} is kept"))?;
+            ensure!(error.to_string().contains("is not known"), "{error}");
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Cluster version 4 changes how many trace batches a sweep deletes.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an older build: make test-upgrade"]
+async fn both_builds_sweep_alike_and_the_upgrade_clears_the_expired_records() -> Result<()> {
+    use Build::{New, Old};
+    let short = "history: { keep: 0s }\ntrace: { retention: 10s }\n";
+    let lines = NODES.map(|name| (name.to_owned(), short.to_owned()));
+    let builder = old_cluster()?.settings(|settings| settings.control_lines = lines.into());
+    let mut cluster = builder.start().await?;
+    let ledger = Arc::new(Ledger::default());
+    let load = start_mail(&cluster, &ledger);
+    New.install(&mut cluster, &NODES[..2], &ledger).await?;
+    // By the time of these sweeps, every shard has several expired batches.
+    expired(&cluster, &evidence::ids(&cluster)?[..10]).await?;
+    stop_mail(&cluster, load, 0).await?;
+    compare_replicas(&mut cluster, [New, New, Old]).await?;
+
+    let load = start_mail(&cluster, &ledger);
+    New.install(&mut cluster, &NODES[2..], &ledger).await?;
+    stop_mail(&cluster, load, 0).await?;
+    let ids = evidence::ids(&cluster)?;
+    expired(&cluster, &ids[ids.len() - 10..]).await?;
+    compare_replicas(&mut cluster, [New; 3]).await?;
+    check_exactly_once(&cluster, &ledger).await?;
+    cluster.pass()
+}
