@@ -89,7 +89,7 @@ impl Groups {
         self.index += 1;
         let mut unique = [0; 9];
         unique[1..].copy_from_slice(&self.index.to_be_bytes());
-        let shard = ShardId::new(shard.try_into().unwrap()).unwrap();
+        let shard = ShardId::new(shard).unwrap();
         let id = MessageId::new(shard, self.now, unique);
         let Op::Enqueue(mut op) = enqueue(0, 1, 5, 0) else {
             panic!()
