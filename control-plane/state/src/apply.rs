@@ -3,7 +3,7 @@
 use crate::{
     cluster::{holds, nodes, policy, sts, throttle, tls_refusals, tls_reports, warm_up},
     cluster_version,
-    evidence::{batches, certified, checkpoints, keys, log},
+    evidence::{batches, certified, checkpoints, keys, logged_batches},
     queue::{body, hold, leases, message, notices, results, steer, sweep},
     records::{clock, put},
     restore,
@@ -139,6 +139,8 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
     let group = s.group;
     let meta = group == GroupId::META;
     match op {
+        // `apply` has already recorded the version, as it does for any command that needs one.
+        Op::RecordClusterVersion(_) => without_body(Answer::Counted(v1::Counted::default())),
         Op::InitCluster(o) if meta => without_body(nodes::init_cluster(s, o)?),
         Op::AllocateNode(o) if meta => without_body(nodes::allocate(s, o)?),
         Op::ChangeNode(o) if meta => without_body(nodes::change(s, &o)?),
@@ -161,7 +163,8 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
             without_body(Answer::Audited(v1::Audited {}))
         }
         Op::MakeTraceKey(o) if meta => without_body(keys::make(s, o)?),
-        Op::LogTraceBatch(o) if meta => without_body(log::add(s, &o)?),
+        Op::LogTraceBatch(o) if meta => without_body(logged_batches::add(s, o)?),
+        Op::ForgetTraceBatches(o) if meta => without_body(checkpoints::forget_batches(s, &o)?),
         Op::OfferMessage(o) if meta => without_body(certified::offer(s, o)?),
         Op::FollowOffer(o) if meta => without_body(certified::follow(s, &o)?),
         Op::AnswerOffer(o) if meta => without_body(certified::answer(s, o)?),

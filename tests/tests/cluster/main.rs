@@ -35,3 +35,4 @@ mod rolling_restart;
 mod telemetry;
 mod tour;
 mod unknown_outcome;
+mod upgrade;

@@ -1,4 +1,4 @@
-//! The fields and commands that were added after cluster version 2.
+//! The fields that were added to existing commands after cluster version 2.
 use super::{NeedsUpgrade, fields};
 use prost::encoding::{WireType, encode_key, encode_varint};
 
@@ -34,7 +34,14 @@ const ADDITIONS: &[Addition] = &[
     required(3, &[47, 5, 2, 44]), // restore_cluster.documents.submitter.author_check
     required(3, &[42, 1, 6, 16]), // apply_policy.documents.protection.smime_users
     required(3, &[47, 5, 6, 16]), // restore_cluster.documents.protection.smime_users
+    optional(4, &[17, 91]),       // sweep.last_logged_batch
+    optional(4, &[59, 5]),        // log_trace_batch.padded_root
 ];
+
+#[cfg(test)]
+pub(super) fn is_listed(path: &[u32]) -> bool {
+    ADDITIONS.iter().any(|addition| addition.path == path)
+}
 
 fn used_by(command: &[u8]) -> impl Iterator<Item = &'static Addition> {
     ADDITIONS.iter().filter(|a| contains(command, a.path))

@@ -7,7 +7,7 @@
 //! | 0, log index | hash of the record, message id |
 //! | 1, message id | log index |
 //! | 2, log index of the last record | `TraceBatchRecord` |
-use super::{broken, hash, key, number};
+use super::{broken, counter, hash, key, number};
 use crate::{
     queue::history,
     records::{decode, put},
@@ -16,7 +16,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_evidence::{
-    Hash,
+    Hash, joined,
     merkle::{self, Batch},
 };
 use sealane_records::v1::{self, command_reply::Result as Answer};
@@ -46,10 +46,7 @@ pub(crate) fn add<T: WriteTables>(
 }
 
 fn first_open(t: &impl ReadTables) -> Result<u64, TableError> {
-    match t.get(TABLE, b"")? {
-        Some(next) => number(TABLE, Some(&next)),
-        None => Ok(0),
-    }
+    counter(t, TABLE, b"")
 }
 
 /// Returns whether any record is not yet in a batch.
@@ -98,17 +95,14 @@ fn rows(
     last: u64,
 ) -> Result<Vec<(u64, Hash, MessageId)>, TableError> {
     let from = key(RECORD, &[&first.to_be_bytes()]);
-    let rows = t
-        .scan(TABLE, &from, &[BY_ID], MAX_BATCH_RECORDS)?
-        .into_iter();
+    let to = key(RECORD, &[&last.to_be_bytes(), &[0]]);
+    let rows = t.scan(TABLE, &from, &to, MAX_BATCH_RECORDS)?.into_iter();
     let rows = rows.map(|(at, row)| {
         let id = row.get(32..).map(MessageId::from_slice);
         let id = id.and_then(Result::ok).ok_or_else(|| broken(TABLE))?;
         Ok((number(TABLE, at.get(1..))?, hash(TABLE, row.get(..32))?, id))
     });
-    let mut rows = rows.collect::<Result<Vec<_>, _>>()?;
-    rows.retain(|(at, _, _)| *at <= last);
-    Ok(rows)
+    rows.collect()
 }
 
 /// Returns the first batch whose last log index is greater than `behind`.
@@ -119,6 +113,41 @@ pub fn next_batch(
     let from = key(BATCH, &[&behind.saturating_add(1).to_be_bytes()]);
     let row = t.scan(TABLE, &from, b"", 1)?.into_iter().next();
     row.map(|(_, row)| decode(TABLE, row)).transpose()
+}
+
+/// Returns a batch number such that all batches before it are deleted, and no other is.
+pub fn first_kept(t: &impl ReadTables) -> Result<u64, TableError> {
+    // Read this first, so that a batch that is closed meanwhile does not count as deleted.
+    let open = first_open(t)?;
+    Ok(next_batch(t, 0)?.map_or(open, |batch| batch.last))
+}
+
+/// Returns the leaf hashes of a batch's records.
+pub(super) fn leaves(
+    t: &impl ReadTables,
+    batch: &v1::TraceBatchRecord,
+) -> Result<Vec<Hash>, TableError> {
+    let rows = rows(t, batch.first, batch.last)?.into_iter();
+    Ok(rows.map(|(_, hash, _)| hash).collect())
+}
+
+/// Builds the command that hands a batch of shard number `shard` to group 0.
+pub fn log_command(
+    t: &impl ReadTables,
+    shard: u32,
+    batch: v1::TraceBatchRecord,
+) -> Result<v1::LogTraceBatchOp, TableError> {
+    let leaves = leaves(t, &batch)?;
+    // If the batch was deleted since it was read, only its own root can still be logged.
+    let is_whole = leaves.len() as u64 == batch.records;
+    let padded_root = is_whole.then(|| Bytes::copy_from_slice(&joined::padded(leaves).root()));
+    Ok(v1::LogTraceBatchOp {
+        shard,
+        batch: batch.last,
+        root: batch.root,
+        records: batch.records,
+        padded_root: padded_root.unwrap_or_default(),
+    })
 }
 
 /// The position of a message's trace record in its batch, with the inclusion proof.
@@ -164,16 +193,30 @@ pub(crate) fn has(t: &impl ReadTables, id: MessageId) -> Result<bool, TableError
     Ok(t.get(TABLE, &key(BY_ID, &[id.as_bytes()]))?.is_some())
 }
 
-/// Deletes the oldest batch if it was closed before `before_ms` (0 disables this), together with
-/// the history records that were retained only for it. Returns the number of its records.
+/// Deletes the oldest batches for as long as `is_expired` holds, and returns the number of their
+/// records. It begins no further batch once that number has reached `limit`.
 pub(crate) fn sweep<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
-    before_ms: u64,
+    limit: u32,
+    is_expired: impl Fn(&v1::TraceBatchRecord) -> bool,
 ) -> Result<u32, TableError> {
-    let oldest = next_batch(s.tables, 0)?.filter(|b| b.closed_at_ms < before_ms.min(s.latest));
-    let Some(batch) = oldest else {
-        return Ok(0);
-    };
+    let (mut deleted, mut behind) = (0_u32, 0);
+    while let Some(batch) = next_batch(s.tables, behind)?.filter(&is_expired) {
+        deleted = deleted.saturating_add(delete(s, &batch)?);
+        behind = batch.last;
+        if deleted >= limit {
+            break;
+        }
+    }
+    Ok(deleted)
+}
+
+/// Deletes a batch, together with the history records that were retained only for it. Returns the
+/// number of its records.
+fn delete<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    batch: &v1::TraceBatchRecord,
+) -> Result<u32, TableError> {
     let rows = rows(s.tables, batch.first, batch.last)?;
     for (index, _, id) in &rows {
         let record = key(RECORD, &[&index.to_be_bytes()]);

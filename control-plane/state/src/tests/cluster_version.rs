@@ -1,7 +1,9 @@
 //! Tests of how commands are reduced or refused for members with an older cluster version.
 use super::*;
-use crate::cluster_version::{NeedsUpgrade, commands, for_version, needed_by, reached};
-use prost_types::FileDescriptorSet;
+use crate::cluster_version::{
+    CLUSTER_VERSION, NeedsUpgrade, commands, for_version, is_added, needed_by, reached,
+};
+use prost_types::{DescriptorProto, FileDescriptorSet};
 use sealane_records::v1::document::Kind;
 
 fn encoded(op: Op) -> Vec<u8> {
@@ -47,7 +49,7 @@ fn every_field_of_a_command_has_a_cluster_version() {
             format!(
                 "({}, {}, &ONE), // {}",
                 f.number(),
-                crate::cluster_version::CLUSTER_VERSION,
+                CLUSTER_VERSION,
                 f.name()
             )
         })
@@ -56,6 +58,50 @@ fn every_field_of_a_command_has_a_cluster_version() {
         missing.is_empty(),
         "add to COMMAND in cluster_version.rs: {missing:#?}"
     );
+}
+
+/// Counts the fields in and below the message type `name` that have no version above 2. `path`
+/// leads from `Command` to the message.
+fn fields_of_version_2(types: &[&DescriptorProto], name: &str, path: &[u32]) -> usize {
+    let Some(message) = types.iter().find(|m| m.name() == name) else {
+        return 0;
+    };
+    // Some types contain themselves, and are counted only where they first occur on a path.
+    let types: Vec<_> = types.iter().copied().filter(|m| m.name() != name).collect();
+    let counts = message.field.iter().map(|field| {
+        let path = [path, &[u32::try_from(field.number()).unwrap()]].concat();
+        if is_added(&path) {
+            return 0;
+        }
+        let name = field.type_name().trim_start_matches(".sealane.v1.");
+        1 + fields_of_version_2(&types, name, &path)
+    });
+    counts.sum()
+}
+
+#[test]
+fn no_field_is_added_inside_a_command_without_a_cluster_version() {
+    let set = FileDescriptorSet::decode(sealane_records::DESCRIPTORS).unwrap();
+    let types: Vec<_> = set.file.iter().flat_map(|f| &f.message_type).collect();
+    assert_eq!(
+        fields_of_version_2(&types, "Command", &[]),
+        1039,
+        "list each path to the new field in cluster_version/additions.rs; this number never changes"
+    );
+}
+
+#[test]
+fn any_cluster_version_can_be_recorded_but_only_for_members_that_have_it() {
+    let mut log = Log::default();
+    for version in 4..CLUSTER_VERSION + 3 {
+        let op = Op::RecordClusterVersion(v1::RecordClusterVersionOp { version });
+        for older in 1..version {
+            assert_eq!(cut_for(older, op.clone()), Err(NeedsUpgrade));
+        }
+        assert_eq!(cut_for(version, op.clone()), Ok(op.clone()));
+        log.commit(op, 0);
+        assert_eq!(reached(&log.tables).unwrap(), version);
+    }
 }
 
 #[test]
@@ -93,6 +139,41 @@ fn the_lease_of_a_dead_relay_is_taken_back_during_an_upgrade_too() {
     assert_eq!(cut(release(true)), Ok(release(false)));
     assert_eq!(cut_for(2, release(true)), Ok(release(false)));
     assert_eq!(cut_for(3, release(true)), Ok(release(true)));
+}
+
+#[test]
+fn a_sweep_keeps_its_old_rule_for_trace_batches_below_version_4() {
+    let sweep = |last_logged_batch| {
+        Op::Sweep(v1::SweepOp {
+            limit: 3,
+            last_logged_batch,
+            ..Default::default()
+        })
+    };
+    for version in 1..4 {
+        assert_eq!(cut_for(version, sweep(Some(0))), Ok(sweep(None)));
+    }
+    assert_eq!(cut_for(4, sweep(Some(0))), Ok(sweep(Some(0))));
+}
+
+#[test]
+fn trace_batches_are_neither_joined_nor_forgotten_below_version_4() {
+    let batch = |padded_root: &'static [u8]| {
+        Op::LogTraceBatch(v1::LogTraceBatchOp {
+            root: vec![1; 32].into(),
+            padded_root: padded_root.into(),
+            ..Default::default()
+        })
+    };
+    let forget = Op::ForgetTraceBatches(v1::ForgetTraceBatchesOp::default());
+    for version in [2, 3] {
+        assert_eq!(cut_for(version, batch(&[2; 32])), Ok(batch(&[])));
+        assert_eq!(cut_for(version, forget.clone()), Err(NeedsUpgrade));
+    }
+    for op in [batch(&[2; 32]), forget] {
+        assert_eq!(needed_by(&encoded(op.clone())), 4);
+        assert_eq!(cut_for(4, op.clone()), Ok(op));
+    }
 }
 
 #[test]
