@@ -14,6 +14,7 @@ const PROTOS: &[&str] = &[
     "evidence",
     "certified",
     "throttle",
+    "pki",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -1,7 +1,9 @@
 //! Applying one log entry: decoding its command, advancing the group's clock, and dispatching to
 //! the command's handler.
 use crate::{
-    cluster::{holds, nodes, policy, sts, throttle, tls_refusals, tls_reports, warm_up},
+    cluster::{
+        holds, nodes, policy, revocations, sts, throttle, tls_refusals, tls_reports, warm_up,
+    },
     cluster_version,
     evidence::{batches, certified, checkpoints, keys, logged_batches},
     queue::{body, hold, leases, message, notices, results, steer, sweep},
@@ -149,6 +151,7 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::ForgetReplica(o) if meta => without_body(nodes::forget_replica(s, &o)?),
         Op::ApplyPolicy(o) if meta => without_body(policy::apply_policy(s, o)?),
         Op::HoldDestination(o) if meta => without_body(holds::hold_destination(s, o)?),
+        Op::ChangeRevocations(o) if meta => without_body(revocations::change(s, &o)?),
         Op::RestoreCluster(o) if meta => without_body(restore::cluster(s, o)?),
         Op::StsPolicy(o) if meta => without_body(sts::sts_policy(s, o)?),
         Op::CountTlsSessions(o) if meta => without_body(tls_reports::count(s, o)?),

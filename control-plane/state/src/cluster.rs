@@ -10,6 +10,7 @@ pub mod placement;
 pub(crate) mod policy;
 mod policy_history;
 mod registry;
+pub mod revocations;
 pub(crate) mod sts;
 pub(crate) mod throttle;
 pub(crate) mod tls_refusals;

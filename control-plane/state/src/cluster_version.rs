@@ -9,7 +9,7 @@
 //! | 1 | the commands and fields that the tables in this file describe |
 //! | 2 | everything for which neither these tables nor `additions.rs` name a version |
 //! | 3 | `from: strict`, users' S/MIME keys and the count of relay deaths |
-//! | 4 | the command that records a version; sweeping and joining of trace batches; the filter of evicted greylist records |
+//! | 4 | the command that records a version; sweeping and joining of trace batches; the filter of evicted greylist records; revocations |
 //!
 //! Any change to the result of applying a log needs a version that no existing build has. Raise
 //! [`CLUSTER_VERSION`], and gate the change in one of three ways:
@@ -179,6 +179,7 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (82, 2, &ONE),             // cosign
     (83, 4, &ONE),             // record_cluster_version
     (84, 4, &ONE),             // forget_trace_batches
+    (90, 4, &ONE),             // change_revocations
 ];
 
 /// Returns the field numbers in `COMMAND`.

@@ -53,6 +53,8 @@ pub enum Effect {
     Nodes,
     /// The set of held destinations changed.
     Holds,
+    /// The list of revoked identities changed.
+    Revocations,
     /// The leader has announced that every member's log holds the entries up to this index.
     Settled(u64),
 }

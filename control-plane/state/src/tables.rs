@@ -64,11 +64,13 @@ pub enum Table {
     Checkpoint = 29,
     /// key as in `Certified` → `CertifiedRecord` with only the final state of a deleted delivery
     CertifiedEnd = 31,
+    /// empty key → `RevocationList`
+    Revocation = 32,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 27] = [
+    pub const ALL: [Table; 28] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -96,6 +98,7 @@ impl Table {
         Table::Certified,
         Table::Checkpoint,
         Table::CertifiedEnd,
+        Table::Revocation,
     ];
 
     /// Returns the table with this on-disk number.

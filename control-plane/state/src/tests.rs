@@ -27,6 +27,7 @@ mod policy_history;
 mod report;
 mod restore;
 mod retention;
+mod revocations;
 mod steer;
 mod sts;
 mod sweep;

@@ -338,6 +338,17 @@ impl Workload {
             ..Default::default()
         }));
         self.counts.key_rotations += 1;
+        let revocation = v1::Revocation {
+            identity: "admin/bob".into(),
+            at_ms: self.groups.now,
+            stolen_keys: vec![self.groups.index.to_be_bytes().repeat(4).into()],
+            ..Default::default()
+        };
+        self.audited(Op::ChangeRevocations(v1::ChangeRevocationsOp {
+            change: Some(v1::change_revocations_op::Change::Revoke(revocation)),
+            actor: actor(),
+            expected_revision: None,
+        }));
     }
 
     fn audited(&mut self, op: Op) {
