@@ -2,17 +2,20 @@
 mod aligned;
 mod batch;
 mod failure;
+mod peer;
 
 pub use batch::{batched, batched_for};
+pub use peer::Peer;
 
 use crate::{
-    identity::{CONTROL_SERVER_NAME, INSTANCE_KEY, Identity, Role, WorkloadId, peer_identity},
+    identity::{CONTROL_SERVER_NAME, INSTANCE_KEY, Identity, Role, WorkloadId},
     read_ahead::ReadAhead,
     world::{Listener, Socket},
 };
 use aligned::MessageAligned;
 use anyhow::Context;
 use hyper_util::rt::TokioIo;
+use peer::PeerConnection;
 use rustls::pki_types::ServerName;
 use std::{
     io,
@@ -22,17 +25,16 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::{Semaphore, mpsc},
     time::timeout,
 };
-use tokio_rustls::{TlsAcceptor, TlsConnector, server::TlsStream};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 use tonic::{
     Status,
     body::Body,
     service::Routes,
-    transport::{Channel, Endpoint, Server, Uri, server::Connected},
+    transport::{Channel, Endpoint, Server, Uri},
 };
 use tower::{Layer, Service, util::MapRequestLayer};
 
@@ -58,57 +60,9 @@ const MAX_STREAMS: u32 = 1024;
 /// would close the connection with all its Raft heartbeats. Our peers are authenticated.
 const MAX_PENDING_RESETS: usize = MAX_STREAMS as usize;
 
-/// A TLS connection with the authenticated identity of its peer.
-struct Peer {
-    stream: TlsStream<ReadAhead<Socket>>,
-    workload: WorkloadId,
-}
-
-impl Connected for Peer {
-    type ConnectInfo = WorkloadId;
-    fn connect_info(&self) -> WorkloadId {
-        self.workload.clone()
-    }
-}
-
-impl AsyncRead for Peer {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut TaskContext<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buf)
-    }
-}
-
-impl AsyncWrite for Peer {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut TaskContext<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, buf)
-    }
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut TaskContext<'_>,
-        parts: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, parts)
-    }
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
-}
-
 /// Serves `routes` until `stop` is cancelled. Refuses callers that lack a certificate of this
-/// cluster, or whose role `table` does not allow for the method.
+/// cluster, whose certificate is revoked, or whose role `table` does not allow for the
+/// method.
 pub async fn serve(
     listener: Listener,
     routes: Routes,
@@ -116,7 +70,7 @@ pub async fn serve(
     identity: Identity,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let (tx, rx) = mpsc::channel::<io::Result<Peer>>(64);
+    let (tx, rx) = mpsc::channel::<io::Result<PeerConnection>>(64);
     let accept = accept(listener, identity, tx, stop.clone());
     let incoming = futures(rx);
     let server = Server::builder()
@@ -140,15 +94,15 @@ pub async fn serve(
 }
 
 fn futures(
-    rx: mpsc::Receiver<io::Result<Peer>>,
-) -> impl tokio_stream::Stream<Item = io::Result<Peer>> {
+    rx: mpsc::Receiver<io::Result<PeerConnection>>,
+) -> impl tokio_stream::Stream<Item = io::Result<PeerConnection>> {
     tokio_stream::wrappers::ReceiverStream::new(rx)
 }
 
 async fn accept(
     listener: Listener,
     identity: Identity,
-    tx: mpsc::Sender<io::Result<Peer>>,
+    tx: mpsc::Sender<io::Result<PeerConnection>>,
     stop: CancellationToken,
 ) {
     let slots = Arc::new(Semaphore::new(MAX_HANDSHAKES));
@@ -170,11 +124,8 @@ async fn accept(
                 continue;
             }
         };
-        let (acceptor, tx, cluster) = (
-            TlsAcceptor::from(identity.server_config()),
-            tx.clone(),
-            identity.workload().cluster.clone(),
-        );
+        let acceptor = TlsAcceptor::from(identity.server_config());
+        let (tx, identity) = (tx.clone(), identity.clone());
         tokio::spawn(async move {
             let _slot = slot;
             let accepting = acceptor.accept_with(ReadAhead::new(tcp), |tls| {
@@ -185,19 +136,16 @@ async fn accept(
                 Ok(Err(e)) => return tracing::info!(%from, error = %e, "gRPC connection refused"),
                 Err(_) => return tracing::info!(%from, "gRPC handshake too slow"),
             };
-            let workload = stream.get_ref().1.peer_certificates().map(peer_identity);
-            match workload {
-                Some(Ok(workload)) if workload.cluster == cluster => {
-                    let _ = tx.send(Ok(Peer { stream, workload })).await;
-                }
-                Some(Ok(workload)) => {
-                    tracing::info!(%from, %workload, "gRPC peer of another cluster refused")
-                }
-                Some(Err(e)) => {
-                    tracing::info!(%from, error = %e, "gRPC peer without workload identity refused")
-                }
-                None => tracing::info!(%from, "gRPC peer without certificate refused"),
+            let connection = match PeerConnection::new(stream.into(), &identity) {
+                Ok(connection) => connection,
+                Err(e) => return tracing::info!(%from, error = %e, "gRPC peer refused"),
+            };
+            // A revoked peer is served too, so that the refusal of its calls can give the reason.
+            if connection.peer.is_revoked {
+                let peer = &connection.peer.workload;
+                tracing::info!(%from, %peer, "gRPC peer refused: its certificate is revoked");
             }
+            let _ = tx.send(Ok(connection)).await;
         });
     }
 }
@@ -232,13 +180,20 @@ fn permitted(table: AccessTable, path: &str, role: Role) -> bool {
             .any(|(p, roles)| *p == path && roles.contains(&role))
 }
 
-/// Authorises a call. If the caller is a relay that sent an instance name, returns the identity of
-/// that instance.
-fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<Option<WorkloadId>, Status> {
+/// Authorises a call, and returns the caller's identity. For a relay that sent an instance name, it
+/// is the identity of that instance.
+fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<WorkloadId, Status> {
     let path = request.uri().path();
-    let Some(peer) = request.extensions().get::<WorkloadId>() else {
+    let Some(peer) = request.extensions().get::<Arc<Peer>>() else {
         return Err(Status::unauthenticated("no workload identity"));
     };
+    if peer.is_revoked {
+        return Err(Status::unauthenticated(format!(
+            "this certificate of {} is revoked: an administrator can issue a new one, and accept it with sealane pki reinstate",
+            peer.certificate.identity
+        )));
+    }
+    let peer = &peer.workload;
     if !permitted(table, path, peer.role) {
         tracing::info!(%peer, %path, "call refused: role");
         return Err(Status::permission_denied(format!(
@@ -248,7 +203,7 @@ fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<Option<Wo
     }
     let mut values = request.headers().get_all(INSTANCE_KEY).iter();
     let Some(instance) = values.next() else {
-        return Ok(None);
+        return Ok(peer.clone());
     };
     let refused = |status: Status| {
         tracing::info!(%peer, %path, reason = status.message(), "call refused: instance");
@@ -264,8 +219,7 @@ fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<Option<Wo
         return Err(malformed("said more than once".into()));
     }
     let instance = instance.to_str().map_err(|e| malformed(e.to_string()))?;
-    let known = peer.of_instance(instance).map_err(malformed)?;
-    Ok(Some(known))
+    peer.of_instance(instance).map_err(malformed)
 }
 
 impl<S, B> Service<http::Request<B>> for Authorize<S>
@@ -284,10 +238,8 @@ where
 
     fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
         match caller(self.table, &request) {
-            Ok(instance) => {
-                if let Some(instance) = instance {
-                    request.extensions_mut().insert(instance);
-                }
+            Ok(workload) => {
+                request.extensions_mut().insert(workload);
                 Box::pin(self.inner.call(request))
             }
             Err(status) => Box::pin(std::future::ready(Ok(status.into_http()))),
@@ -340,17 +292,14 @@ pub fn channel(address: &str, identity: &Identity) -> anyhow::Result<Channel> {
                     )
                 })?
                 .map_err(|e| failure::explained(&e))?;
-            let peer = tls.get_ref().1.peer_certificates().map(peer_identity);
-            match peer {
-                Some(Ok(w))
-                    if w.cluster == identity.workload().cluster && w.role == Role::Control =>
-                {
-                    Ok(TokioIo::new(tls))
-                }
-                _ => Err(io::Error::new(
-                    io::ErrorKind::PermissionDenied,
-                    format!("{authority} is no control-plane node of this cluster"),
-                )),
+            let refused = |why: &str| {
+                let why = format!("{authority} {why}");
+                Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
+            };
+            match PeerConnection::new(tls.into(), &identity) {
+                Ok(node) if node.peer.is_revoked => refused("has a revoked certificate"),
+                Ok(node) if node.peer.workload.role == Role::Control => Ok(TokioIo::new(node)),
+                _ => refused("is no control-plane node of this cluster"),
             }
         }
     });

@@ -3,6 +3,7 @@ use crate::{
     config::ConfigError,
     pem::{self, PemFile},
     reload::{CertificateMetrics, Certified, Live, ReloadOutcome},
+    revocations::Revocations,
     world,
 };
 use anyhow::Context;
@@ -13,7 +14,9 @@ use rustls::{
     server::WebPkiClientVerifier,
     sign::SingleCertAndKey,
 };
+use sealane_records::v1::CertificateFacts;
 use serde::Deserialize;
+use sha2::{Digest, Sha256};
 use std::{
     fmt,
     path::{Path, PathBuf},
@@ -147,6 +150,11 @@ pub fn check_instance(name: &str) -> Result<(), String> {
 }
 
 impl WorkloadId {
+    /// Returns "role/name", the form in which revocations name an identity.
+    pub fn role_and_name(&self) -> String {
+        format!("{}/{}", self.role.as_str(), self.name)
+    }
+
     /// Returns the identity of one of several instances that share a certificate. Its name is
     /// `<name>/<instance>`, which no certificate can contain, or just `<name>` if the two are
     /// equal.
@@ -207,6 +215,7 @@ pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
 /// The identity and TLS configurations built from one version of the files.
 struct Material {
     workload: WorkloadId,
+    certificate: CertificateFacts,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     /// Expiry times of our certificate and of the earliest-expiring CA, in seconds since 1970.
@@ -228,7 +237,7 @@ impl Material {
             anyhow::bail!("an identity is of three files");
         };
         let own = Arc::new(certificate.with_key(key)?);
-        let workload = peer_identity(&own.cert)?;
+        let (workload, certificate) = peer_certificate(&own.cert)?;
         let mut roots = RootCertStore::empty();
         let mut ca_ends = i64::MAX;
         for ca in ca.certificates()? {
@@ -270,6 +279,7 @@ impl Material {
         client.resumption = Resumption::disabled();
         Ok(Self {
             workload,
+            certificate,
             server: Arc::new(server),
             client: Arc::new(client),
             ends,
@@ -278,10 +288,12 @@ impl Material {
 }
 
 /// A loaded identity. While [`Self::keep`] runs, all clones pick up changes to its files.
+/// They also share one list of revoked peers.
 #[derive(Clone)]
 pub struct Identity {
     workload: WorkloadId,
     live: Arc<Live<Material>>,
+    revocations: Arc<Revocations>,
 }
 
 impl fmt::Debug for Identity {
@@ -303,12 +315,22 @@ impl Identity {
         Ok(Self {
             workload: live.current().workload.clone(),
             live,
+            revocations: Arc::default(),
         })
     }
 
     /// Returns this process's identity, which does not change while it runs.
     pub fn workload(&self) -> &WorkloadId {
         &self.workload
+    }
+    /// Returns the facts of the certificate that new connections present.
+    pub fn certificate(&self) -> CertificateFacts {
+        self.live.current().certificate.clone()
+    }
+    /// Returns the revocations that apply to all connections with this identity. The list is empty
+    /// until the process replaces it.
+    pub fn revocations(&self) -> &Revocations {
+        &self.revocations
     }
     /// Returns the current server configuration: TLS 1.3, HTTP/2, client certificate required. Call
     /// it for every connection, to pick up renewals.
@@ -337,8 +359,11 @@ impl Identity {
     }
 }
 
-/// The workload named in the URI SAN of an end-entity certificate.
-pub fn peer_identity(chain: &[CertificateDer<'_>]) -> anyhow::Result<WorkloadId> {
+/// Returns the workload named in the URI SAN of a chain's end-entity certificate, and the facts
+/// that decide whether that certificate is revoked.
+pub fn peer_certificate(
+    chain: &[CertificateDer<'_>],
+) -> anyhow::Result<(WorkloadId, CertificateFacts)> {
     let leaf = chain
         .first()
         .ok_or_else(|| anyhow::anyhow!("no certificate"))?;
@@ -347,14 +372,22 @@ pub fn peer_identity(chain: &[CertificateDer<'_>]) -> anyhow::Result<WorkloadId>
     let san = cert
         .subject_alternative_name()?
         .ok_or_else(|| anyhow::anyhow!("certificate without names"))?;
-    san.value
+    let workload: WorkloadId = san
+        .value
         .general_names
         .iter()
         .find_map(|n| match n {
             GeneralName::URI(u) => u.parse().ok(),
             _ => None,
         })
-        .ok_or_else(|| anyhow::anyhow!("certificate without a spiffe:// workload name"))
+        .ok_or_else(|| anyhow::anyhow!("certificate without a spiffe:// workload name"))?;
+    let not_before = u64::try_from(cert.validity().not_before.timestamp()).unwrap_or(0);
+    let facts = CertificateFacts {
+        identity: workload.role_and_name(),
+        key: Sha256::digest(cert.public_key().raw).to_vec().into(),
+        not_before_ms: not_before.saturating_mul(1000),
+    };
+    Ok((workload, facts))
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ pub mod process;
 pub mod public_files;
 pub mod read_ahead;
 pub mod reload;
+pub mod revocations;
 pub mod shutdown;
 pub mod telemetry;
 #[cfg(test)]

@@ -7,13 +7,14 @@ use axum::{
     body::{Body, Bytes},
     routing::get,
 };
+use sealane_records::v1::{CertificateFacts, Revocation, RevocationList};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     sync::watch,
 };
-use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse, health_client::HealthClient};
 use tower::ServiceExt;
 
 const CONTROL: &str = "spiffe://c/control/node-1";
@@ -22,8 +23,11 @@ const TABLE: AccessTable = &[("/q/Deliver", &[Role::Relay, Role::Control])];
 
 fn request(peer: &str, instances: &[&[u8]]) -> http::Request<()> {
     let mut request = http::Request::builder().uri("/q/Deliver").body(()).unwrap();
-    let peer: WorkloadId = peer.parse().unwrap();
-    request.extensions_mut().insert(peer);
+    request.extensions_mut().insert(Arc::new(Peer {
+        workload: peer.parse().unwrap(),
+        certificate: CertificateFacts::default(),
+        is_revoked: false,
+    }));
     for instance in instances {
         let value = http::HeaderValue::from_bytes(instance).unwrap();
         request.headers_mut().append(INSTANCE_KEY, value);
@@ -35,17 +39,14 @@ fn request(peer: &str, instances: &[&[u8]]) -> http::Request<()> {
 fn only_a_relay_says_which_instance_it_is() {
     let known = |peer, instances: &[&[u8]]| {
         let instance = caller(TABLE, &request(peer, instances));
-        instance.map(|w| w.map(|w| w.name)).map_err(|s| s.code())
+        instance.map(|w| w.name).map_err(|s| s.code())
     };
-    assert_eq!(known(RELAY, &[]), Ok(None));
-    assert_eq!(known(RELAY, &[b"a-1"]), Ok(Some("mail-relay/a-1".into())));
-    assert_eq!(
-        known(RELAY, &[b"mail-relay"]),
-        Ok(Some("mail-relay".into()))
-    );
+    assert_eq!(known(RELAY, &[]), Ok("mail-relay".into()));
+    assert_eq!(known(RELAY, &[b"a-1"]), Ok("mail-relay/a-1".into()));
+    assert_eq!(known(RELAY, &[b"mail-relay"]), Ok("mail-relay".into()));
     let denied = Err(tonic::Code::PermissionDenied);
     assert_eq!(known(CONTROL, &[b"a-1"]), denied);
-    assert_eq!(known(CONTROL, &[]), Ok(None));
+    assert_eq!(known(CONTROL, &[]), Ok("node-1".into()));
     assert_eq!(
         known("spiffe://c/viewer/me", &[]),
         denied,
@@ -82,6 +83,75 @@ async fn call(channel: &Channel) -> Result<(), Status> {
     let mut client = HealthClient::new(channel.clone());
     let asked = client.check(HealthCheckRequest::default()).await;
     asked.map(drop)
+}
+
+/// Returns a list that revokes the certificate of `identity`.
+fn revoking(identity: &Identity) -> RevocationList {
+    let certificate = identity.certificate();
+    RevocationList {
+        revision: 1,
+        revocations: vec![Revocation {
+            identity: certificate.identity,
+            stolen_keys: vec![certificate.key],
+            ..Default::default()
+        }],
+    }
+}
+
+/// Opens a stream that the server never ends, and reads its first message.
+async fn open_stream(channel: &Channel) -> tonic::Streaming<HealthCheckResponse> {
+    let mut client = HealthClient::new(channel.clone());
+    let stream = client.watch(HealthCheckRequest::default()).await;
+    let mut stream = stream.unwrap().into_inner();
+    stream.message().await.unwrap();
+    stream
+}
+
+async fn has_failed(mut stream: tonic::Streaming<HealthCheckResponse>) -> bool {
+    let next = timeout(Duration::from_secs(30), stream.message()).await;
+    matches!(next, Ok(Err(_)))
+}
+
+fn load(authority: &Authority, workload: &str) -> Identity {
+    let files = Files::new(&authority.issue(workload, 2080), &authority.pem);
+    Identity::load(&files.config()).unwrap()
+}
+
+#[tokio::test]
+async fn a_revoked_client_loses_its_streams_and_is_refused_until_it_is_reinstated() {
+    let authority = Authority::new();
+    let [server, thief, owner] = [CONTROL, RELAY, RELAY].map(|id| load(&authority, id));
+    let address = serve_health(server.clone()).await;
+    let [stolen, replaced] = [&thief, &owner].map(|id| channel(&address, id).unwrap());
+    let stream = open_stream(&stolen).await;
+    call(&replaced).await.unwrap();
+    let seen = [thief.certificate(), owner.certificate()];
+    assert_eq!(server.revocations().seen(), seen);
+
+    server.revocations().replace(revoking(&thief));
+    assert!(has_failed(stream).await);
+    let stolen = channel(&address, &thief).unwrap();
+    let refusal = call(&stolen).await.unwrap_err();
+    assert_eq!(refusal.code(), tonic::Code::Unauthenticated);
+    assert!(refusal.message().contains("relay/mail-relay is revoked"));
+    call(&replaced).await.unwrap();
+
+    // The refused connection is closed, which may fail one call. The channel then reconnects.
+    server.revocations().replace(RevocationList::default());
+    let _may_fail = call(&stolen).await;
+    call(&stolen).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_client_leaves_a_revoked_server() {
+    let authority = Authority::new();
+    let [server, client] = [CONTROL, RELAY].map(|id| load(&authority, id));
+    let address = serve_health(server.clone()).await;
+    let stream = open_stream(&channel(&address, &client).unwrap()).await;
+    client.revocations().replace(revoking(&server));
+    assert!(has_failed(stream).await);
+    let refusal = call(&channel(&address, &client).unwrap()).await;
+    assert!(format!("{refusal:?}").contains("has a revoked certificate"));
 }
 
 #[tokio::test]
