@@ -28,5 +28,6 @@ mod policy_view;
 mod queue;
 pub mod raft;
 pub(crate) mod registry;
+mod revocations;
 mod service;
 mod volume;

@@ -242,6 +242,8 @@ async fn check_with_peers(
     node: &NodeIdentity,
     clock: &Arc<Clock>,
 ) -> anyhow::Result<Option<Arc<CheckedPeers>>> {
+    // The answers can stop this node for good, so a revoked peer must not be believed.
+    crate::revocations::enforce(&store.group(sealane_types::GroupId::META), identity)?;
     let peer_check = peer_check::before_start(config, identity, node, clock).await?;
     if peer_check.removed {
         return Ok(None);

@@ -11,6 +11,7 @@ mod filter;
 pub(crate) mod history;
 pub(crate) mod large_request;
 mod messages;
+pub(crate) mod pki;
 pub(crate) mod policy;
 pub(crate) mod queue;
 pub(crate) mod restore;

@@ -20,8 +20,8 @@ use crate::{
 use anyhow::Context;
 use prometheus_client::registry::Registry;
 use sealane_client::{
-    DeliverClient, Members, PolicyWatch, ShareClient, SubmitClient, ThrottleClient, TraceKeyWatch,
-    TransportClient, mtls,
+    DeliverClient, Members, PolicyWatch, RevokedNodesWatch, ShareClient, SubmitClient,
+    ThrottleClient, TraceKeyWatch, TransportClient, mtls,
 };
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{http, identity::Identity, shutdown, telemetry};
@@ -103,9 +103,10 @@ async fn serve(
         over.run_until_cancelled(renewing).await;
     });
 
-    let members = Members::new(config.control_plane.clone(), mtls(identity))
+    let members = Members::new(config.control_plane.clone(), mtls(identity.clone()))
         .called(&config.name)
         .context("name")?;
+    RevokedNodesWatch::start(members.clone(), identity, &tasks, last.clone());
     let submit = SubmitClient::start(&config.name, members.clone(), &tasks, last.clone());
     let policy = PolicyWatch::start(&config.name, members.clone(), &tasks, last.clone());
     let trace_key = TraceKeyWatch::start(members.clone(), &tasks, last.clone());

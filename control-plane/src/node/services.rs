@@ -13,7 +13,7 @@ use crate::{
     raft::{self, RaftTransport},
     service::{
         admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc, history::HistoryRpc,
-        large_request::LargeRequestRouter, policy::PolicyRpc, queue::QueueRpc,
+        large_request::LargeRequestRouter, pki::PkiRpc, policy::PolicyRpc, queue::QueueRpc,
         throttle::ThrottleRpc, transport::TransportRpc,
     },
 };
@@ -21,8 +21,8 @@ use sealane_runtime::{grpc, world::Listener};
 use sealane_wire::v1::{
     admin_server::AdminServer, backup_server::BackupServer, certified_server::CertifiedServer,
     cluster_server::ClusterServer, evidence_server::EvidenceServer, history_server::HistoryServer,
-    policy_server::PolicyServer, queue_server::QueueServer, throttle_server::ThrottleServer,
-    transport_server::TransportServer,
+    pki_server::PkiServer, policy_server::PolicyServer, queue_server::QueueServer,
+    throttle_server::ThrottleServer, transport_server::TransportServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -102,6 +102,9 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         .add_service(cluster.max_decoding_message_size(raft::MAX_MESSAGE))
         .add_service(TransportServer::new(TransportRpc {
             groups: groups.clone(),
+            proposer: proposer.clone(),
+        }))
+        .add_service(PkiServer::new(PkiRpc {
             proposer: proposer.clone(),
         }))
         .add_service(ThrottleServer::new(ThrottleRpc {

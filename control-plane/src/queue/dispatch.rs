@@ -337,6 +337,7 @@ impl Dispatch {
             if *group == GroupId::META {
                 self.0.policy.refresh();
                 self.0.groups.refresh_registry();
+                self.0.groups.refresh_revocations();
                 self.refresh_holds();
             } else if self.index().term(*group).is_some() {
                 tracing::info!(shard = %group, "too much changed at once: rebuilding the delivery index");
@@ -349,6 +350,9 @@ impl Dispatch {
         if batch.group == GroupId::META {
             if batch.effects.contains(&Effect::Nodes) {
                 self.0.groups.refresh_registry();
+            }
+            if batch.effects.contains(&Effect::Revocations) {
+                self.0.groups.refresh_revocations();
             }
             if batch.effects.contains(&Effect::Holds) {
                 self.refresh_holds();

@@ -244,6 +244,7 @@ impl Groups {
             groups.insert(id, RaftGroup::new(id, instance, group_store, retention));
         }
         let registry = Registry::read(&store.group(GroupId::META))?;
+        crate::revocations::enforce(&store.group(GroupId::META), &config.identity)?;
         Ok(Arc::new(Self {
             factory,
             config,

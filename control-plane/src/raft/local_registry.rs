@@ -24,6 +24,13 @@ impl Groups {
         }
     }
 
+    /// Reloads the revocations from the metadata group's state, and enforces them.
+    pub(crate) fn refresh_revocations(&self) {
+        if let Err(e) = crate::revocations::enforce(self.meta().store(), &self.config.identity) {
+            tracing::error!(error = %e, "revocations unreadable: the previous ones stay in force");
+        }
+    }
+
     /// Records that a peer reported this node as removed from the cluster. This cannot be undone.
     pub(crate) fn expel(&self) {
         self.expelled.send_replace(true);

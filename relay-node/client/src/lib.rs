@@ -11,6 +11,7 @@
 //! - [`SubmitClient`] enqueues messages.
 //! - [`DeliverClient`] receives leases and reports delivery results.
 //! - [`PolicyWatch`] follows the current policy.
+//! - [`RevokedNodesWatch`] follows which control-plane nodes must no longer be trusted.
 //! - [`ShareClient`] requests connection slots and rate tokens for destinations.
 //! - [`TransportClient`] reads and stores what is known about other domains' TLS.
 //! - [`ThrottleClient`] asks how long SMTP clients must be delayed.
@@ -29,6 +30,7 @@ mod deliver;
 mod leaders;
 mod members;
 mod policy_watch;
+mod revoked_nodes;
 mod shares;
 mod submit;
 #[cfg(test)]
@@ -41,6 +43,7 @@ mod transport;
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
 pub use members::{Dial, InstanceInterceptor, Members, NodeChannel, mtls};
 pub use policy_watch::PolicyWatch;
+pub use revoked_nodes::RevokedNodesWatch;
 pub use shares::{GrantedQuotas, ShareClient};
 pub use submit::{
     Content, Durable, Grant, LeaderChanges, Submission, SubmitClient, SubmitError, Upload,
