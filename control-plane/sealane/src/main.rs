@@ -135,7 +135,7 @@ enum Command {
         /// The folder to write to, such as /usr/local/share/man/man1.
         dir: PathBuf,
     },
-    /// Create a CA and identities for clusters outside Kubernetes.
+    /// Create a CA and identities for clusters outside Kubernetes, or revoke an identity.
     #[command(subcommand)]
     Pki(pki::PkiCommand),
     /// Show the cluster's status, or raise its replication factor.
@@ -291,7 +291,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
     let output = cli.output.unwrap_or(default);
     let needs_no_cluster = matches!(
         cli.command,
-        Command::Pki(_)
+        Command::Pki(pki::PkiCommand::Authority(_))
             | Command::Setup(_)
             | Command::Join(_)
             | Command::Context(_)
@@ -308,7 +308,10 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Context(c) => context::run(c, &cli.connection, output),
         Command::Completion { shell } => completion::completion(shell),
         Command::Man { dir } => completion::manual(&dir),
-        Command::Pki(c) => pki::run(c),
+        Command::Pki(pki::PkiCommand::Authority(c)) => pki::run(c),
+        Command::Pki(pki::PkiCommand::Revocation(c)) => {
+            pki::revocations::run(c, &cli.connection, output).await
+        }
         Command::Cluster(ClusterCommand::Status) => {
             show::cluster_status(&cli.connection, output).await
         }

@@ -1,4 +1,6 @@
-//! `sealane pki`: a small CA for clusters outside of Kubernetes.
+//! `sealane pki`: a small CA for clusters outside of Kubernetes, and the revocation of identities.
+pub(crate) mod revocations;
+
 use anyhow::{Context, bail};
 use clap::Subcommand;
 use rcgen::{
@@ -20,6 +22,15 @@ use std::{
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum PkiCommand {
+    #[command(flatten)]
+    Authority(AuthorityCommand),
+    #[command(flatten)]
+    Revocation(revocations::RevocationCommand),
+}
+
+/// The commands that work on the CA's files, and need no cluster.
+#[derive(Subcommand, Debug)]
+pub(crate) enum AuthorityCommand {
     /// Create the cluster's CA: ca.crt, ca.key and a file with the cluster's name.
     ///
     /// Example: sealane pki init --dir pki --cluster demo
@@ -102,10 +113,10 @@ fn validity(params: &mut CertificateParams, days: u16) {
     params.not_after = at(end);
 }
 
-pub(crate) fn run(command: PkiCommand) -> anyhow::Result<()> {
+pub(crate) fn run(command: AuthorityCommand) -> anyhow::Result<()> {
     match command {
-        PkiCommand::Init { dir, cluster } => init(&dir, &cluster),
-        PkiCommand::Issue {
+        AuthorityCommand::Init { dir, cluster } => init(&dir, &cluster),
+        AuthorityCommand::Issue {
             dir,
             role,
             name,
