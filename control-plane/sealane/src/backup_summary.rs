@@ -94,6 +94,7 @@ pub(crate) struct BackupSummary {
     /// The documents whose private keys are not in the backup.
     pub(crate) left_out: Vec<String>,
     pub(crate) nodes: Vec<v1::NodeRecord>,
+    pub(crate) revocations: Vec<v1::Revocation>,
 }
 
 impl BackupSummary {
@@ -138,6 +139,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<BackupSummary> {
         sealed: Vec::new(),
         left_out: Vec::new(),
         nodes,
+        revocations: crate::pki::revocations::in_backup(&mut archive).with_context(refused)?,
     };
     policy(&mut archive, &mut summary).with_context(refused)?;
     Ok(summary)

@@ -2,7 +2,8 @@
 //!
 //! 1. Verify the whole file.
 //! 2. Record the start in group 0, and open every shard, which checks that it is empty.
-//! 3. Restore the policy into group 0. From here on, the cluster also accepts new mail.
+//! 3. Restore the revocations, and then the policy, into group 0. From here on, the cluster also
+//!    accepts new mail.
 //! 4. Restore the messages of all shards concurrently, each shard in id order.
 //! 5. Record the end in group 0.
 //!
@@ -132,6 +133,7 @@ pub(crate) async fn run(
     for shard in 1..=shards {
         job.open(shard).await?;
     }
+    crate::pki::revocations::restore(connection, &summary.revocations).await?;
     let policy = v1::RestoreClusterRequest {
         documents: summary.policy.documents.clone(),
         policy_revision: summary.policy.revision,
