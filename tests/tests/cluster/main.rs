@@ -28,6 +28,7 @@ mod powerloss;
 mod powerloss_calibration;
 mod powerloss_lies;
 mod relay_deaths;
+mod revocation;
 mod rolling_restart;
 mod telemetry;
 mod tour;
