@@ -28,6 +28,7 @@ mod policy_view;
 mod queue;
 pub mod raft;
 pub(crate) mod registry;
+mod revocations;
 pub mod salvage;
 mod service;
 mod volume;

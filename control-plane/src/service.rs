@@ -12,6 +12,7 @@ mod filter;
 pub(crate) mod history;
 pub(crate) mod large_request;
 mod messages;
+pub(crate) mod pki;
 pub(crate) mod policy;
 pub(crate) mod queue;
 pub(crate) mod restore;

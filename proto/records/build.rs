@@ -15,6 +15,7 @@ const PROTOS: &[&str] = &[
     "certified",
     "throttle",
     "encryption",
+    "pki",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

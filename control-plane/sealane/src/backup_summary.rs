@@ -93,6 +93,7 @@ pub(crate) struct BackupSummary {
     /// The documents whose private keys are not in the backup.
     pub(crate) left_out: Vec<String>,
     pub(crate) nodes: Vec<v1::NodeRecord>,
+    pub(crate) revocations: Vec<v1::Revocation>,
 }
 
 impl BackupSummary {
@@ -134,6 +135,7 @@ pub(crate) fn read(file: InputFile) -> anyhow::Result<BackupSummary> {
         sealed: Vec::new(),
         left_out: Vec::new(),
         nodes,
+        revocations: crate::pki::revocations::in_backup(&mut archive).with_context(refused)?,
     };
     policy(&mut archive, &mut summary).with_context(refused)?;
     Ok(summary)
