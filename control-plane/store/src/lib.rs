@@ -7,7 +7,7 @@
 //!  transaction().commit() ─ one unsynced batch per run of applied entries
 //! ```
 //!
-//! The crate guarantees the following. P1 to P19 are the storage rules in ARCHITECTURE.md.
+//! The crate guarantees the following. P1 to P21 are the storage rules in ARCHITECTURE.md.
 //!
 //! - A callback runs only after the sync that covers its write (P1). Votes go through the same
 //!   queue (P2, P3).
