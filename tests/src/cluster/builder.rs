@@ -304,6 +304,8 @@ impl Cluster {
             relays: 2,
             settings: Settings {
                 encryption: std::env::var(ENCRYPTION).is_ok_and(|value| value == "1"),
+                // By default a relay would ask the machine's name server for the root's keys.
+                relay_lines: Settings::default().relay_lines + "resolver: { dnssec: ignore }\n",
                 ..Settings::default()
             },
             binaries: None,
