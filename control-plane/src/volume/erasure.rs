@@ -61,7 +61,10 @@ pub(crate) async fn run(volume: Volume, within: Duration, stop: CancellationToke
 async fn round(volume: &Volume, within: Duration) {
     let groups = &volume.groups;
     let began_ms = groups.clock().wall_ms();
-    let applied: Vec<_> = groups.iter().map(|g| (g.clone(), g.view().applied)).collect();
+    let applied: Vec<_> = groups
+        .iter()
+        .map(|g| (g.clone(), g.view().applied))
+        .collect();
     sleep(within / 6).await;
 
     applied
