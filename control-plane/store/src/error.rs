@@ -14,7 +14,8 @@ pub enum StoreError {
     #[error(
         "{family} record {key} is damaged: {reason}. Nothing on this volume can be trusted, and this node \
          must not vote: give its places to another node (sealane node replace), or empty the volume and let \
-         it join as a new node"
+         it join as a new node. \
+         If no other node has its mail, run control-plane salvage first"
     )]
     Corrupt {
         /// The column family or file that holds the record.
@@ -27,7 +28,8 @@ pub enum StoreError {
     /// The database is damaged, as found by this process or by an earlier one.
     #[error(
         "the volume is damaged: {0}. Nothing on it can be trusted, and this node must not vote: give its \
-         places to another node (sealane node replace), or empty the volume and let it join as a new node"
+         places to another node (sealane node replace), or empty the volume and let it join as a new node. \
+         If no other node has its mail, run control-plane salvage first"
     )]
     Damaged(String),
     /// An earlier write or sync failed.
@@ -37,7 +39,8 @@ pub enum StoreError {
     #[error(
         "group {group}: the volume forgot {what}: it was restored from an old copy or lost synced data. \
          Nothing on it can be trusted, and this node must not vote: give its places to another node \
-         (sealane node replace), or empty the volume and let it join as a new node"
+         (sealane node replace), or empty the volume and let it join as a new node. \
+         If no other node has its mail, run control-plane salvage first"
     )]
     Lost {
         /// The Raft group that lost data.
