@@ -147,13 +147,17 @@ async fn revoke(
     let revocation = reply.await?.revocation.unwrap_or_default();
     print(output, &to_json(&revocation), || {
         let identity = &revocation.identity;
-        if request.except.is_empty() {
-            format!(
-                "{identity} is revoked. To let its owner back in, issue a new certificate and run: sealane pki reinstate FILE"
-            )
-        } else {
-            format!("{identity} is revoked, except for the new certificate")
+        if !request.except.is_empty() {
+            return format!("{identity} is revoked, except for the new certificate");
         }
+        let advice = if identity.starts_with("control/") {
+            "\nThat node may still answer with outdated data: remove its address from --control or your context."
+        } else {
+            ""
+        };
+        format!(
+            "{identity} is revoked. To let its owner back in, issue a new certificate and run: sealane pki reinstate FILE{advice}"
+        )
     });
     Ok(())
 }
