@@ -103,6 +103,23 @@ async fn stop_mail(cluster: &Cluster, load: load::Running, held: usize) -> Resul
     .await
 }
 
+/// Waits until leadership has moved to where the placement wants it. While it moves, `doctor` may
+/// find a group without a quorum.
+async fn leaders_in_place(cluster: &mut Cluster) -> Result<()> {
+    wait::until("leaders in place", TIMEOUT, || async {
+        let list = cluster.admin_json(&["node", "list"]).await?;
+        let mut nodes = list["nodes"].as_array().context("nodes")?.iter();
+        let in_place = nodes.all(|node| node["shardLeads"] == node["wantedShardLeads"]);
+        ensure!(in_place && list["settled"] == true, "{list}");
+        Ok(())
+    })
+    .await?;
+    for name in NODES.into_iter().chain(RELAYS) {
+        cluster.ready(name, TIMEOUT).await?;
+    }
+    Ok(())
+}
+
 /// Queues mail that is held, some of it in several chunks, and returns the id of one message.
 async fn hold_mail(cluster: &Cluster, ledger: &Arc<Ledger>) -> Result<String> {
     let hold = ["queue", "hold", "--new", "--reason", "upgrade"];
@@ -172,6 +189,7 @@ async fn an_upgrade_and_a_rollback_keep_mail_evidence_and_scripts_intact() -> Re
     let (root, ledger) = (cluster.layout.root.clone(), Arc::new(Ledger::default()));
     let held = hold_mail(&cluster, &ledger).await?;
     let first = SavedEvidence::collect(&cluster, &ledger).await?;
+    leaders_in_place(&mut cluster).await?;
     let expected = scripts::run(&cluster, Old, &first, &held)?;
     let found = scripts::run(&cluster, New, &first, &held)?;
     scripts::check(&expected, &found).context("the new sealane with the old cluster")?;
@@ -200,6 +218,7 @@ async fn an_upgrade_and_a_rollback_keep_mail_evidence_and_scripts_intact() -> Re
     check_no_way_back(&mut cluster, NODES[0]).await?;
     stop_mail(&cluster, load, HELD_MESSAGES).await?;
 
+    leaders_in_place(&mut cluster).await?;
     for build in [Old, New] {
         let found = scripts::run(&cluster, build, &first, &held)?;
         let checked = scripts::check(&expected, &found);
