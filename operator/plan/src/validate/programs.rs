@@ -48,6 +48,11 @@ pub(crate) const CONTROL: &[Field] = &[
     ("", "inFlight", FieldType::Size(8 << 20)),
     ("", "diskReserve", FieldType::Size(0)),
     ("", "diskBallast", FieldType::Size(0)),
+    (
+        "",
+        "eraseWithin",
+        FieldType::Duration(10_000, 365 * 24 * 3_600_000),
+    ),
     ("scrub", "every", FieldType::Duration(1000, UNBOUNDED)),
     ("scrub", "rate", FieldType::Size(64 << 10)),
     ("history", "keep", FieldType::Duration(0, UNBOUNDED)),
