@@ -17,6 +17,8 @@ use serde_json::{Value, json};
 use super::{FROM, MIB, change, listing, offer, refused, sink, text, untouched};
 
 const PASSPHRASE: &str = "correct hörse";
+/// Text that the bodies of generated messages repeat.
+const BODY_TEXT: &str = "the quick brown fox";
 const ROUTE_PASSWORD: &str = "password-of-the-smart-host";
 
 /// Runs the program `age` in `folder`. It reads a passphrase only from a terminal, which `script`
@@ -84,10 +86,7 @@ async fn an_encrypted_backup_reveals_nothing_and_is_restored_with_its_passphrase
     // sealed.
     age(folder.path(), "--decrypt --output decrypted backup")?;
     let decrypted = file("decrypted");
-    let content = String::from_utf8_lossy(&fs::read(&decrypted)?).into_owned();
-    let (_, body) = (content.split_once("\r\n\r\n")).context("a message in the backup")?;
-    let body_line = body.lines().next().context("a body")?;
-    for secret in [body_line, FROM, ROUTE_PASSWORD] {
+    for secret in [BODY_TEXT, FROM, ROUTE_PASSWORD] {
         ensure!(contains(&decrypted, secret)?, "{secret} is not backed up");
         ensure!(!contains(&backup, secret)?, "{secret} is readable");
     }
