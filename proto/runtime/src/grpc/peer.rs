@@ -35,6 +35,8 @@ pub(super) struct PeerConnection {
     stream: TlsStream,
     pub(super) peer: Arc<Peer>,
     outdated: Fuse<oneshot::Receiver<()>>,
+    /// Keeps the sender of `outdated` alive, because a stream may outlive its channel.
+    _identity: Identity,
 }
 
 impl PeerConnection {
@@ -55,6 +57,7 @@ impl PeerConnection {
                 is_revoked: verdict.is_revoked,
             }),
             outdated: verdict.outdated.fuse(),
+            _identity: identity.clone(),
         })
     }
 
