@@ -2,7 +2,8 @@
 //! the command's handler.
 use crate::{
     cluster::{
-        holds, nodes, policy, revocations, sts, throttle, tls_refusals, tls_reports, warm_up,
+        holds, nodes, policy, policy_secrets, revocations, sts, throttle, tls_refusals,
+        tls_reports, warm_up,
     },
     cluster_version,
     evidence::{batches, certified, checkpoints, keys, logged_batches},
@@ -150,6 +151,7 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::GroupReport(o) if meta => without_body(nodes::report(s, o)?),
         Op::ForgetReplica(o) if meta => without_body(nodes::forget_replica(s, &o)?),
         Op::ApplyPolicy(o) if meta => without_body(policy::apply_policy(s, o)?),
+        Op::ErasePolicySecrets(o) if meta => without_body(policy_secrets::erase(s, &o)?),
         Op::HoldDestination(o) if meta => without_body(holds::hold_destination(s, o)?),
         Op::ChangeRevocations(o) if meta => without_body(revocations::change(s, &o)?),
         Op::RestoreCluster(o) if meta => without_body(restore::cluster(s, o)?),

@@ -24,6 +24,7 @@ mod moving;
 mod nodes;
 mod notices;
 mod policy_history;
+mod policy_secrets;
 mod report;
 mod restore;
 mod retention;

@@ -12,7 +12,7 @@ fn domain(name: &str, recipient: &str) -> v1::Document {
     }
 }
 
-fn change(log: &mut Log, documents: Vec<v1::Document>, remove: &[&str], note: bool) {
+pub(super) fn change(log: &mut Log, documents: Vec<v1::Document>, remove: &[&str], note: bool) {
     let revision = queries::policy_revision(&log.tables).unwrap();
     let op = v1::ApplyPolicyOp {
         documents,
@@ -30,7 +30,7 @@ fn change(log: &mut Log, documents: Vec<v1::Document>, remove: &[&str], note: bo
 }
 
 /// Reconstructs the policy at revision `old` from the current one and the history.
-fn at(log: &Log, old: u64) -> Option<BTreeMap<String, Bytes>> {
+pub(super) fn at(log: &Log, old: u64) -> Option<BTreeMap<String, Bytes>> {
     let (revision, documents) = queries::policy(&log.tables).unwrap();
     let text = |key: &Bytes| String::from_utf8(key.to_vec()).unwrap();
     let mut all: BTreeMap<String, Bytes> = documents

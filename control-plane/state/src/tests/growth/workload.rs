@@ -306,14 +306,22 @@ impl Workload {
         }
     }
 
-    /// Changes the policy often enough to fill its history, holds another destination instead of
-    /// yesterday's, and replaces the trace key.
+    /// Changes the policy often enough to fill its history, erases the replaced passwords, holds
+    /// another destination instead of yesterday's, and replaces the trace key.
     fn administer(&mut self) {
         let actor = || "admin/ann".to_owned();
         for _ in 0..12 {
+            let login = v1::RouteLogin {
+                username: "relay".into(),
+                password: self.new_name(),
+            };
             let domain = v1::DomainDocument {
                 name: "served.example".into(),
                 recipients: vec![self.new_name()],
+                route: Some(v1::Route {
+                    login: Some(login),
+                    ..Default::default()
+                }),
                 ..Default::default()
             };
             let kind = Some(v1::document::Kind::Domain(domain));
@@ -324,6 +332,8 @@ impl Workload {
                 ..Default::default()
             }));
         }
+        let through = u64::MAX;
+        self.audited(Op::ErasePolicySecrets(v1::ErasePolicySecretsOp { through }));
         for (destination, reason) in [(String::new(), ""), (self.new_name(), "maintenance")] {
             self.audited(Op::HoldDestination(v1::HoldDestinationOp {
                 destination,

@@ -1,0 +1,164 @@
+//! The secrets in the policy history: private keys and the passwords of routes.
+//!
+//! A secret that has left the policy is erased by emptying its field in the history. The rest of
+//! the document stays, so that old revisions can still be shown and compared. Neither a placeholder
+//! nor a hash takes its place: one could be applied by mistake, and the other confirms a guess.
+use crate::{
+    queries::{self, replaced_key},
+    records::{decode, put},
+    step::{ApplyContext, audit},
+    tables::{ReadTables, Table, TableError, WriteTables},
+};
+use bytes::Bytes;
+use sealane_records::v1::{self, command_reply::Result as Answer, document::Kind};
+use std::collections::BTreeSet;
+
+/// A field of a document that holds a secret.
+struct Secret<'a> {
+    /// The field's path in YAML.
+    field: &'static str,
+    /// The public key or certificate that identifies the secret, or empty if the document has none.
+    public: &'a [u8],
+    value: &'a mut String,
+}
+
+/// Returns the secret fields of a document, including empty ones.
+///
+/// This list decides what a log entry does. It may gain a field only in the cluster version that
+/// introduces that field.
+fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
+    match &mut document.kind {
+        Some(
+            Kind::Domain(v1::DomainDocument { route, .. })
+            | Kind::Destination(v1::DestinationDocument { route, .. }),
+        ) => {
+            let login = route.iter_mut().flat_map(|route| &mut route.login);
+            let password = login.map(|login| Secret {
+                field: "route.login.password",
+                public: &[],
+                value: &mut login.password,
+            });
+            password.collect()
+        }
+        Some(Kind::DkimKey(dkim)) => {
+            let keys = dkim.keys.iter_mut().map(|key| Secret {
+                field: "keys.privateKey",
+                public: &key.public_key,
+                value: &mut key.private_key,
+            });
+            keys.collect()
+        }
+        Some(Kind::Protection(protection)) => {
+            let smime = (protection.smime.iter_mut()).chain(&mut protection.smime_users);
+            let smime = smime.map(|key| Secret {
+                field: "sign.smime.key",
+                public: key.certificate_pem.as_bytes(),
+                value: &mut key.key_pem,
+            });
+            let openpgp = protection.openpgp.iter_mut().map(|key| Secret {
+                field: "sign.openpgp.key",
+                public: &[],
+                value: &mut key.key,
+            });
+            smime.chain(openpgp).collect()
+        }
+        // A Submitter has only hashes of its password.
+        Some(Kind::Submitter(_) | Kind::Content(_) | Kind::Access(_)) | None => Vec::new(),
+    }
+}
+
+/// Returns the secrets in the documents that the revisions up to `through` replaced, except those
+/// that a later revision or the current policy holds in any document.
+fn removed(t: &impl ReadTables, through: u64) -> Result<BTreeSet<String>, TableError> {
+    let mut removed = values(Table::PolicyHistory, replaced_up_to(t, through)?)?;
+    if removed.is_empty() {
+        return Ok(removed);
+    }
+    let later = t.scan(Table::PolicyHistory, &key_after(through), b"", usize::MAX)?;
+    let (_, current) = queries::policy(t)?;
+    for (table, rows) in [(Table::PolicyHistory, later), (Table::Policy, current)] {
+        let held = values(table, rows)?;
+        removed.retain(|secret| !held.contains(secret));
+    }
+    Ok(removed)
+}
+
+/// Returns the first key after the documents that the revisions up to `through` replaced.
+fn key_after(through: u64) -> Vec<u8> {
+    replaced_key(through.saturating_add(1), b"")
+}
+
+fn replaced_up_to(t: &impl ReadTables, through: u64) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+    let (from, to) = (replaced_key(0, b""), key_after(through));
+    t.scan(Table::PolicyHistory, &from, &to, usize::MAX)
+}
+
+/// Returns the secrets in `rows` of encoded documents.
+fn values(table: Table, rows: Vec<(Bytes, Bytes)>) -> Result<BTreeSet<String>, TableError> {
+    let mut values = BTreeSet::new();
+    for (_, row) in rows {
+        let mut document = decode(table, row)?;
+        let secrets = secrets(&mut document).into_iter();
+        values.extend(secrets.map(|secret| std::mem::take(secret.value)));
+    }
+    values.remove("");
+    Ok(values)
+}
+
+/// Returns whether the history holds a secret that left the policy with a revision up to `through`.
+pub fn is_any_removed(t: &impl ReadTables, through: u64) -> Result<bool, TableError> {
+    Ok(!removed(t, through)?.is_empty())
+}
+
+/// Erases the secrets that left the policy with a revision up to `o.through`, and replies with
+/// their number. The history's recorded sizes stay as they are, so it is trimmed as before.
+pub(crate) fn erase<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    o: &v1::ErasePolicySecretsOp,
+) -> Result<Answer, TableError> {
+    let removed = removed(s.tables, o.through)?;
+    if removed.is_empty() {
+        return Ok(Answer::Counted(v1::Counted::default()));
+    }
+    for (key, row) in replaced_up_to(s.tables, o.through)? {
+        let mut document = decode(Table::PolicyHistory, row)?;
+        let mut erased = secrets(&mut document);
+        erased.retain(|secret| removed.contains(secret.value.as_str()));
+        if !erased.is_empty() {
+            erased.into_iter().for_each(|secret| secret.value.clear());
+            put(s.tables, Table::PolicyHistory, &key, &document);
+        }
+    }
+    let (count, through) = (removed.len(), o.through);
+    let what = format!("keys and passwords removed up to revision {through}: {count}");
+    audit(s, "control-plane", "policy.erase", &what);
+    Ok(Answer::Counted(v1::Counted {
+        effective: u32::try_from(count).unwrap_or(u32::MAX),
+        ..Default::default()
+    }))
+}
+
+/// The error for a document of the history that cannot be applied again, because it lacks a secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{field} is no longer stored")]
+pub struct MissingSecret {
+    /// The field's path in YAML.
+    pub field: &'static str,
+}
+
+/// Fills the erased keys of `old`, a document of the history, from its `current` version. That has
+/// them if they were applied again after their erasure.
+///
+/// A key is recognised by its public key or certificate. Nothing shows whether the current password
+/// or OpenPGP key is the erased one, so these are never filled in.
+pub fn complete(old: &mut v1::Document, mut current: v1::Document) -> Result<(), MissingSecret> {
+    let mut known = secrets(&mut current);
+    known.retain(|secret| !secret.public.is_empty() && !secret.value.is_empty());
+    for secret in secrets(old).into_iter().filter(|s| s.value.is_empty()) {
+        let same = known.iter().find(|known| known.public == secret.public);
+        let field = secret.field;
+        let same = same.ok_or(MissingSecret { field })?;
+        secret.value.clone_from(same.value);
+    }
+    Ok(())
+}
