@@ -126,10 +126,11 @@ fn is_secret(path: &str) -> bool {
     name.contains("password") || name.contains("secret") || name.ends_with("key")
 }
 
-/// Returns the route's login password, which the YAML form omits.
+/// Returns the route's login password, which the YAML form omits. It is empty if it was hidden from
+/// the reader or erased from the history.
 fn login_password(document: &v1::Document) -> Option<&str> {
     let login = logins::route(document)?.login.as_ref()?;
-    Some(login.password.as_str()).filter(|p| !p.is_empty())
+    Some(&login.password)
 }
 
 fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange> {
@@ -363,6 +364,13 @@ mod tests {
         ] {
             assert_eq!(words(&old, &new), [expected]);
         }
+        let mut erased = wire(&route("one"));
+        crate::hide_passwords(&mut erased);
+        let changes = compare(&erased, &wire(&route("two"))).changes;
+        assert_eq!(
+            describe_change(&changes[0]),
+            "Domain/a.example: route.login.password: changed"
+        );
         let mut shown = wire(&with("one"));
         hide_verifiers(&mut shown);
         let shown = crate::to_yaml(&shown);
