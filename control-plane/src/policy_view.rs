@@ -18,8 +18,8 @@ use watchers::Watchers;
 #[derive(Clone)]
 pub(crate) struct PolicyRevision {
     pub(crate) parsed: Arc<PolicySnapshot>,
-    /// The "Kind/name" key and the encoding of each document. Decoded documents would take several
-    /// times the memory.
+    /// The "Kind/name" key and the encoding of each document, sorted by key. Decoded documents would
+    /// take several times the memory.
     stored: Arc<Vec<(Bytes, Bytes)>>,
 }
 
@@ -39,6 +39,15 @@ impl PolicyRevision {
         // Decoding cannot fail, because every document was decoded when the revision was loaded.
         let document = move |n: usize| v1::Document::decode(stored.get(n)?.1.clone()).ok();
         (0..self.stored.len()).filter_map(document)
+    }
+
+    /// Returns the document with this "Kind/name" key.
+    pub(crate) fn document(&self, key: &str) -> Option<v1::Document> {
+        let by_key = |(stored, _): &(Bytes, Bytes)| stored.as_ref().cmp(key.as_bytes());
+        let (_, document) = self
+            .stored
+            .get(self.stored.binary_search_by(by_key).ok()?)?;
+        v1::Document::decode(document.clone()).ok()
     }
 
     /// Returns the whole revision as one Protobuf message.

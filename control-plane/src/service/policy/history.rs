@@ -1,6 +1,8 @@
 //! The policy's history: listing changes, reconstructing earlier revisions, and rolling back.
 use super::PolicyRpc;
+use crate::policy_view::PolicyRevision;
 use sealane_runtime::blocking;
+use sealane_state::policy_secrets;
 use sealane_wire::v1;
 use std::collections::BTreeMap;
 use tonic::Status;
@@ -11,6 +13,25 @@ const MAX_CHANGES: u32 = 1000;
 
 fn failed(e: anyhow::Error) -> Status {
     Status::internal(format!("{e:#}"))
+}
+
+/// Refuses a rollback to `revision` if one of its `documents` lacks a secret that the `current` policy
+/// cannot supply. An ordinary apply would put whichever secret is stored in its place.
+fn complete_secrets(
+    documents: &mut [v1::Document],
+    revision: u64,
+    current: &PolicyRevision,
+) -> Result<(), Status> {
+    documents.iter_mut().try_for_each(|document| {
+        let key = sealane_policy::document_key(document);
+        let stored = current.document(&key).unwrap_or_default();
+        policy_secrets::complete(document, stored).map_err(|missing| {
+            Status::failed_precondition(format!(
+                "revision: {revision} cannot be restored: {key}: {missing}. Take the documents that \
+                 you need from `sealane policy show {revision}`, add the secret or a new one, and apply them"
+            ))
+        })
+    })
 }
 
 impl PolicyRpc {
@@ -65,7 +86,8 @@ impl PolicyRpc {
             );
             return Err(Status::aborted(why));
         }
-        let (documents, remove) = self.documents_of(r.revision, &current)?;
+        let (mut documents, remove) = self.documents_of(r.revision, &current)?;
+        blocking::in_place(|| complete_secrets(&mut documents, r.revision, &current))?;
         Ok(v1::PolicyApplyRequest {
             documents,
             remove,
@@ -78,7 +100,7 @@ impl PolicyRpc {
     fn documents_of(
         &self,
         revision: u64,
-        current: &crate::policy_view::PolicyRevision,
+        current: &PolicyRevision,
     ) -> Result<(Vec<v1::Document>, Vec<String>), Status> {
         let now = current.parsed.revision();
         if revision > now {
