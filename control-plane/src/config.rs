@@ -13,6 +13,7 @@ use sealane_runtime::{
 use serde::Deserialize;
 use std::{net::SocketAddr, ops::RangeInclusive, path::PathBuf, time::Duration};
 
+const DEFAULT_ERASE_WITHIN: Duration = Duration::from_secs(3600);
 /// The allowed values of `eraseWithin`, in seconds.
 const ERASE_WITHIN: RangeInclusive<u64> = 10..=365 * 24 * 3600;
 
@@ -69,8 +70,9 @@ pub struct ControlPlaneConfig {
     #[serde(default)]
     pub encryption: EncryptionConfig,
     /// The time within which deleted data leaves the volume's files. 0s disables this. Default 1h.
-    #[serde(default = "default_erase_within")]
-    pub erase_within: ConfigSpan,
+    /// Setting it also erases removed secrets from the policy history, as encryption does.
+    #[serde(default)]
+    pub erase_within: Option<ConfigSpan>,
     /// Retention of the history of finished messages.
     #[serde(default)]
     pub history: HistoryConfig,
@@ -176,9 +178,6 @@ fn default_lease() -> ConfigSpan {
 fn default_hold_after_relay_deaths() -> u32 {
     2
 }
-fn default_erase_within() -> ConfigSpan {
-    ConfigSpan(Duration::from_secs(3600))
-}
 fn default_shards() -> u32 {
     8
 }
@@ -206,6 +205,21 @@ fn check_name(field: &str, name: &str) -> Result<(), ConfigError> {
 }
 
 impl ControlPlaneConfig {
+    /// Returns the time within which deleted data leaves the volume's files. Zero means never.
+    pub(crate) fn erase_data_within(&self) -> Duration {
+        self.erase_within
+            .map_or(DEFAULT_ERASE_WITHIN, |span| span.0)
+    }
+
+    /// Returns the time within which secrets that were removed from the policy leave the volume's
+    /// files, or `None` if the policy history keeps them.
+    ///
+    /// Their erasure makes some rollbacks impossible, so it needs a key or an explicit `eraseWithin`.
+    pub(crate) fn erase_secrets_within(&self) -> Option<Duration> {
+        let is_wanted = self.encryption.is_on() || self.erase_within.is_some();
+        Some(self.erase_data_within()).filter(|within| is_wanted && !within.is_zero())
+    }
+
     /// Overrides the node's name with the one from the command line, if there is one.
     pub fn rename(&mut self, name: Option<String>) -> Result<(), ConfigError> {
         if let Some(name) = name {
@@ -301,8 +315,9 @@ impl Validate for ControlPlaneConfig {
             "inFlight",
             "must be at least 8MiB",
         )?;
+        let erase_within = self.erase_data_within();
         check(
-            self.erase_within.0.is_zero() || ERASE_WITHIN.contains(&self.erase_within.0.as_secs()),
+            erase_within.is_zero() || ERASE_WITHIN.contains(&erase_within.as_secs()),
             "eraseWithin",
             "must be 10s to 365d, or 0s to switch erasure off",
         )?;
@@ -345,6 +360,35 @@ mod tests {
         std::fs::write(&file, text.replace("127.0.0.1", "0.0.0.0")).unwrap();
         let e = complaint(Some("control-plane-0"));
         assert!(e.contains(": advertise: is missing"), "{e}");
+    }
+
+    #[test]
+    fn removed_secrets_are_erased_only_with_a_key_or_an_explicit_time() {
+        /// A configuration whose files need not exist.
+        #[derive(Deserialize)]
+        #[serde(transparent)]
+        struct Unchecked(ControlPlaneConfig);
+        impl Validate for Unchecked {
+            fn validate(&self) -> Result<(), ConfigError> {
+                Ok(())
+            }
+        }
+        let node = "listen: '127.0.0.1:7000'\ndataDir: /data\nhostname: mail.example\n\
+            cluster: {bootstrap: true}\nidentity: {certificate: /a, key: /b, ca: /c}\n";
+        for (lines, data, secrets) in [
+            ("", 3600, None),
+            ("eraseWithin: 1h", 3600, Some(3600)),
+            ("encryption: {keyFile: /key}", 3600, Some(3600)),
+            ("encryption: {keyCommand: [key]}", 3600, Some(3600)),
+            ("encryption: {keyFile: /key}\neraseWithin: 1m", 60, Some(60)),
+            ("encryption: {keyFile: /key}\neraseWithin: 0s", 0, None),
+        ] {
+            let text = [node, lines].concat();
+            let Unchecked(config) = sealane_runtime::config::parse(&text, "node").unwrap();
+            assert_eq!(config.erase_data_within().as_secs(), data, "{lines}");
+            let within = config.erase_secrets_within();
+            assert_eq!(within, secrets.map(Duration::from_secs), "{lines}");
+        }
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! Maintenance of this node's volume: watching free space ([`disk`]), purging the logs
 //! ([`compaction`]), finding latent damage ([`scrub`]), erasing deleted data ([`erasure`]) and
-//! encrypting existing data ([`conversion`]).
+//! removed secrets ([`policy_secrets`]), and encrypting existing data ([`conversion`]).
 //!
 //! It may import `raft` and no other folder of this crate.
 pub(crate) mod compaction;
 pub(crate) mod conversion;
 pub(crate) mod disk;
 pub(crate) mod erasure;
+pub(crate) mod policy_secrets;
 pub(crate) mod scrub;

@@ -43,6 +43,10 @@ impl Default for EncryptionConfig {
 }
 
 impl EncryptionConfig {
+    pub(super) fn is_on(&self) -> bool {
+        self.key_file.is_some() || self.key_command.is_some()
+    }
+
     /// Checks the settings and the key file. The key command is not run.
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         let seconds = Duration::from_secs;

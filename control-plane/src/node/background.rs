@@ -8,7 +8,7 @@ use crate::{
     evidence::{Cosigner, batches, witnesses},
     members::{leadership, membership, peer_check, quorum, reclaim, report},
     policy_view::expiry,
-    volume::{compaction, conversion, disk, erasure, scrub},
+    volume::{compaction, conversion, disk, erasure, policy_secrets, scrub},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -127,8 +127,10 @@ fn keep_volume(tasks: &Tasks, common: &NodeHandles, stop: &CancellationToken) {
         space,
         metrics: metrics.clone(),
     };
-    let erasure = erasure::run(volume.clone(), config.erase_within.0, stop.clone());
+    let erasure = erasure::run(volume.clone(), config.erase_data_within(), stop.clone());
     tasks.spawn("erasure", erasure);
+    let secrets = policy_secrets::run(groups.clone(), config.erase_secrets_within(), stop.clone());
+    tasks.spawn("policy secrets", secrets);
     let conversion = conversion::run(volume, config.scrub.rate.0, stop.clone());
     tasks.spawn("conversion", conversion);
 }

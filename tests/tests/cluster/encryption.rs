@@ -1,4 +1,5 @@
-//! Checks what a stolen volume reveals: with encryption, without it, and after mail was deleted.
+//! Checks what a stolen volume reveals: with encryption, without it, and after mail was deleted
+//! or secrets were removed.
 
 use std::fs;
 use std::path::Path;
@@ -39,6 +40,14 @@ fn revealed(cluster: &Cluster, node: &str) -> Result<Vec<&'static str>> {
         .collect())
 }
 
+/// Returns a Destination document whose route has a login.
+fn login(password: &str) -> String {
+    format!(
+        "---\nkind: Destination\nname: unused.example\ntls: {{ level: secure }}\n\
+         route: {{ host: localhost, port: 9, login: {{ username: u, password: {password} }} }}\n"
+    )
+}
+
 /// Applies a policy with a password and a DKIM key, and queues mail that the next hop defers.
 async fn store_secrets(cluster: &Cluster) -> Result<Arc<Ledger>> {
     cluster.sink.script().add(Rule {
@@ -48,12 +57,10 @@ async fn store_secrets(cluster: &Cluster) -> Result<Arc<Ledger>> {
         times: None,
     });
     let policy = fs::read_to_string(cluster.layout.config("policy"))?;
-    let secrets = format!(
-        "---\nkind: DkimKey\nname: {SERVED}\nkeys:\n- selector: a\n---\nkind: Destination\n\
-         name: unused.example\ntls: {{ level: secure }}\n\
-         route: {{ host: localhost, port: 9, login: {{ username: u, password: {PASSWORD} }} }}\n"
-    );
-    cluster.apply_policy(&(policy + &secrets)).await?;
+    let key = format!("---\nkind: DkimKey\nname: {SERVED}\nkeys:\n- selector: a\n");
+    cluster
+        .apply_policy(&(policy + &key + &login(PASSWORD)))
+        .await?;
     let ledger = Arc::new(Ledger::default());
     load::run(Load::new(cluster.all_targets(), 2).messages(10), &ledger).await;
     Ok(ledger)
@@ -62,6 +69,30 @@ async fn store_secrets(cluster: &Cluster) -> Result<Arc<Ledger>> {
 async fn deliver(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
     cluster.sink.script().clear();
     ledger.settle(cluster.sink.store(), TIMEOUT).await?.holds()
+}
+
+/// Checks what can be done with the `revision` of [`store_secrets`] once its secrets are erased.
+async fn only_a_rollback_misses_the_erased_secrets(
+    cluster: &Cluster,
+    revision: &str,
+) -> Result<()> {
+    let diff = cluster.admin_json(&["policy", "diff", revision]).await?;
+    ensure!(
+        diff["removed"].as_array().map(Vec::len) == Some(2),
+        "{diff}"
+    );
+
+    // The same login with another password must not pass for the erased one.
+    cluster.apply_policy(&login("another")).await?;
+    let rollback = ["policy", "rollback", revision, "--yes"];
+    let refusal = cluster.admin_json(&rollback).await.err();
+    let refusal = format!("{:#}", refusal.context("the rollback succeeded")?);
+    ensure!(
+        refusal.contains("Destination/unused.example: route.login.password is no longer stored")
+            && refusal.contains(&format!("sealane policy show {revision}")),
+        "{refusal}"
+    );
+    Ok(())
 }
 
 /// Returns one field of each node in the output of `sealane encryption`.
@@ -153,7 +184,7 @@ async fn existing_volumes_are_encrypted_and_their_keys_rotated_while_mail_flows(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn delivered_mail_leaves_every_volume_of_an_idle_cluster_though_a_member_is_down()
+async fn delivered_mail_and_removed_secrets_leave_every_idle_volume_though_a_member_is_down()
 -> Result<()> {
     let builder = Cluster::builder().relays(1).settings(|s| {
         s.shards = 1;
@@ -166,22 +197,27 @@ async fn delivered_mail_leaves_every_volume_of_an_idle_cluster_though_a_member_i
     cluster.kill(&away)?;
     let ledger = store_secrets(&cluster).await?;
     let running: Vec<&str> = NODES.into_iter().filter(|node| *node != away).collect();
-    let until_revealed = async |cluster: &Cluster, nodes: &[&str], expected: bool| {
-        wait::until("the bodies on the volumes", TIMEOUT, || async {
+    let until_revealed = async |cluster: &Cluster, nodes: &[&str], expected: &[&str]| {
+        wait::until("the secrets on the volumes", TIMEOUT, || async {
             for node in nodes {
-                let found = revealed(cluster, node)?.contains(&BODY);
-                ensure!(found == expected, "{node} has a body: {found}");
+                let found = revealed(cluster, node)?;
+                ensure!(found == expected, "{node} reveals {found:?}");
             }
             Ok(())
         })
         .await
     };
-    until_revealed(&cluster, &running, true).await?;
+    until_revealed(&cluster, &running, &[BODY, PASSWORD, DKIM_KEY]).await?;
     deliver(&cluster, &ledger).await?;
-    until_revealed(&cluster, &running, false).await?;
+    let (key, login) = (format!("DkimKey/{SERVED}"), "Destination/unused.example");
+    let remove = ["policy", "apply", "--remove", &key, "--remove", login];
+    let removed = cluster.admin_json(&remove).await?["revision"].as_u64();
+    let before = removed.context("a revision")? - 1;
+    until_revealed(&cluster, &running, &[]).await?;
+    only_a_rollback_misses_the_erased_secrets(&cluster, &before.to_string()).await?;
 
     cluster.start(&away)?;
     cluster.ready(&away, TIMEOUT).await?;
-    until_revealed(&cluster, &NODES, false).await?;
+    until_revealed(&cluster, &NODES, &[]).await?;
     cluster.pass()
 }
