@@ -55,6 +55,19 @@ fn deleted_values_leave_the_wal_the_tables_and_the_blob_files_and_others_stay() 
 }
 
 #[test]
+fn one_erasure_rewrites_the_files_on_both_sides_of_a_changed_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(dir.path());
+    for group in 1..=3 {
+        store(&s.group(GroupId(group)), 1, "queued");
+    }
+    assert_eq!(s.erase(u64::MAX).unwrap(), Erasure::Done);
+    store(&s.group(GroupId(2)), 3, "queued");
+    delete_first(&s.group(GroupId(2)));
+    assert_eq!(s.erase(u64::MAX).unwrap(), Erasure::Done);
+}
+
+#[test]
 fn an_erasure_waits_for_an_older_reader_and_for_space() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(dir.path());

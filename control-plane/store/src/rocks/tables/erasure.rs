@@ -82,7 +82,9 @@ impl Tables {
     fn rewrite(&self, family: Family) -> Result<(), StoreError> {
         let before = self.table_files(family)?;
         let mut options = CompactOptions::default();
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        // `ForceOptimized` would skip the files that this compaction has just written, but RocksDB
+        // then also skips all older files behind them (`CompactionPicker::CompactRange`).
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         // Let automatic compactions continue, or writes would stall.
         options.set_exclusive_manual_compaction(false);
         let (handle, all) = (handle(&self.db, family), None::<&[u8]>);
