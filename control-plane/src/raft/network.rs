@@ -497,7 +497,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
         self.retention.copying(self.to.to, last);
         let sent = self.send_snapshot(vote, snapshot, cancel).await;
         if sent.is_err() {
-            self.retention.snapshot_failed(self.to.to);
+            self.retention
+                .snapshot_failed(self.to.to, tokio::time::Instant::now());
         }
         sent
     }

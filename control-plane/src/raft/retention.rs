@@ -104,7 +104,8 @@ impl Retention {
                 at: *at,
                 least: nearest.map_or(lacks, |known| known.least),
                 since,
-                left_behind: now.duration_since(since) >= CATCH_UP_TIMEOUT,
+                left_behind: nearest.is_some_and(|known| known.left_behind)
+                    || now.duration_since(since) >= CATCH_UP_TIMEOUT,
             };
             if late.left_behind && nearest.is_some_and(|known| !known.left_behind) {
                 left.push(*member);
@@ -158,9 +159,19 @@ impl Retention {
 
     /// Records that a snapshot transfer failed. The member's applied index is forgotten too,
     /// because it may be restarting.
-    pub(super) fn snapshot_failed(&self, to: u64) {
+    ///
+    /// The member stays left behind, because it still needs a snapshot. If every attempt gave it
+    /// new time to catch up, a dead member would keep the log from being purged.
+    pub(super) fn snapshot_failed(&self, to: u64, now: Instant) {
         self.applied().remove(&to);
         self.snapshots().remove(&to);
+        let member = LaggingMember {
+            at: 0,
+            least: 0,
+            since: now,
+            left_behind: true,
+        };
+        self.late().insert(to, member);
     }
 
     /// Returns the highest index that may be purged, given each member's last known log index in
@@ -219,9 +230,22 @@ mod tests {
         retention.copying(3, 950);
         assert!(!retention.is_left_behind(3));
         assert!(left(&retention, &[(2, 900), (3, 100)], at(200)).is_empty());
-        retention.snapshot_failed(3);
-        assert!(left(&retention, &[(2, 900), (3, 100)], at(300)).is_empty());
-        assert_eq!(left(&retention, &[(2, 900), (3, 100)], at(310)), [3]);
+        assert!(!retention.is_left_behind(3));
+    }
+
+    #[test]
+    fn failed_snapshots_for_a_dead_member_do_not_keep_the_log() {
+        let retention = Retention::default();
+        let (begin, members) = (Instant::now(), [(2, 990), (3, 100)]);
+        for second in 0..30 {
+            let now = begin + Duration::from_secs(second);
+            retention.copying(3, 950);
+            retention.snapshot_failed(3, now);
+            assert!(left(&retention, &members, now).is_empty(), "that is known");
+            assert_eq!(retention.limit(&BTreeMap::from(members)), u64::MAX);
+        }
+        retention.copying(3, 950);
+        assert!(!retention.is_left_behind(3));
     }
 
     #[test]
@@ -284,7 +308,7 @@ mod tests {
     fn a_snapshot_that_went_nowhere_keeps_nothing() {
         let retention = Retention::default();
         retention.copying(3, 500);
-        retention.snapshot_failed(3);
+        retention.snapshot_failed(3, Instant::now());
         assert_eq!(retention.limit(&BTreeMap::from([(3, 0)])), u64::MAX);
         retention.copying(3, 500);
         let without = BTreeMap::from([(2, 900)]);

@@ -90,7 +90,9 @@ async fn round(volume: &Volume, within: Duration) {
         volume.metrics.erased_until(began_ms);
         tracing::info!("deleted data was erased from the volume's files");
     } else {
-        tracing::warn!("old log entries are not erased yet, because a member is still catching up");
+        tracing::warn!(
+            "old log entries are not erased yet, because a member still needs them to catch up"
+        );
     }
 }
 
