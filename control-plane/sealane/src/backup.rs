@@ -357,6 +357,8 @@ fn inspect(output: Output, file: &Path, passphrase: Option<&PassphraseFile>) -> 
         "policyRevision": found.policy.revision, "documents": found.documents,
         "sealedKeys": found.sealed.iter().map(|(name, _)| name).collect::<Vec<_>>(),
         "withoutKeys": found.left_out, "encrypted": found.file.is_encrypted(),
+        "heldDestinations": found.holds.iter().map(|h| &h.destination).collect::<Vec<_>>(),
+        "revokedIdentities": found.revocations.iter().map(|r| &r.identity).collect::<Vec<_>>(),
         "nodes": found.nodes.iter().map(|n| json!({ "id": n.id, "name": n.name, "address": n.address }))
             .collect::<Vec<_>>(),
         "groups": found.shards.iter().map(|s| json!({
@@ -397,18 +399,26 @@ fn format_text(file: &Path, found: &BackupSummary) -> String {
             oldest,
         ]);
     }
-    let mut keys = String::new();
+    let mut notes = String::new();
     if !found.sealed.is_empty() {
-        keys.push_str("\nprivate keys are sealed: restore it with its passphrase");
+        notes.push_str("\nprivate keys are sealed: restore it with its passphrase");
     }
     if !found.left_out.is_empty() {
         let names = found.left_out.join(", ");
-        keys.push_str(&format!("\nwithout the private keys of {names}"));
+        notes.push_str(&format!("\nwithout the private keys of {names}"));
+    }
+    if !found.holds.is_empty() {
+        let held: Vec<&str> = found.holds.iter().map(|h| &*h.destination).collect();
+        notes.push_str(&format!("\nheld destinations: {}", held.join(", ")));
+    }
+    if !found.revocations.is_empty() {
+        let revoked: Vec<&str> = found.revocations.iter().map(|r| &*r.identity).collect();
+        notes.push_str(&format!("\nrevoked identities: {}", revoked.join(", ")));
     }
     let nodes: Vec<&str> = found.nodes.iter().map(|n| n.name.as_str()).collect();
     format!(
         "{}: whole and undamaged, {}\nbackup {}\ncluster {} ({}), {} shards, {} copies, made {} with {}\n\
-         nodes at that time: {}\npolicy revision {}: {}\n\n{shards}\n{} messages, {}{keys}\n{}",
+         nodes at that time: {}\npolicy revision {}: {}\n\n{shards}\n{} messages, {}{notes}\n{}",
         file.display(),
         size(found.file.size()),
         HEXLOWER.encode(&found.catalog.digest),

@@ -94,6 +94,8 @@ pub(crate) struct BackupSummary {
     pub(crate) left_out: Vec<String>,
     pub(crate) nodes: Vec<v1::NodeRecord>,
     pub(crate) revocations: Vec<v1::Revocation>,
+    /// The destinations for which all mail is held, each with the reason.
+    pub(crate) holds: Vec<v1::HoldDestinationRequest>,
 }
 
 impl BackupSummary {
@@ -136,6 +138,7 @@ pub(crate) fn read(file: InputFile) -> anyhow::Result<BackupSummary> {
         left_out: Vec::new(),
         nodes,
         revocations: crate::pki::revocations::in_backup(&mut archive).with_context(refused)?,
+        holds: holds(&mut archive).with_context(refused)?,
     };
     policy(&mut archive, &mut summary).with_context(refused)?;
     Ok(summary)
@@ -204,6 +207,19 @@ fn nodes(archive: &mut Archive<InputFile>) -> anyhow::Result<Vec<v1::NodeRecord>
     let mut rows = archive.scan(0, Some(Table::Node), b"")?;
     while let Some(row) = rows.next(archive)? {
         out.push(row.decode().context("node")?);
+    }
+    Ok(out)
+}
+
+fn holds(archive: &mut Archive<InputFile>) -> anyhow::Result<Vec<v1::HoldDestinationRequest>> {
+    let mut out = Vec::new();
+    let mut rows = archive.scan(0, Some(Table::Hold), b"")?;
+    while let Some(row) = rows.next(archive)? {
+        let hold: v1::HoldRecord = row.decode().context("held destination")?;
+        out.push(v1::HoldDestinationRequest {
+            destination: String::from_utf8_lossy(&row.key).into_owned(),
+            reason: hold.reason,
+        });
     }
     Ok(out)
 }

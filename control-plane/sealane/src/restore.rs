@@ -2,8 +2,8 @@
 //!
 //! 1. Verify the whole file.
 //! 2. Record the start in group 0, and open every shard, which checks that it is empty.
-//! 3. Restore the revocations, and then the policy, into group 0. From here on, the cluster also
-//!    accepts new mail.
+//! 3. Restore the revocations, the holds on destinations, and then the policy, into group 0. From
+//!    here on, the cluster also accepts new mail.
 //! 4. Restore the messages of all shards concurrently, each shard in id order.
 //! 5. Record the end in group 0.
 //!
@@ -134,6 +134,7 @@ pub(crate) async fn run(
         job.open(shard).await?;
     }
     crate::pki::revocations::restore(connection, &summary.revocations).await?;
+    restore_holds(connection, &summary.holds).await?;
     let policy = v1::RestoreClusterRequest {
         documents: summary.policy.documents.clone(),
         policy_revision: summary.policy.revision,
@@ -203,6 +204,19 @@ fn confirm(
     std::io::stdin().lock().read_line(&mut answer)?;
     if answer.trim() != "yes" {
         bail!("not restored");
+    }
+    Ok(())
+}
+
+async fn restore_holds(
+    connection: &Connection,
+    holds: &[v1::HoldDestinationRequest],
+) -> anyhow::Result<()> {
+    for hold in holds {
+        let held = connection
+            .first(|c| async move { AdminClient::new(c).hold_destination(hold.clone()).await });
+        let refused = || format!("not restored, because {} cannot be held", hold.destination);
+        held.await.with_context(refused)?;
     }
     Ok(())
 }

@@ -52,6 +52,8 @@ pub(super) fn group(
     if id == GroupId::META {
         copy.table(Table::Node)?;
         copy.policy(cipher)?;
+        copy.table(Table::Hold)?;
+        copy.table(Table::Revocation)?;
     } else {
         copy.mail()?;
     }

@@ -165,6 +165,34 @@ impl Node {
     }
 }
 
+#[test]
+fn revocations_and_held_destinations_are_saved() {
+    let node = Node::start();
+    let rows = [
+        (sealane_state::Table::Hold, &b"b.example"[..]),
+        (sealane_state::Table::Revocation, b""),
+    ];
+    let group = node.store.group(GroupId::META);
+    let mut tables = group.transaction();
+    for (table, key) in rows {
+        sealane_state::WriteTables::put(&mut tables, table, key, b"value");
+    }
+    tables.commit().unwrap();
+    drop(group);
+    let volume = node.stop();
+
+    let salvage = Salvage::open(volume.0.path(), options()).unwrap();
+    let mut report = Report::new(Path::new("backup"), &salvage, false);
+    let mut backup = Vec::new();
+    write_backup(&salvage, None, &mut backup, &mut report).unwrap();
+    let catalog = Catalog::read(&mut backup.as_slice(), |_| ()).unwrap();
+    let mut archive = Archive::new(Cursor::new(backup), Arc::new(catalog));
+    for (table, key) in rows {
+        let mut saved = archive.scan(0, Some(table), b"").unwrap();
+        assert_eq!(saved.next(&mut archive).unwrap().unwrap().key, key);
+    }
+}
+
 struct Volume(TempDir);
 
 impl Volume {

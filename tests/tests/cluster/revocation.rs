@@ -128,6 +128,9 @@ async fn a_revoked_admin_stays_out_after_a_restart_and_a_restore() -> Result<()>
 
     let folder = tempfile::tempdir()?;
     let backup = folder.path().join("backup").display().to_string();
+    let hold = ["queue", "hold", "--new", "--destination", "held.example"];
+    let hold = [&hold[..], &["--reason", "repair"]].concat();
+    cluster.admin_json(&hold).await?;
     let create = ["backup", "create", "--to", &backup];
     cluster.admin_json(&create).await?;
     let list = cluster.admin_json(&["pki", "revocations"]).await?;
@@ -157,6 +160,9 @@ async fn a_revoked_admin_stays_out_after_a_restart_and_a_restore() -> Result<()>
     target.admin_json(&["restore", &backup, "--yes"]).await?;
     let restored = target.admin_json(&["pki", "revocations"]).await?;
     ensure!(restored == list, "{restored}");
+    // A hold on a destination is restored as well.
+    let released = target.admin_json(&["queue", "release", "--all"]).await?;
+    ensure!(released["destinations"][0] == "held.example", "{released}");
     target.pass()
 }
 
