@@ -18,6 +18,8 @@ pub(super) enum Refusal {
          give the certificate with --stolen, or write ROLE/NAME and add --force"
     )]
     Unknown { name: String, known: String },
+    #[error("names are case-sensitive, and the nodes have seen {0}: write that")]
+    OtherCase(String),
     #[error("several identities have this name: write one of {0}")]
     Ambiguous(String),
     #[error("one of the certificates is of {given}, not of {name}")]
@@ -98,9 +100,14 @@ fn identity(
     let is_complete = name.split_once('/').is_some_and(|(role, rest)| {
         role.parse::<Role>().is_ok() && !rest.is_empty() && !rest.contains('/')
     });
+    if let Some(identity) = find(name, &known)? {
+        return Ok(identity);
+    }
+    if let Some(similar) = known.iter().find(|known| known.eq_ignore_ascii_case(name)) {
+        return Err(Refusal::OtherCase((*similar).to_owned()));
+    }
     let forced = (request.force && is_complete).then(|| name.clone());
-    let identity = find(name, &known)?.or(forced);
-    identity.ok_or_else(|| Refusal::Unknown {
+    forced.ok_or_else(|| Refusal::Unknown {
         name: name.clone(),
         known: listed(&known),
     })

@@ -44,6 +44,12 @@ fn decide(request: &v1::RevokeRequest) -> Result<v1::Revocation, Refusal> {
 }
 
 #[test]
+fn force_does_not_cover_a_known_name_in_another_case() {
+    let refusal = Refusal::OtherCase("admin/ann".into());
+    assert_eq!(decide(&forced("admin/ANN")), Err(refusal));
+}
+
+#[test]
 fn a_name_must_be_known_or_complete_and_forced() {
     let with_certificate = v1::RevokeRequest {
         stolen: vec![certificate("viewer/bob", "old")],
