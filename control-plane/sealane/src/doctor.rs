@@ -4,6 +4,7 @@ mod cluster;
 mod dns;
 mod held;
 mod processes;
+mod revoked;
 mod routes;
 
 use crate::{

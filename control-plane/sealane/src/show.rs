@@ -146,7 +146,7 @@ pub(crate) async fn cluster_status(connection: &Connection, output: Output) -> a
         ..
     } = gather(connection).await?;
     for c in &causes {
-        eprintln!("not reached:{}", c.trim_start_matches(' '));
+        eprintln!("not reached: {}", c.trim_start());
     }
     let value = json!({
         "clusterId": head.cluster_id, "clusterName": head.cluster_name, "policyRevision": head.policy_revision,

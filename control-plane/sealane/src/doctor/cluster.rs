@@ -1,5 +1,5 @@
 //! Checks the health of the cluster, as its nodes report it.
-use super::{Finding, Severity, fail, held, ok, routes, warn};
+use super::{Finding, Severity, fail, held, ok, revoked, routes, warn};
 use crate::{
     Connection,
     node::fetch_nodes,
@@ -42,6 +42,10 @@ pub(super) async fn check(connection: &Connection) -> (Vec<Finding>, Option<v1::
     let members = nodes.as_deref().unwrap_or_default();
     let mut all = evaluate(&view, members, &reports, now_ms());
     all.extend(nodes.as_deref().map(relays));
+    let is_unreachable =
+        |n: &&v1::NodeInfo| matches!(reports.of(n), Some(Reachability::Unreachable { .. }));
+    let unreachable: Vec<_> = members.iter().filter(is_unreachable).collect();
+    all.extend(Box::pin(revoked::check(connection, &unreachable)).await);
     all.extend(held);
     all.extend(routes);
     (all, policy.ok())
@@ -101,14 +105,21 @@ fn evaluate(
                     node.name
                 )
             } else {
-                format!("{REVIVE}; if most machines are lost, restore a backup into a new cluster")
+                format!(
+                    "{REVIVE}; if most machines are lost, run control-plane salvage on one that is left, and \
+                     restore its backup into a new cluster"
+                )
             };
             all.push(warn("node", describe(node, since_ms, now), help));
             unreachable.push(node.node_id);
         }
     }
     for cause in &view.causes {
-        let help = "start it; if its machine is lost: sealane node replace";
+        let help = if can_replace {
+            "start it; if its machine is lost: sealane node replace"
+        } else {
+            REVIVE
+        };
         all.push(warn(
             "cluster",
             format!("not reached: {}", cause.trim()),
