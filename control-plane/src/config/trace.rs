@@ -75,7 +75,7 @@ impl TraceConfig {
         if self.retention.is_some_and(|span| span.0 < history) {
             return wrong(
                 "trace.retention",
-                "must not be less than history.keep: what became of a message is in its record too",
+                "must not be less than history.keep: a trace record also holds the outcome of its message",
             );
         }
         for (field, file) in [

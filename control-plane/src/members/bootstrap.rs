@@ -101,7 +101,7 @@ fn belongs_to(name: &str, node_id: u64, registry: &Registry) -> anyhow::Result<(
     anyhow::ensure!(
         owner == name,
         "this is the volume of {owner} (node {node_id}), not of {name}. Give each of them its own. If that of {name} is \
-         lost, start {name} with an empty dataDir: it takes its places as a new node. A node that was only renamed \
+         lost, start {name} with an empty dataDir: it gets its replicas back as a new node. A node that was only renamed \
          needs its old name: it belongs to the volume"
     );
     Ok(())

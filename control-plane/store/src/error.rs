@@ -1,6 +1,11 @@
 //! Storage errors and their classification.
 use std::sync::Arc;
 
+/// The advice for a volume that cannot be used again.
+const WAY_OUT: &str = "This node must not vote with that volume: move its replicas to another node \
+    (sealane node replace), or empty the volume and let it join as a new node. If no other node has \
+    its mail, run control-plane salvage first";
+
 /// A storage failure. The variant tells the caller whether the volume can be used again.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StoreError {
@@ -11,12 +16,7 @@ pub enum StoreError {
     #[error("storage could not be read: {0}")]
     ReadFailed(String),
     /// A record failed its checksum or cannot be decoded.
-    #[error(
-        "{family} record {key} is damaged: {reason}. Nothing on this volume can be trusted, and this node \
-         must not vote: give its places to another node (sealane node replace), or empty the volume and let \
-         it join as a new node. \
-         If no other node has its mail, run control-plane salvage first"
-    )]
+    #[error("{family} record {key} is damaged: {reason}. {WAY_OUT}")]
     Corrupt {
         /// The column family or file that holds the record.
         family: &'static str,
@@ -26,11 +26,7 @@ pub enum StoreError {
         reason: String,
     },
     /// The database is damaged, as found by this process or by an earlier one.
-    #[error(
-        "the volume is damaged: {0}. Nothing on it can be trusted, and this node must not vote: give its \
-         places to another node (sealane node replace), or empty the volume and let it join as a new node. \
-         If no other node has its mail, run control-plane salvage first"
-    )]
+    #[error("the volume is damaged: {0}. {WAY_OUT}")]
     Damaged(String),
     /// An earlier write or sync failed.
     #[error("storage failed earlier and takes no more writes: {0}")]
@@ -38,9 +34,7 @@ pub enum StoreError {
     /// The volume lacks a vote or log entries that this node had acknowledged as durable.
     #[error(
         "group {group}: the volume forgot {what}: it was restored from an old copy or lost synced data. \
-         Nothing on it can be trusted, and this node must not vote: give its places to another node \
-         (sealane node replace), or empty the volume and let it join as a new node. \
-         If no other node has its mail, run control-plane salvage first"
+         {WAY_OUT}"
     )]
     Lost {
         /// The Raft group that lost data.
@@ -51,8 +45,7 @@ pub enum StoreError {
     /// The volume has a format version that this release does not know.
     #[error(
         "store format {found} is not known to this version, which reads up to {known}: start the version that wrote it. \
-         If no other version ever ran here, the file FORMAT is damaged, and this node must not vote: give its \
-         places to another node (sealane node replace), or empty the volume and let it join as a new node"
+         If no other version ever ran here, the file FORMAT is damaged. {WAY_OUT}"
     )]
     Format {
         /// The format version found on the volume.

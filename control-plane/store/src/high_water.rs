@@ -14,7 +14,9 @@ use crate::{
     error::{OnFatal, StoreError},
     files::{Files, OpenMode, VolumeFile},
     layout::FieldReader,
-    log::{LogPosition, VoteRecord, encode_position, encode_vote, read_position, read_vote},
+    log::{
+        LogPosition, VoteRecord, encode_position, encode_vote, or_none, read_position, read_vote,
+    },
     manifest::ManifestPrefix,
 };
 use bytes::Bytes;
@@ -309,12 +311,14 @@ impl HighWaterMark {
             })
         };
         if vote < mark.vote {
-            return lost(format!("its vote (has {vote:?}, had {:?})", mark.vote));
+            let (has, had) = (or_none(vote), or_none(mark.vote));
+            return lost(format!("its vote (has {has}; had {had})"));
         }
         // This holds even with a newer vote, because the mark is always lowered before a log is
         // truncated.
         if last < mark.last {
-            return lost(format!("log entries (has {last:?}, had {:?})", mark.last));
+            let (has, had) = (or_none(last), or_none(mark.last));
+            return lost(format!("log entries (has {has}; had {had})"));
         }
         Ok(())
     }

@@ -28,6 +28,28 @@ pub struct VoteRecord {
     pub committed: bool,
 }
 
+impl std::fmt::Display for LogPosition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "entry {} of term {}", self.index, self.term)
+    }
+}
+
+impl std::fmt::Display for VoteRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let state = if self.committed { "granted" } else { "cast" };
+        write!(
+            f,
+            "one {state} for node {} in term {}",
+            self.node, self.term
+        )
+    }
+}
+
+/// Formats a position or a vote that may be missing, for an error.
+pub(crate) fn or_none(value: Option<impl std::fmt::Display>) -> String {
+    value.map_or_else(|| "none".to_owned(), |value| value.to_string())
+}
+
 /// The two ends of a Raft log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogState {

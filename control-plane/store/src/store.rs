@@ -13,7 +13,7 @@ use crate::{
     group::GroupStore,
     high_water::HighWaterMark,
     layout::{FieldReader, META, MetaField, frame, meta_key, put_bytes},
-    log::LogPosition,
+    log::{LogPosition, or_none},
     manifest::{DB_NAME, ManifestPrefix},
     markers::{
         ENCRYPTED, WITH_WAL, WITHOUT_WAL, check_damaged, check_format, set_format,
@@ -240,7 +240,10 @@ impl Store {
         if last.max(group_store.emptied()?) < Some(durable) {
             return Err(StoreError::Lost {
                 group: group.0,
-                what: format!("log entries (has {last:?}, a peer was given {durable:?})"),
+                what: format!(
+                    "log entries (has {}; a peer was given {durable})",
+                    or_none(last)
+                ),
             });
         }
         Ok(())
