@@ -73,7 +73,10 @@ async fn serve(
 ) -> anyhow::Result<()> {
     ports::check(config).await?;
     let data_dir = config.data_dir.clone();
-    let options = store_options(config, config.encryption.keys().await?);
+    let Some(keys) = stop.run_until_cancelled(config.encryption.keys()).await else {
+        return Ok(());
+    };
+    let options = store_options(config, keys?);
     let opening = tokio::task::spawn_blocking(move || Store::open(&data_dir, options));
     let store = warn_while_pending(opening, warn_still_opening)
         .await?

@@ -104,6 +104,11 @@ fn check_length(text: &[u8]) -> Result<(), String> {
 
 fn read_file(path: &Path) -> Result<WrappingKeys, ConfigError> {
     let wrong = |why: String| ConfigError::field(KEY_FILE, format!("{}: {why}", path.display()));
+    // Opening a named pipe would block, and the file is read more than once.
+    if path.metadata().is_ok_and(|file| !file.is_file()) {
+        let why = "is not a regular file; use encryption.keyCommand to get a key from a program";
+        return Err(wrong(why.to_owned()));
+    }
     let mut text = buffer();
     File::open(path)
         .and_then(|file| file.take(MAX_TEXT_BYTES as u64 + 1).read_to_end(&mut text))
@@ -190,6 +195,12 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[test]
+    fn a_key_file_must_be_a_regular_file() {
+        let error = read_file(Path::new("/dev/null")).map(drop).unwrap_err();
+        assert!(error.to_string().contains("not a regular file"), "{error}");
     }
 
     #[tokio::test(start_paused = true)]
