@@ -60,9 +60,10 @@ pub(super) async fn everything_arrives(cluster: &Cluster, documents: usize) -> R
         "{live}"
     );
 
-    // Extend the queue lifetime, because the mail is as old as the fixture.
+    // The mail is as old as the fixture, so it must neither expire nor cause delay DSNs.
     let demo = policy::demo(cluster.sink.address(), "[1s]");
-    let patient = demo.replace("lifetime: 5d, tlsLifetime: 24h", "lifetime: 36500d");
+    let retry = "lifetime: 36500d, delayNotice: never";
+    let patient = demo.replace("lifetime: 5d, tlsLifetime: 24h", retry);
     cluster.apply_policy(&patient).await?;
     cluster.admin_json(&["queue", "release", "--all"]).await?;
     cluster.admin_json(&["queue", "retry", "--all"]).await?;
