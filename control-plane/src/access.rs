@@ -1,6 +1,6 @@
 //! The gRPC authorization table, which lists the roles that may call each method. A method that is
 //! missing from it is refused, and a test fails with its name.
-use sealane_runtime::identity::Role::{self, Admin, Control, Operator, Relay, Viewer};
+use sealane_runtime::identity::Role::{self, Admin, Backup, Control, Operator, Relay, Viewer};
 
 /// The path of a method whose request may carry a whole policy, and so gets a larger size limit.
 /// `RESTORE_POLICY` is the other one; a service can have only one.
@@ -24,7 +24,10 @@ pub const TABLE: &[(&str, &[Role])] = &[
         "/sealane.v1.Admin/ClusterStatus",
         &[Admin, Viewer, Operator],
     ),
-    ("/sealane.v1.Admin/ListNodes", &[Admin, Viewer, Operator]),
+    (
+        "/sealane.v1.Admin/ListNodes",
+        &[Admin, Viewer, Operator, Backup],
+    ),
     ("/sealane.v1.Admin/ListPeers", &[Admin, Viewer]),
     ("/sealane.v1.Admin/ListFailingRoutes", &[Admin, Viewer]),
     ("/sealane.v1.Admin/ListQueue", &[Admin, Viewer]),
@@ -59,7 +62,7 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("/sealane.v1.Certified/Answer", &[Relay]),
     ("/sealane.v1.Certified/ListCertified", &[Admin, Viewer]),
     ("/sealane.v1.Certified/GetCertified", &[Admin, Viewer]),
-    ("/sealane.v1.Backup/Export", &[Admin]),
+    ("/sealane.v1.Backup/Export", &[Admin, Backup]),
     (RESTORE_POLICY, &[Admin]),
     ("/sealane.v1.Backup/RestoreShard", &[Admin]),
     (
@@ -127,6 +130,16 @@ mod tests {
                 assert!(looks(method) && roles.contains(&Admin), "{path}");
             }
         }
+    }
+
+    #[test]
+    fn a_backup_job_only_finds_the_nodes_and_exports() {
+        let rules = TABLE.iter().filter(|(_, roles)| roles.contains(&Backup));
+        let may: Vec<&str> = rules.map(|(path, _)| *path).collect();
+        assert_eq!(
+            may,
+            ["/sealane.v1.Admin/ListNodes", "/sealane.v1.Backup/Export"]
+        );
     }
 
     /// The Kubernetes operator manages nodes and policy, and has no access to mail.

@@ -1,5 +1,6 @@
-//! `sealane backup create` and `inspect`.
+//! `sealane backup create`, `rotate` and `inspect`.
 pub(crate) mod input_file;
+mod rotation;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
@@ -33,8 +34,8 @@ const MAX_FRAME_BYTES: usize = 16 << 20;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum BackupCommand {
-    /// Back up the queue and the policy to a file, without stopping mail. Needs the admin role, and
-    /// is audited.
+    /// Back up the queue and the policy to a file, without stopping mail. Needs the role admin or
+    /// backup, and is audited.
     ///
     /// The shards are copied one after another. Every message that was accepted before the command
     /// began is in the backup, unless it was delivered in the meantime. The file gets its final
@@ -58,6 +59,14 @@ pub(crate) enum BackupCommand {
         #[arg(long, requires = "passphrase_file")]
         encrypt: bool,
     },
+    /// Add an encrypted backup to a folder, and delete the oldest ones. For cron jobs and timers.
+    ///
+    /// The file is named NAME-TIME.sealane, with the time in UTC. Old backups are deleted only after
+    /// the new one is complete, and only if they have the same NAME.
+    ///
+    /// Example: sealane backup rotate --dir /backups --keep 7 --passphrase-file
+    /// /root/backup.passphrase
+    Rotate(rotation::RotateArgs),
     /// Verify a backup file and summarize its contents. Works offline.
     ///
     /// Example: sealane backup inspect /backups/2026-11-24.sealane -o json
@@ -90,6 +99,7 @@ pub(crate) async fn run(
                 .map(PassphraseFile::encryption);
             create(connection, output, &to, seal, encryption.transpose()?).await
         }
+        BackupCommand::Rotate(args) => rotation::run(args, connection, output).await,
         BackupCommand::Inspect {
             file,
             passphrase_file,

@@ -53,7 +53,7 @@ pub(crate) enum AuthorityCommand {
         /// Folder of the CA.
         #[arg(long)]
         dir: PathBuf,
-        /// The identity's role: relay, control, operator, admin or viewer.
+        /// The identity's role: relay, control, operator, admin, viewer or backup.
         #[arg(long, required_unless_present = "public", conflicts_with = "public")]
         role: Option<Role>,
         /// The name of the node or person, which also names the files.

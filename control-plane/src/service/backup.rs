@@ -1,8 +1,9 @@
 //! The `Backup` gRPC service, which exports a group's state and restores it into a fresh cluster
 //! (see [`super::restore`]).
 //!
-//! An export contains message bodies and password verifiers, so it requires the admin role and is
-//! audited before the first byte is sent. Private keys are either encrypted or left out.
+//! An export contains message bodies and password verifiers, so it requires the role admin or
+//! backup, and is audited before the first byte is sent. Private keys are either encrypted or left
+//! out.
 use super::restore;
 use crate::{
     members::proposer::Proposer,

@@ -52,16 +52,19 @@ pub enum Role {
     Admin,
     /// A person or tool with read-only access.
     Viewer,
+    /// A job that makes backups. It reads the whole queue, and changes nothing.
+    Backup,
 }
 
 impl Role {
     /// All roles.
-    pub const ALL: [Role; 5] = [
+    pub const ALL: [Role; 6] = [
         Role::Relay,
         Role::Control,
         Role::Operator,
         Role::Admin,
         Role::Viewer,
+        Role::Backup,
     ];
     /// Returns the role's name as it appears in a certificate's URI.
     pub fn as_str(self) -> &'static str {
@@ -71,6 +74,7 @@ impl Role {
             Role::Operator => "operator",
             Role::Admin => "admin",
             Role::Viewer => "viewer",
+            Role::Backup => "backup",
         }
     }
 }

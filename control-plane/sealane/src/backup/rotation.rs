@@ -1,0 +1,197 @@
+//! `sealane backup rotate`: a series of backups in one folder, of which the newest are kept.
+use super::BackupCommand;
+use crate::{Connection, Output};
+use anyhow::{Context, bail};
+use clap::Args;
+use jiff::{Timestamp, civil::DateTime};
+use sealane_runtime::identity::check_instance;
+use std::{
+    fs::{self, File, OpenOptions, TryLockError},
+    num::NonZeroUsize,
+    path::PathBuf,
+};
+
+/// The time in a file's name, in UTC. Names in this format sort by age.
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
+
+#[derive(Args, Debug)]
+pub(crate) struct RotateArgs {
+    /// The folder of the backups. It must exist, and have room for one more than --keep.
+    #[arg(long, value_name = "FOLDER")]
+    dir: PathBuf,
+    /// How many backups to keep, including the new one.
+    #[arg(long, value_name = "COUNT")]
+    keep: NonZeroUsize,
+    /// The start of the files' names. Clusters that share a folder need different names.
+    #[arg(long, default_value = "backup", value_parser = series_name)]
+    name: String,
+    /// Encrypt the backup with the passphrase in the first line of this file.
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: PathBuf,
+}
+
+fn series_name(text: &str) -> Result<String, String> {
+    check_instance(text).map(|()| text.to_owned())
+}
+
+pub(super) async fn run(
+    args: RotateArgs,
+    connection: &Connection,
+    output: Output,
+) -> anyhow::Result<()> {
+    let series = Series::lock(args.dir, args.name)?;
+    series.remove_unfinished()?;
+    let new = series.file_name(Timestamp::now());
+    let create = BackupCommand::Create {
+        to: series.folder.join(&new),
+        passphrase_file: Some(args.passphrase_file),
+        encrypt: true,
+    };
+    Box::pin(super::run(create, connection, output)).await?;
+    series.prune(&new, args.keep)
+}
+
+/// The backups of one name in a folder. No other `rotate` changes them while this value exists.
+#[derive(Debug)]
+struct Series {
+    folder: PathBuf,
+    name: String,
+    _lock: File,
+}
+
+impl Series {
+    fn lock(folder: PathBuf, name: String) -> anyhow::Result<Self> {
+        let path = folder.join(format!(".{name}.lock"));
+        let lock = OpenOptions::new().append(true).create(true).open(&path);
+        let lock = lock.with_context(|| format!("cannot write to {}", folder.display()))?;
+        match lock.try_lock() {
+            Ok(()) => Ok(Self {
+                folder,
+                name,
+                _lock: lock,
+            }),
+            Err(TryLockError::WouldBlock) => {
+                bail!("another backup into {} is running", folder.display())
+            }
+            Err(TryLockError::Error(e)) => Err(e).context(path.display().to_string()),
+        }
+    }
+
+    fn file_name(&self, at: Timestamp) -> String {
+        format!("{}-{}.sealane", self.name, at.strftime(TIME_FORMAT))
+    }
+
+    /// Whether [`Self::file_name`] can have returned `file`.
+    fn contains(&self, file: &str) -> bool {
+        let time = file.strip_prefix(&self.name);
+        let time = time.and_then(|rest| rest.strip_prefix('-')?.strip_suffix(".sealane"));
+        time.is_some_and(|time| DateTime::strptime(TIME_FORMAT, time).is_ok())
+    }
+
+    /// Returns the names of all files in the folder, sorted.
+    fn files(&self) -> anyhow::Result<Vec<String>> {
+        let unreadable = || self.folder.display().to_string();
+        let mut names = Vec::new();
+        for entry in fs::read_dir(&self.folder).with_context(unreadable)? {
+            names.extend(entry.with_context(unreadable)?.file_name().into_string());
+        }
+        names.sort();
+        Ok(names)
+    }
+
+    fn remove(&self, file: &str) -> anyhow::Result<()> {
+        let path = self.folder.join(file);
+        fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))
+    }
+
+    /// Deletes the temporary files, named `.FILE.PID.part`, of backups that were killed.
+    fn remove_unfinished(&self) -> anyhow::Result<()> {
+        for file in self.files()? {
+            let inner = file.strip_prefix('.').and_then(|f| f.strip_suffix(".part"));
+            let target = inner.and_then(|inner| inner.rsplit_once('.'));
+            if target.is_some_and(|(target, _pid)| self.contains(target)) {
+                self.remove(&file)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the oldest backups until `keep` are left. `new` stays even if a wrong clock has made
+    /// others look newer.
+    fn prune(&self, new: &str, keep: NonZeroUsize) -> anyhow::Result<()> {
+        let files = self.files()?;
+        let earlier = files.iter().filter(|f| self.contains(f) && *f != new);
+        let mut expired = earlier.rev().skip(keep.get() - 1);
+        expired.try_for_each(|file| self.remove(file))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use sealane_backup_file::OutputFile;
+    use tempfile::TempDir;
+
+    fn series(files: &[&str]) -> (TempDir, Series) {
+        let folder = tempfile::tempdir().unwrap();
+        for file in files {
+            fs::write(folder.path().join(file), "").unwrap();
+        }
+        let series = Series::lock(folder.path().to_owned(), "mail".to_owned()).unwrap();
+        (folder, series)
+    }
+
+    fn left(series: &Series) -> Vec<String> {
+        let mut files = series.files().unwrap();
+        files.retain(|file| file != ".mail.lock");
+        files
+    }
+
+    #[test]
+    fn only_the_oldest_backups_of_the_same_name_are_deleted() {
+        let files = [
+            "mail-20260101T030000Z.sealane",
+            "mail-20260102T030000Z.sealane",
+            "mail-20260103T030000Z.sealane",
+            "mail-b-20250101T030000Z.sealane",
+            "mail-before-the-upgrade.sealane",
+            "notes.txt",
+        ];
+        let (_folder, series) = series(&files);
+        let new = series.file_name("2026-01-03T03:00:00Z".parse().unwrap());
+        series.prune(&new, NonZeroUsize::new(2).unwrap()).unwrap();
+        assert_eq!(left(&series), files[1..]);
+    }
+
+    #[test]
+    fn the_new_backup_stays_when_the_clock_was_set_back() {
+        let files = [
+            "mail-20260101T030000Z.sealane",
+            "mail-20360101T030000Z.sealane",
+        ];
+        let (_folder, series) = series(&files);
+        series.prune(files[0], NonZeroUsize::MIN).unwrap();
+        assert_eq!(left(&series), files[..1]);
+    }
+
+    #[test]
+    fn the_temporary_file_of_a_killed_backup_is_deleted() {
+        let foreign = ".other-20260101T030000Z.sealane.1.part";
+        let (folder, series) = series(&[foreign]);
+        let to = folder.path().join(series.file_name(Timestamp::UNIX_EPOCH));
+        let _unfinished = OutputFile::create(&to, None).unwrap();
+        assert_eq!(left(&series).len(), 2);
+        series.remove_unfinished().unwrap();
+        assert_eq!(left(&series), [foreign]);
+    }
+
+    #[test]
+    fn a_series_has_one_writer() {
+        let (folder, _first) = series(&[]);
+        let lock = |name: &str| Series::lock(folder.path().to_owned(), name.to_owned());
+        let refused = lock("mail").unwrap_err().to_string();
+        assert!(refused.contains("another backup"), "{refused}");
+        lock("other").unwrap();
+    }
+}
