@@ -92,8 +92,8 @@ pub struct ClusterRef {
         .field_path(".password"),
     validation = Rule::new("self.kind == 'Submitter' || !(has(self.passwordVerifierSecretRef) || has(self.passwordVerifier) || has(self.networks) || has(self.senders))")
         .message("senders, networks, passwordVerifier, passwordVerifierSecretRef: only a Submitter has them"),
-    validation = Rule::new("self.kind != 'Submitter' || has(self.password) || has(self.passwordVerifierSecretRef) != has(self.passwordVerifier) || (has(self.networks) && !has(self.passwordVerifier))")
-        .message("passwordVerifierSecretRef: a Submitter needs either passwordVerifierSecretRef or passwordVerifier; with networks it may have neither")
+    validation = Rule::new("!(has(self.passwordVerifierSecretRef) && has(self.passwordVerifier))")
+        .message("passwordVerifierSecretRef: give either passwordVerifierSecretRef or passwordVerifier, not both")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct PolicyDocument {
@@ -187,6 +187,8 @@ pub enum DocumentKind {
     Content,
     /// What relays sign, encrypt and decrypt for a domain.
     Protection,
+    /// The keys that sign a domain's mail, each from a Secret with privateKeySecretRef.
+    DkimKey,
     /// Which clients are rejected, throttled or admitted.
     Access,
 }
@@ -200,6 +202,7 @@ impl DocumentKind {
             Self::Destination => "Destination",
             Self::Content => "Content",
             Self::Protection => "Protection",
+            Self::DkimKey => "DkimKey",
             Self::Access => "Access",
         }
     }

@@ -302,6 +302,15 @@ pub struct PolicyChange {
 /// Returns the document without its private keys or next-hop password, and whether it had any.
 fn without_secrets(d: &v1::Document) -> (v1::Document, bool) {
     let mut d = d.clone();
+    if let Some(Kind::DkimKey(dkim)) = &mut d.kind {
+        // The control plane derives the public key and the algorithm from the private key.
+        for key in &mut dkim.keys {
+            key.private_key.clear();
+            key.public_key.clear();
+            key.algorithm = 0;
+        }
+        return (d, true);
+    }
     if sealane_policy::hide_key(&mut d) {
         return (d, true);
     }
@@ -317,10 +326,13 @@ fn without_secrets(d: &v1::Document) -> (v1::Document, bool) {
 
 /// Compares the live policy with the desired one. Returns `None` if they are known to be equal.
 pub fn difference(live: &[v1::Document], wanted: &[v1::Document]) -> Option<PolicyChange> {
-    // Leave DKIM keys alone. `sealane dkim` manages them, and no RelayPolicy contains any.
+    // Leave DKIM keys alone unless a RelayPolicy has their domain: `sealane dkim` manages the rest.
+    let declared: BTreeSet<String> = wanted.iter().map(document_key).collect();
     let live: BTreeMap<String, v1::Document> = live
         .iter()
-        .filter(|d| !matches!(d.kind, Some(Kind::DkimKey(_))))
+        .filter(|d| {
+            !matches!(d.kind, Some(Kind::DkimKey(_))) || declared.contains(&document_key(d))
+        })
         .map(|d| (document_key(d), without_secrets(d).0))
         .collect();
     let mut only_secrets = true;

@@ -25,6 +25,36 @@ fn domain(name: &str) -> PolicyDocument {
     document(DocumentKind::Domain, name, json!({}))
 }
 
+#[test]
+fn dkim_keys_come_from_a_secret_and_other_domains_keep_theirs() {
+    const KEY: &str = "-----BEGIN PRIVATE KEY-----";
+    let from = json!({"name": "dkim", "key": "2026a"});
+    let keys = json!({"keys": [{"selector": "2026a", "privateKeySecretRef": from}]});
+    let secrets = Verifiers::from([(("dkim".into(), "2026a".into()), Some(KEY.into()))]);
+    let wanted = |name: &str| {
+        let dkim = document(DocumentKind::DkimKey, name, keys.clone());
+        let merged = merge(&[policy("a", 0, vec![dkim])], &secrets);
+        merged.documents.unwrap()
+    };
+    // As the control plane shows it.
+    let live = |name: &str| {
+        let mut shown = wanted(name).remove(0);
+        let Some(Kind::DkimKey(dkim)) = &mut shown.kind else {
+            panic!("{shown:?}")
+        };
+        assert_eq!(std::mem::take(&mut dkim.keys[0].private_key), KEY);
+        dkim.keys[0].public_key = vec![1, 2, 3].into();
+        dkim.keys[0].set_algorithm(v1::dkim_key::Algorithm::Rsa);
+        shown
+    };
+    let ours = wanted("a.example");
+    let first = difference(&[live("b.example")], &ours).unwrap();
+    assert!(!first.only_secrets && first.remove.is_empty(), "{first:?}");
+    let again = difference(&[live("a.example"), live("b.example")], &ours).unwrap();
+    assert!(again.only_secrets && again.remove.is_empty(), "{again:?}");
+    assert_eq!(again.documents, ours);
+}
+
 fn policy(name: &str, order: i32, documents: Vec<PolicyDocument>) -> PolicyInput {
     PolicyInput {
         name: name.to_owned(),

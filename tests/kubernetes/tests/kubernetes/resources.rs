@@ -190,8 +190,9 @@ fn wrong_policies() -> Vec<(Value, &'static [&'static str])> {
             &["password", "takes no password", "passwordVerifierSecretRef"],
         ),
         (
-            json!([{ "kind": "Submitter", "name": "a", "senders": ["*"] }]),
-            &["passwordVerifierSecretRef", "needs either"],
+            json!([{ "kind": "Submitter", "name": "a", "senders": ["*"], "passwordVerifier": "x",
+                "passwordVerifierSecretRef": { "name": "a", "key": "b" } }]),
+            &["passwordVerifierSecretRef", "not both"],
         ),
         (
             json!([{ "kind": "Destination", "name": "*", "route":
