@@ -71,6 +71,11 @@ cluster:
       hostname: ""
       certificate:
         secretName: ""
+      # Any other field of the relay nodes' configuration: see docs/kubernetes-configuration.md.
+      # config:
+      #   login:
+      #     clientCa: { secretKeyRef: { name: client-ca, key: ca.crt } }
+    # ipFamilies: [IPv4, IPv6]
 
 # The RelayPolicies of that RelayCluster, which say how it handles mail. If there are none, use `sealane policy apply`.
 # They are kept when the release is uninstalled or when you remove them from this list, because deleting them one by one

@@ -308,8 +308,8 @@ impl Validate for ControlPlaneConfig {
         )?;
         self.encryption.check()?;
         self.telemetry.validate()?;
-        self.identity.validate()?;
-        self.trace.check_files()
+        self.trace.check_files()?;
+        self.identity.validate()
     }
 }
 

@@ -14,13 +14,17 @@ use sealane_plan::{ValidCluster, build, names::VOLUME_KEY_ENTRY};
 /// Annotation of a RelayCluster. If it is `off`, a new cluster gets no key.
 const ANNOTATION: &str = "sealane.io/encryption";
 
-/// Returns whether the control plane has a key, after creating one for a new cluster.
+/// Returns whether the control plane gets its key from the Secret, after creating that for a new
+/// cluster.
 pub(crate) async fn ensure(
     context: &Context,
     cluster: &RelayCluster,
     valid: &ValidCluster,
     seen: &Observation,
 ) -> Result<bool, Failure> {
+    if valid.has_own_volume_key() {
+        return Ok(false);
+    }
     let name = valid.names().volume_key();
     let api: Api<Secret> = Api::namespaced(context.client.clone(), valid.names().namespace());
     let found = api.get_opt(&name).await;

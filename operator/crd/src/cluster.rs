@@ -1,6 +1,7 @@
 //! The `RelayCluster` resource and its spec.
 use crate::{
     control_plane::ControlPlane,
+    ip_family::IpFamily,
     names::SecretName,
     relay::Relay,
     settings::{Certificates, Monitoring, NetworkPolicySettings, PullPolicy, Telemetry},
@@ -107,6 +108,13 @@ pub struct RelayClusterSpec {
     /// clients see is `relay.certificate`.
     #[serde(default)]
     pub certificates: Certificates,
+    /// The IP families of the public Services, with the primary one first: IPv4 and IPv6 for dual
+    /// stack. If the list has IPv6, all pods listen on both families; otherwise on IPv4 only.
+    /// Kubernetes cannot change the primary family of an existing Service.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 2))]
+    #[x_kube(merge_strategy = ListMerge::Atomic)]
+    pub ip_families: Vec<IpFamily>,
     /// NetworkPolicies that restrict connections to and from the pods.
     #[serde(default)]
     pub network_policy: NetworkPolicySettings,

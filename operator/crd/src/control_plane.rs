@@ -1,5 +1,5 @@
 //! `spec.controlPlane`.
-use crate::schema;
+use crate::{schema, trace_log::TraceLog};
 use k8s_openapi::{
     api::core::v1::{ResourceRequirements, Toleration},
     apimachinery::pkg::api::resource::Quantity,
@@ -75,8 +75,13 @@ pub struct ControlPlane {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
+    /// The outside witnesses of the trace log, and its publication over HTTPS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace: Option<TraceLog>,
     /// Additional control-plane configuration, as described in docs/configuration.md: lease,
-    /// diskReserve, scrub, raft and so on. Fields that the operator sets are rejected here.
+    /// diskReserve, scrub, raft and so on. Fields that the operator sets are rejected here. In place
+    /// of a file's path, write {secretKeyRef: {name, key}} or {configMapKeyRef: {name, key}}. With
+    /// encryption.keyFile or encryption.keyCommand, the Secret NAME-volume-key is not used.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::free_object")]
     pub config: BTreeMap<String, Value>,
@@ -172,6 +177,7 @@ impl Default for ControlPlane {
             pod_labels: BTreeMap::new(),
             pod_annotations: BTreeMap::new(),
             priority_class_name: None,
+            trace: None,
             config: BTreeMap::new(),
         }
     }

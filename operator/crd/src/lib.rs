@@ -19,15 +19,18 @@
 
 mod cluster;
 mod control_plane;
+mod ip_family;
 mod names;
 mod policy;
 mod relay;
 mod schema;
 mod settings;
 mod status;
+mod trace_log;
 
 pub use cluster::{RelayCluster, RelayClusterSpec};
 pub use control_plane::{ControlPlane, OnScaleDown, Spread, Storage};
+pub use ip_family::IpFamily;
 pub use names::{SecretKey, SecretName, condition, reason};
 pub use policy::{
     ClusterRef, DocumentKind, PolicyDocument, PolicyLogin, PolicyRoute, RelayPolicy,
@@ -41,6 +44,7 @@ pub use settings::{
     PullPolicy, Telemetry,
 };
 pub use status::{CertificateTimes, MemberStatus, QueueStatus, RelayClusterStatus};
+pub use trace_log::{ServiceType, TraceLog, TracePublication, Witness};
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;

@@ -16,6 +16,9 @@ use std::collections::BTreeMap;
     validation = Rule::new("!(self.listeners.mx && self.expose.clientAddress == 'Lost')")
         .message("expose.clientAddress: Lost is not possible with listeners.mx: every client would have an address of the cluster, so SPF and limits per address would judge the wrong one, and a rule that trusts inside addresses would be an open relay. Use Local or ProxyProtocol, or turn listeners.mx off")
         .field_path(".expose.clientAddress"),
+    validation = Rule::new("!(has(self.listeners.smtpsRelay) && self.listeners.smtpsRelay && self.expose.clientAddress == 'Lost')")
+        .message("expose.clientAddress: Lost is not possible with listeners.smtpsRelay, which checks clients' addresses as mx does. Use Local or ProxyProtocol")
+        .field_path(".expose.clientAddress"),
     validation = Rule::new("!(self.expose.type == 'HostPort' && has(self.autoscaling))")
         .message("autoscaling: with expose.type HostPort each node of Kubernetes takes one relay node: a HorizontalPodAutoscaler would make pods that find no place")
         .field_path(".autoscaling")
@@ -45,6 +48,12 @@ pub struct Relay {
     /// The server certificate for the SMTP listeners: a Secret of type kubernetes.io/tls. It is
     /// reloaded when the Secret changes, without closing connections.
     pub certificate: PublicCertificate,
+    /// Server certificates for further host names, or with another key type. A client gets the
+    /// first certificate that matches the name it asks for, and otherwise `certificate`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    #[x_kube(merge_strategy = ListMerge::Atomic)]
+    pub additional_certificates: Vec<PublicCertificate>,
     /// Resources of each pod. The memory limit must be at least bodyBudget plus 256MiB.
     #[serde(default = "resources")]
     pub resources: ResourceRequirements,
@@ -82,7 +91,9 @@ pub struct Relay {
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
     /// Additional relay-node configuration, as described in docs/configuration.md: maxMessageSize,
-    /// sessions, delivery, resolver and so on. Fields that the operator sets are rejected here.
+    /// login, checks, sessions, delivery, resolver and so on. Fields that the operator sets are
+    /// rejected here. In place of a file's path, write {secretKeyRef: {name, key}} or
+    /// {configMapKeyRef: {name, key}}.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::free_object")]
     pub config: BTreeMap<String, Value>,
@@ -99,8 +110,9 @@ pub struct PublicCertificate {
 
 /// The SMTP listeners to enable.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = Rule::new("self.mx || self.submission || self.submissions")
-    .message("listeners: needs at least one of mx, submission and submissions"))]
+#[x_kube(validation = Rule::new("self.mx || self.submission || self.submissions || (has(self.smtpsRelay) && self.smtpsRelay)")
+    .message("listeners: needs at least one of mx, submission, submissions and smtpsRelay"))]
+#[serde(rename_all = "camelCase")]
 pub struct Listeners {
     /// Port 25: incoming mail for the served domains. STARTTLS is required.
     #[serde(default = "yes")]
@@ -111,6 +123,10 @@ pub struct Listeners {
     /// Port 465: mail submission with implicit TLS. AUTH is required.
     #[serde(default = "yes")]
     pub submissions: bool,
+    /// Port 2465: mail from partners' relays, with implicit TLS and certificates on both sides. Give
+    /// the partners' CAs as config.login.clientCa. Off unless it is set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub smtps_relay: bool,
 }
 
 /// How clients reach the relay nodes.
@@ -207,6 +223,7 @@ pub enum ClientAddress {
 /// Fixed node ports, from the Kubernetes cluster's node port range, which is usually 30000 to
 /// 32767.
 #[derive(JsonSchema, Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct NodePorts {
     /// The node port for port 25.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -220,6 +237,10 @@ pub struct NodePorts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub submissions: Option<u16>,
+    /// The node port for port 2465.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub smtps_relay: Option<u16>,
 }
 
 /// Settings of the HorizontalPodAutoscaler.
@@ -274,6 +295,7 @@ impl Default for Listeners {
             mx: true,
             submission: true,
             submissions: true,
+            smtps_relay: false,
         }
     }
 }

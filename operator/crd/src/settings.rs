@@ -120,6 +120,12 @@ pub struct NetworkPolicySettings {
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Atomic)]
     pub admin_from: Vec<LabelSelector>,
+    /// Further TCP ports to which control-plane pods may connect, at any address, such as that of a
+    /// key server for encryption.keyCommand.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(range(min = 1, max = 65535)))]
+    #[x_kube(merge_strategy = ListMerge::Set)]
+    pub control_plane_egress_ports: Vec<u16>,
 }
 
 /// Discovery of the pods' metrics by Prometheus.
@@ -200,6 +206,7 @@ impl Default for NetworkPolicySettings {
             operator_namespace_selector: None,
             metrics_from: Vec::new(),
             admin_from: Vec::new(),
+            control_plane_egress_ports: Vec::new(),
         }
     }
 }

@@ -7,6 +7,7 @@
 mod config;
 mod control;
 mod disruption;
+mod files;
 mod issuing;
 mod monitoring;
 mod network;

@@ -39,11 +39,13 @@
 pub mod build;
 pub mod certs;
 pub mod conditions;
+mod file_reference;
 pub mod names;
 pub mod observed;
 pub mod plan;
 pub mod policy;
 pub mod quantity;
+mod trace_log;
 pub mod validate;
 
 pub use names::Names;

@@ -42,6 +42,10 @@ pub const MX_PORT: u16 = 2525;
 pub const SUBMISSION_PORT: u16 = 2587;
 /// The container port of the implicit-TLS submission listener.
 pub const SUBMISSIONS_PORT: u16 = 2465;
+/// The container port of the listener for partners' relays.
+pub const SMTPS_RELAY_PORT: u16 = 2466;
+/// The container port on which the control plane publishes the trace log.
+pub const TRACE_PORT: u16 = 8443;
 
 /// Names of one RelayCluster's objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,6 +84,10 @@ impl Names {
     /// ClusterIP Service of the control plane.
     pub fn control_client(&self) -> String {
         format!("{}-control-client", self.cluster)
+    }
+    /// The Service that publishes the trace log.
+    pub fn trace(&self) -> String {
+        format!("{}-trace", self.cluster)
     }
     /// ConfigMap of the control plane.
     pub fn control_config(&self) -> String {

@@ -1,7 +1,11 @@
 //! Validates a RelayCluster, including the checks that the API server's CEL rules cannot express.
 pub(crate) mod programs;
+mod trace;
+pub(crate) mod url;
 
-use crate::{Names, quantity};
+pub use programs::{control_config_fields, relay_config_fields};
+
+use crate::{Names, file_reference::is_object_name, quantity};
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use sealane_crd::{ClientAddress, ExposeType, Issuer, RelayCluster, RelayClusterSpec};
 use sealane_types::DomainName;
@@ -15,7 +19,6 @@ pub const CONTROL_OWNED: &[&str] = &[
     "listen",
     "advertise",
     "dataDir",
-    "encryption",
     "identity",
     "cluster",
     "hostname",
@@ -81,6 +84,12 @@ impl ValidCluster {
     /// `spec.relay.bodyBudget` in bytes.
     pub fn body_budget(&self) -> u64 {
         self.body_budget
+    }
+    /// Whether `controlPlane.config` says where the volumes' key comes from, so that the Secret
+    /// [`Names::volume_key`] is not used.
+    pub fn has_own_volume_key(&self) -> bool {
+        let section = self.spec.control_plane.config.get("encryption");
+        section.is_some_and(|s| s.get("keyFile").is_some() || s.get("keyCommand").is_some())
     }
 }
 
@@ -148,6 +157,12 @@ pub fn validate(c: &RelayCluster) -> Result<ValidCluster, Vec<SpecError>> {
     }
     let body_budget = relay(&mut e, c);
     control(&mut e, c);
+    trace::check(&mut e, &c.spec);
+    e.check(
+        !matches!(c.spec.ip_families[..], [first, second] if first == second),
+        "ipFamilies",
+        "names a family twice",
+    );
     certificates(&mut e, c);
     telemetry(&mut e, c);
     if !e.0.is_empty() {
@@ -159,6 +174,11 @@ pub fn validate(c: &RelayCluster) -> Result<ValidCluster, Vec<SpecError>> {
 fn is_label(s: &str) -> bool {
     let ok = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     s.starts_with(|c: char| c.is_ascii_lowercase()) && !s.ends_with('-') && s.chars().all(ok)
+}
+
+fn object_name(e: &mut Errors, field: &str, name: &str) {
+    let why = format!("{name:?} is not the name of a Kubernetes object");
+    e.check(is_object_name(name), field, why);
 }
 
 fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
@@ -173,15 +193,20 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
     }
     let l = &r.listeners;
     e.check(
-        l.mx || l.submission || l.submissions,
+        l.mx || l.submission || l.submissions || l.smtps_relay,
         "relay.listeners",
-        "needs at least one of mx, submission and submissions",
+        "needs at least one of mx, submission, submissions and smtpsRelay",
     );
     let x = &r.expose;
     e.check(
         !(l.mx && x.client_address == ClientAddress::Lost),
         "relay.expose.clientAddress",
         "Lost is not possible with listeners.mx: every client would have an address of the cluster, so SPF and limits per address would judge the wrong one, and a rule that trusts inside addresses would be an open relay",
+    );
+    e.check(
+        !(l.smtps_relay && x.client_address == ClientAddress::Lost),
+        "relay.expose.clientAddress",
+        "Lost is not possible with listeners.smtpsRelay, which checks clients' addresses as mx does",
     );
     e.check(
         (x.client_address == ClientAddress::ProxyProtocol) != x.proxy_protocol_from.is_empty(),
@@ -209,6 +234,7 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
         x.node_ports.and_then(|p| p.mx),
         x.node_ports.and_then(|p| p.submission),
         x.node_ports.and_then(|p| p.submissions),
+        x.node_ports.and_then(|p| p.smtps_relay),
     ];
     let mut ports: Vec<u16> = taken.into_iter().flatten().collect();
     let before = ports.len();
@@ -219,6 +245,10 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
         "relay.expose.nodePorts",
         "the same port twice",
     );
+    for (n, certificate) in r.additional_certificates.iter().enumerate() {
+        let field = format!("relay.additionalCertificates[{n}].secretName");
+        object_name(e, &field, &certificate.secret_name);
+    }
     let body_budget = r.body_budget.parse::<ByteSize>().map_or(0, |b| b.0);
     e.check(
         (8 << 20..=1 << 40).contains(&body_budget),

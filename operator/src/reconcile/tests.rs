@@ -402,6 +402,22 @@ async fn a_new_cluster_gets_a_volume_key_that_is_never_made_again() {
 }
 
 #[tokio::test]
+async fn a_cluster_with_a_key_command_gets_no_volume_key() {
+    let (api, mut spec) = (FakeApi::new(), spec());
+    spec["controlPlane"] = json!({"config": {"encryption": {"keyCommand": ["/tools/key"]}}});
+    put(&api, &spec);
+    once(&api, &context(&api)).await;
+    let secret = api.get("/api/v1/namespaces/ns/secrets/mail-volume-key");
+    assert_eq!(secret, None);
+    let config = api.get("/api/v1/namespaces/ns/configmaps/mail-control-config");
+    let config = config.unwrap().to_string();
+    assert!(
+        config.contains("keyCommand") && !config.contains("keyFile"),
+        "{config}"
+    );
+}
+
+#[tokio::test]
 async fn a_cluster_without_a_volume_key_stays_unchanged_until_it_is_given_one() {
     let api = FakeApi::new();
     put(&api, &spec());

@@ -154,7 +154,7 @@ impl Cluster {
             ),
             "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
             "--authorization-mode=RBAC".to_owned(),
-            "--service-cluster-ip-range=10.0.0.0/16".to_owned(),
+            "--service-cluster-ip-range=10.0.0.0/16,fd00::/108".to_owned(),
             // The server has a loopback address, which is not allowed in a Service's endpoints.
             "--endpoint-reconciler-type=none".to_owned(),
             "--allow-privileged=false".to_owned(),

@@ -1,8 +1,16 @@
 //! Configuration files of both processes (docs/configuration.md), in ConfigMaps.
-use super::{BuildInput, meta, relay::listeners};
-use crate::names::{CONTROL, GRPC_PORT, METRICS_PORT, RELAY, VOLUME_KEY_ENTRY};
+use super::{
+    BuildInput,
+    files::{self, Files},
+    meta,
+    relay::listeners,
+};
+use crate::{
+    names::{CONTROL, GRPC_PORT, METRICS_PORT, RELAY, TRACE_PORT, VOLUME_KEY_ENTRY},
+    trace_log,
+};
 use k8s_openapi::api::core::v1::ConfigMap;
-use sealane_crd::{ClientAddress, Telemetry};
+use sealane_crd::{ClientAddress, IpFamily, Telemetry};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -24,6 +32,8 @@ pub(super) const VOLUME_KEY: &str = "/etc/sealane/volume-key";
 pub(super) const VOLUME: &str = "/var/lib/sealane";
 /// Name of the relay nodes' file.
 const RELAY_KEY: &str = "relay-node.yaml";
+/// Name of the file that lists the witnesses, in the control plane's ConfigMap.
+const WITNESSES_KEY: &str = "witnesses";
 
 pub(super) fn relay_file() -> String {
     format!("{CONFIG_DIR}/{RELAY_KEY}")
@@ -36,11 +46,16 @@ pub(super) fn control_map(i: &BuildInput<'_>) -> ConfigMap {
         let key = format!("{}.yaml", n.control_pod(ordinal));
         (key, yaml(&control(i, ordinal)))
     });
+    let witnesses = witness_file(i).map(|text| (WITNESSES_KEY.to_owned(), text));
     ConfigMap {
         metadata: meta(i.cluster, n.control_config(), CONTROL),
-        data: Some(files.collect()),
+        data: Some(files.chain(witnesses).collect()),
         ..ConfigMap::default()
     }
+}
+
+fn witness_file(i: &BuildInput<'_>) -> Option<String> {
+    trace_log::witness_file(trace_log::witnesses(i.cluster.spec()))
 }
 
 pub(super) fn relay_map(i: &BuildInput<'_>) -> ConfigMap {
@@ -67,6 +82,7 @@ pub(super) fn control_digest(i: &BuildInput<'_>) -> String {
     if let Some(Value::Object(identity)) = common.get_mut("identity") {
         identity.clear();
     }
+    common.extend(witness_file(i).map(|text| (WITNESSES_KEY.to_owned(), json!(text))));
     digest(&common)
 }
 
@@ -84,8 +100,14 @@ fn yaml(config: &Map<String, Value>) -> String {
     serde_saphyr::to_string(config).expect("a map of JSON values is YAML")
 }
 
-fn any(port: u16) -> String {
-    format!("0.0.0.0:{port}")
+/// Returns the wildcard address with `port`. That of IPv6 accepts IPv4 clients too, because
+/// `net.ipv6.bindv6only` is off in a pod's network namespace.
+fn any(i: &BuildInput<'_>, port: u16) -> String {
+    if i.cluster.spec().ip_families.contains(&IpFamily::IPv6) {
+        format!("[::]:{port}")
+    } else {
+        format!("0.0.0.0:{port}")
+    }
 }
 
 fn telemetry(t: &Telemetry) -> Value {
@@ -110,8 +132,27 @@ fn object(fields: Value, more: &BTreeMap<String, Value>) -> Map<String, Value> {
     all
 }
 
+/// Adds `fields` to a section of `config`, and keeps the fields that the spec has put there.
+fn add_to_section(config: &mut Map<String, Value>, section: &str, fields: Value) {
+    let section = config.entry(section).or_insert_with(|| json!({}));
+    if let (Value::Object(section), Value::Object(fields)) = (section, fields) {
+        section.extend(fields);
+    }
+}
+
 /// Builds the configuration of the control-plane node `ordinal`.
 pub(super) fn control(i: &BuildInput<'_>, ordinal: u32) -> Map<String, Value> {
+    let mut config = control_with_references(i, ordinal);
+    Files::resolve(&mut config);
+    config
+}
+
+/// Returns the files that the control plane's configuration refers to.
+pub(super) fn control_files(i: &BuildInput<'_>) -> Files {
+    Files::resolve(&mut control_with_references(i, 0))
+}
+
+fn control_with_references(i: &BuildInput<'_>, ordinal: u32) -> Map<String, Value> {
     let n = i.cluster.names();
     let s = i.cluster.spec();
     let name = n.control_pod(ordinal);
@@ -128,7 +169,7 @@ pub(super) fn control(i: &BuildInput<'_>, ordinal: u32) -> Map<String, Value> {
     let mut config = object(
         json!({
             "name": name,
-            "listen": any(GRPC_PORT),
+            "listen": any(i, GRPC_PORT),
             "advertise": n.control_address(ordinal),
             "dataDir": format!("{VOLUME}/data"),
             "identity": {
@@ -143,14 +184,23 @@ pub(super) fn control(i: &BuildInput<'_>, ordinal: u32) -> Map<String, Value> {
                 "replicas": s.control_plane.copies,
             },
             "hostname": s.relay.hostname,
-            "metricsListen": any(METRICS_PORT),
+            "metricsListen": any(i, METRICS_PORT),
             "telemetry": telemetry(&s.telemetry),
         }),
         &s.control_plane.config,
     );
     if i.encrypted {
         let key_file = format!("{VOLUME_KEY}/{VOLUME_KEY_ENTRY}");
-        config.insert("encryption".to_owned(), json!({ "keyFile": key_file }));
+        add_to_section(&mut config, "encryption", json!({ "keyFile": key_file }));
+    }
+    if let Some(publication) = trace_log::publication(s) {
+        let mut fields = files::key_pair(&publication.certificate);
+        fields["listen"] = json!(any(i, TRACE_PORT));
+        add_to_section(&mut config, "trace", fields);
+    }
+    if !trace_log::witnesses(s).is_empty() {
+        let file = format!("{CONFIG_DIR}/{WITNESSES_KEY}");
+        add_to_section(&mut config, "trace", json!({ "witnesses": file }));
     }
     config
 }
@@ -158,12 +208,23 @@ pub(super) fn control(i: &BuildInput<'_>, ordinal: u32) -> Map<String, Value> {
 /// Builds the configuration shared by all relay nodes. Each pod overrides `name` with the
 /// environment variable SEALANE_NAME.
 pub(super) fn relay(i: &BuildInput<'_>) -> Map<String, Value> {
+    let mut config = relay_with_references(i);
+    Files::resolve(&mut config);
+    config
+}
+
+/// Returns the files that the relay nodes' configuration refers to.
+pub(super) fn relay_files(i: &BuildInput<'_>) -> Files {
+    Files::resolve(&mut relay_with_references(i))
+}
+
+fn relay_with_references(i: &BuildInput<'_>) -> Map<String, Value> {
     let n = i.cluster.names();
     let s = i.cluster.spec();
     let r = &s.relay;
     let on: Map<String, Value> = listeners(r)
         .into_iter()
-        .map(|(name, number, _)| (name.to_owned(), json!(any(number))))
+        .map(|l| (l.field.to_owned(), json!(any(i, l.container_port))))
         .collect();
     // List only the first `copies` nodes, which scaling down never removes. The list thus stays the
     // same when the control plane is resized, and relays discover the other nodes from these.
@@ -186,11 +247,16 @@ pub(super) fn relay(i: &BuildInput<'_>) -> Map<String, Value> {
         "controlPlane": control,
         "bodyBudget": r.body_budget,
         "drainTimeout": format!("{}s", r.drain_seconds),
-        "metricsListen": any(METRICS_PORT),
+        "metricsListen": any(i, METRICS_PORT),
         "telemetry": telemetry(&s.telemetry),
     });
     if r.expose.client_address == ClientAddress::ProxyProtocol {
         ours["listeners"]["proxyProtocolFrom"] = json!(r.expose.proxy_protocol_from);
+    }
+    if !r.additional_certificates.is_empty() {
+        let first = ours["certificate"].take();
+        let others = r.additional_certificates.iter().map(files::key_pair);
+        ours["certificate"] = std::iter::once(first).chain(others).collect();
     }
     object(ours, &r.config)
 }

@@ -7,7 +7,10 @@ use super::{
     },
     selector,
 };
-use crate::names::{CONTROL, GRPC_PORT, METRICS_PORT};
+use crate::{
+    names::{CONTROL, GRPC_PORT, METRICS_PORT, TRACE_PORT},
+    trace_log,
+};
 use k8s_openapi::{
     api::{
         apps::v1::{
@@ -32,6 +35,8 @@ const START_MINUTES: i32 = 30;
 
 pub(super) fn stateful_set(i: &BuildInput<'_>) -> StatefulSet {
     let n = i.cluster.names();
+    let mut pod = pod_spec(i);
+    config::control_files(i).mount(&mut pod);
     StatefulSet {
         metadata: meta(i.cluster, n.control(), CONTROL),
         spec: Some(StatefulSetSpec {
@@ -58,7 +63,7 @@ pub(super) fn stateful_set(i: &BuildInput<'_>) -> StatefulSet {
             revision_history_limit: Some(10),
             template: PodTemplateSpec {
                 metadata: Some(pod_meta(i.cluster, CONTROL, config::control_digest(i))),
-                spec: Some(pod_spec(i)),
+                spec: Some(pod),
             },
             volume_claim_templates: Some(vec![claim(i)]),
             ..StatefulSetSpec::default()
@@ -115,6 +120,11 @@ fn container(i: &BuildInput<'_>) -> Container {
         i.encrypted
             .then(|| read_only("volume-key", config::VOLUME_KEY)),
     );
+    let mut ports = vec![
+        port("grpc", GRPC_PORT, None),
+        port("metrics", METRICS_PORT, None),
+    ];
+    ports.extend(trace_log::publication(s).map(|_| port("trace", TRACE_PORT, None)));
     Container {
         name: CONTROL.to_owned(),
         image: Some(s.image.clone()),
@@ -125,10 +135,7 @@ fn container(i: &BuildInput<'_>) -> Container {
             config::CONFIG_DIR
         )]),
         env: Some(vec![pod::pod_name("POD_NAME")]),
-        ports: Some(vec![
-            port("grpc", GRPC_PORT, None),
-            port("metrics", METRICS_PORT, None),
-        ]),
+        ports: Some(ports),
         resources: Some(s.control_plane.resources.clone()),
         startup_probe: Some(pod::startup_probe(START_MINUTES)),
         liveness_probe: Some(pod::liveness_probe()),

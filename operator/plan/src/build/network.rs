@@ -3,7 +3,9 @@
 use super::{meta, relay::listeners, selector, selector_labels};
 use crate::{
     ValidCluster,
-    names::{CONTROL, GRPC_PORT, LABEL_COMPONENT, METRICS_PORT, OPERATOR_POD, RELAY},
+    names::{CONTROL, GRPC_PORT, LABEL_COMPONENT, METRICS_PORT, OPERATOR_POD, RELAY, TRACE_PORT},
+    trace_log,
+    validate::url,
 };
 use k8s_openapi::{
     api::networking::v1::{
@@ -131,6 +133,19 @@ fn telemetry(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
     })
 }
 
+/// Allows the control plane to connect to the ports of its witnesses and to those that the spec
+/// lists. A NetworkPolicy cannot name hosts, so any address is allowed.
+fn outside(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
+    let witnesses = trace_log::witnesses(c.spec()).iter();
+    let mut numbers: BTreeSet<u16> = witnesses.filter_map(|w| url::port(&w.url).ok()).collect();
+    numbers.extend(&c.spec().network_policy.control_plane_egress_ports);
+    // A rule without ports would allow all of them.
+    (!numbers.is_empty()).then(|| NetworkPolicyEgressRule {
+        to: None,
+        ports: Some(numbers.into_iter().map(|n| port("TCP", n)).collect()),
+    })
+}
+
 fn control(c: &ValidCluster) -> NetworkPolicy {
     let grpc = || Some(vec![port("TCP", GRPC_PORT)]);
     let mut callers = vec![pods(c, CONTROL), pods(c, RELAY), operator(c)];
@@ -144,18 +159,26 @@ fn control(c: &ValidCluster) -> NetworkPolicy {
             to: Some(vec![pods(c, CONTROL)]),
             ports: grpc(),
         }),
+        outside(c),
         Some(dns(std::iter::empty())),
         telemetry(c),
     ];
+    let mut ingress = vec![
+        NetworkPolicyIngressRule {
+            from: Some(callers),
+            ports: grpc(),
+        },
+        metrics(c),
+    ];
+    if trace_log::publication(c.spec()).is_some() {
+        ingress.push(NetworkPolicyIngressRule {
+            from: None,
+            ports: Some(vec![port("TCP", TRACE_PORT)]),
+        });
+    }
     let spec = NetworkPolicySpec {
         pod_selector: Some(selector(c.names(), CONTROL)),
-        ingress: Some(vec![
-            NetworkPolicyIngressRule {
-                from: Some(callers),
-                ports: grpc(),
-            },
-            metrics(c),
-        ]),
+        ingress: Some(ingress),
         egress: Some(egress.into_iter().flatten().collect()),
         policy_types: None,
     };
@@ -176,11 +199,7 @@ fn relay(c: &ValidCluster) -> NetworkPolicy {
         ingress: Some(vec![
             NetworkPolicyIngressRule {
                 from: None,
-                ports: Some(
-                    smtp.iter()
-                        .map(|(_, number, _)| port("TCP", *number))
-                        .collect(),
-                ),
+                ports: Some(smtp.iter().map(|l| port("TCP", l.container_port)).collect()),
             },
             metrics(c),
         ]),

@@ -7,7 +7,9 @@ use super::{
     },
     selector as label_selector, selector_labels,
 };
-use crate::names::{METRICS_PORT, MX_PORT, Names, RELAY, SUBMISSION_PORT, SUBMISSIONS_PORT};
+use crate::names::{
+    METRICS_PORT, MX_PORT, Names, RELAY, SMTPS_RELAY_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT,
+};
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment},
@@ -39,6 +41,8 @@ pub fn selector(n: &Names) -> String {
 pub(super) fn deployment(i: &BuildInput<'_>) -> Deployment {
     let n = i.cluster.names();
     let r = &i.cluster.spec().relay;
+    let mut pod = pod_spec(i);
+    config::relay_files(i).mount(&mut pod);
     Deployment {
         metadata: meta(i.cluster, n.relay(), RELAY),
         spec: Some(DeploymentSpec {
@@ -49,7 +53,7 @@ pub(super) fn deployment(i: &BuildInput<'_>) -> Deployment {
             revision_history_limit: Some(10),
             template: PodTemplateSpec {
                 metadata: Some(pod_meta(i.cluster, RELAY, config::relay_digest(i))),
-                spec: Some(pod_spec(i)),
+                spec: Some(pod),
             },
             ..DeploymentSpec::default()
         }),
@@ -141,13 +145,56 @@ fn container(i: &BuildInput<'_>) -> Container {
     }
 }
 
-/// Returns the name, container port and public port of each enabled listener.
-pub(super) fn listeners(r: &Relay) -> Vec<(&'static str, u16, u16)> {
-    let l = &r.listeners;
+/// An SMTP listener.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Listener {
+    /// Its field in the configuration's `listeners`.
+    pub(super) field: &'static str,
+    /// The name of its port, which Kubernetes wants in lower case.
+    pub(super) port_name: &'static str,
+    pub(super) container_port: u16,
+    /// The port that clients connect to.
+    pub(super) public_port: u16,
+    /// The node port, if the spec fixes one.
+    pub(super) node_port: Option<u16>,
+}
+
+/// Returns the enabled listeners.
+pub(super) fn listeners(r: &Relay) -> Vec<Listener> {
+    let (on, fixed) = (&r.listeners, r.expose.node_ports.unwrap_or_default());
+    let mx = Listener {
+        field: "mx",
+        port_name: "mx",
+        container_port: MX_PORT,
+        public_port: 25,
+        node_port: fixed.mx,
+    };
+    let submission = Listener {
+        field: "submission",
+        port_name: "submission",
+        container_port: SUBMISSION_PORT,
+        public_port: 587,
+        node_port: fixed.submission,
+    };
+    let submissions = Listener {
+        field: "submissions",
+        port_name: "submissions",
+        container_port: SUBMISSIONS_PORT,
+        public_port: 465,
+        node_port: fixed.submissions,
+    };
+    let smtps_relay = Listener {
+        field: "smtpsRelay",
+        port_name: "smtps-relay",
+        container_port: SMTPS_RELAY_PORT,
+        public_port: 2465,
+        node_port: fixed.smtps_relay,
+    };
     [
-        (l.mx, ("mx", MX_PORT, 25)),
-        (l.submission, ("submission", SUBMISSION_PORT, 587)),
-        (l.submissions, ("submissions", SUBMISSIONS_PORT, 465)),
+        (on.mx, mx),
+        (on.submission, submission),
+        (on.submissions, submissions),
+        (on.smtps_relay, smtps_relay),
     ]
     .into_iter()
     .filter_map(|(on, listener)| on.then_some(listener))
@@ -158,7 +205,13 @@ fn ports(r: &Relay) -> Vec<ContainerPort> {
     let on_host = r.expose.type_ == ExposeType::HostPort;
     let mut all: Vec<ContainerPort> = listeners(r)
         .into_iter()
-        .map(|(name, number, public)| port(name, number, on_host.then_some(public)))
+        .map(|l| {
+            port(
+                l.port_name,
+                l.container_port,
+                on_host.then_some(l.public_port),
+            )
+        })
         .collect();
     all.push(port("metrics", METRICS_PORT, None));
     all

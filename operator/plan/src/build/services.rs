@@ -3,15 +3,34 @@ use super::{meta, relay::listeners, selector_labels};
 use crate::{
     ValidCluster,
     names::{CONTROL, GRPC_PORT, RELAY},
+    trace_log,
 };
 use k8s_openapi::{
     api::core::v1::{Service, ServicePort, ServiceSpec},
     apimachinery::pkg::util::intstr::IntOrString,
 };
-use sealane_crd::{ClientAddress, Expose, ExposeType};
+use sealane_crd::{ClientAddress, ExposeType, TracePublication};
 
 pub(super) fn all(c: &ValidCluster) -> Vec<Service> {
-    vec![headless(c), client(c), smtp(c)]
+    let mut all = vec![headless(c), client(c), smtp(c)];
+    all.extend(trace_log::publication(c.spec()).map(|p| trace(c, p)));
+    all
+}
+
+/// Returns the spec that a public Service starts from, which has its IP families. The internal
+/// Services need only the Kubernetes cluster's default family.
+fn public_spec(c: &ValidCluster) -> ServiceSpec {
+    let families = &c.spec().ip_families;
+    let policy = match families.len() {
+        0 => return ServiceSpec::default(),
+        1 => "SingleStack",
+        _ => "RequireDualStack",
+    };
+    ServiceSpec {
+        ip_family_policy: Some(policy.to_owned()),
+        ip_families: Some(families.iter().map(|f| f.as_str().to_owned()).collect()),
+        ..ServiceSpec::default()
+    }
 }
 
 fn grpc() -> ServicePort {
@@ -86,28 +105,40 @@ fn smtp(c: &ValidCluster) -> Service {
             ports: Some(
                 listeners(r)
                     .into_iter()
-                    .map(|(name, _, number)| ServicePort {
-                        name: Some(name.to_owned()),
-                        port: number.into(),
-                        target_port: Some(IntOrString::String(name.to_owned())),
+                    .map(|l| ServicePort {
+                        name: Some(l.port_name.to_owned()),
+                        port: l.public_port.into(),
+                        target_port: Some(IntOrString::String(l.port_name.to_owned())),
                         protocol: Some("TCP".to_owned()),
-                        node_port: public.then(|| node_port(x, name)).flatten(),
+                        node_port: l.node_port.filter(|_| public).map(Into::into),
                         app_protocol: None,
                     })
                     .collect(),
             ),
-            ..ServiceSpec::default()
+            ..public_spec(c)
         }),
         status: None,
     }
 }
 
-fn node_port(x: &Expose, listener: &str) -> Option<i32> {
-    let ports = x.node_ports?;
-    let port = match listener {
-        "mx" => ports.mx,
-        "submission" => ports.submission,
-        _ => ports.submissions,
-    };
-    port.map(Into::into)
+/// Builds the Service through which anybody can read the trace log.
+fn trace(c: &ValidCluster, p: &TracePublication) -> Service {
+    let mut metadata = meta(c, c.names().trace(), CONTROL);
+    metadata.annotations = (!p.annotations.is_empty()).then(|| p.annotations.clone());
+    Service {
+        metadata,
+        spec: Some(ServiceSpec {
+            type_: Some(p.service_type.as_str().to_owned()),
+            selector: Some(selector_labels(c.names(), CONTROL)),
+            ports: Some(vec![ServicePort {
+                name: Some("https".to_owned()),
+                port: 443,
+                target_port: Some(IntOrString::String("trace".to_owned())),
+                protocol: Some("TCP".to_owned()),
+                ..ServicePort::default()
+            }]),
+            ..public_spec(c)
+        }),
+        status: None,
+    }
 }

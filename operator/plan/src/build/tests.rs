@@ -1,6 +1,7 @@
 //! Golden files of the built objects, and invariants that hold for every spec.
 #![allow(clippy::unwrap_used, reason = "tests")]
 mod configs;
+mod features;
 mod invariants;
 
 use super::*;

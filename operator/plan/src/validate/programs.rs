@@ -4,6 +4,11 @@
 //! The programs' own configuration types cannot be used, because programs never import each other.
 //! Instead, both sides are tested against `cases.json`: the operator in the tests of `validate`,
 //! and the programs in `tests/kubernetes/tests/kubernetes/chart.rs`.
+mod lists;
+
+use super::url;
+use crate::file_reference::FileReference;
+use lists::Items;
 use sealane_types::DomainName;
 use sealane_yaml::{ByteSize, ConfigSpan};
 use serde_json::Value;
@@ -18,6 +23,8 @@ pub(crate) enum FieldType {
     Number(u64, u64),
     /// A duration, with its minimum and maximum in milliseconds.
     Duration(u64, u64),
+    /// Like `Duration`, but zero is allowed too, and switches the feature off.
+    DurationOrOff(u64, u64),
     /// A size, with its minimum in bytes. It is compared in whole KiB.
     Size(u64),
     /// A socket address, as address:port.
@@ -26,10 +33,20 @@ pub(crate) enum FieldType {
     Addresses,
     /// A list of domain names.
     Domains,
-    /// The absolute path of a file in the image.
+    /// The absolute path of a file in the container, or a [`FileReference`].
     File,
     /// One of these words.
     Word(&'static [&'static str]),
+    /// A list of one or more of these words.
+    Words(&'static [&'static str]),
+    /// A string that is not empty.
+    Text,
+    /// An https URL, or an http URL with a loopback address.
+    Url,
+    /// A program and its arguments.
+    Command,
+    /// A list of maps.
+    List(&'static Items),
 }
 
 /// A configuration field: its section (empty at the top level), its name and its type.
@@ -51,7 +68,14 @@ pub(crate) const CONTROL: &[Field] = &[
     (
         "",
         "eraseWithin",
-        FieldType::Duration(10_000, 365 * 24 * 3_600_000),
+        FieldType::DurationOrOff(10_000, 365 * 24 * 3_600_000),
+    ),
+    ("encryption", "keyFile", FieldType::File),
+    ("encryption", "keyCommand", FieldType::Command),
+    (
+        "encryption",
+        "keyCommandTimeout",
+        FieldType::Duration(1000, 60_000),
     ),
     ("scrub", "every", FieldType::Duration(1000, UNBOUNDED)),
     ("scrub", "rate", FieldType::Size(64 << 10)),
@@ -78,6 +102,9 @@ pub(crate) const RELAY: &[Field] = &[
     ("", "trustedCas", FieldType::File),
     ("checks", "senders", FieldType::Flag),
     ("checks", "timeout", FieldType::Duration(1, 60_000)),
+    ("checks", "hooks", FieldType::List(&lists::HOOKS)),
+    ("login", "clientCa", FieldType::File),
+    ("login", "issuers", FieldType::List(&lists::ISSUERS)),
     ("sessions", "recipients", FieldType::Number(100, 10_000)),
     ("sessions", "errors", FieldType::Number(1, MAX_COUNT)),
     ("sessions", "authFailures", FieldType::Number(3, MAX_COUNT)),
@@ -155,17 +182,59 @@ pub(crate) const RELAY: &[Field] = &[
     ("resolver", "mtaSts", FieldType::Flag),
 ];
 
+/// Returns the paths of the fields that `controlPlane.config` accepts, such as `raft.heartbeat`.
+pub fn control_config_fields() -> Vec<String> {
+    paths(CONTROL)
+}
+
+/// Returns the paths of the fields that `relay.config` accepts, such as `checks.hooks.url`.
+pub fn relay_config_fields() -> Vec<String> {
+    paths(RELAY)
+}
+
+fn paths(known: &[Field]) -> Vec<String> {
+    let mut all = Vec::new();
+    for (group, name, field_type) in known {
+        let path = match *group {
+            "" => (*name).to_owned(),
+            group => format!("{group}.{name}"),
+        };
+        match field_type {
+            FieldType::List(items) => {
+                let inner = paths(items.fields).into_iter();
+                all.extend(inner.map(|inner| format!("{path}.{inner}")));
+            }
+            _ => all.push(path),
+        }
+    }
+    all
+}
+
 impl FieldType {
     fn check(self, value: &Value) -> Result<(), String> {
-        let text = match value {
-            Value::String(s) => s.clone(),
-            Value::Number(_) | Value::Bool(_) => value.to_string(),
-            Value::Array(all) if matches!(self, Self::Addresses) => return addresses(all),
-            Value::Array(all) if matches!(self, Self::Domains) => return domains(all),
-            _ => return Err("takes one value: no list, no map, not null".to_owned()),
-        };
+        match (self, value) {
+            (Self::Addresses, Value::Array(all)) => addresses(all),
+            (Self::Domains, Value::Array(all)) => domains(all),
+            (Self::List(items), Value::Array(all)) => items.check(all),
+            (Self::Words(words), Value::Array(all)) if !all.is_empty() => {
+                all.iter().try_for_each(|one| Self::Word(words).check(one))
+            }
+            (Self::Command, Value::Array(all)) if !all.is_empty() => {
+                let is_text = all.iter().all(Value::is_string);
+                is_text.then_some(()).ok_or("put numbers in quotes".into())
+            }
+            (Self::File, Value::Object(_)) => FileReference::parse(value).map(drop),
+            (_, Value::String(text)) => self.check_text(text),
+            (Self::Text, Value::Number(_) | Value::Bool(_)) => Err("put it in quotes".to_owned()),
+            (_, Value::Number(_) | Value::Bool(_)) => self.check_text(&value.to_string()),
+            (Self::List(_) | Self::Words(_) | Self::Command, _) => self.check_text(""),
+            _ => Err("takes one value: no list, no map, not null".to_owned()),
+        }
+    }
+
+    fn check_text(self, text: &str) -> Result<(), String> {
         match self {
-            Self::Flag => match text.as_str() {
+            Self::Flag => match text {
                 "true" | "false" => Ok(()),
                 _ => Err(format!("{text:?}: write true or false")),
             },
@@ -181,18 +250,26 @@ impl FieldType {
                 let ms = u64::try_from(span.as_millis()).unwrap_or(UNBOUNDED);
                 within(ms, min, max, "ms")
             }
+            Self::DurationOrOff(..) if text.parse::<ConfigSpan>()?.0.is_zero() => Ok(()),
+            Self::DurationOrOff(min, max) => Self::Duration(min, max).check_text(text),
             Self::Size(min) => {
                 let bytes = text.parse::<ByteSize>()?.0;
                 within(bytes >> 10, min >> 10, UNBOUNDED, "KiB")
             }
             Self::File if text.starts_with('/') => Ok(()),
-            Self::File => Err(format!("{text:?} is no path from the root of the image")),
-            Self::Word(words) if words.contains(&text.as_str()) => Ok(()),
+            Self::File => Err("write an absolute path, {secretKeyRef: {name, key}} or {configMapKeyRef: {name, key}}".to_owned()),
+            Self::Word(words) if words.contains(&text) => Ok(()),
             Self::Word(words) => Err(format!("{text:?}: write {}", words.join(", "))),
             Self::Address if text.parse::<SocketAddr>().is_ok() => Ok(()),
             Self::Address => Err(format!("{text:?} is no address:port such as 0.0.0.0:8443")),
             Self::Addresses => Err("needs a list of address:port".to_owned()),
             Self::Domains => Err("needs a list of domain names".to_owned()),
+            Self::Words(words) => Err(format!("needs a list out of {}", words.join(", "))),
+            Self::Text if text.is_empty() => Err("must not be empty".to_owned()),
+            Self::Text => Ok(()),
+            Self::Url => url::port(text).map(drop),
+            Self::Command => Err("needs a list: the program, then each argument".to_owned()),
+            Self::List(_) => Err("needs a list".to_owned()),
         }
     }
 }
@@ -273,7 +350,17 @@ pub(super) fn faults(known: &[Field], config: &BTreeMap<String, Value>) -> Vec<(
     }
     all.extend(elections(config));
     all.extend(traces(config));
+    all.extend(volume_key(config));
+    all.extend(lists::hook_names(config));
     all
+}
+
+/// Checks that the volumes' key has only one source.
+fn volume_key(config: &BTreeMap<String, Value>) -> Option<(String, String)> {
+    let section = config.get("encryption")?;
+    section.get("keyFile").and(section.get("keyCommand"))?;
+    let why = "excludes encryption.keyFile: give one of them";
+    Some(("encryption.keyCommand".to_owned(), why.to_owned()))
 }
 
 /// Checks that `trace.retention` is at least `history.keep`, and that `trace.listen` comes with a

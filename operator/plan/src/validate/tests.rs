@@ -178,6 +178,88 @@ fn every_refusal_names_its_field() {
     }
 }
 
+/// Asserts that `fields`, merged into `spec.PART`, are refused with an error that has `expected`.
+fn assert_refused(part: &str, fields: &Value, expected: &str) {
+    let changed = cluster(|c| {
+        for (name, value) in fields.as_object().unwrap() {
+            c["spec"][part][name] = value.clone();
+        }
+    });
+    let errors = validate(&changed).unwrap_err();
+    let all: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    assert!(
+        all.iter().any(|e| e.contains(expected)),
+        "{fields}: {all:?}"
+    );
+}
+
+#[test]
+fn a_file_reference_names_one_key_of_one_object() {
+    let of = |name: &str, key: &str| json!({"name": name, "key": key});
+    for (file, expected) in [
+        (
+            json!({"secretKeyRef": of("../identity", "a")}),
+            "not the name",
+        ),
+        (json!({"secretKeyRef": of("a", "../tls.key")}), "not a key"),
+        (json!({"secretKeyRef": of("a", "")}), "not a key"),
+        (json!({"secretKeyRef": {"name": "a"}}), "write a path"),
+        (json!({"secretRef": of("a", "b")}), "write a path"),
+        (
+            json!({"secretKeyRef": of("a", "b"), "configMapKeyRef": of("a", "b")}),
+            "write a path",
+        ),
+        (json!("ca.crt"), "write an absolute path"),
+    ] {
+        assert_refused("relay", &json!({"config": {"trustedCas": file}}), expected);
+    }
+}
+
+#[test]
+fn what_may_be_a_secret_is_not_repeated_in_an_error() {
+    let hook = json!({"name": "a", "protocol": "json", "url": "http://a.example/?token=hunter2"});
+    let c = cluster(|c| {
+        c["spec"]["relay"]["config"] = json!({"checks": {"hooks": [hook]}});
+        c["spec"]["controlPlane"]["config"] =
+            json!({"encryption": {"keyFile": "hunter2", "keyCommand": "fetch hunter2"}});
+    });
+    let errors = format!("{:?}", validate(&c).unwrap_err());
+    assert!(!errors.contains("hunter2"), "{errors}");
+}
+
+#[test]
+fn a_witness_that_would_stop_the_control_plane_is_refused() {
+    let key = sealane_evidence::SigningKey::cosigner("w.example/1", &[1; 32]);
+    let good =
+        json!({"name": "a", "key": key.unwrap().public().line(), "url": "https://a.example"});
+    for (field, value, expected) in [
+        ("name", "two words", "witnesses[1].name: must be one word"),
+        (
+            "name",
+            "b",
+            "witnesses[1].key: names a witness for the second time",
+        ),
+        ("key", "nonsense", "witnesses[1].key: "),
+        ("url", "http://a.example", "witnesses[1].url: write https"),
+    ] {
+        let mut bad = good.clone();
+        bad[field] = json!(value);
+        assert_refused(
+            "controlPlane",
+            &json!({"trace": {"witnesses": [good, bad]}}),
+            expected,
+        );
+    }
+    let twice = json!({"trace": {"witnesses": [good]}, "config": {"trace": {"witnesses": "/w"}}});
+    assert_refused("controlPlane", &twice, "config.trace.witnesses: is set by");
+}
+
+#[test]
+fn the_port_for_relays_needs_the_clients_address() {
+    let relay = json!({"listeners": {"mx": false, "smtpsRelay": true}, "expose": {"clientAddress": "Lost"}});
+    assert_refused("relay", &relay, "not possible with listeners.smtpsRelay");
+}
+
 #[test]
 fn an_invalid_cluster_is_observed_unless_a_required_field_is_wrong() {
     let looked_after = |change: fn(&mut Value)| {

@@ -335,6 +335,7 @@ async fn every_values_file_renders_what_the_api_server_takes() -> Result<()> {
         );
         println!("{name}: {} objects", objects.len());
     }
+    crate::configuration::examples_are_accepted(&cluster).await?;
     refusals(&cluster, &chart).await?;
     namespaces_and_names(&cluster, &chart).await?;
     cluster.pass()

@@ -7,6 +7,7 @@
 mod ageing;
 mod cert_manager;
 mod chart;
+mod configuration;
 mod image;
 mod install;
 mod mail;
