@@ -12,6 +12,10 @@ image:
   # RelayCluster that this chart creates.
   pullSecrets: []
 
+# Who chooses the user id of the operator, the test and the RelayCluster that this chart creates. Fixed: they run as user
+# and group 65532. Platform: the pods name no ids, so that OpenShift can assign them.
+runAs: Fixed
+
 operator:
   # The number of operator pods. One is active, and the others wait for its Lease. Set 0 if the operator of another
   # release manages this release's RelayCluster.
@@ -75,6 +79,8 @@ cluster:
       # config:
       #   login:
       #     clientCa: { secretKeyRef: { name: client-ca, key: ca.crt } }
+      # podTemplate:
+      #   sidecars: [{ name: rspamd, image: "rspamd/rspamd:3.12" }]
     # ipFamilies: [IPv4, IPv6]
 
 # The RelayPolicies of that RelayCluster, which say how it handles mail. If there are none, use `sealane policy apply`.

@@ -44,9 +44,11 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 
 {{- define "sealane.podSecurity" -}}
 runAsNonRoot: true
+{{- if ne (.Values.runAs | default "Fixed") "Platform" }}
 runAsUser: 65532
 runAsGroup: 65532
 fsGroup: 65532
+{{- end }}
 seccompProfile: { type: RuntimeDefault }
 {{- end -}}
 

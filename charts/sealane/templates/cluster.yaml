@@ -11,6 +11,9 @@
 {{- if and .Values.image.pullSecrets (not $spec.imagePullSecrets) }}
 {{- $_ := set $spec "imagePullSecrets" .Values.image.pullSecrets }}
 {{- end }}
+{{- if and (eq (.Values.runAs | default "Fixed") "Platform") (not $spec.runAs) }}
+{{- $_ := set $spec "runAs" "Platform" }}
+{{- end }}
 apiVersion: sealane.io/v1alpha1
 kind: RelayCluster
 metadata:

@@ -3,6 +3,7 @@ use crate::{
     control_plane::ControlPlane,
     ip_family::IpFamily,
     names::SecretName,
+    pod_template::RunAs,
     relay::Relay,
     settings::{Certificates, Monitoring, NetworkPolicySettings, PullPolicy, Telemetry},
     status::RelayClusterStatus,
@@ -99,6 +100,10 @@ pub struct RelayClusterSpec {
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub image_pull_secrets: Vec<SecretName>,
+    /// Who chooses the user id of all pods. Fixed, the default: they run as user and group 65532.
+    /// Platform: they set no runAsUser, runAsGroup or fsGroup, so that OpenShift can assign them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_as: Option<RunAs>,
     /// The relay nodes, which accept and deliver mail and are stateless.
     pub relay: Relay,
     /// The control plane, which stores the queue and the policy.

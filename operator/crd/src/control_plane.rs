@@ -1,5 +1,5 @@
 //! `spec.controlPlane`.
-use crate::{schema, trace_log::TraceLog};
+use crate::{pod_template::PodTemplate, schema, trace_log::TraceLog};
 use k8s_openapi::{
     api::core::v1::{ResourceRequirements, Toleration},
     apimachinery::pkg::api::resource::Quantity,
@@ -75,6 +75,9 @@ pub struct ControlPlane {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
+    /// Additions to the pods: environment, volumes, sidecars, affinity and so on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<PodTemplate>,
     /// The outside witnesses of the trace log, and its publication over HTTPS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<TraceLog>,
@@ -177,6 +180,7 @@ impl Default for ControlPlane {
             pod_labels: BTreeMap::new(),
             pod_annotations: BTreeMap::new(),
             priority_class_name: None,
+            pod_template: None,
             trace: None,
             config: BTreeMap::new(),
         }

@@ -21,6 +21,7 @@ mod cluster;
 mod control_plane;
 mod ip_family;
 mod names;
+mod pod_template;
 mod policy;
 mod relay;
 mod schema;
@@ -32,6 +33,7 @@ pub use cluster::{RelayCluster, RelayClusterSpec};
 pub use control_plane::{ControlPlane, OnScaleDown, Spread, Storage};
 pub use ip_family::IpFamily;
 pub use names::{SecretKey, SecretName, condition, reason};
+pub use pod_template::{KubernetesObject, PodTemplate, RunAs};
 pub use policy::{
     ClusterRef, DocumentKind, PolicyDocument, PolicyLogin, PolicyRoute, RelayPolicy,
     RelayPolicySpec, RelayPolicyStatus,

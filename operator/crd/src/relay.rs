@@ -1,5 +1,5 @@
 //! `spec.relay`.
-use crate::{names::OBJECT_NAME, schema};
+use crate::{names::OBJECT_NAME, pod_template::PodTemplate, schema};
 use k8s_openapi::{
     api::core::v1::{ResourceRequirements, Toleration},
     apimachinery::pkg::api::resource::Quantity,
@@ -90,6 +90,9 @@ pub struct Relay {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
+    /// Additions to the pods: environment, volumes, sidecars, affinity and so on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<PodTemplate>,
     /// Additional relay-node configuration, as described in docs/configuration.md: maxMessageSize,
     /// login, checks, sessions, delivery, resolver and so on. Fields that the operator sets are
     /// rejected here. In place of a file's path, write {secretKeyRef: {name, key}} or

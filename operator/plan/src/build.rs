@@ -15,6 +15,7 @@ mod pod;
 mod relay;
 mod scaling;
 mod services;
+mod template;
 #[cfg(test)]
 mod tests;
 

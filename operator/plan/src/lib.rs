@@ -43,6 +43,7 @@ mod file_reference;
 pub mod names;
 pub mod observed;
 pub mod plan;
+mod pod_additions;
 pub mod policy;
 pub mod quantity;
 mod trace_log;

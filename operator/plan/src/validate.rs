@@ -1,4 +1,5 @@
 //! Validates a RelayCluster, including the checks that the API server's CEL rules cannot express.
+mod pod_template;
 pub(crate) mod programs;
 mod trace;
 pub(crate) mod url;
@@ -157,6 +158,12 @@ pub fn validate(c: &RelayCluster) -> Result<ValidCluster, Vec<SpecError>> {
     }
     let body_budget = relay(&mut e, c);
     control(&mut e, c);
+    for (own, template) in [
+        (&pod_template::RELAY, &c.spec.relay.pod_template),
+        (&pod_template::CONTROL, &c.spec.control_plane.pod_template),
+    ] {
+        pod_template::check(&mut e, own, template.as_ref());
+    }
     trace::check(&mut e, &c.spec);
     e.check(
         !matches!(c.spec.ip_families[..], [first, second] if first == second),

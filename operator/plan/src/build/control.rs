@@ -5,7 +5,7 @@ use super::{
         self, anti_affinity, config_volume, container_security, mount, pod_meta, pod_security,
         port, read_only, scratch_volume, secret_volume, some, spread,
     },
-    selector,
+    selector, template,
 };
 use crate::{
     names::{CONTROL, GRPC_PORT, METRICS_PORT, TRACE_PORT},
@@ -37,6 +37,8 @@ pub(super) fn stateful_set(i: &BuildInput<'_>) -> StatefulSet {
     let n = i.cluster.names();
     let mut pod = pod_spec(i);
     config::control_files(i).mount(&mut pod);
+    let additions = i.cluster.spec().control_plane.pod_template.as_ref();
+    template::apply(i.cluster, additions, &mut pod);
     StatefulSet {
         metadata: meta(i.cluster, n.control(), CONTROL),
         spec: Some(StatefulSetSpec {

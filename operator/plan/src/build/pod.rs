@@ -18,7 +18,7 @@ use sealane_crd::Spread;
 /// The user and group id of all processes, as set in the image.
 const USER: i64 = 65532;
 /// File mode `r--r--r--`, for configuration files.
-const MODE_WORLD_READABLE: i32 = 0o444;
+pub(super) const MODE_WORLD_READABLE: i32 = 0o444;
 /// File mode `r--r-----`, for Secrets, which the process reads through the pod's `fsGroup`.
 const MODE_GROUP_READABLE: i32 = 0o440;
 /// The pod annotation with a digest of the configuration. It makes a configuration change roll the

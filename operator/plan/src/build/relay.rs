@@ -5,7 +5,7 @@ use super::{
         self, anti_affinity, config_volume, container_security, mount, pod_meta, pod_security,
         port, read_only, scratch_volume, secret_volume, some, spread,
     },
-    selector as label_selector, selector_labels,
+    selector as label_selector, selector_labels, template,
 };
 use crate::names::{
     METRICS_PORT, MX_PORT, Names, RELAY, SMTPS_RELAY_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT,
@@ -43,6 +43,7 @@ pub(super) fn deployment(i: &BuildInput<'_>) -> Deployment {
     let r = &i.cluster.spec().relay;
     let mut pod = pod_spec(i);
     config::relay_files(i).mount(&mut pod);
+    template::apply(i.cluster, r.pod_template.as_ref(), &mut pod);
     Deployment {
         metadata: meta(i.cluster, n.relay(), RELAY),
         spec: Some(DeploymentSpec {

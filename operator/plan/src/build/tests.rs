@@ -3,6 +3,7 @@
 mod configs;
 mod features;
 mod invariants;
+mod templates;
 
 use super::*;
 use crate::validate;

@@ -255,6 +255,54 @@ fn a_witness_that_would_stop_the_control_plane_is_refused() {
 }
 
 #[test]
+fn a_pod_template_is_well_formed_and_leaves_the_operators_parts_alone() {
+    let mount = |name: &str, path: &str| json!([{"name": name, "mountPath": path}]);
+    for (template, expected) in [
+        (
+            json!({"env": [{"name": "A", "value": 1}]}),
+            "env[0]: invalid type",
+        ),
+        (
+            json!({"env": [{"name": "POD_NAME"}]}),
+            "env[0].name: is set by",
+        ),
+        (
+            json!({"affinity": {"nodeAfinity": {}}}),
+            "affinity.nodeAfinity: there is no such field",
+        ),
+        (
+            json!({"sidecars": [{"name": "a", "image": "a", "ports": [{"containerPort": 1, "nme": "a"}]}]}),
+            "sidecars[0].ports[0].nme: there is no such field",
+        ),
+        (json!({"sidecars": [{"name": "a"}]}), "sidecars[0].image: "),
+        (
+            json!({"sidecars": [{"name": "control-plane", "image": "a"}]}),
+            "sidecars[0].name: ",
+        ),
+        (
+            json!({"initContainers": [{"name": "a", "image": "a", "volumeMounts": mount("b", "/b")}]}),
+            "initContainers[0].volumeMounts[0].name: there is no such volume",
+        ),
+        (json!({"volumes": [{"name": "data"}]}), "volumes[0].name: "),
+        (
+            json!({"volumes": [{"name": "sealane-file-0"}]}),
+            "volumes[0].name: ",
+        ),
+        (
+            json!({"volumeMounts": mount("a", "/a")}),
+            "volumeMounts[0].name: ",
+        ),
+        (
+            json!({"volumeMounts": mount("tmp", "/var/lib//sealane/data")}),
+            "volumeMounts[0].mountPath: ",
+        ),
+    ] {
+        let expected = format!("spec.controlPlane.podTemplate.{expected}");
+        assert_refused("controlPlane", &json!({"podTemplate": template}), &expected);
+    }
+}
+
+#[test]
 fn the_port_for_relays_needs_the_clients_address() {
     let relay = json!({"listeners": {"mx": false, "smtpsRelay": true}, "expose": {"clientAddress": "Lost"}});
     assert_refused("relay", &relay, "not possible with listeners.smtpsRelay");

@@ -439,6 +439,7 @@ async fn refusals(cluster: &Cluster, chart: &str) -> Result<()> {
         ("image.digest=latest", "digest"),
         ("operator.otlpEndpoint=https://a:4317", "otlpEndpoint"),
         ("image.pullPolicy=Sometimes", "pullPolicy"),
+        ("runAs=1000", "runAs"),
         ("test.domain=example.org", "domain"),
         ("policies[0].name=a", "documents"),
     ] {
@@ -456,8 +457,8 @@ async fn refusals(cluster: &Cluster, chart: &str) -> Result<()> {
     Ok(())
 }
 
-/// Checks that a RelayCluster must be in a watched namespace, and that names which look like
-/// numbers or booleans stay strings.
+/// Checks that a RelayCluster must be in a watched namespace, that no pod names a user id if the
+/// platform is to choose it, and that names which look like numbers or booleans stay strings.
 async fn namespaces_and_names(cluster: &Cluster, chart: &str) -> Result<()> {
     let relay = "cluster.enabled=true,cluster.spec.relay.hostname=mx.example.org,cluster.spec.relay.certificate.secretName=mx-tls";
     let template = |name: &'static str, namespace: &'static str, set: &'static str| {
@@ -473,6 +474,13 @@ async fn namespaces_and_names(cluster: &Cluster, chart: &str) -> Result<()> {
     ensure!(
         printed_text.contains("operator.namespaces") && printed_text.contains("would be in mail"),
         "{printed_text}"
+    );
+
+    let policy = "runAs=Platform,policies[0].name=a,policies[0].documents[0].kind=DkimKey,policies[0].documents[0].name=a.example";
+    let rendered = template("sealane", "mail", policy).await?;
+    ensure!(
+        rendered.contains("runAs: Platform") && !rendered.contains("65532"),
+        "{rendered}"
     );
 
     let rendered = template("1234", "123", "cluster.name=on").await?;
