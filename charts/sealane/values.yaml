@@ -82,6 +82,11 @@ cluster:
       # podTemplate:
       #   sidecars: [{ name: rspamd, image: "rspamd/rspamd:3.12" }]
     # ipFamilies: [IPv4, IPv6]
+    # Scheduled backups to a volume that you create: see docs/kubernetes-backup.md.
+    # backup:
+    #   schedule: "0 3 * * *"
+    #   claimName: mail-backups
+    #   passphraseSecretRef: { name: mail-backup-passphrase, key: passphrase }
 
 # The RelayPolicies of that RelayCluster, which say how it handles mail. If there are none, use `sealane policy apply`.
 # They are kept when the release is uninstalled or when you remove them from this list, because deleting them one by one

@@ -12,22 +12,18 @@ use kube::{
     },
     core::PartialObjectMeta,
 };
-use sealane_plan::{
-    ValidCluster,
-    build::{self, Apis, Children},
-    names,
-};
+use sealane_plan::{ValidCluster, build::Children, names};
 
-/// Applies all objects, and then prunes obsolete ones. Returns the applied objects as the API
-/// server now has them, with their statuses.
+/// Applies all objects, and then prunes obsolete ones of the given `kinds`. Returns the applied
+/// objects as the API server now has them, with their statuses.
 pub(crate) async fn apply(
     context: &Context,
     valid: &ValidCluster,
     children: &Children,
-    apis: Apis,
+    kinds: Vec<ApiResource>,
 ) -> Result<Vec<DynamicObject>, Failure> {
     let mut there = Vec::new();
-    for kind in build::kinds(apis) {
+    for kind in kinds {
         let ours = list(context, valid, &kind).await?;
         there.push((kind, ours));
     }

@@ -20,7 +20,7 @@ use sealane_plan::{
     Names, ValidCluster,
     certs::{
         self, AuthorityFacts, CertFacts, CertInput, CertPlan, CertState, IdentityFacts,
-        ServerCertFacts, Trust, Workload, workloads,
+        ServerCertFacts, Trust, Workload, workloads_of,
     },
     names,
 };
@@ -115,7 +115,11 @@ pub(crate) async fn ensure(
     ordinals: u32,
 ) -> Result<(Certificates, Option<Failure>), Failure> {
     let spec = valid.spec();
-    let all = workloads(valid.names(), ordinals);
+    let all = workloads_of(valid, ordinals);
+    if spec.backup.is_some() {
+        let name = valid.names().backup_identity();
+        fetch(context, valid.names(), &mut secrets, name).await?;
+    }
     if spec.certificates.issuer == Issuer::CertManager {
         for w in &all {
             fetch(context, valid.names(), &mut secrets, w.issued.clone()).await?;

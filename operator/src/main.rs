@@ -11,6 +11,7 @@
 mod act;
 mod apply;
 mod backoff;
+mod backups;
 mod certificates;
 mod cleanup;
 mod cli;

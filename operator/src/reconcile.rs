@@ -1,7 +1,7 @@
 //! One reconciliation pass over a RelayCluster: observe, plan, take at most one step, and write the
 //! status.
 use crate::{
-    act, apply, certificates, cleanup,
+    act, apply, backups, certificates, cleanup,
     context::Context,
     controller::{self, ClusterMeta},
     failure::Failure,
@@ -200,7 +200,10 @@ async fn change(
     let apis = context.apis().await?;
     let encrypted = volume_key::ensure(context, cluster, valid, seen).await?;
     let children = build::build(&plan.build_input(valid, apis, encrypted));
-    let applied = apply::apply(context, valid, &children, apis).await?;
+    let mut kinds = build::kinds(apis);
+    kinds.extend(backups::in_use(cluster).then(build::cron_job_api));
+    backups::withdraw_identity(context, cluster, valid).await?;
+    let applied = apply::apply(context, valid, &children, kinds).await?;
     let (set, relays) = observe::workloads(&applied)?;
     plan.after_applying(seen.observed.stateful_set.as_ref(), set.as_ref());
     act::grow(context, cluster, plan).await;
@@ -215,6 +218,7 @@ async fn update_status(
     seen: &StatusInput<'_>,
 ) -> Result<(), Failure> {
     let mut new = status::of_cluster(cluster, seen);
+    backups::report(context, cluster, seen.valid.names(), &mut new).await;
     // The nodes were queried before this pass applied the policy, so their revision may be
     // outdated.
     if let PolicyState::Live { revision, .. } = seen.policy {

@@ -29,6 +29,13 @@ groups:
         annotations:
           summary: "a certificate of {{ $labels.namespace }}/{{ $labels.name }} is missing, or ends soon and was not renewed"
           description: "Condition CertificatesReady: its message names the Secret."
+      - alert: SealaneBackupFailed
+        expr: max by (namespace, name) (sealane_operator_condition{condition="BackupSucceeded"}) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "the last backup of {{ $labels.namespace }}/{{ $labels.name }} failed, or does not start"
+          description: "Condition BackupSucceeded: its message gives the cause, and the time of the last successful backup."
       - alert: SealanePolicyNotSynced
         expr: max by (namespace, name) (sealane_operator_condition{condition="PolicySynced"}) == 0
         for: 15m

@@ -1,5 +1,6 @@
 //! The `RelayCluster` resource and its spec.
 use crate::{
+    backup::Backup,
     control_plane::ControlPlane,
     ip_family::IpFamily,
     names::SecretName,
@@ -109,6 +110,9 @@ pub struct RelayClusterSpec {
     /// The control plane, which stores the queue and the policy.
     #[serde(default)]
     pub control_plane: ControlPlane,
+    /// Scheduled, encrypted backups of the queue and the policy to a volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
     /// The internal certificates for mutual TLS between the processes. The certificate that SMTP
     /// clients see is `relay.certificate`.
     #[serde(default)]

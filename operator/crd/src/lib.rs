@@ -17,6 +17,7 @@
     reason = "columns of the same type in one attribute are no repetition"
 )]
 
+mod backup;
 mod cluster;
 mod control_plane;
 mod ip_family;
@@ -29,6 +30,7 @@ mod settings;
 mod status;
 mod trace_log;
 
+pub use backup::{Backup, BackupStatus};
 pub use cluster::{RelayCluster, RelayClusterSpec};
 pub use control_plane::{ControlPlane, OnScaleDown, Spread, Storage};
 pub use ip_family::IpFamily;

@@ -48,6 +48,8 @@ pub mod condition {
     pub const CERTIFICATES_READY: &str = "CertificatesReady";
     /// RelayCluster: the control plane's policy matches the RelayPolicies.
     pub const POLICY_SYNCED: &str = "PolicySynced";
+    /// RelayCluster, only with `spec.backup`: the last backup succeeded.
+    pub const BACKUP_SUCCEEDED: &str = "BackupSucceeded";
     /// RelayPolicy: every document is valid.
     pub const VALID: &str = "Valid";
     /// RelayPolicy: another RelayPolicy has a document of the same kind and name.
@@ -98,6 +100,10 @@ pub mod reason {
     pub const ROTATING: &str = "Rotating";
     /// A certificate has expired or will soon, or its renewal is overdue.
     pub const EXPIRING: &str = "Expiring";
+    /// The last backup failed.
+    pub const BACKUP_FAILED: &str = "BackupFailed";
+    /// No backup has finished yet.
+    pub const NO_BACKUP_YET: &str = "NoBackupYet";
     /// No RelayPolicy names this cluster; the policy is managed with `sealane policy`.
     pub const NOT_MANAGED: &str = "NotManaged";
     /// Two RelayPolicies have a document of the same kind and name.

@@ -114,8 +114,8 @@ pub struct NetworkPolicySettings {
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Atomic)]
     pub metrics_from: Vec<LabelSelector>,
-    /// Selects other pods in this namespace that may connect to the control plane, such as a backup
-    /// CronJob. They still need an identity with the admin role.
+    /// Selects other pods in this namespace that may connect to the control plane, such as your own
+    /// scripts. They still need an identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Atomic)]

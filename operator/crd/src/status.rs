@@ -1,4 +1,5 @@
 //! `RelayCluster.status`.
+use crate::backup::BackupStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -50,6 +51,10 @@ pub struct RelayClusterStatus {
     /// Statistics of the mail queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<QueueStatus>,
+    /// The results of the backups that spec.backup schedules. The condition BackupSucceeded
+    /// summarizes them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
     /// The revision of the policy that is in effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy_revision: Option<u64>,

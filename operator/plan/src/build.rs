@@ -4,6 +4,7 @@
 //! The output is deterministic, so applying it twice changes nothing. The control plane's pod
 //! template must not depend on the number of nodes, their ordinals, or whether the cluster is
 //! bootstrapped. Otherwise adding one node would restart all of them.
+mod backup;
 mod config;
 mod control;
 mod disruption;
@@ -30,6 +31,7 @@ use k8s_openapi::{
     api::{
         apps::v1::{Deployment, StatefulSet},
         autoscaling::v2::HorizontalPodAutoscaler,
+        batch::v1::CronJob,
         core::v1::{ConfigMap, Service, ServiceAccount},
         networking::v1::NetworkPolicy,
         policy::v1::PodDisruptionBudget,
@@ -99,12 +101,12 @@ impl Plan {
 /// All objects that a RelayCluster owns, except Secrets.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Children {
-    /// The accounts of the control plane and the relay nodes. Neither has access to the Kubernetes
-    /// API.
+    /// One account per component. None has access to the Kubernetes API.
     pub service_accounts: Vec<ServiceAccount>,
     /// The configuration files of both components.
     pub config_maps: Vec<ConfigMap>,
-    /// The control plane's headless and client Services, and the SMTP Service.
+    /// The control plane's headless and client Services, the SMTP Service, and that of the trace
+    /// log if it is published.
     pub services: Vec<Service>,
     /// A default-deny policy, and one allowing policy per component.
     pub network_policies: Vec<NetworkPolicy>,
@@ -116,16 +118,21 @@ pub struct Children {
     pub deployment: Deployment,
     /// The relay nodes' autoscaler, if the spec asks for one.
     pub autoscaler: Option<HorizontalPodAutoscaler>,
+    /// The backups' CronJob, if the spec asks for one.
+    pub cron_job: Option<CronJob>,
     /// PodMonitors and cert-manager's Certificates.
     pub others: Vec<DynamicObject>,
 }
 
 /// Builds all objects of a RelayCluster.
 pub fn build(i: &BuildInput<'_>) -> Children {
+    let backup = i.cluster.spec().backup.as_ref();
     Children {
         service_accounts: [names::CONTROL, names::RELAY]
+            .into_iter()
+            .chain(backup.map(|_| names::BACKUP))
             .map(|part| pod::service_account(i.cluster, part))
-            .into(),
+            .collect(),
         config_maps: vec![config::control_map(i), config::relay_map(i)],
         services: services::all(i.cluster),
         network_policies: network::all(i.cluster),
@@ -133,6 +140,7 @@ pub fn build(i: &BuildInput<'_>) -> Children {
         stateful_set: control::stateful_set(i),
         deployment: relay::deployment(i),
         autoscaler: scaling::autoscaler(i.cluster),
+        cron_job: backup.map(|b| backup::cron_job(i, b)),
         others: issuing::certificates(i)
             .into_iter()
             .chain(monitoring::pod_monitor(i))
@@ -153,6 +161,7 @@ impl Children {
             stateful_set,
             deployment,
             autoscaler,
+            cron_job,
             others,
         } = self;
         all.extend(service_accounts.iter().map(dynamic));
@@ -164,6 +173,7 @@ impl Children {
         all.push(dynamic(stateful_set));
         all.push(dynamic(deployment));
         all.extend(autoscaler.iter().map(dynamic));
+        all.extend(cron_job.iter().map(dynamic));
         all
     }
 }
@@ -188,6 +198,12 @@ pub fn kinds(apis: Apis) -> Vec<ApiResource> {
         all.push(pod_monitor_api());
     }
     all
+}
+
+/// Returns the API resource of CronJob. [`kinds`] leaves it out, so that the operator needs no
+/// permission for it unless a cluster has backups.
+pub fn cron_job_api() -> ApiResource {
+    ApiResource::erase::<CronJob>(&())
 }
 
 /// Returns the API resource of cert-manager's Certificate.

@@ -23,7 +23,7 @@ mod tests;
 
 pub use decide::decide;
 
-use crate::Names;
+use crate::{Names, ValidCluster};
 use sealane_crd::Issuer;
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +50,8 @@ pub enum WorkloadRole {
     Relay,
     /// The operator.
     Operator,
+    /// Scheduled backups.
+    Backup,
 }
 
 impl WorkloadRole {
@@ -59,6 +61,7 @@ impl WorkloadRole {
             Self::Control => "control",
             Self::Relay => "relay",
             Self::Operator => "operator",
+            Self::Backup => "backup",
         }
     }
 }
@@ -85,28 +88,10 @@ pub struct Workload {
     pub issued: String,
 }
 
-/// Returns all workloads that need a certificate: each control-plane node with an ordinal below
+/// Returns the workloads that every cluster has: each control-plane node with an ordinal below
 /// `ordinals`, the relay nodes (which share one), and the operator.
 pub fn workloads(names: &Names, ordinals: u32) -> Vec<Workload> {
-    let make = |role: WorkloadRole, name: String, secret: String, file: &str| {
-        let control = role == WorkloadRole::Control;
-        Workload {
-            role,
-            uri: format!("spiffe://{}/{}/{name}", names.trust_domain(), role.as_str()),
-            dns: control
-                .then(|| CONTROL_SERVER_NAME.to_owned())
-                .into_iter()
-                .collect(),
-            certificate_key: format!("{file}.crt"),
-            key_key: format!("{file}.key"),
-            issued: match role {
-                WorkloadRole::Operator => names.issued(&format!("{}-operator", names.cluster())),
-                _ => names.issued(&name),
-            },
-            secret,
-            name,
-        }
-    };
+    let make = |role, name, secret, file: &str| workload(names, role, name, secret, file);
     let mut all: Vec<Workload> = (0..ordinals)
         .map(|n| {
             let name = names.control_pod(n);
@@ -127,6 +112,44 @@ pub fn workloads(names: &Names, ordinals: u32) -> Vec<Workload> {
         "tls",
     ));
     all
+}
+
+/// Returns [`workloads`], and the backups' workload if the spec schedules any.
+pub fn workloads_of(cluster: &ValidCluster, ordinals: u32) -> Vec<Workload> {
+    let names = cluster.names();
+    let mut all = workloads(names, ordinals);
+    if cluster.spec().backup.is_some() {
+        let (name, secret) = (names.backup(), names.backup_identity());
+        all.push(workload(names, WorkloadRole::Backup, name, secret, "tls"));
+    }
+    all
+}
+
+/// Describes a workload whose certificate and key are `FILE.crt` and `FILE.key` in `secret`.
+fn workload(
+    names: &Names,
+    role: WorkloadRole,
+    name: String,
+    secret: String,
+    file: &str,
+) -> Workload {
+    let control = role == WorkloadRole::Control;
+    Workload {
+        role,
+        uri: format!("spiffe://{}/{}/{name}", names.trust_domain(), role.as_str()),
+        dns: control
+            .then(|| CONTROL_SERVER_NAME.to_owned())
+            .into_iter()
+            .collect(),
+        certificate_key: format!("{file}.crt"),
+        key_key: format!("{file}.key"),
+        issued: match role {
+            WorkloadRole::Operator => names.issued(&format!("{}-operator", names.cluster())),
+            _ => names.issued(&name),
+        },
+        secret,
+        name,
+    }
 }
 
 /// A certificate's fingerprint and validity period. Times are seconds since the Unix epoch.

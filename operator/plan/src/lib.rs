@@ -36,6 +36,7 @@
 //!   `removed`.
 #![forbid(unsafe_code)]
 
+pub mod backup;
 pub mod build;
 pub mod certs;
 pub mod conditions;

@@ -8,7 +8,7 @@ pub const CLUSTER_LABEL: &str = "sealane.io/cluster";
 pub const LABEL_NAME: &str = "app.kubernetes.io/name";
 /// The label for the instance, whose value is the RelayCluster's name.
 pub const LABEL_INSTANCE: &str = "app.kubernetes.io/instance";
-/// The label for the component: [`CONTROL`], [`RELAY`] or [`CERTIFICATES`].
+/// The label for the component: [`CONTROL`], [`RELAY`], [`BACKUP`] or [`CERTIFICATES`].
 pub const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 /// Value of [`LABEL_NAME`] on everything but the operator itself.
 pub const PRODUCT: &str = "sealane";
@@ -24,6 +24,8 @@ pub const NOT_PRUNED: (&str, &str) = (
 pub const CONTROL: &str = "control-plane";
 /// The component name of the relay nodes.
 pub const RELAY: &str = "relay-node";
+/// The component name of scheduled backups.
+pub const BACKUP: &str = "backup";
 /// The component name of the certificate Secrets, which several components use.
 pub const CERTIFICATES: &str = "certificates";
 /// Label of the operator's own pods, which NetworkPolicies let in.
@@ -156,6 +158,16 @@ impl Names {
     /// Service for SMTP.
     pub fn smtp(&self) -> String {
         format!("{}-smtp", self.cluster)
+    }
+
+    /// The name of the backups' CronJob, ServiceAccount and NetworkPolicy, and the name in their
+    /// identity.
+    pub fn backup(&self) -> String {
+        format!("{}-backup", self.cluster)
+    }
+    /// Secret with the identity of backups: tls.crt, tls.key, ca.crt.
+    pub fn backup_identity(&self) -> String {
+        format!("{}-backup-identity", self.cluster)
     }
 
     /// The name of the Secret with the CA (tls.crt and tls.key) and the bundle of trusted CAs

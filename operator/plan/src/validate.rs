@@ -1,4 +1,5 @@
 //! Validates a RelayCluster, including the checks that the API server's CEL rules cannot express.
+mod backup;
 mod pod_template;
 pub(crate) mod programs;
 mod trace;
@@ -163,6 +164,9 @@ pub fn validate(c: &RelayCluster) -> Result<ValidCluster, Vec<SpecError>> {
         (&pod_template::CONTROL, &c.spec.control_plane.pod_template),
     ] {
         pod_template::check(&mut e, own, template.as_ref());
+    }
+    if let Some(b) = &c.spec.backup {
+        backup::check(&mut e, b);
     }
     trace::check(&mut e, &c.spec);
     e.check(

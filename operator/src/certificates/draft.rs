@@ -143,6 +143,7 @@ impl<'a> Draft<'a> {
                 WorkloadRole::Control => Role::Control,
                 WorkloadRole::Relay => Role::Relay,
                 WorkloadRole::Operator => Role::Operator,
+                WorkloadRole::Backup => Role::Backup,
             },
             name: w.name.clone(),
         };

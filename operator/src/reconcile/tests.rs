@@ -402,6 +402,33 @@ async fn a_new_cluster_gets_a_volume_key_that_is_never_made_again() {
 }
 
 #[tokio::test]
+async fn backups_that_are_switched_off_leave_no_cron_job_identity_or_condition() {
+    const CRON_JOB: &str = "/apis/batch/v1/namespaces/ns/cronjobs/mail-backup";
+    const IDENTITY: &str = "/api/v1/namespaces/ns/secrets/mail-backup-identity";
+    let (api, mut spec) = (FakeApi::new(), spec());
+    let passphrase = json!({"name": "backup", "key": "passphrase"});
+    spec["backup"] =
+        json!({"schedule": "@daily", "claimName": "b", "passphraseSecretRef": passphrase});
+    put(&api, &spec);
+    let context = context(&api);
+    once(&api, &context).await;
+    let mut cluster = api.get(CLUSTER).unwrap();
+    assert_eq!(condition_of(&cluster, "BackupSucceeded").1, "NoBackupYet");
+    let identity = api.get(IDENTITY).unwrap();
+    assert!(identity["data"]["tls.key"].is_string() && api.get(CRON_JOB).is_some());
+    once(&api, &context).await;
+    assert_eq!(api.get(IDENTITY).unwrap(), identity, "issued only once");
+
+    cluster["spec"]["backup"].take();
+    api.put(CLUSTER, cluster);
+    once(&api, &context).await;
+    assert_eq!(api.get(CRON_JOB), None);
+    assert!(api.get(IDENTITY).unwrap()["data"].is_null());
+    let conditions = api.get(CLUSTER).unwrap()["status"]["conditions"].to_string();
+    assert!(!conditions.contains("BackupSucceeded"), "{conditions}");
+}
+
+#[tokio::test]
 async fn a_cluster_with_a_key_command_gets_no_volume_key() {
     let (api, mut spec) = (FakeApi::new(), spec());
     spec["controlPlane"] = json!({"config": {"encryption": {"keyCommand": ["/tools/key"]}}});

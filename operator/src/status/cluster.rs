@@ -79,6 +79,8 @@ pub(crate) fn of_cluster(cluster: &RelayCluster, s: &StatusInput<'_>) -> RelayCl
         shard_leaders,
         members,
         queue: s.replies.map_or(old.queue, |a| Some(queue(a))),
+        // `backups::report` fills this in.
+        backup: None,
         policy_revision: s.replies.map(|a| a.policy_revision).or(old.policy_revision),
         step: step(s.plan),
         version: if all_run {

@@ -21,11 +21,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The controllers that the tests need. Node controllers are left out, because there is no real
 /// node.
-const CONTROLLERS: [&str; 10] = [
+const CONTROLLERS: [&str; 11] = [
     "deployment-controller",
     "disruption-controller",
     "garbage-collector-controller",
     "horizontal-pod-autoscaler-controller",
+    "job-controller",
     "namespace-controller",
     "persistentvolumeclaim-protection-controller",
     "replicaset-controller",

@@ -56,15 +56,23 @@ impl Files {
     }
 
     fn visit(&mut self, value: &mut Value) {
-        let (source, key) = match (FileReference::parse(value), &mut *value) {
-            (Ok(FileReference::SecretKeyRef { name, key }), _) => (Source::Secret(name), key),
-            (Ok(FileReference::ConfigMapKeyRef { name, key }), _) => (Source::ConfigMap(name), key),
-            (_, Value::Object(fields)) => return fields.values_mut().for_each(|v| self.visit(v)),
-            (_, Value::Array(items)) => return items.iter_mut().for_each(|v| self.visit(v)),
-            _ => return,
+        match (FileReference::parse(value), value) {
+            (Ok(reference), value) => *value = json!(self.add(reference)),
+            (_, Value::Object(fields)) => fields.values_mut().for_each(|v| self.visit(v)),
+            (_, Value::Array(items)) => items.iter_mut().for_each(|v| self.visit(v)),
+            _ => {}
+        }
+    }
+
+    /// Adds a file, and returns its path in the container.
+    pub(super) fn add(&mut self, reference: FileReference) -> String {
+        let (source, key) = match reference {
+            FileReference::SecretKeyRef { name, key } => (Source::Secret(name), key),
+            FileReference::ConfigMapKeyRef { name, key } => (Source::ConfigMap(name), key),
         };
-        *value = json!(format!("{}/{key}", source.directory()));
+        let path = format!("{}/{key}", source.directory());
         self.0.entry(source).or_default().insert(key);
+        path
     }
 
     /// Adds the volumes to `pod`, and mounts them in its first container.

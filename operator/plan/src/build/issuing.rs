@@ -1,6 +1,6 @@
 //! cert-manager's Certificates, one for each workload.
 use super::{BuildInput, certificate_api, labels, meta};
-use crate::{certs::workloads, names::CERTIFICATES};
+use crate::{certs::workloads_of, names::CERTIFICATES};
 use kube::core::DynamicObject;
 use sealane_crd::Issuer;
 use serde_json::json;
@@ -16,7 +16,7 @@ pub(super) fn certificates(i: &BuildInput<'_>) -> Vec<DynamicObject> {
         return Vec::new();
     };
     let issuer = &manager.issuer_ref;
-    workloads(n, i.ordinals)
+    workloads_of(i.cluster, i.ordinals)
         .into_iter()
         .map(|w| {
             let mut object =

@@ -3,7 +3,9 @@
 use super::{meta, relay::listeners, selector, selector_labels};
 use crate::{
     ValidCluster,
-    names::{CONTROL, GRPC_PORT, LABEL_COMPONENT, METRICS_PORT, OPERATOR_POD, RELAY, TRACE_PORT},
+    names::{
+        BACKUP, CONTROL, GRPC_PORT, LABEL_COMPONENT, METRICS_PORT, OPERATOR_POD, RELAY, TRACE_PORT,
+    },
     trace_log,
     validate::url,
 };
@@ -23,7 +25,9 @@ pub(super) fn all(c: &ValidCluster) -> Vec<NetworkPolicy> {
     if !c.spec().network_policy.enabled {
         return Vec::new();
     }
-    vec![deny(c), control(c), relay(c)]
+    let mut all = vec![deny(c), control(c), relay(c)];
+    all.extend(c.spec().backup.as_ref().map(|_| backup(c)));
+    all
 }
 
 fn policy(c: &ValidCluster, name: String, part: &str, spec: NetworkPolicySpec) -> NetworkPolicy {
@@ -149,6 +153,7 @@ fn outside(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
 fn control(c: &ValidCluster) -> NetworkPolicy {
     let grpc = || Some(vec![port("TCP", GRPC_PORT)]);
     let mut callers = vec![pods(c, CONTROL), pods(c, RELAY), operator(c)];
+    callers.extend(c.spec().backup.as_ref().map(|_| pods(c, BACKUP)));
     let admins = c.spec().network_policy.admin_from.iter();
     callers.extend(admins.map(|s| NetworkPolicyPeer {
         pod_selector: Some(s.clone()),
@@ -183,6 +188,20 @@ fn control(c: &ValidCluster) -> NetworkPolicy {
         policy_types: None,
     };
     policy(c, c.names().control(), CONTROL, spec)
+}
+
+/// Builds the policy of backup pods, which may reach only the control plane.
+fn backup(c: &ValidCluster) -> NetworkPolicy {
+    let control_plane = NetworkPolicyEgressRule {
+        to: Some(vec![pods(c, CONTROL)]),
+        ports: Some(vec![port("TCP", GRPC_PORT)]),
+    };
+    let spec = NetworkPolicySpec {
+        pod_selector: Some(selector(c.names(), BACKUP)),
+        egress: Some(vec![control_plane, dns(std::iter::empty())]),
+        ..NetworkPolicySpec::default()
+    };
+    policy(c, c.names().backup(), BACKUP, spec)
 }
 
 /// Builds the relay nodes' policy. All outgoing TCP is allowed, because a route may name any host

@@ -27,10 +27,10 @@ pub(super) const CONFIG_ANNOTATION: &str = "sealane.io/config";
 
 pub(super) fn service_account(c: &ValidCluster, part: &str) -> ServiceAccount {
     let n = c.names();
-    let name = if part == names::CONTROL {
-        n.control()
-    } else {
-        n.relay()
+    let name = match part {
+        names::CONTROL => n.control(),
+        names::BACKUP => n.backup(),
+        _ => n.relay(),
     };
     ServiceAccount {
         metadata: meta(c, name, part),

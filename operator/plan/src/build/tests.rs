@@ -1,5 +1,6 @@
 //! Golden files of the built objects, and invariants that hold for every spec.
 #![allow(clippy::unwrap_used, reason = "tests")]
+mod backups;
 mod configs;
 mod features;
 mod invariants;

@@ -41,6 +41,12 @@ pub(super) const CONTROL: OwnNames = OwnNames {
     volumes: &["config", "identity", "data", "volume-key", "tmp"],
 };
 
+pub(super) const BACKUP: OwnNames = OwnNames {
+    part: "backup",
+    container: crate::names::BACKUP,
+    volumes: &["identity", "backups"],
+};
+
 pub(super) fn check(e: &mut Errors, own: &OwnNames, template: Option<&PodTemplate>) {
     let mut check = |ok: bool, field: &str, reason: &str| {
         e.check(ok, &format!("{}.podTemplate.{field}", own.part), reason);

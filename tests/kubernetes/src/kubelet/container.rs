@@ -30,6 +30,8 @@ pub(super) enum Probe {
 #[derive(Debug, Clone)]
 pub(super) struct Termination {
     pub(super) code: i32,
+    /// The last line of a failed process's output, like `FallbackToLogsOnError`.
+    pub(super) message: Option<String>,
     pub(super) began: String,
     pub(super) at: String,
 }
@@ -81,7 +83,10 @@ impl Container {
         let Some(status) = running.try_wait()? else {
             return Ok(());
         };
+        let output = std::fs::read_to_string(&self.spec.log).unwrap_or_default();
+        let last_line = output.lines().last().filter(|_| !status.success());
         self.ended = Some(Termination {
+            message: last_line.map(str::to_owned),
             code: status
                 .code()
                 .unwrap_or_else(|| 128 + status.signal().unwrap_or(0)),

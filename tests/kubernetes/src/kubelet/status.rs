@@ -44,7 +44,7 @@ pub(super) fn of(pod: &LocalPod) -> Value {
 fn container(c: &Container, again: bool) -> Value {
     let over = c.ended.as_ref().map(|e| {
         let reason = if e.code == 0 { "Completed" } else { "Error" };
-        json!({ "terminated": { "exitCode": e.code, "reason": reason, "startedAt": e.began, "finishedAt": e.at } })
+        json!({ "terminated": { "exitCode": e.code, "reason": reason, "message": e.message, "startedAt": e.began, "finishedAt": e.at } })
     });
     let state = match (&c.running, &over) {
         (Some(_), _) => json!({ "running": { "startedAt": c.began } }),

@@ -180,7 +180,10 @@ fn examples() -> (Value, Vec<Value>) {
             "relay": { "hostname": "mx.example.org", "certificate": { "secretName": "mx-tls" } },
         },
     });
-    for page in ["docs/kubernetes-configuration.md"] {
+    for page in [
+        "docs/kubernetes-configuration.md",
+        "docs/kubernetes-backup.md",
+    ] {
         let page = fs::read_to_string(assets::clone().unwrap().join(page)).unwrap();
         let blocks = page.split("```").filter_map(|b| b.strip_prefix("yaml\n"));
         for example in blocks.filter(|block| block.starts_with("spec:")) {

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod ageing;
+mod backup;
 mod cert_manager;
 mod chart;
 mod configuration;

@@ -1,0 +1,110 @@
+//! Observes scheduled backups, and withdraws their identity when the spec no longer has them.
+//!
+//! `status.backup` exists for as long as the spec or the CronJob does. A cluster with neither makes
+//! no request here, so the operator needs no permission for CronJobs or Jobs until backups are used.
+use crate::{context::Context, events::CONTROLLER, failure::Failure, observe};
+use k8s_openapi::{
+    api::{batch::v1::CronJob, core::v1::Secret},
+    jiff::Timestamp,
+};
+use kube::{Api, ResourceExt, api::PostParams};
+use sealane_crd::{BackupStatus, RelayCluster, RelayClusterStatus, condition, reason};
+use sealane_plan::{Names, ValidCluster, backup::BackupRuns, conditions::DesiredCondition, names};
+
+fn old_status(cluster: &RelayCluster) -> Option<&BackupStatus> {
+    cluster.status.as_ref()?.backup.as_ref()
+}
+
+/// Whether the cluster has a CronJob, or is to get one.
+pub(crate) fn in_use(cluster: &RelayCluster) -> bool {
+    cluster.spec.backup.is_some() || old_status(cluster).is_some()
+}
+
+/// Sets `backup` and the condition BackupSucceeded in `status`, or removes them. A failed request
+/// is reported in the condition, and does not fail the pass.
+pub(crate) async fn report(
+    context: &Context,
+    cluster: &RelayCluster,
+    names: &Names,
+    status: &mut RelayClusterStatus,
+) {
+    if !in_use(cluster) {
+        return;
+    }
+    let old = old_status(cluster).cloned().unwrap_or_default();
+    let (new, wanted) = match runs(context, cluster, names).await {
+        Ok(Some(runs)) => {
+            let new = runs.status(&old);
+            let wanted = runs.condition(&new, Timestamp::now());
+            (new, wanted)
+        }
+        Ok(None) => {
+            let (type_, metrics) = (condition::BACKUP_SUCCEEDED, &context.metrics);
+            status.conditions.retain(|c| c.type_ != type_);
+            metrics.forget(names.namespace(), names.cluster(), &[type_]);
+            return;
+        }
+        Err(failure) => {
+            let unknown = DesiredCondition {
+                type_: condition::BACKUP_SUCCEEDED,
+                status: None,
+                reason: reason::WAITING,
+                message: failure.to_string(),
+            };
+            (old, unknown)
+        }
+    };
+    status.backup = Some(new);
+    status.conditions = crate::status::conditions(cluster, &status.conditions, &[wanted]);
+}
+
+/// Reads the Jobs and their pods. Returns `None` once backups are gone from the spec and the
+/// CronJob is deleted.
+async fn runs(
+    context: &Context,
+    cluster: &RelayCluster,
+    names: &Names,
+) -> Result<Option<BackupRuns>, Failure> {
+    if cluster.spec.backup.is_none() {
+        let api: Api<CronJob> = Api::namespaced(context.client.clone(), names.namespace());
+        let left = api.get_metadata_opt(&names.backup()).await;
+        let left = left.map_err(Failure::api("read the backups' CronJob"))?;
+        if left.is_none() {
+            return Ok(None);
+        }
+    }
+    Ok(Some(BackupRuns {
+        jobs: observe::list(context, names, names::BACKUP, "list the backups' Jobs").await?,
+        pods: observe::list(context, names, names::BACKUP, "list the backups' pods").await?,
+    }))
+}
+
+/// Empties the backups' identity Secret after they were removed from the spec. The operator may not
+/// delete Secrets. If this one kept its content, and backups were switched on again after a CA
+/// rotation, its bundle would make the cluster trust the retired CA again.
+pub(crate) async fn withdraw_identity(
+    context: &Context,
+    cluster: &RelayCluster,
+    valid: &ValidCluster,
+) -> Result<(), Failure> {
+    if cluster.spec.backup.is_some() || !in_use(cluster) {
+        return Ok(());
+    }
+    let name = valid.names().backup_identity();
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), valid.names().namespace());
+    let found = api.get_opt(&name).await;
+    let found = found.map_err(Failure::api(format!("read Secret {name}")))?;
+    let is_ours = |secret: &Secret| secret.labels().contains_key(names::CLUSTER_LABEL);
+    let Some(mut secret) = found.filter(is_ours) else {
+        return Ok(());
+    };
+    if secret.data.take().is_some() {
+        let post = PostParams {
+            field_manager: Some(CONTROLLER.to_owned()),
+            ..PostParams::default()
+        };
+        let written = api.replace(&name, &post, &secret).await;
+        written.map_err(Failure::api(format!("write Secret {name}")))?;
+    }
+    Ok(())
+}
