@@ -74,7 +74,7 @@ pub struct PodTemplate {
 
 /// A part of a pod's spec, which the API server stores unchecked and the operator validates.
 ///
-/// The full schemas of containers and volumes would make the CRD too large for `kubectl apply`.
+/// The full schemas of containers and volumes would multiply the size of the CRD.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct KubernetesObject(pub Map<String, Value>);
