@@ -61,6 +61,270 @@ spec:
           spec:
             description: The desired state of the cluster.
             properties:
+              backup:
+                description: Scheduled, encrypted backups of the queue and the policy to a volume.
+                properties:
+                  claimName:
+                    description: >-
+                      The PersistentVolumeClaim for the backups. You create it, and the operator
+                      never deletes it. It needs room for one more backup than `keep`.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
+                  keep:
+                    default: 7
+                    description: How many backups to keep. Older ones are deleted after each successful backup.
+                    maximum: 10000.0
+                    minimum: 1.0
+                    type: integer
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Schedule the pod only on Kubernetes nodes with these labels.
+                    type: object
+                  passphraseSecretRef:
+                    description: The passphrase that encrypts the backups. Keep a copy outside Kubernetes.
+                    properties:
+                      key:
+                        description: The key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  podAnnotations:
+                    additionalProperties:
+                      type: string
+                    description: Additional pod annotations.
+                    type: object
+                  podLabels:
+                    additionalProperties:
+                      type: string
+                    description: Additional pod labels. They cannot override the operator's own.
+                    type: object
+                  podTemplate:
+                    description: "Additions to the pod: environment, volumes, sidecars, affinity and so on."
+                    properties:
+                      affinity:
+                        description: The pod's affinity. The operator's own anti-affinity is added to it.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      dnsConfig:
+                        description: Additions to /etc/resolv.conf, as in a pod's dnsConfig.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      env:
+                        description: Further environment variables of Sealane's container, as in a container's env.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 128
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      envFrom:
+                        description: >-
+                          Secrets and ConfigMaps with environment variables of Sealane's container, as in
+                          a container's envFrom.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      hostAliases:
+                        description: Entries for /etc/hosts, as in a pod's hostAliases.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      initContainers:
+                        description: >-
+                          Containers that run to completion before Sealane starts, as in a pod's
+                          initContainers.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      runtimeClassName:
+                        description: The RuntimeClass of the pods.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      schedulerName:
+                        description: The scheduler of the pods.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      securityContext:
+                        description: >-
+                          Fields of the pod's securityContext, such as runAsUser, fsGroup or
+                          seLinuxOptions. Each replaces the operator's value.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      sidecars:
+                        description: >-
+                          Containers that run beside Sealane, such as rspamd. They start before Sealane's
+                          container, and stop after it.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      topologySpreadConstraints:
+                        description: The pod's topologySpreadConstraints. They replace the operator's.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      volumeMounts:
+                        description: Further mounts of Sealane's container, as in a container's volumeMounts.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      volumes:
+                        description: Further volumes, as in a pod's volumes.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                  resources:
+                    default:
+                      limits:
+                        memory: 1Gi
+                      requests:
+                        cpu: 250m
+                        memory: 512Mi
+                    description: >-
+                      Resources of the pod. Deriving the key from the passphrase takes 256Mi of
+                      memory.
+                    properties:
+                      claims:
+                        description: |-
+                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                          This field depends on the DynamicResourceAllocation feature gate.
+
+                          This field is immutable. It can only be set for containers.
+                        items:
+                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                          properties:
+                            name:
+                              description: >-
+                                Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                where this field is used. It makes that resource available inside a container.
+                              type: string
+                            request:
+                              description: >-
+                                Request is the name chosen for a request in the referenced claim. If empty,
+                                everything from the claim is made available, otherwise only the result of this
+                                request.
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      limits:
+                        additionalProperties:
+                          description: An amount, such as 500m, 2 or 1Gi.
+                          x-kubernetes-int-or-string: true
+                        description: "Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: An amount, such as 500m, 2 or 1Gi.
+                          x-kubernetes-int-or-string: true
+                        description: "Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                        type: object
+                    type: object
+                  schedule:
+                    description: "When to make a backup, as in a CronJob: \"0 3 * * *\" is every day at 03:00."
+                    maxLength: 128
+                    minLength: 1
+                    type: string
+                  suspend:
+                    default: false
+                    description: While true, no backup is started on schedule.
+                    type: boolean
+                  timeZone:
+                    default: Etc/UTC
+                    description: The time zone of the schedule, such as Europe/Berlin.
+                    maxLength: 64
+                    minLength: 1
+                    type: string
+                  timeoutSeconds:
+                    default: 3600
+                    description: Seconds after which an unfinished backup counts as failed.
+                    maximum: 604800.0
+                    minimum: 60.0
+                    type: integer
+                  tolerations:
+                    description: Tolerations of the pod.
+                    items:
+                      description: >-
+                        The pod this Toleration is attached to tolerates any taint that matches the
+                        triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: >-
+                            Effect indicates the taint effect to match. Empty means match all taint
+                            effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                          type: string
+                        key:
+                          description: >-
+                            Key is the taint key that the toleration applies to. Empty means match all
+                            taint keys. If the key is empty, operator must be Exists; this combination means to
+                            match all values and all keys.
+                          type: string
+                        operator:
+                          description: >-
+                            Operator represents a key's relationship to the value. Valid operators are
+                            Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so
+                            that a pod can tolerate all taints of a particular category.
+                          type: string
+                        tolerationSeconds:
+                          description: >-
+                            TolerationSeconds represents the period of time the toleration (which must be
+                            of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
+                            default, it is not set, which means tolerate the taint forever (do not evict). Zero
+                            and negative values will be treated as 0 (evict immediately) by the system.
+                          format: int64
+                          type: integer
+                        value:
+                          description: >-
+                            Value is the taint value the toleration matches to. If the operator is Exists,
+                            the value should be empty, otherwise just a regular string.
+                          type: string
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - claimName
+                - passphraseSecretRef
+                - schedule
+                type: object
               certificates:
                 default:
                   caValidityHours: 87600
@@ -154,7 +418,7 @@ spec:
                 description: The control plane, which stores the queue and the policy.
                 properties:
                   config:
-                    description: "Additional control-plane configuration, as described in docs/configuration.md: lease, diskReserve, scrub, raft and so on. Fields that the operator sets are rejected here."
+                    description: "Additional control-plane configuration, as described in docs/configuration.md: lease, diskReserve, scrub, raft and so on. Fields that the operator sets are rejected here. In place of a file's path, write {secretKeyRef: {name, key}} or {configMapKeyRef: {name, key}}. With encryption.keyFile or encryption.keyCommand, the Secret NAME-volume-key is not used."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   copies:
@@ -191,6 +455,104 @@ spec:
                     additionalProperties:
                       type: string
                     description: Additional pod labels. They cannot override the operator's own.
+                    type: object
+                  podTemplate:
+                    description: "Additions to the pods: environment, volumes, sidecars, affinity and so on."
+                    properties:
+                      affinity:
+                        description: The pod's affinity. The operator's own anti-affinity is added to it.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      dnsConfig:
+                        description: Additions to /etc/resolv.conf, as in a pod's dnsConfig.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      env:
+                        description: Further environment variables of Sealane's container, as in a container's env.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 128
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      envFrom:
+                        description: >-
+                          Secrets and ConfigMaps with environment variables of Sealane's container, as in
+                          a container's envFrom.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      hostAliases:
+                        description: Entries for /etc/hosts, as in a pod's hostAliases.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      initContainers:
+                        description: >-
+                          Containers that run to completion before Sealane starts, as in a pod's
+                          initContainers.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      runtimeClassName:
+                        description: The RuntimeClass of the pods.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      schedulerName:
+                        description: The scheduler of the pods.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      securityContext:
+                        description: >-
+                          Fields of the pod's securityContext, such as runAsUser, fsGroup or
+                          seLinuxOptions. Each replaces the operator's value.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      sidecars:
+                        description: >-
+                          Containers that run beside Sealane, such as rspamd. They start before Sealane's
+                          container, and stop after it.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      topologySpreadConstraints:
+                        description: The pod's topologySpreadConstraints. They replace the operator's.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      volumeMounts:
+                        description: Further mounts of Sealane's container, as in a container's volumeMounts.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      volumes:
+                        description: Further volumes, as in a pod's volumes.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
                     type: object
                   priorityClassName:
                     description: >-
@@ -344,6 +706,75 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-list-type: atomic
+                  trace:
+                    description: The outside witnesses of the trace log, and its publication over HTTPS.
+                    properties:
+                      publish:
+                        description: >-
+                          Serves the log over HTTPS, without authentication, on port 443 of the Service
+                          NAME-trace.
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: Annotations of the Service, for the load balancer.
+                            type: object
+                          certificate:
+                            description: "The server certificate: a Secret of type kubernetes.io/tls."
+                            properties:
+                              secretName:
+                                description: Name of the Secret; it has the keys tls.crt and tls.key.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                            required:
+                            - secretName
+                            type: object
+                          serviceType:
+                            default: ClusterIP
+                            description: The type of the Service.
+                            enum:
+                            - ClusterIP
+                            - NodePort
+                            - LoadBalancer
+                            type: string
+                        required:
+                        - certificate
+                        type: object
+                      witnesses:
+                        description: >-
+                          Witnesses that cosign the log, as described in docs/evidence.md. The
+                          NetworkPolicy lets the control plane connect to their ports.
+                        items:
+                          description: A witness that speaks the protocol C2SP tlog-witness.
+                          properties:
+                            key:
+                              description: Its public key, such as witness.example/w1+8d66cf3f+BFNmZ0...
+                              maxLength: 512
+                              minLength: 1
+                              type: string
+                            name:
+                              description: Your name for the witness, as one word.
+                              maxLength: 63
+                              minLength: 1
+                              type: string
+                            url:
+                              description: Its https URL.
+                              maxLength: 512
+                              minLength: 1
+                              type: string
+                          required:
+                          - key
+                          - name
+                          - url
+                          type: object
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
+                    type: object
                 type: object
                 x-kubernetes-validations:
                 - message: "copies: each copy needs a node of its own, so there must be at least as many replicas as copies; with fewer nodes no mail would be taken"
@@ -383,6 +814,17 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              ipFamilies:
+                description: "The IP families of the public Services, with the primary one first: IPv4 and IPv6 for dual stack. If the list has IPv6, all pods listen on both families; otherwise on IPv4 only. Kubernetes cannot change the primary family of an existing Service."
+                items:
+                  description: A version of the Internet Protocol.
+                  enum:
+                  - IPv4
+                  - IPv6
+                  type: string
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: atomic
               monitoring:
                 default:
                   podMonitor: false
@@ -406,7 +848,7 @@ spec:
                   adminFrom:
                     description: >-
                       Selects other pods in this namespace that may connect to the control plane,
-                      such as a backup CronJob. They still need an identity with the admin role.
+                      such as your own scripts. They still need an identity.
                     items:
                       description: >-
                         A label selector is a label query over a set of resources. The result of
@@ -456,6 +898,17 @@ spec:
                     maxItems: 16
                     type: array
                     x-kubernetes-list-type: atomic
+                  controlPlaneEgressPorts:
+                    description: >-
+                      Further TCP ports to which control-plane pods may connect, at any address, such
+                      as that of a key server for encryption.keyCommand.
+                    items:
+                      maximum: 65535.0
+                      minimum: 1.0
+                      type: integer
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: set
                   enabled:
                     default: true
                     description: >-
@@ -569,6 +1022,26 @@ spec:
               relay:
                 description: The relay nodes, which accept and deliver mail and are stateless.
                 properties:
+                  additionalCertificates:
+                    description: >-
+                      Server certificates for further host names, or with another key type. A client
+                      gets the first certificate that matches the name it asks for, and otherwise
+                      `certificate`.
+                    items:
+                      description: A Secret of type kubernetes.io/tls.
+                      properties:
+                        secretName:
+                          description: Name of the Secret; it has the keys tls.crt and tls.key.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - secretName
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
                   autoscaling:
                     description: Creates a HorizontalPodAutoscaler that scales the relay nodes by CPU use.
                     properties:
@@ -619,7 +1092,7 @@ spec:
                     - secretName
                     type: object
                   config:
-                    description: "Additional relay-node configuration, as described in docs/configuration.md: maxMessageSize, sessions, delivery, resolver and so on. Fields that the operator sets are rejected here."
+                    description: "Additional relay-node configuration, as described in docs/configuration.md: maxMessageSize, login, checks, sessions, delivery, resolver and so on. Fields that the operator sets are rejected here. In place of a file's path, write {secretKeyRef: {name, key}} or {configMapKeyRef: {name, key}}."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   drainSeconds:
@@ -673,6 +1146,11 @@ spec:
                         properties:
                           mx:
                             description: The node port for port 25.
+                            maximum: 65535.0
+                            minimum: 1.0
+                            type: integer
+                          smtpsRelay:
+                            description: The node port for port 2465.
                             maximum: 65535.0
                             minimum: 1.0
                             type: integer
@@ -760,6 +1238,9 @@ spec:
                         default: true
                         description: "Port 25: incoming mail for the served domains. STARTTLS is required."
                         type: boolean
+                      smtpsRelay:
+                        description: "Port 2465: mail from partners' relays, with implicit TLS and certificates on both sides. Give the partners' CAs as config.login.clientCa. Off unless it is set."
+                        type: boolean
                       submission:
                         default: true
                         description: "Port 587: mail submission. STARTTLS and AUTH are required."
@@ -770,8 +1251,10 @@ spec:
                         type: boolean
                     type: object
                     x-kubernetes-validations:
-                    - message: "listeners: needs at least one of mx, submission and submissions"
-                      rule: self.mx || self.submission || self.submissions
+                    - message: "listeners: needs at least one of mx, submission, submissions and smtpsRelay"
+                      rule: >-
+                        self.mx || self.submission || self.submissions || (has(self.smtpsRelay) &&
+                        self.smtpsRelay)
                   nodeSelector:
                     additionalProperties:
                       type: string
@@ -786,6 +1269,104 @@ spec:
                     additionalProperties:
                       type: string
                     description: Additional pod labels. They cannot override the operator's own.
+                    type: object
+                  podTemplate:
+                    description: "Additions to the pods: environment, volumes, sidecars, affinity and so on."
+                    properties:
+                      affinity:
+                        description: The pod's affinity. The operator's own anti-affinity is added to it.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      dnsConfig:
+                        description: Additions to /etc/resolv.conf, as in a pod's dnsConfig.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      env:
+                        description: Further environment variables of Sealane's container, as in a container's env.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 128
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      envFrom:
+                        description: >-
+                          Secrets and ConfigMaps with environment variables of Sealane's container, as in
+                          a container's envFrom.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      hostAliases:
+                        description: Entries for /etc/hosts, as in a pod's hostAliases.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      initContainers:
+                        description: >-
+                          Containers that run to completion before Sealane starts, as in a pod's
+                          initContainers.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      runtimeClassName:
+                        description: The RuntimeClass of the pods.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      schedulerName:
+                        description: The scheduler of the pods.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      securityContext:
+                        description: >-
+                          Fields of the pod's securityContext, such as runAsUser, fsGroup or
+                          seLinuxOptions. Each replaces the operator's value.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      sidecars:
+                        description: >-
+                          Containers that run beside Sealane, such as rspamd. They start before Sealane's
+                          container, and stop after it.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      topologySpreadConstraints:
+                        description: The pod's topologySpreadConstraints. They replace the operator's.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      volumeMounts:
+                        description: Further mounts of Sealane's container, as in a container's volumeMounts.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      volumes:
+                        description: Further volumes, as in a pod's volumes.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
                     type: object
                   priorityClassName:
                     description: PriorityClass of the pods.
@@ -898,9 +1479,18 @@ spec:
                 - fieldPath: .expose.clientAddress
                   message: "expose.clientAddress: Lost is not possible with listeners.mx: every client would have an address of the cluster, so SPF and limits per address would judge the wrong one, and a rule that trusts inside addresses would be an open relay. Use Local or ProxyProtocol, or turn listeners.mx off"
                   rule: "!(self.listeners.mx && self.expose.clientAddress == 'Lost')"
+                - fieldPath: .expose.clientAddress
+                  message: "expose.clientAddress: Lost is not possible with listeners.smtpsRelay, which checks clients' addresses as mx does. Use Local or ProxyProtocol"
+                  rule: "!(has(self.listeners.smtpsRelay) && self.listeners.smtpsRelay && self.expose.clientAddress == 'Lost')"
                 - fieldPath: .autoscaling
                   message: "autoscaling: with expose.type HostPort each node of Kubernetes takes one relay node: a HorizontalPodAutoscaler would make pods that find no place"
                   rule: "!(self.expose.type == 'HostPort' && has(self.autoscaling))"
+              runAs:
+                description: Who chooses the user and group ids of the processes.
+                enum:
+                - Fixed
+                - Platform
+                type: string
               telemetry:
                 default:
                   logFormat: json
@@ -939,6 +1529,23 @@ spec:
           status:
             description: The observed state of the cluster. Only the operator writes it.
             properties:
+              backup:
+                description: >-
+                  The results of the backups that spec.backup schedules. The condition
+                  BackupSucceeded summarizes them.
+                properties:
+                  lastFailure:
+                    description: The Job and the cause of that failure.
+                    type: string
+                  lastFailureTime:
+                    description: When a backup last failed.
+                    format: date-time
+                    type: string
+                  lastSuccessTime:
+                    description: When the last successful backup finished.
+                    format: date-time
+                    type: string
+                type: object
               certificates:
                 description: The expiry times of the certificates.
                 properties:

@@ -74,6 +74,7 @@ spec:
                       - Destination
                       - Content
                       - Protection
+                      - DkimKey
                       - Access
                       type: string
                     name:
@@ -178,11 +179,8 @@ spec:
                     rule: >-
                       self.kind == 'Submitter' || !(has(self.passwordVerifierSecretRef) ||
                       has(self.passwordVerifier) || has(self.networks) || has(self.senders))
-                  - message: "passwordVerifierSecretRef: a Submitter needs either passwordVerifierSecretRef or passwordVerifier; with networks it may have neither"
-                    rule: >-
-                      self.kind != 'Submitter' || has(self.password) ||
-                      has(self.passwordVerifierSecretRef) != has(self.passwordVerifier) || (has(self.networks) &&
-                      !has(self.passwordVerifier))
+                  - message: "passwordVerifierSecretRef: give either passwordVerifierSecretRef or passwordVerifier, not both"
+                    rule: "!(has(self.passwordVerifierSecretRef) && has(self.passwordVerifier))"
                 maxItems: 1000
                 type: array
                 x-kubernetes-list-map-keys:
