@@ -12,6 +12,10 @@ image:
   # RelayCluster that this chart creates.
   pullSecrets: []
 
+# Who chooses the user id of the operator, the test and the RelayCluster that this chart creates. Fixed: they run as user
+# and group 65532. Platform: the pods name no ids, so that OpenShift can assign them.
+runAs: Fixed
+
 operator:
   # The number of operator pods. One is active, and the others wait for its Lease. Set 0 if the operator of another
   # release manages this release's RelayCluster.
@@ -71,6 +75,18 @@ cluster:
       hostname: ""
       certificate:
         secretName: ""
+      # Any other field of the relay nodes' configuration: see docs/kubernetes-configuration.md.
+      # config:
+      #   login:
+      #     clientCa: { secretKeyRef: { name: client-ca, key: ca.crt } }
+      # podTemplate:
+      #   sidecars: [{ name: rspamd, image: "rspamd/rspamd:3.12" }]
+    # ipFamilies: [IPv4, IPv6]
+    # Scheduled backups to a volume that you create: see docs/kubernetes-backup.md.
+    # backup:
+    #   schedule: "0 3 * * *"
+    #   claimName: mail-backups
+    #   passphraseSecretRef: { name: mail-backup-passphrase, key: passphrase }
 
 # The RelayPolicies of that RelayCluster, which say how it handles mail. If there are none, use `sealane policy apply`.
 # They are kept when the release is uninstalled or when you remove them from this list, because deleting them one by one

@@ -1,7 +1,10 @@
 //! The `RelayCluster` resource and its spec.
 use crate::{
+    backup::Backup,
     control_plane::ControlPlane,
+    ip_family::IpFamily,
     names::SecretName,
+    pod_template::RunAs,
     relay::Relay,
     settings::{Certificates, Monitoring, NetworkPolicySettings, PullPolicy, Telemetry},
     status::RelayClusterStatus,
@@ -98,15 +101,29 @@ pub struct RelayClusterSpec {
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub image_pull_secrets: Vec<SecretName>,
+    /// Who chooses the user id of all pods. Fixed, the default: they run as user and group 65532.
+    /// Platform: they set no runAsUser, runAsGroup or fsGroup, so that OpenShift can assign them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_as: Option<RunAs>,
     /// The relay nodes, which accept and deliver mail and are stateless.
     pub relay: Relay,
     /// The control plane, which stores the queue and the policy.
     #[serde(default)]
     pub control_plane: ControlPlane,
+    /// Scheduled, encrypted backups of the queue and the policy to a volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
     /// The internal certificates for mutual TLS between the processes. The certificate that SMTP
     /// clients see is `relay.certificate`.
     #[serde(default)]
     pub certificates: Certificates,
+    /// The IP families of the public Services, with the primary one first: IPv4 and IPv6 for dual
+    /// stack. If the list has IPv6, all pods listen on both families; otherwise on IPv4 only.
+    /// Kubernetes cannot change the primary family of an existing Service.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 2))]
+    #[x_kube(merge_strategy = ListMerge::Atomic)]
+    pub ip_families: Vec<IpFamily>,
     /// NetworkPolicies that restrict connections to and from the pods.
     #[serde(default)]
     pub network_policy: NetworkPolicySettings,

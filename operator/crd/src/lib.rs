@@ -17,18 +17,25 @@
     reason = "columns of the same type in one attribute are no repetition"
 )]
 
+mod backup;
 mod cluster;
 mod control_plane;
+mod ip_family;
 mod names;
+mod pod_template;
 mod policy;
 mod relay;
 mod schema;
 mod settings;
 mod status;
+mod trace_log;
 
+pub use backup::{Backup, BackupStatus};
 pub use cluster::{RelayCluster, RelayClusterSpec};
 pub use control_plane::{ControlPlane, OnScaleDown, Spread, Storage};
+pub use ip_family::IpFamily;
 pub use names::{SecretKey, SecretName, condition, reason};
+pub use pod_template::{KubernetesObject, PodTemplate, RunAs};
 pub use policy::{
     ClusterRef, DocumentKind, PolicyDocument, PolicyLogin, PolicyRoute, RelayPolicy,
     RelayPolicySpec, RelayPolicyStatus,
@@ -41,6 +48,7 @@ pub use settings::{
     PullPolicy, Telemetry,
 };
 pub use status::{CertificateTimes, MemberStatus, QueueStatus, RelayClusterStatus};
+pub use trace_log::{ServiceType, TraceLog, TracePublication, Witness};
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;

@@ -36,14 +36,18 @@
 //!   `removed`.
 #![forbid(unsafe_code)]
 
+pub mod backup;
 pub mod build;
 pub mod certs;
 pub mod conditions;
+mod file_reference;
 pub mod names;
 pub mod observed;
 pub mod plan;
+mod pod_additions;
 pub mod policy;
 pub mod quantity;
+mod trace_log;
 pub mod validate;
 
 pub use names::Names;

@@ -8,7 +8,7 @@ pub const CLUSTER_LABEL: &str = "sealane.io/cluster";
 pub const LABEL_NAME: &str = "app.kubernetes.io/name";
 /// The label for the instance, whose value is the RelayCluster's name.
 pub const LABEL_INSTANCE: &str = "app.kubernetes.io/instance";
-/// The label for the component: [`CONTROL`], [`RELAY`] or [`CERTIFICATES`].
+/// The label for the component: [`CONTROL`], [`RELAY`], [`BACKUP`] or [`CERTIFICATES`].
 pub const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 /// Value of [`LABEL_NAME`] on everything but the operator itself.
 pub const PRODUCT: &str = "sealane";
@@ -24,6 +24,8 @@ pub const NOT_PRUNED: (&str, &str) = (
 pub const CONTROL: &str = "control-plane";
 /// The component name of the relay nodes.
 pub const RELAY: &str = "relay-node";
+/// The component name of scheduled backups.
+pub const BACKUP: &str = "backup";
 /// The component name of the certificate Secrets, which several components use.
 pub const CERTIFICATES: &str = "certificates";
 /// Label of the operator's own pods, which NetworkPolicies let in.
@@ -42,6 +44,10 @@ pub const MX_PORT: u16 = 2525;
 pub const SUBMISSION_PORT: u16 = 2587;
 /// The container port of the implicit-TLS submission listener.
 pub const SUBMISSIONS_PORT: u16 = 2465;
+/// The container port of the listener for partners' relays.
+pub const SMTPS_RELAY_PORT: u16 = 2466;
+/// The container port on which the control plane publishes the trace log.
+pub const TRACE_PORT: u16 = 8443;
 
 /// Names of one RelayCluster's objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,6 +86,10 @@ impl Names {
     /// ClusterIP Service of the control plane.
     pub fn control_client(&self) -> String {
         format!("{}-control-client", self.cluster)
+    }
+    /// The Service that publishes the trace log.
+    pub fn trace(&self) -> String {
+        format!("{}-trace", self.cluster)
     }
     /// ConfigMap of the control plane.
     pub fn control_config(&self) -> String {
@@ -148,6 +158,16 @@ impl Names {
     /// Service for SMTP.
     pub fn smtp(&self) -> String {
         format!("{}-smtp", self.cluster)
+    }
+
+    /// The name of the backups' CronJob, ServiceAccount and NetworkPolicy, and the name in their
+    /// identity.
+    pub fn backup(&self) -> String {
+        format!("{}-backup", self.cluster)
+    }
+    /// Secret with the identity of backups: tls.crt, tls.key, ca.crt.
+    pub fn backup_identity(&self) -> String {
+        format!("{}-backup-identity", self.cluster)
     }
 
     /// The name of the Secret with the CA (tls.crt and tls.key) and the bundle of trusted CAs

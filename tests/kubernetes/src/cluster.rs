@@ -21,11 +21,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The controllers that the tests need. Node controllers are left out, because there is no real
 /// node.
-const CONTROLLERS: [&str; 10] = [
+const CONTROLLERS: [&str; 11] = [
     "deployment-controller",
     "disruption-controller",
     "garbage-collector-controller",
     "horizontal-pod-autoscaler-controller",
+    "job-controller",
     "namespace-controller",
     "persistentvolumeclaim-protection-controller",
     "replicaset-controller",
@@ -154,7 +155,7 @@ impl Cluster {
             ),
             "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
             "--authorization-mode=RBAC".to_owned(),
-            "--service-cluster-ip-range=10.0.0.0/16".to_owned(),
+            "--service-cluster-ip-range=10.0.0.0/16,fd00::/108".to_owned(),
             // The server has a loopback address, which is not allowed in a Service's endpoints.
             "--endpoint-reconciler-type=none".to_owned(),
             "--allow-privileged=false".to_owned(),

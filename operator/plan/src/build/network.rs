@@ -3,7 +3,11 @@
 use super::{meta, relay::listeners, selector, selector_labels};
 use crate::{
     ValidCluster,
-    names::{CONTROL, GRPC_PORT, LABEL_COMPONENT, METRICS_PORT, OPERATOR_POD, RELAY},
+    names::{
+        BACKUP, CONTROL, GRPC_PORT, LABEL_COMPONENT, METRICS_PORT, OPERATOR_POD, RELAY, TRACE_PORT,
+    },
+    trace_log,
+    validate::url,
 };
 use k8s_openapi::{
     api::networking::v1::{
@@ -21,7 +25,9 @@ pub(super) fn all(c: &ValidCluster) -> Vec<NetworkPolicy> {
     if !c.spec().network_policy.enabled {
         return Vec::new();
     }
-    vec![deny(c), control(c), relay(c)]
+    let mut all = vec![deny(c), control(c), relay(c)];
+    all.extend(c.spec().backup.as_ref().map(|_| backup(c)));
+    all
 }
 
 fn policy(c: &ValidCluster, name: String, part: &str, spec: NetworkPolicySpec) -> NetworkPolicy {
@@ -131,9 +137,23 @@ fn telemetry(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
     })
 }
 
+/// Allows the control plane to connect to the ports of its witnesses and to those that the spec
+/// lists. A NetworkPolicy cannot name hosts, so any address is allowed.
+fn outside(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
+    let witnesses = trace_log::witnesses(c.spec()).iter();
+    let mut numbers: BTreeSet<u16> = witnesses.filter_map(|w| url::port(&w.url).ok()).collect();
+    numbers.extend(&c.spec().network_policy.control_plane_egress_ports);
+    // A rule without ports would allow all of them.
+    (!numbers.is_empty()).then(|| NetworkPolicyEgressRule {
+        to: None,
+        ports: Some(numbers.into_iter().map(|n| port("TCP", n)).collect()),
+    })
+}
+
 fn control(c: &ValidCluster) -> NetworkPolicy {
     let grpc = || Some(vec![port("TCP", GRPC_PORT)]);
     let mut callers = vec![pods(c, CONTROL), pods(c, RELAY), operator(c)];
+    callers.extend(c.spec().backup.as_ref().map(|_| pods(c, BACKUP)));
     let admins = c.spec().network_policy.admin_from.iter();
     callers.extend(admins.map(|s| NetworkPolicyPeer {
         pod_selector: Some(s.clone()),
@@ -144,22 +164,44 @@ fn control(c: &ValidCluster) -> NetworkPolicy {
             to: Some(vec![pods(c, CONTROL)]),
             ports: grpc(),
         }),
+        outside(c),
         Some(dns(std::iter::empty())),
         telemetry(c),
     ];
+    let mut ingress = vec![
+        NetworkPolicyIngressRule {
+            from: Some(callers),
+            ports: grpc(),
+        },
+        metrics(c),
+    ];
+    if trace_log::publication(c.spec()).is_some() {
+        ingress.push(NetworkPolicyIngressRule {
+            from: None,
+            ports: Some(vec![port("TCP", TRACE_PORT)]),
+        });
+    }
     let spec = NetworkPolicySpec {
         pod_selector: Some(selector(c.names(), CONTROL)),
-        ingress: Some(vec![
-            NetworkPolicyIngressRule {
-                from: Some(callers),
-                ports: grpc(),
-            },
-            metrics(c),
-        ]),
+        ingress: Some(ingress),
         egress: Some(egress.into_iter().flatten().collect()),
         policy_types: None,
     };
     policy(c, c.names().control(), CONTROL, spec)
+}
+
+/// Builds the policy of backup pods, which may reach only the control plane.
+fn backup(c: &ValidCluster) -> NetworkPolicy {
+    let control_plane = NetworkPolicyEgressRule {
+        to: Some(vec![pods(c, CONTROL)]),
+        ports: Some(vec![port("TCP", GRPC_PORT)]),
+    };
+    let spec = NetworkPolicySpec {
+        pod_selector: Some(selector(c.names(), BACKUP)),
+        egress: Some(vec![control_plane, dns(std::iter::empty())]),
+        ..NetworkPolicySpec::default()
+    };
+    policy(c, c.names().backup(), BACKUP, spec)
 }
 
 /// Builds the relay nodes' policy. All outgoing TCP is allowed, because a route may name any host
@@ -176,11 +218,7 @@ fn relay(c: &ValidCluster) -> NetworkPolicy {
         ingress: Some(vec![
             NetworkPolicyIngressRule {
                 from: None,
-                ports: Some(
-                    smtp.iter()
-                        .map(|(_, number, _)| port("TCP", *number))
-                        .collect(),
-                ),
+                ports: Some(smtp.iter().map(|l| port("TCP", l.container_port)).collect()),
             },
             metrics(c),
         ]),

@@ -18,7 +18,7 @@ use sealane_crd::Spread;
 /// The user and group id of all processes, as set in the image.
 const USER: i64 = 65532;
 /// File mode `r--r--r--`, for configuration files.
-const MODE_WORLD_READABLE: i32 = 0o444;
+pub(super) const MODE_WORLD_READABLE: i32 = 0o444;
 /// File mode `r--r-----`, for Secrets, which the process reads through the pod's `fsGroup`.
 const MODE_GROUP_READABLE: i32 = 0o440;
 /// The pod annotation with a digest of the configuration. It makes a configuration change roll the
@@ -27,10 +27,10 @@ pub(super) const CONFIG_ANNOTATION: &str = "sealane.io/config";
 
 pub(super) fn service_account(c: &ValidCluster, part: &str) -> ServiceAccount {
     let n = c.names();
-    let name = if part == names::CONTROL {
-        n.control()
-    } else {
-        n.relay()
+    let name = match part {
+        names::CONTROL => n.control(),
+        names::BACKUP => n.backup(),
+        _ => n.relay(),
     };
     ServiceAccount {
         metadata: meta(c, name, part),

@@ -178,6 +178,136 @@ fn every_refusal_names_its_field() {
     }
 }
 
+/// Asserts that `fields`, merged into `spec.PART`, are refused with an error that has `expected`.
+fn assert_refused(part: &str, fields: &Value, expected: &str) {
+    let changed = cluster(|c| {
+        for (name, value) in fields.as_object().unwrap() {
+            c["spec"][part][name] = value.clone();
+        }
+    });
+    let errors = validate(&changed).unwrap_err();
+    let all: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    assert!(
+        all.iter().any(|e| e.contains(expected)),
+        "{fields}: {all:?}"
+    );
+}
+
+#[test]
+fn a_file_reference_names_one_key_of_one_object() {
+    let of = |name: &str, key: &str| json!({"name": name, "key": key});
+    for (file, expected) in [
+        (
+            json!({"secretKeyRef": of("../identity", "a")}),
+            "not the name",
+        ),
+        (json!({"secretKeyRef": of("a", "../tls.key")}), "not a key"),
+        (json!({"secretKeyRef": of("a", "")}), "not a key"),
+        (json!({"secretKeyRef": {"name": "a"}}), "write a path"),
+        (json!({"secretRef": of("a", "b")}), "write a path"),
+        (
+            json!({"secretKeyRef": of("a", "b"), "configMapKeyRef": of("a", "b")}),
+            "write a path",
+        ),
+        (json!("ca.crt"), "write an absolute path"),
+    ] {
+        assert_refused("relay", &json!({"config": {"trustedCas": file}}), expected);
+    }
+}
+
+#[test]
+fn what_may_be_a_secret_is_not_repeated_in_an_error() {
+    let hook = json!({"name": "a", "protocol": "json", "url": "http://a.example/?token=hunter2"});
+    let c = cluster(|c| {
+        c["spec"]["relay"]["config"] = json!({"checks": {"hooks": [hook]}});
+        c["spec"]["controlPlane"]["config"] =
+            json!({"encryption": {"keyFile": "hunter2", "keyCommand": "fetch hunter2"}});
+    });
+    let errors = format!("{:?}", validate(&c).unwrap_err());
+    assert!(!errors.contains("hunter2"), "{errors}");
+}
+
+#[test]
+fn a_witness_that_would_stop_the_control_plane_is_refused() {
+    let key = sealane_evidence::SigningKey::cosigner("w.example/1", &[1; 32]);
+    let good =
+        json!({"name": "a", "key": key.unwrap().public().line(), "url": "https://a.example"});
+    for (field, value, expected) in [
+        ("name", "two words", "witnesses[1].name: must be one word"),
+        (
+            "name",
+            "b",
+            "witnesses[1].key: names a witness for the second time",
+        ),
+        ("key", "nonsense", "witnesses[1].key: "),
+        ("url", "http://a.example", "witnesses[1].url: write https"),
+    ] {
+        let mut bad = good.clone();
+        bad[field] = json!(value);
+        assert_refused(
+            "controlPlane",
+            &json!({"trace": {"witnesses": [good, bad]}}),
+            expected,
+        );
+    }
+    let twice = json!({"trace": {"witnesses": [good]}, "config": {"trace": {"witnesses": "/w"}}});
+    assert_refused("controlPlane", &twice, "config.trace.witnesses: is set by");
+}
+
+#[test]
+fn a_pod_template_is_well_formed_and_leaves_the_operators_parts_alone() {
+    let mount = |name: &str, path: &str| json!([{"name": name, "mountPath": path}]);
+    for (template, expected) in [
+        (
+            json!({"env": [{"name": "A", "value": 1}]}),
+            "env[0]: invalid type",
+        ),
+        (
+            json!({"env": [{"name": "POD_NAME"}]}),
+            "env[0].name: is set by",
+        ),
+        (
+            json!({"affinity": {"nodeAfinity": {}}}),
+            "affinity.nodeAfinity: there is no such field",
+        ),
+        (
+            json!({"sidecars": [{"name": "a", "image": "a", "ports": [{"containerPort": 1, "nme": "a"}]}]}),
+            "sidecars[0].ports[0].nme: there is no such field",
+        ),
+        (json!({"sidecars": [{"name": "a"}]}), "sidecars[0].image: "),
+        (
+            json!({"sidecars": [{"name": "control-plane", "image": "a"}]}),
+            "sidecars[0].name: ",
+        ),
+        (
+            json!({"initContainers": [{"name": "a", "image": "a", "volumeMounts": mount("b", "/b")}]}),
+            "initContainers[0].volumeMounts[0].name: there is no such volume",
+        ),
+        (json!({"volumes": [{"name": "data"}]}), "volumes[0].name: "),
+        (
+            json!({"volumes": [{"name": "sealane-file-0"}]}),
+            "volumes[0].name: ",
+        ),
+        (
+            json!({"volumeMounts": mount("a", "/a")}),
+            "volumeMounts[0].name: ",
+        ),
+        (
+            json!({"volumeMounts": mount("tmp", "/var/lib//sealane/data")}),
+            "volumeMounts[0].mountPath: ",
+        ),
+    ] {
+        let expected = format!("spec.controlPlane.podTemplate.{expected}");
+        assert_refused("controlPlane", &json!({"podTemplate": template}), &expected);
+    }
+}
+
+#[test]
+fn the_port_for_relays_needs_the_clients_address() {
+    let relay = json!({"listeners": {"mx": false, "smtpsRelay": true}, "expose": {"clientAddress": "Lost"}});
+    assert_refused("relay", &relay, "not possible with listeners.smtpsRelay");
+}
+
 #[test]
 fn an_invalid_cluster_is_observed_unless_a_required_field_is_wrong() {
     let looked_after = |change: fn(&mut Value)| {

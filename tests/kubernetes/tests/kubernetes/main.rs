@@ -5,8 +5,10 @@
 #![forbid(unsafe_code)]
 
 mod ageing;
+mod backup;
 mod cert_manager;
 mod chart;
+mod configuration;
 mod image;
 mod install;
 mod mail;
