@@ -30,7 +30,7 @@ use sealane_runtime::{
 use sealane_store::{NodeIdentity, Options, Store, WrappingKeys};
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -120,6 +120,7 @@ pub async fn serve_on(
     let metrics = Arc::new(Metrics::new(&mut registry));
     store.register(&mut registry);
     identity.figures().register(&mut registry);
+    let registry = telemetry::publish(registry);
 
     let (ready_tx, ready) = watch::channel(false);
     let (why_tx, why) = watch::channel(String::new());
@@ -133,7 +134,6 @@ pub async fn serve_on(
         let http = TcpListener::bind(address)
             .await
             .with_context(|| format!("metricsListen: {address}"))?;
-        let registry = Arc::new(Mutex::new(registry));
         let read = log.clone();
         let files: http::Files = Arc::new(move |path| read.read(path));
         let serving = http::serve_with(http, registry, ready, why, files, last.clone());

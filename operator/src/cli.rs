@@ -48,7 +48,7 @@ pub(crate) struct RunArgs {
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct TelemetryArgs {
-    /// OTLP/gRPC collector, http://host:4317; default: no spans are exported.
+    /// The OTLP collector, such as https://host:4317. The standard OTEL_* variables set the rest.
     #[arg(long, env = "SEALANE_OTLP_ENDPOINT")]
     otlp_endpoint: Option<String>,
     /// The log format.
@@ -83,6 +83,7 @@ impl TelemetryArgs {
                 Format::Json => LogFormat::Json,
             },
             log_filter: Some(self.log_filter.clone()),
+            ..TelemetryConfig::default()
         }
     }
 }

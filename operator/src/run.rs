@@ -19,10 +19,7 @@ use futures_util::future::join_all;
 use kube::{Client, Config};
 use prometheus_client::registry::Registry;
 use sealane_runtime::{http, identity, shutdown, telemetry};
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -57,7 +54,7 @@ async fn serve(args: RunArgs, instance: &str, stop: CancellationToken) -> anyhow
     let last = CancellationToken::new();
     let probes = tokio::spawn(http::serve(
         listener,
-        Arc::new(Mutex::new(registry)),
+        telemetry::publish(registry),
         ready,
         last.clone(),
     ));

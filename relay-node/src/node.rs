@@ -26,10 +26,7 @@ use sealane_client::{
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{http, identity::Identity, shutdown, telemetry};
 use sealane_smtp::server::Listener;
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::{
     net::TcpListener,
     sync::watch,
@@ -79,6 +76,7 @@ async fn serve(
     let figures = identity.figures().clone();
     figures.register(&mut registry);
     let tls = ingress::public_tls(&config.certificate, figures).context("certificate")?;
+    let registry = telemetry::publish(registry);
     let (ready_tx, ready) = watch::channel(false);
     // `last` is cancelled only after the drain, so that metrics and the control-plane streams keep
     // working during it.
@@ -88,12 +86,7 @@ async fn serve(
         let http = TcpListener::bind(address)
             .await
             .with_context(|| format!("metricsListen: {address}"))?;
-        tasks.spawn(http::serve(
-            http,
-            Arc::new(Mutex::new(registry)),
-            ready,
-            last.clone(),
-        ));
+        tasks.spawn(http::serve(http, registry, ready, last.clone()));
     }
 
     // Keep reloading certificates until the last connection has closed.

@@ -1,181 +1,123 @@
-//! Logs to standard error, and exports spans to an OTLP collector. Spans never block: they go
-//! through a bounded queue, and are dropped when it is full.
+//! The log on standard error, and the export of traces, metrics and logs by OTLP.
+//!
+//! ```text
+//! spans, log records ──► bounded queues ──► thread "telemetry" ──► collector
+//!                                             ▲ reads the Prometheus registry
+//! ```
+//!
+//! The threads that serve mail never wait for a collector: what does not fit into a queue is
+//! dropped and counted. No fault of the export stops a process.
+//!
+//! The messages of OTLP come from opentelemetry-proto, and the transports from tonic and hyper.
+//! The queues and the exporter are ours, because those of opentelemetry-otlp and its SDK do not
+//! expose what they drop, do not reload certificates, and cannot export a Prometheus registry.
+mod config;
+mod context;
+mod conventions;
+mod endpoint;
+mod export;
+mod logs;
+mod metrics;
+mod pairs;
+mod settings;
+mod spans;
 mod text;
+mod trace_ids;
 
-use crate::config::ConfigError;
-use opentelemetry::{
-    Context, KeyValue,
-    propagation::{Extractor, Injector, TextMapPropagator},
-    trace::{TraceContextExt, TracerProvider},
-};
-use opentelemetry_otlp::{SpanExporter, WithExportConfig};
-use opentelemetry_sdk::{Resource, propagation::TraceContextPropagator, trace::SdkTracerProvider};
-use sealane_types::TraceContext;
-use serde::Deserialize;
-use std::time::Duration;
-use tracing::Span;
-use tracing_opentelemetry::OpenTelemetrySpanExt;
+pub use config::{LogFormat, Protocol, Signal, TelemetryConfig};
+pub use context::{attach, child, current_context, link, set_parent};
+pub use endpoint::{Endpoint, InvalidEndpoint};
+
+use export::{Exporter, Pipelines, Publisher};
+use prometheus_client::registry::Registry;
+use settings::Settings;
+use std::sync::{Arc, Mutex, OnceLock};
+use trace_ids::WithTraceIds;
+use tracing::{Level, Metadata};
 use tracing_subscriber::{
-    EnvFilter, Layer,
-    filter::{FilterFn, ParseError},
+    Layer,
+    filter::{DynFilterFn, FilterExt, FilterFn},
     layer::SubscriberExt,
     util::SubscriberInitExt,
 };
 
-const EXPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The exporter's link to the metrics of the process. It is global, like the subscriber.
+static PUBLISHER: OnceLock<Publisher> = OnceLock::new();
 
-/// The logging and tracing settings of a process.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub struct TelemetryConfig {
-    /// OTLP/gRPC collector, "http://host:4317"; absent: no spans are exported.
-    pub otlp_endpoint: Option<String>,
-    /// The format of the log.
-    pub log_format: LogFormat,
-    /// The log filter, in the syntax of `RUST_LOG`. The default level is "info".
-    pub log_filter: Option<String>,
-}
-
-impl TelemetryConfig {
-    /// Checks the log filter and the endpoint, so that [`init`] does not fail on them.
-    pub fn validate(&self) -> Result<(), ConfigError> {
-        self.filter()
-            .map(drop)
-            .map_err(|e| ConfigError::field("telemetry.logFilter", e))?;
-        let plain = |endpoint: &String| {
-            let uri = endpoint.parse::<http::Uri>();
-            uri.is_ok_and(|uri| uri.scheme_str() == Some("http"))
-        };
-        if !self.otlp_endpoint.iter().all(plain) {
-            let reason = "write it as http://host:4317: spans are sent without TLS";
-            return Err(ConfigError::field("telemetry.otlpEndpoint", reason));
-        }
-        Ok(())
-    }
-
-    fn filter(&self) -> Result<EnvFilter, ParseError> {
-        let filter = self.log_filter.as_deref();
-        EnvFilter::try_new(filter.unwrap_or("info,openraft=error,opentelemetry=off"))
-    }
-}
-
-/// The format of the log.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum LogFormat {
-    /// Human-readable text.
-    #[default]
-    Text,
-    /// One JSON object per line.
-    Json,
-}
-
-/// A handle for flushing the queued spans at shutdown.
+/// A handle for flushing the queued telemetry at shutdown.
 #[derive(Debug)]
-pub struct TelemetryGuard(Option<SdkTracerProvider>);
+pub struct TelemetryGuard(Option<Exporter>);
 
 impl TelemetryGuard {
     /// Exports what is queued, for at most two seconds.
     pub fn shutdown(self) {
-        if let Some(p) = self.0 {
-            let _ = p.shutdown_with_timeout(EXPORT_TIMEOUT);
+        if let Some(exporter) = self.0 {
+            exporter.shutdown();
         }
     }
 }
 
-/// Starts logs and spans. Needs a running tokio runtime if there is a collector.
+/// Starts the log, and the export that `config` and the `OTEL_*` variables ask for.
 pub fn init(
     service: &str,
     instance: &str,
     config: &TelemetryConfig,
 ) -> anyhow::Result<TelemetryGuard> {
+    let variables = |name: &str| std::env::var(name).ok();
+    let settings = Settings::resolve(service, instance, config, &variables);
+    let exporter = install(config, &settings)?;
+    for warning in &settings.warnings {
+        tracing::warn!(warning, "check the telemetry settings");
+    }
+    Ok(TelemetryGuard(exporter))
+}
+
+fn install(config: &TelemetryConfig, settings: &Settings) -> anyhow::Result<Option<Exporter>> {
     let filter = config.filter()?;
     let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let log = match config.log_format {
-        LogFormat::Text => log.with_ansi(false).fmt_fields(text::Fields).boxed(),
-        LogFormat::Json => log.json().boxed(),
+        LogFormat::Text => {
+            let log = log.with_ansi(false).fmt_fields(text::Fields);
+            log.map_event_format(WithTraceIds::text).boxed()
+        }
+        LogFormat::Json => log.json().map_event_format(WithTraceIds::json).boxed(),
     };
-    let Some(endpoint) = &config.otlp_endpoint else {
-        // Without a collector, disable spans. Only a global filter stops them from being created; a
-        // per-layer filter just hides them ("Per-Layer Filtering" in tracing-subscriber).
-        let no_spans = FilterFn::new(|m| !m.is_span());
-        let registry = tracing_subscriber::registry();
+    // Without a collector for them, disable spans. Only a global filter stops them from being
+    // created; a per-layer filter just hides them ("Per-Layer Filtering" in tracing-subscriber).
+    let no_spans = FilterFn::new(|m| !m.is_span());
+    let registry = tracing_subscriber::registry();
+    if settings.targets.is_empty() {
         registry.with(log).with(filter).with(no_spans).try_init()?;
-        return Ok(TelemetryGuard(None));
-    };
-    let exporter = SpanExporter::builder()
-        .with_tonic()
-        .with_endpoint(endpoint)
-        .with_timeout(EXPORT_TIMEOUT)
-        .build()?;
-    let resource = Resource::builder()
-        .with_service_name(service.to_owned())
-        .with_attribute(KeyValue::new("service.instance.id", instance.to_owned()))
-        .build();
-    let provider = SdkTracerProvider::builder()
-        .with_batch_exporter(exporter)
-        .with_resource(resource)
-        .build();
-    // Our own spans only: the exporter's gRPC must not trace itself.
-    let ours = FilterFn::new(|m| {
-        m.is_span()
-            && *m.level() <= tracing::Level::INFO
-            && ["sealane", "control_plane", "relay_node"]
-                .iter()
-                .any(|t| m.target().starts_with(t))
+        return Ok(None);
+    }
+
+    let (pipelines, inputs) = Pipelines::new(settings);
+    let _first = PUBLISHER.set(inputs.publisher);
+    // On the exporter's thread the libraries are silenced, because their debug output may show
+    // header fields.
+    let without_exporter = DynFilterFn::new(|m: &Metadata<'_>, _| {
+        !export::is_exporter_thread() || m.target().starts_with(module_path!())
     });
-    let spans = tracing_opentelemetry::layer().with_tracer(provider.tracer("sealane"));
-    tracing_subscriber::registry()
-        .with(log.with_filter(filter))
-        .with(spans.with_filter(ours))
-        .try_init()?;
-    Ok(TelemetryGuard(Some(provider)))
-}
-
-struct Carrier(TraceContext);
-
-impl Injector for Carrier {
-    fn set(&mut self, key: &str, value: String) {
-        match key {
-            "traceparent" => self.0.traceparent = value,
-            "tracestate" => self.0.tracestate = value,
-            _ => {}
+    let filter = filter.and(without_exporter.with_max_level_hint(Level::TRACE));
+    let log = log.and_then(inputs.logs.map(logs::LogLayer::new));
+    let registry = registry.with(log.with_filter(filter));
+    match inputs.spans {
+        Some(queue) => {
+            let spans = spans::layer(queue, settings.sampler.clone());
+            registry.with(spans).try_init()?;
         }
+        None => registry.with(no_spans).try_init()?,
     }
+    Ok(Some(pipelines.start()?))
 }
 
-impl Extractor for Carrier {
-    fn get(&self, key: &str) -> Option<&str> {
-        match key {
-            "traceparent" => Some(&self.0.traceparent),
-            "tracestate" => Some(&self.0.tracestate),
-            _ => None,
-        }
+/// Completes the metrics of the process with those of the export, and offers them to the exporter.
+/// Returns them for the Prometheus endpoint.
+pub fn publish(registry: Registry) -> Arc<Mutex<Registry>> {
+    match PUBLISHER.get() {
+        Some(publisher) => publisher.publish(registry),
+        None => Arc::new(Mutex::new(registry)),
     }
-    fn keys(&self) -> Vec<&str> {
-        vec!["traceparent", "tracestate"]
-    }
-}
-
-/// The W3C context of `span`, for another process to continue; empty if it is not traced.
-pub fn current_context(span: &Span) -> TraceContext {
-    let context = span.context();
-    if !context.span().span_context().is_valid() {
-        return TraceContext::default();
-    }
-    let mut carrier = Carrier(TraceContext::default());
-    TraceContextPropagator::new().inject_context(&context, &mut carrier);
-    carrier.0
-}
-
-/// Makes `span` a child of a span of another process. Call it before the span is entered.
-pub fn set_parent(span: &Span, parent: &TraceContext) {
-    if parent.traceparent.is_empty() {
-        return;
-    }
-    let context = TraceContextPropagator::new()
-        .extract_with_context(&Context::new(), &Carrier(parent.clone()));
-    let _ = span.set_parent(context);
 }
 
 #[cfg(test)]
@@ -185,32 +127,11 @@ mod tests {
 
     #[test]
     fn without_a_collector_no_span_is_made_and_events_are_logged() {
-        init("test", "1", &TelemetryConfig::default()).unwrap();
+        let config = TelemetryConfig::default();
+        let settings = Settings::resolve("test", "1", &config, &|_| None);
+        assert!(install(&config, &settings).unwrap().is_none());
         assert!(tracing::info_span!("message").is_disabled());
         assert!(tracing::event_enabled!(tracing::Level::INFO));
         assert!(!tracing::event_enabled!(tracing::Level::DEBUG));
-    }
-
-    #[test]
-    fn an_invalid_setting_names_its_field() {
-        let validate = |log_filter: &str, otlp_endpoint: &str| {
-            let config = TelemetryConfig {
-                otlp_endpoint: Some(otlp_endpoint.to_owned()),
-                log_format: LogFormat::Text,
-                log_filter: Some(log_filter.to_owned()),
-            };
-            config.validate().map_err(|e| e.to_string())
-        };
-        assert_eq!(TelemetryConfig::default().validate(), Ok(()));
-        let good = ("info,sealane=debug", "http://collector:4317");
-        assert_eq!(validate(good.0, good.1), Ok(()));
-        for bad in ["sealane=loud", "info,=debug"] {
-            let e = validate(bad, good.1).unwrap_err();
-            assert!(e.contains(": telemetry.logFilter: "), "{bad}: {e}");
-        }
-        for bad in ["https://collector:4317", "collector:4317", ""] {
-            let e = validate(good.0, bad).unwrap_err();
-            assert!(e.contains(": telemetry.otlpEndpoint: "), "{bad}: {e}");
-        }
     }
 }

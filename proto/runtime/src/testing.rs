@@ -40,6 +40,15 @@ impl Authority {
         let uri = workload.try_into().unwrap();
         params.subject_alt_names.push(SanType::URI(uri));
         params.not_after = rcgen::date_time_ymd(until, 1, 1);
+        self.sign(&params)
+    }
+
+    /// Issues a certificate for a host name or an address.
+    pub(crate) fn issue_for(&self, host: &str) -> Issued {
+        self.sign(&CertificateParams::new(vec![host.to_owned()]).unwrap())
+    }
+
+    fn sign(&self, params: &CertificateParams) -> Issued {
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap().pem();
         Issued {

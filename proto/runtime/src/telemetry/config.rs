@@ -1,0 +1,155 @@
+//! The section `telemetry` of a configuration file.
+use super::Endpoint;
+use crate::config::ConfigError;
+use serde::Deserialize;
+use std::path::PathBuf;
+use tracing_subscriber::{EnvFilter, filter::ParseError};
+
+/// The telemetry settings of a process. An absent field of the export falls back on its `OTEL_*`
+/// variable.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct TelemetryConfig {
+    /// The collector's URL, such as "https://host:4317".
+    pub otlp_endpoint: Option<String>,
+    /// The transport. The default is gRPC.
+    pub otlp_protocol: Option<Protocol>,
+    /// What is exported. The default is traces only.
+    pub otlp_signals: Option<Vec<Signal>>,
+    /// A file with header fields for each request, as `name=value` pairs.
+    pub otlp_headers_file: Option<PathBuf>,
+    /// A PEM file with the CAs that replace the public ones.
+    pub otlp_ca: Option<PathBuf>,
+    /// A PEM file with a client certificate.
+    pub otlp_certificate: Option<PathBuf>,
+    /// A PEM file with that certificate's private key.
+    pub otlp_key: Option<PathBuf>,
+    /// The fraction of new traces that is exported, from 0 to 1. The default is 1.
+    pub sample_ratio: Option<f64>,
+    /// The format of the log.
+    pub log_format: LogFormat,
+    /// The log filter, in the syntax of `RUST_LOG`. The default level is "info".
+    pub log_filter: Option<String>,
+}
+
+impl TelemetryConfig {
+    /// Checks the fields, but not the files that they name: a fault in those only stops the export.
+    pub fn validate(&self) -> Result<(), ConfigError> {
+        self.filter()
+            .map(drop)
+            .map_err(|e| ConfigError::field("telemetry.logFilter", e))?;
+        let endpoint = self.otlp_endpoint.as_deref().map(str::parse::<Endpoint>);
+        let endpoint = endpoint
+            .transpose()
+            .map_err(|e| ConfigError::field("telemetry.otlpEndpoint", e))?;
+        let has_tls_files = self.otlp_ca.is_some() || self.otlp_certificate.is_some();
+        if has_tls_files && endpoint.is_some_and(|e| !e.is_tls) {
+            let reason = "write https://, because otlpCa and otlpCertificate need TLS";
+            return Err(ConfigError::field("telemetry.otlpEndpoint", reason));
+        }
+        if self.otlp_certificate.is_some() != self.otlp_key.is_some() {
+            let reason = "set both otlpCertificate and otlpKey, or neither";
+            return Err(ConfigError::field("telemetry.otlpKey", reason));
+        }
+        if !self.sample_ratio.is_none_or(is_ratio) {
+            let reason = "write a number from 0 to 1, such as 0.1 for one message in ten";
+            return Err(ConfigError::field("telemetry.sampleRatio", reason));
+        }
+        Ok(())
+    }
+
+    pub(super) fn filter(&self) -> Result<EnvFilter, ParseError> {
+        let filter = self.log_filter.as_deref();
+        EnvFilter::try_new(filter.unwrap_or("info,openraft=error,opentelemetry=off"))
+    }
+}
+
+pub(super) fn is_ratio(number: f64) -> bool {
+    (0.0..=1.0).contains(&number)
+}
+
+/// The format of the log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LogFormat {
+    /// Human-readable text.
+    #[default]
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+/// A transport of OTLP.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+pub enum Protocol {
+    /// gRPC, usually on port 4317.
+    #[default]
+    #[serde(rename = "grpc")]
+    Grpc,
+    /// Protobuf in HTTP POST requests, usually on port 4318.
+    #[serde(rename = "http/protobuf")]
+    HttpProtobuf,
+}
+
+/// A kind of telemetry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Signal {
+    /// The spans of each message.
+    Traces,
+    /// The metrics of the Prometheus endpoint.
+    Metrics,
+    /// The records of the log.
+    Logs,
+}
+
+impl Signal {
+    pub(super) const ALL: [Self; 3] = [Self::Traces, Self::Metrics, Self::Logs];
+
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::Traces => "traces",
+            Self::Metrics => "metrics",
+            Self::Logs => "logs",
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    fn validate(yaml: &str) -> Result<(), String> {
+        let config: TelemetryConfig = sealane_yaml::parse(yaml).unwrap();
+        config.validate().map_err(|e| e.to_string())
+    }
+
+    #[test]
+    fn an_invalid_setting_names_its_field() {
+        for good in [
+            "{}",
+            "{logFilter: 'info,sealane=debug', otlpEndpoint: 'http://collector:4317'}",
+            "{otlpEndpoint: 'https://c', otlpCa: a, otlpCertificate: b, otlpKey: c}",
+            "{otlpProtocol: http/protobuf, otlpSignals: [traces, metrics, logs]}",
+            "{sampleRatio: 0}",
+            "{sampleRatio: 1}",
+        ] {
+            assert_eq!(validate(good), Ok(()), "{good}");
+        }
+        for (bad, field) in [
+            ("logFilter: sealane=loud", "logFilter"),
+            ("logFilter: info,=debug", "logFilter"),
+            ("otlpEndpoint: collector:4317", "otlpEndpoint"),
+            ("otlpEndpoint: ''", "otlpEndpoint"),
+            ("{otlpEndpoint: 'http://c', otlpCa: a}", "otlpEndpoint"),
+            ("otlpCertificate: a", "otlpKey"),
+            ("otlpKey: a", "otlpKey"),
+            ("sampleRatio: 10", "sampleRatio"),
+            ("sampleRatio: -0.1", "sampleRatio"),
+        ] {
+            let e = validate(bad).unwrap_err();
+            assert!(e.contains(&format!(": telemetry.{field}: ")), "{bad}: {e}");
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! The thread that sends telemetry. It has a runtime of its own, so that encoding, TLS and reading
+//! files take no time from the threads that serve mail.
+mod counters;
+mod credentials;
+mod queue;
+mod sender;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
+mod transport;
+
+pub(super) use queue::Queue;
+
+use super::{Signal, logs, metrics, settings::Settings, spans};
+use counters::ExportMetrics;
+use futures_util::future::{BoxFuture, join_all};
+use opentelemetry_proto::{tonic::resource::v1::Resource, transform::common::tonic::Attributes};
+use opentelemetry_sdk::trace::SpanData;
+use prometheus_client::registry::Registry;
+use sender::{Batch, Sender};
+use std::{
+    cell::Cell,
+    io,
+    sync::{Arc, Mutex, OnceLock, PoisonError, mpsc},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+use tokio_util::sync::CancellationToken;
+
+/// How long a process that ends waits for its last telemetry to be sent.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+
+thread_local! {
+    static IS_EXPORTER: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(super) fn is_exporter_thread() -> bool {
+    IS_EXPORTER.get()
+}
+
+/// Returns the time in nanoseconds since 1970.
+pub(super) fn now_nanos() -> u64 {
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH);
+    u64::try_from(elapsed.unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// The ends at which the process hands telemetry to the exporter.
+#[derive(Debug)]
+pub(super) struct Inputs {
+    pub(super) spans: Option<Queue<SpanData>>,
+    pub(super) logs: Option<Queue<logs::Record>>,
+    pub(super) publisher: Publisher,
+}
+
+/// Connects the exporter with the registry of the process, which is created later than the log.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Publisher {
+    metrics: ExportMetrics,
+    registry: Arc<OnceLock<Arc<Mutex<Registry>>>>,
+}
+
+impl Publisher {
+    pub(super) fn publish(&self, mut registry: Registry) -> Arc<Mutex<Registry>> {
+        self.metrics.register(&mut registry);
+        let registry = Arc::new(Mutex::new(registry));
+        let _first = self.registry.set(registry.clone());
+        registry
+    }
+}
+
+/// The work of the exporter's thread, before it starts.
+pub(super) struct Pipelines {
+    /// One task for each signal.
+    tasks: Vec<BoxFuture<'static, ()>>,
+    stop: CancellationToken,
+}
+
+impl Pipelines {
+    pub(super) fn new(settings: &Settings) -> (Self, Inputs) {
+        let attributes = settings.resource.iter();
+        let attributes =
+            attributes.map(|(k, v)| opentelemetry::KeyValue::new(k.clone(), v.clone()));
+        let resource = Resource {
+            attributes: Attributes::from(attributes).0,
+            ..Resource::default()
+        };
+        let stop = CancellationToken::new();
+        let mut inputs = Inputs {
+            spans: None,
+            logs: None,
+            publisher: Publisher::default(),
+        };
+        let mut tasks: Vec<BoxFuture<'static, ()>> = Vec::new();
+        for target in &settings.targets {
+            let counters = inputs.publisher.metrics.of(target.signal);
+            let overflows = counters.queue_full.clone();
+            let sender = Sender::new(target.clone(), counters, stop.clone());
+            let (resource, stop) = (resource.clone(), stop.clone());
+            tasks.push(match target.signal {
+                Signal::Traces => {
+                    let (queue, batches) = queue::new(target.batching, overflows, stop);
+                    inputs.spans = Some(queue);
+                    Box::pin(send_batches(batches, sender, resource, spans::encode))
+                }
+                Signal::Logs => {
+                    let (queue, batches) = queue::new(target.batching, overflows, stop);
+                    inputs.logs = Some(queue);
+                    Box::pin(send_batches(batches, sender, resource, logs::encode))
+                }
+                Signal::Metrics => {
+                    let (publisher, every) = (inputs.publisher.clone(), target.batching.interval);
+                    Box::pin(send_metrics(publisher, every, sender, resource, stop))
+                }
+            });
+        }
+        (Self { tasks, stop }, inputs)
+    }
+
+    /// Starts the thread. Call it once the log is installed, because the thread may log at once.
+    pub(super) fn start(self) -> io::Result<Exporter> {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().build()?;
+        let Self { tasks, stop } = self;
+        let (running, done) = mpsc::channel();
+        let thread = std::thread::Builder::new().name("telemetry".to_owned());
+        thread.spawn(move || {
+            IS_EXPORTER.set(true);
+            runtime.block_on(join_all(tasks));
+            drop(running);
+        })?;
+        Ok(Exporter { stop, done })
+    }
+}
+
+/// The running thread.
+#[derive(Debug)]
+pub(super) struct Exporter {
+    stop: CancellationToken,
+    /// Disconnects when the thread has sent everything.
+    done: mpsc::Receiver<()>,
+}
+
+impl Exporter {
+    /// Sends what is queued. A thread that a collector keeps waiting ends with the process.
+    pub(super) fn shutdown(self) {
+        self.stop.cancel();
+        let _disconnected_or_late = self.done.recv_timeout(SHUTDOWN_TIMEOUT);
+    }
+}
+
+async fn send_batches<T, M: prost::Message>(
+    mut batches: queue::Batches<T>,
+    mut sender: Sender,
+    resource: Resource,
+    encode: fn(Resource, Vec<T>) -> M,
+) {
+    sender.check_files();
+    while let Some(items) = batches.next().await {
+        let count = items.len();
+        let batch = Batch::new(count, &encode(resource.clone(), items));
+        sender.send(batch).await;
+    }
+}
+
+async fn send_metrics(
+    publisher: Publisher,
+    interval: Duration,
+    mut sender: Sender,
+    resource: Resource,
+    stop: CancellationToken,
+) {
+    sender.check_files();
+    let start = now_nanos();
+    loop {
+        let is_last = tokio::time::timeout(interval, stop.cancelled())
+            .await
+            .is_ok();
+        if let Some(registry) = publisher.registry.get() {
+            let (count, message) = {
+                let registry = registry.lock().unwrap_or_else(PoisonError::into_inner);
+                metrics::encode(resource.clone(), &registry, start, now_nanos())
+            };
+            sender.send(Batch::new(count, &message)).await;
+        }
+        if is_last {
+            return;
+        }
+    }
+}
