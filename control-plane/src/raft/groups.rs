@@ -17,7 +17,7 @@ use openraft::{
     raft::ReadPolicy,
 };
 use prost::Message;
-use sealane_runtime::{blocking, clock::Clock, identity::Identity};
+use sealane_runtime::{blocking, clock::Clock, identity::Identity, telemetry};
 use sealane_store::{GroupStore, Store};
 use sealane_types::GroupId;
 use sealane_wire::v1;
@@ -457,12 +457,14 @@ impl Group {
     async fn commit(&self, proposal: Proposal) -> Result<Committed, ProposeError> {
         check_length(self.id(), &proposal)?;
         let (responder, commit, complete) = ProgressResponder::new();
-        let span = info_span!(
-            "raft.commit",
-            group = self.id().0,
-            bytes = proposal.body.len(),
-            index = tracing::field::Empty
-        );
+        let span = telemetry::child(|| {
+            info_span!(
+                "raft.commit",
+                group = self.id().0,
+                bytes = proposal.body.len(),
+                index = tracing::field::Empty
+            )
+        });
         async {
             let under_way = self.inner.batcher.enter(proposal, responder).await;
             let under_way = under_way
@@ -475,9 +477,8 @@ impl Group {
         }
         .instrument(span)
         .await?;
-        let answer = complete
-            .instrument(info_span!("queue.apply", group = self.id().0))
-            .await;
+        let span = telemetry::child(|| info_span!("queue.apply", group = self.id().0));
+        let answer = complete.instrument(span).await;
         match answer {
             Ok(Ok(response)) => {
                 let Answer(reply) = response.data;
