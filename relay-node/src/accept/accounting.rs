@@ -1,5 +1,6 @@
 //! The span, the log record and the metrics of each transaction.
-use super::{Acceptor, Client, Refused, envelope::Envelope, submit::Submitted};
+use super::{Acceptor, Client, Refused, envelope::Envelope, header::Summary, submit::Submitted};
+use sealane_runtime::telemetry;
 use sealane_types::MessageId;
 use std::time::Duration;
 use tracing::{Span, field, info_span};
@@ -40,6 +41,14 @@ pub(super) fn span(client: &Client) -> Span {
     )
 }
 
+/// Links the message's trace to that of the application which submitted it. Other clients could
+/// attach their mail to any trace whose id they know, so their field is ignored.
+pub(super) fn link(span: &Span, client: &Client, summary: &Summary) {
+    if client.submitter.is_some() {
+        telemetry::link(span, summary.fields.traceparent());
+    }
+}
+
 /// Counts and logs a finished message.
 pub(super) fn record(acceptor: &Acceptor, span: &Span, envelope: &Envelope, message: &Finished) {
     span.record("message.id", field::display(message.id));
@@ -53,6 +62,7 @@ pub(super) fn record(acceptor: &Acceptor, span: &Span, envelope: &Envelope, mess
         }
         Ok(Submitted::Unknown) => {
             metrics.unknown();
+            let _trace = telemetry::attach(span);
             tracing::warn!(message_id = %message.id, "outcome unknown: closing without a reply");
             "unknown"
         }
@@ -75,6 +85,7 @@ pub(super) fn log(
     span.record("outcome", outcome);
     let client = &envelope.client;
     let refused = message.and_then(|m| m.result.as_ref().err());
+    let _trace = telemetry::attach(span);
     tracing::info!(
         parent: None,
         message_id = message.map(|m| m.id.to_string()).unwrap_or_default(),

@@ -252,6 +252,7 @@ impl Transaction {
             elapsed: started.elapsed(),
             result,
         };
+        accounting::link(&self.span, &self.envelope.client, body.summary());
         accounting::record(&self.acceptor, &self.span, &self.envelope, &finished);
         match finished.result {
             Ok(Submitted::Durable(durable)) => BodyOutcome::Durable(durable),

@@ -23,9 +23,10 @@ pub(crate) enum Field {
     Priority,
     InReplyTo,
     CertifiedOffer,
+    Traceparent,
 }
 
-const NAMES: [(&str, Field); 8] = [
+const NAMES: [(&str, Field); 9] = [
     ("Received", Field::Received),
     ("Date", Field::Date),
     ("Message-ID", Field::MessageId),
@@ -34,6 +35,7 @@ const NAMES: [(&str, Field); 8] = [
     ("MT-Priority", Field::Priority),
     ("In-Reply-To", Field::InReplyTo),
     (OFFER_FIELD, Field::CertifiedOffer),
+    ("traceparent", Field::Traceparent),
 ];
 
 /// The state of the scan for one message. It ignores everything after the empty line that ends the
@@ -50,11 +52,13 @@ struct Found {
     counts: [u32; NAMES.len()],
     /// The start of the first Message-ID's value.
     message_id: Vec<u8>,
+    /// The start of the first traceparent field's value.
+    traceparent: Vec<u8>,
     /// The transport options found in the fields before the current one.
     options: TransportOptions,
     /// The field that is being read, if its value matters.
     current: Option<Field>,
-    /// The start of the current field's value, except for a Message-ID, which goes to `message_id`.
+    /// The start of the current field's value, unless it is kept in one of the members above.
     value: Vec<u8>,
 }
 
@@ -86,6 +90,11 @@ impl HeaderScan {
     /// none has been seen.
     pub(crate) fn message_id(&self) -> String {
         message_id_field(&self.found.message_id)
+    }
+
+    /// Returns the value of the first traceparent field (W3C Trace Context), or an empty string.
+    pub(crate) fn traceparent(&self) -> &str {
+        str::from_utf8(self.found.traceparent.trim_ascii()).unwrap_or_default()
     }
 
     /// Returns how often `field` has occurred so far.
@@ -127,6 +136,7 @@ impl Found {
                 let kept = match self.current {
                     None => return,
                     Some(Field::MessageId) => &mut self.message_id,
+                    Some(Field::Traceparent) => &mut self.traceparent,
                     Some(_) => &mut self.value,
                 };
                 let room = MAX_VALUE_BYTES - kept.len();
@@ -148,7 +158,7 @@ impl Found {
         *count = count.saturating_add(1);
         self.current = match field {
             Field::Received | Field::Date | Field::DkimSignature => None,
-            Field::MessageId if *count > 1 => None,
+            Field::MessageId | Field::Traceparent if *count > 1 => None,
             _ => Some(field),
         };
     }

@@ -21,6 +21,16 @@ fn only_received_fields_of_the_header_count() {
 }
 
 #[test]
+fn the_traceparent_is_the_first_one_of_the_header() {
+    let text = b"Traceparent:\r\n 00-a-b-01 \r\ntraceparent: 00-c-d-01\r\n\r\n";
+    for cut in 0..text.len() {
+        let scan = scan(&[&text[..cut], &text[cut..]]);
+        assert_eq!(scan.traceparent(), "00-a-b-01", "cut at {cut}");
+    }
+    assert_eq!(scan(&[b"\r\ntraceparent: 00-a-b-01\r\n"]).traceparent(), "");
+}
+
+#[test]
 fn the_message_id_is_the_first_one_however_it_is_folded() {
     for (text, expected) in [
         (
