@@ -5,6 +5,7 @@ mod dns;
 mod held;
 mod processes;
 mod routes;
+mod telemetry;
 
 use crate::{
     Connection, Output, local_config,
@@ -95,12 +96,17 @@ pub(crate) async fn run(
         all.extend(certificates::identity("control-plane", &control.identity));
         all.extend(processes::volume(&control.data_dir));
         all.extend(processes::readiness("control-plane", control.metrics_listen).await);
+        all.extend(telemetry::check(
+            "control-plane",
+            control.telemetry.as_ref(),
+        ));
     }
     if let Some(relay) = &relay {
         all.extend(certificates::identity("relay-node", &relay.identity));
         all.extend(certificates::public(&relay.certificate, &relay.hostname));
         all.extend(processes::readiness("relay-node", relay.metrics_listen).await);
         all.extend(processes::ports(&relay.listeners).await);
+        all.extend(telemetry::check("relay-node", relay.telemetry.as_ref()));
     }
     let (findings, policy) = cluster::check(connection).await;
     all.extend(findings);

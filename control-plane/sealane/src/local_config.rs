@@ -14,6 +14,7 @@ pub(crate) struct ControlPlaneConfig {
     pub(crate) data_dir: PathBuf,
     pub(crate) identity: IdentityConfig,
     pub(crate) metrics_listen: Option<SocketAddr>,
+    pub(crate) telemetry: Option<Telemetry>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -25,6 +26,13 @@ pub(crate) struct RelayConfig {
     pub(crate) certificate: Certificates,
     pub(crate) identity: IdentityConfig,
     pub(crate) metrics_listen: Option<SocketAddr>,
+    pub(crate) telemetry: Option<Telemetry>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Telemetry {
+    pub(crate) otlp_endpoint: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
