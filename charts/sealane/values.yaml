@@ -27,8 +27,19 @@ operator:
   logFormat: json
   # The log filter, in RUST_LOG syntax. If empty, the operator's default applies.
   logFilter: ""
-  # The OTLP collector, as http://host:4317. If empty, no traces are exported.
+  # The operator's OTLP collector, as https://host:4317. If empty, nothing is exported. For the mail itself, set
+  # cluster.spec.telemetry, which has the same fields.
   otlpEndpoint: ""
+  # grpc or http/protobuf. If empty, grpc.
+  otlpProtocol: ""
+  # Any of traces, metrics and logs. If empty, traces.
+  otlpSignals: []
+  # Secrets with header fields (key headers), the collector's CAs (ca.crt), and a client certificate (tls.crt, tls.key).
+  otlpHeadersSecret: ""
+  otlpCaSecret: ""
+  otlpCertificateSecret: ""
+  # The fraction of traces that is exported.
+  sampleRatio: 1
   # More arguments for `operator run`.
   extraArgs: []
   resources:

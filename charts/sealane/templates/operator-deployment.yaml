@@ -82,6 +82,11 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            {{- if .Values.operator.otlpEndpoint }}
+            {{- with include "sealane.otlpEnv" .Values.operator | trim }}
+            {{- . | nindent 12 }}
+            {{- end }}
+            {{- end }}
           ports:
             - { name: metrics, containerPort: {{ splitList ":" .Values.operator.listen | last | int }}, protocol: TCP }
           resources: {{- toYaml .Values.operator.resources | nindent 12 }}
@@ -102,7 +107,13 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             - { name: tmp, mountPath: /tmp }
+            {{- if or .Values.operator.otlpCaSecret .Values.operator.otlpCertificateSecret }}
+            - { name: otlp, mountPath: /etc/sealane/otlp, readOnly: true }
+            {{- end }}
       volumes:
+        {{- if or .Values.operator.otlpCaSecret .Values.operator.otlpCertificateSecret }}
+        {{- include "sealane.otlpVolume" .Values.operator | nindent 8 }}
+        {{- end }}
         # The operator's private key is briefly written here, so keep it off the disk.
         - name: tmp
           emptyDir: { medium: Memory, sizeLimit: 4Mi }

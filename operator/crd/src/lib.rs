@@ -38,7 +38,7 @@ pub use relay::{
 };
 pub use settings::{
     CertManager, Certificates, Issuer, IssuerRef, LogFormat, Monitoring, NetworkPolicySettings,
-    PullPolicy, Telemetry,
+    PullPolicy, Signal, Telemetry,
 };
 pub use status::{CertificateTimes, MemberStatus, QueueStatus, RelayClusterStatus};
 

@@ -135,17 +135,41 @@ pub struct Monitoring {
     pub labels: BTreeMap<String, String>,
 }
 
-/// Logs and traces of the pods.
-#[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Logs, traces and metrics of the pods.
+#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Telemetry {
-    /// The OTLP/gRPC collector for traces, such as http://otel-collector.monitoring:4317. If
-    /// absent, no traces are exported.
+    /// The OTLP collector, such as https://otel-collector.monitoring:4317. If absent, nothing is
+    /// exported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
-    #[x_kube(validation = Rule::new("self.matches('^http://[^/?#]+/?$')")
-        .message("telemetry.otlpEndpoint: write it as http://host:4317; spans are sent without TLS, so let the collector be near"))]
+    #[x_kube(validation = Rule::new("self.matches('^https?://[^/?#]+(/[^?#]*)?$')")
+        .message("telemetry.otlpEndpoint: write it as https://host:4317, or as http://host:4317 for a collector without TLS"))]
     pub otlp_endpoint: Option<String>,
+    /// The transport: grpc, which is the default, or http/protobuf.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = "^(grpc|http/protobuf)$"))]
+    pub otlp_protocol: Option<String>,
+    /// What is exported. If absent, only traces are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 3))]
+    pub otlp_signals: Option<Vec<Signal>>,
+    /// A Secret whose key `headers` holds header fields for the collector, as name=value lines.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub otlp_headers_secret: Option<String>,
+    /// A Secret whose key `ca.crt` holds the collector's CAs. If absent, public CAs are trusted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub otlp_ca_secret: Option<String>,
+    /// A Secret whose keys `tls.crt` and `tls.key` hold a client certificate for the collector.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub otlp_certificate_secret: Option<String>,
+    /// The fraction of messages that is traced. If absent, all are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1))]
+    pub sample_ratio: Option<f64>,
     /// The log format.
     #[serde(default)]
     pub log_format: LogFormat,
@@ -153,6 +177,18 @@ pub struct Telemetry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub log_filter: Option<String>,
+}
+
+/// A kind of telemetry.
+#[derive(JsonSchema, Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Signal {
+    /// The spans of each message.
+    Traces,
+    /// The metrics that Prometheus can scrape.
+    Metrics,
+    /// The log, which names senders and recipients.
+    Logs,
 }
 
 /// The log format.
@@ -200,16 +236,6 @@ impl Default for NetworkPolicySettings {
             operator_namespace_selector: None,
             metrics_from: Vec::new(),
             admin_from: Vec::new(),
-        }
-    }
-}
-
-impl Default for Telemetry {
-    fn default() -> Self {
-        Self {
-            otlp_endpoint: None,
-            log_format: LogFormat::Json,
-            log_filter: None,
         }
     }
 }

@@ -58,7 +58,7 @@ fn schemas_are_structural_and_say_nothing_that_the_api_server_warns_about() {
         );
         if let Some(format) = &s.format {
             assert!(
-                matches!(format.as_str(), "int32" | "int64" | "date-time"),
+                matches!(format.as_str(), "int32" | "int64" | "double" | "date-time"),
                 "{path}: {format}"
             );
         }

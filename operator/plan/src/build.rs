@@ -14,6 +14,7 @@ mod pod;
 mod relay;
 mod scaling;
 mod services;
+mod telemetry;
 #[cfg(test)]
 mod tests;
 

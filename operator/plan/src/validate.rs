@@ -337,7 +337,13 @@ fn telemetry(e: &mut Errors, c: &RelayCluster) {
     e.check(
         collector.is_none_or(programs::is_collector),
         "telemetry.otlpEndpoint",
-        "write it as http://host:4317; with https no process would start: spans are sent without TLS, so let the collector be near",
+        "write it as https://host:4317, or as http://host:4317 for a collector without TLS",
+    );
+    let has_tls_files = t.otlp_ca_secret.is_some() || t.otlp_certificate_secret.is_some();
+    e.check(
+        !(has_tls_files && collector.is_some_and(|url| url.starts_with("http://"))),
+        "telemetry.otlpEndpoint",
+        "write https://, because otlpCaSecret and otlpCertificateSecret need TLS",
     );
 }
 

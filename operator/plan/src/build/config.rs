@@ -2,7 +2,7 @@
 use super::{BuildInput, meta, relay::listeners};
 use crate::names::{CONTROL, GRPC_PORT, METRICS_PORT, RELAY, VOLUME_KEY_ENTRY};
 use k8s_openapi::api::core::v1::ConfigMap;
-use sealane_crd::{ClientAddress, Telemetry};
+use sealane_crd::ClientAddress;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -88,18 +88,6 @@ fn any(port: u16) -> String {
     format!("0.0.0.0:{port}")
 }
 
-fn telemetry(t: &Telemetry) -> Value {
-    let mut all = Map::new();
-    all.insert("logFormat".to_owned(), json!(t.log_format));
-    if let Some(endpoint) = &t.otlp_endpoint {
-        all.insert("otlpEndpoint".to_owned(), json!(endpoint));
-    }
-    if let Some(filter) = &t.log_filter {
-        all.insert("logFilter".to_owned(), json!(filter));
-    }
-    Value::Object(all)
-}
-
 fn object(fields: Value, more: &BTreeMap<String, Value>) -> Map<String, Value> {
     // The operator's fields take precedence, although `validate` already rejects a spec that sets
     // them.
@@ -144,7 +132,7 @@ pub(super) fn control(i: &BuildInput<'_>, ordinal: u32) -> Map<String, Value> {
             },
             "hostname": s.relay.hostname,
             "metricsListen": any(METRICS_PORT),
-            "telemetry": telemetry(&s.telemetry),
+            "telemetry": super::telemetry::config(&s.telemetry),
         }),
         &s.control_plane.config,
     );
@@ -187,7 +175,7 @@ pub(super) fn relay(i: &BuildInput<'_>) -> Map<String, Value> {
         "bodyBudget": r.body_budget,
         "drainTimeout": format!("{}s", r.drain_seconds),
         "metricsListen": any(METRICS_PORT),
-        "telemetry": telemetry(&s.telemetry),
+        "telemetry": super::telemetry::config(&s.telemetry),
     });
     if r.expose.client_address == ClientAddress::ProxyProtocol {
         ours["listeners"]["proxyProtocolFrom"] = json!(r.expose.proxy_protocol_from);

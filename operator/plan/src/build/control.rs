@@ -58,7 +58,10 @@ pub(super) fn stateful_set(i: &BuildInput<'_>) -> StatefulSet {
             revision_history_limit: Some(10),
             template: PodTemplateSpec {
                 metadata: Some(pod_meta(i.cluster, CONTROL, config::control_digest(i))),
-                spec: Some(pod_spec(i)),
+                spec: Some(super::telemetry::mount_secrets(
+                    pod_spec(i),
+                    &i.cluster.spec().telemetry,
+                )),
             },
             volume_claim_templates: Some(vec![claim(i)]),
             ..StatefulSetSpec::default()

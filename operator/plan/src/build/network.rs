@@ -117,14 +117,7 @@ fn nameservers(c: &ValidCluster) -> impl Iterator<Item = u16> {
 /// Allows connections to the OTLP collector's port at any address, since its address is not known
 /// here.
 fn telemetry(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
-    let endpoint = c.spec().telemetry.otlp_endpoint.as_ref()?;
-    let (scheme, rest) = endpoint.split_once("://")?;
-    let host = rest.trim_end_matches('/');
-    let standard = if scheme == "https" { 443 } else { 80 };
-    let number = host
-        .rsplit_once(':')
-        .and_then(|(_, p)| p.parse().ok())
-        .unwrap_or(standard);
+    let number = super::telemetry::port(&c.spec().telemetry)?;
     Some(NetworkPolicyEgressRule {
         to: None,
         ports: Some(vec![port("TCP", number)]),

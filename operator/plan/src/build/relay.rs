@@ -49,7 +49,10 @@ pub(super) fn deployment(i: &BuildInput<'_>) -> Deployment {
             revision_history_limit: Some(10),
             template: PodTemplateSpec {
                 metadata: Some(pod_meta(i.cluster, RELAY, config::relay_digest(i))),
-                spec: Some(pod_spec(i)),
+                spec: Some(super::telemetry::mount_secrets(
+                    pod_spec(i),
+                    &i.cluster.spec().telemetry,
+                )),
             },
             ..DeploymentSpec::default()
         }),

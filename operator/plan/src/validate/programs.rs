@@ -335,9 +335,24 @@ pub(super) fn is_log_filter(text: &str) -> bool {
     })
 }
 
-/// Whether `url` is a usable OTLP endpoint. The processes export spans only over plain HTTP.
+/// Whether `url` is a usable OTLP endpoint.
 pub(super) fn is_collector(url: &str) -> bool {
-    let plain = |c: char| c.is_ascii_alphanumeric() || ".-_:[]/".contains(c);
-    url.strip_prefix("http://")
-        .is_some_and(|host| !host.is_empty() && host.chars().all(plain))
+    let Some(("http" | "https", rest)) = url.split_once("://") else {
+        return false;
+    };
+    let authority = rest.split('/').next().unwrap_or_default();
+    let (host, port) = match authority.rsplit_once(':') {
+        Some((host, port)) if !port.ends_with(']') => (host, port),
+        _ => (authority, ""),
+    };
+    let is_name = |text: &str| !text.is_empty() && !text.contains([':', '[', ']']);
+    let is_ipv6 = |text: &str| {
+        let address = text.strip_prefix('[').and_then(|t| t.strip_suffix(']'));
+        address.is_some_and(|a| a.parse::<std::net::Ipv6Addr>().is_ok())
+    };
+    let plain = |c: char| c.is_ascii_alphanumeric() || ".-_~%:[]/".contains(c);
+    rest.chars().all(plain)
+        && !authority.contains('%')
+        && (is_name(host) || is_ipv6(host))
+        && (port.is_empty() || port.parse::<u16>().is_ok())
 }

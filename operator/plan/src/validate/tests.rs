@@ -86,8 +86,12 @@ fn every_refusal_names_its_field() {
             "spec.telemetry.logFilter: \"info, sealane=debug\"",
         ),
         (
-            |c| c["spec"]["telemetry"] = json!({"otlpEndpoint": "https://collector:4317"}),
+            |c| c["spec"]["telemetry"] = json!({"otlpEndpoint": "https://collector:70000"}),
             "spec.telemetry.otlpEndpoint: ",
+        ),
+        (
+            |c| c["spec"]["telemetry"] = json!({"otlpEndpoint": "http://c", "otlpCaSecret": "ca"}),
+            "spec.telemetry.otlpEndpoint: write https://",
         ),
         (
             |c| {

@@ -436,7 +436,7 @@ async fn refusals(cluster: &Cluster, chart: &str) -> Result<()> {
         ("operator.replica=2", "replica"),
         ("cluster.enabled=true", "hostname"),
         ("image.digest=latest", "digest"),
-        ("operator.otlpEndpoint=https://a:4317", "otlpEndpoint"),
+        ("operator.otlpEndpoint=a:4317", "otlpEndpoint"),
         ("image.pullPolicy=Sometimes", "pullPolicy"),
         ("test.domain=example.org", "domain"),
         ("policies[0].name=a", "documents"),

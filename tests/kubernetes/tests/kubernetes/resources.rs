@@ -163,8 +163,8 @@ fn wrong_clusters() -> Vec<(Value, &'static [&'static str])> {
             &["otlpEndpoint", "http://host:4317"],
         ),
         (
-            json!({ "telemetry": { "otlpEndpoint": "https://collector:4317" } }),
-            &["otlpEndpoint", "without TLS"],
+            json!({ "telemetry": { "sampleRatio": 10 } }),
+            &["sampleRatio", "less than or equal to 1"],
         ),
         (
             json!({ "controlPlane": { "storage": { "size": "500M" } } }),
