@@ -918,16 +918,58 @@ spec:
                     - text
                     - json
                     type: string
+                  otlpCaSecret:
+                    description: >-
+                      A Secret whose key `ca.crt` holds the collector's CAs. If absent, public CAs
+                      are trusted.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  otlpCertificateSecret:
+                    description: >-
+                      A Secret whose keys `tls.crt` and `tls.key` hold a client certificate for the
+                      collector.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
                   otlpEndpoint:
                     description: >-
-                      The OTLP/gRPC collector for traces, such as
-                      http://otel-collector.monitoring:4317. If absent, no traces are exported.
+                      The OTLP collector, such as https://otel-collector.monitoring:4317. If absent,
+                      nothing is exported.
                     maxLength: 512
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
-                    - message: "telemetry.otlpEndpoint: write it as http://host:4317; spans are sent without TLS, so let the collector be near"
-                      rule: self.matches('^http://[^/?#]+/?$')
+                    - message: "telemetry.otlpEndpoint: write it as https://host:4317, or as http://host:4317 for a collector without TLS"
+                      rule: self.matches('^https?://[^/?#]+(/[^?#]*)?$')
+                  otlpHeadersSecret:
+                    description: >-
+                      A Secret whose key `headers` holds header fields for the collector, as
+                      name=value lines.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  otlpProtocol:
+                    description: "The transport: grpc, which is the default, or http/protobuf."
+                    pattern: ^(grpc|http/protobuf)$
+                    type: string
+                  otlpSignals:
+                    description: What is exported. If absent, only traces are.
+                    items:
+                      description: A kind of telemetry.
+                      enum:
+                      - traces
+                      - metrics
+                      - logs
+                      type: string
+                    maxItems: 3
+                    type: array
+                  sampleRatio:
+                    description: The fraction of messages that is traced. If absent, all are.
+                    format: double
+                    maximum: 1.0
+                    minimum: 0.0
+                    type: number
                 type: object
             required:
             - image
