@@ -1,4 +1,9 @@
-//! An OTLP collector in the test's own process: keeps every span it is sent.
+//! An OTLP collector in the test's own process: keeps the spans, log records and names of metrics
+//! that it is sent.
+
+mod signals;
+
+pub use signals::LogRecord;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -33,6 +38,8 @@ pub struct Span {
     /// The id of the parent span, or empty for a root span.
     pub parent: String,
     pub attributes: HashMap<String, String>,
+    /// The ids of the traces that the span links to.
+    pub links: Vec<String>,
 }
 
 type Spans = Arc<Mutex<Vec<Span>>>;
@@ -42,6 +49,7 @@ type Spans = Arc<Mutex<Vec<Span>>>;
 pub struct Collector {
     address: SocketAddr,
     spans: Spans,
+    signals: signals::Recorder,
     task: JoinHandle<()>,
 }
 
@@ -55,9 +63,11 @@ impl Collector {
         let address = listener.local_addr()?;
         let spans = Spans::default();
         let service = TraceServiceServer::new(SpanRecorder(Arc::clone(&spans)));
+        let signals = signals::Recorder::default();
+        let routes = signals.routes().add_service(service);
         let task = tokio::spawn(async move {
             let served = Server::builder()
-                .add_service(service)
+                .add_routes(routes)
                 .serve_with_incoming(TcpIncoming::from(listener))
                 .await;
             if let Err(error) = served {
@@ -67,6 +77,7 @@ impl Collector {
         Ok(Self {
             address,
             spans,
+            signals,
             task,
         })
     }
@@ -84,6 +95,18 @@ impl Collector {
             .lock()
             .unwrap_or_else(|poisoned| poisoned.into_inner())
             .clone()
+    }
+
+    /// All log records so far.
+    #[must_use]
+    pub fn logs(&self) -> Vec<LogRecord> {
+        self.signals.received().logs.clone()
+    }
+
+    /// Whether a metric of this name has arrived.
+    #[must_use]
+    pub fn has_metric(&self, name: &str) -> bool {
+        self.signals.received().metrics.contains(name)
     }
 
     /// Waits until some trace satisfies `complete`, and returns its spans.
@@ -190,6 +213,11 @@ impl TraceService for SpanRecorder {
                     id: HEXLOWER.encode(&span.span_id),
                     parent: HEXLOWER.encode(&span.parent_span_id),
                     attributes: attributes(span.attributes),
+                    links: span
+                        .links
+                        .iter()
+                        .map(|link| HEXLOWER.encode(&link.trace_id))
+                        .collect(),
                 });
             }
         }

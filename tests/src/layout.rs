@@ -95,6 +95,8 @@ pub struct Settings {
     pub enqueue_timeout: Option<String>,
     /// OTLP collector, `http://host:port`.
     pub otlp: Option<String>,
+    /// Extra YAML lines for the section `telemetry` of all nodes.
+    pub telemetry_lines: String,
     pub log_filter: String,
     /// Whether each process gets its own wall clock, which tests can skew.
     pub clocks: bool,
@@ -127,6 +129,7 @@ impl Default for Settings {
             connections: 1000,
             enqueue_timeout: None,
             otlp: None,
+            telemetry_lines: String::new(),
             log_filter: "info,openraft=error".to_owned(),
             clocks: false,
             relay_group: None,
@@ -342,7 +345,7 @@ impl Layout {
         if let Some(endpoint) = &self.settings.otlp {
             let _infallible = writeln!(text, "  otlpEndpoint: {endpoint:?}");
         }
-        text
+        text + &self.settings.telemetry_lines
     }
 
     /// Returns the configuration of a control-plane node. The first node bootstraps the cluster.

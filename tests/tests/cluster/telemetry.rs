@@ -1,15 +1,17 @@
-//! Checks that a message has one connected OpenTelemetry trace across processes, and that an
-//! unresponsive collector does not slow mail down.
+//! Checks that a message has one connected OpenTelemetry trace across processes, that logs and
+//! metrics are exported too, and that an unresponsive collector does not slow mail down.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::collector::{Collector, Span, tree};
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, ListenerKind, Load};
+use sealane_tests::policy::{PASSWORD, SERVED, SUBMITTER};
+use sealane_tests::wait;
 use tokio::net::TcpListener;
 
 /// The spans that every message must have, in chronological order.
@@ -82,6 +84,76 @@ async fn one_message_is_one_connected_trace_across_processes() -> Result<()> {
         !text.contains("quick brown fox") && !text.contains("demo-secret"),
         "content or credentials in a trace"
     );
+    cluster.pass()
+}
+
+/// The trace of an application that sends mail.
+const APPLICATION_TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+async fn send_with_traceparent(cluster: &Cluster, listener: ListenerKind) -> Result<()> {
+    let mut client = load::connect(cluster.targets(listener)[0], SUBMITTER, PASSWORD).await?;
+    let content = format!("traceparent: 00-{APPLICATION_TRACE}-00f067aa0ba902b7-01\r\n\r\nx\r\n");
+    let to = [format!("a@{SERVED}")];
+    let reply = client
+        .transaction("demo@client.example", &to, content.as_bytes())
+        .await?;
+    ensure!(reply.code == 250, "{reply}");
+    client.quit().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_trace_is_a_message_and_its_logs_and_metrics_are_exported() -> Result<()> {
+    let collector = Collector::start().await?;
+    let mut cluster = Cluster::builder()
+        .control_planes(1)
+        .relays(1)
+        .settings(|s| {
+            s.otlp = Some(collector.endpoint());
+            s.telemetry_lines = "  otlpSignals: [traces, metrics, logs]\n".to_owned();
+        })
+        .start()
+        .await?;
+    send_with_traceparent(&cluster, ListenerKind::Submission).await?;
+    send_with_traceparent(&cluster, ListenerKind::Mx).await?;
+    cluster.drained(TIMEOUT).await?;
+    // A process that ends sends what is queued, and its metrics.
+    let relay = cluster.layout.relays[0].name.clone();
+    let control = cluster.layout.control_planes[0].name.clone();
+    cluster.terminate(&relay, TIMEOUT).await?;
+    cluster.terminate(&control, TIMEOUT).await?;
+    wait::until("the metrics of both processes", TIMEOUT, || async {
+        for name in [
+            "sealane_contained_panics_total",
+            "sealane_store_sync_seconds",
+        ] {
+            ensure!(collector.has_metric(name), "no {name}");
+        }
+        Ok(())
+    })
+    .await?;
+
+    let (spans, logs, log) = (collector.spans(), collector.logs(), cluster.log(&relay));
+    let roots: Vec<&Span> = spans.iter().filter(|span| span.parent.is_empty()).collect();
+    let [submitted, relayed] = roots[..] else {
+        anyhow::bail!("two messages, but these traces:\n{}", tree(&spans));
+    };
+    ensure!(submitted.links == [APPLICATION_TRACE], "{submitted:?}");
+    ensure!(relayed.links.is_empty(), "{relayed:?}");
+    let id = submitted.attributes.get("message.id").context("no id")?;
+    for name in ["queue.enqueue", "delivery.attempt", "queue.record"] {
+        let mut trace = spans.iter().filter(|span| span.trace == submitted.trace);
+        let span = trace.find(|span| span.name == name).context(name)?;
+        ensure!(span.attributes.get("message.id") == Some(id), "{span:?}");
+    }
+    for event in ["message received", "delivery attempt"] {
+        let mut records = logs.iter().filter(|record| record.message == event);
+        ensure!(records.any(|r| r.trace == submitted.trace), "{logs:?}");
+        let mut lines = log.lines().filter(|line| line.contains(event));
+        let field = format!(" trace_id={} ", submitted.trace);
+        ensure!(lines.any(|line| line.contains(&field)), "{log}");
+    }
     cluster.pass()
 }
 
