@@ -16,6 +16,7 @@ mod pod;
 mod relay;
 mod scaling;
 mod services;
+mod telemetry;
 mod template;
 #[cfg(test)]
 mod tests;

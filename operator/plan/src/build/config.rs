@@ -10,7 +10,7 @@ use crate::{
     trace_log,
 };
 use k8s_openapi::api::core::v1::ConfigMap;
-use sealane_crd::{ClientAddress, IpFamily, Telemetry};
+use sealane_crd::{ClientAddress, IpFamily};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -110,18 +110,6 @@ fn any(i: &BuildInput<'_>, port: u16) -> String {
     }
 }
 
-fn telemetry(t: &Telemetry) -> Value {
-    let mut all = Map::new();
-    all.insert("logFormat".to_owned(), json!(t.log_format));
-    if let Some(endpoint) = &t.otlp_endpoint {
-        all.insert("otlpEndpoint".to_owned(), json!(endpoint));
-    }
-    if let Some(filter) = &t.log_filter {
-        all.insert("logFilter".to_owned(), json!(filter));
-    }
-    Value::Object(all)
-}
-
 fn object(fields: Value, more: &BTreeMap<String, Value>) -> Map<String, Value> {
     // The operator's fields take precedence, although `validate` already rejects a spec that sets
     // them.
@@ -185,7 +173,7 @@ fn control_with_references(i: &BuildInput<'_>, ordinal: u32) -> Map<String, Valu
             },
             "hostname": s.relay.hostname,
             "metricsListen": any(i, METRICS_PORT),
-            "telemetry": telemetry(&s.telemetry),
+            "telemetry": super::telemetry::config(&s.telemetry),
         }),
         &s.control_plane.config,
     );
@@ -248,7 +236,7 @@ fn relay_with_references(i: &BuildInput<'_>) -> Map<String, Value> {
         "bodyBudget": r.body_budget,
         "drainTimeout": format!("{}s", r.drain_seconds),
         "metricsListen": any(i, METRICS_PORT),
-        "telemetry": telemetry(&s.telemetry),
+        "telemetry": super::telemetry::config(&s.telemetry),
     });
     if r.expose.client_address == ClientAddress::ProxyProtocol {
         ours["listeners"]["proxyProtocolFrom"] = json!(r.expose.proxy_protocol_from);

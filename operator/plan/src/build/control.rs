@@ -35,7 +35,7 @@ const START_MINUTES: i32 = 30;
 
 pub(super) fn stateful_set(i: &BuildInput<'_>) -> StatefulSet {
     let n = i.cluster.names();
-    let mut pod = pod_spec(i);
+    let mut pod = super::telemetry::mount_secrets(pod_spec(i), &i.cluster.spec().telemetry);
     config::control_files(i).mount(&mut pod);
     let additions = i.cluster.spec().control_plane.pod_template.as_ref();
     template::apply(i.cluster, additions, &mut pod);

@@ -41,7 +41,7 @@ pub fn selector(n: &Names) -> String {
 pub(super) fn deployment(i: &BuildInput<'_>) -> Deployment {
     let n = i.cluster.names();
     let r = &i.cluster.spec().relay;
-    let mut pod = pod_spec(i);
+    let mut pod = super::telemetry::mount_secrets(pod_spec(i), &i.cluster.spec().telemetry);
     config::relay_files(i).mount(&mut pod);
     template::apply(i.cluster, r.pod_template.as_ref(), &mut pod);
     Deployment {

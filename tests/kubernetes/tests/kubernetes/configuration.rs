@@ -38,6 +38,19 @@ const COMMON: &[(&str, Source)] = &[
     ("telemetry.logFormat", Spec("telemetry.logFormat")),
     ("telemetry.logFilter", Spec("telemetry.logFilter")),
     ("telemetry.otlpEndpoint", Spec("telemetry.otlpEndpoint")),
+    ("telemetry.otlpProtocol", Spec("telemetry.otlpProtocol")),
+    ("telemetry.otlpSignals", Spec("telemetry.otlpSignals")),
+    ("telemetry.sampleRatio", Spec("telemetry.sampleRatio")),
+    (
+        "telemetry.otlpHeadersFile",
+        Spec("telemetry.otlpHeadersSecret"),
+    ),
+    ("telemetry.otlpCa", Spec("telemetry.otlpCaSecret")),
+    (
+        "telemetry.otlpCertificate",
+        Spec("telemetry.otlpCertificateSecret"),
+    ),
+    ("telemetry.otlpKey", Spec("telemetry.otlpCertificateSecret")),
 ];
 
 const CONTROL_PLANE: &[(&str, Source)] = &[
