@@ -2,9 +2,11 @@
 mod aligned;
 mod batch;
 mod failure;
+mod forwarded;
 mod peer;
 
 pub use batch::{batched, batched_for};
+pub use forwarded::{CALLER_KEY, FORWARDED_ROLES};
 pub use peer::Peer;
 
 use crate::{
@@ -18,6 +20,7 @@ use hyper_util::rt::TokioIo;
 use peer::PeerConnection;
 use rustls::pki_types::ServerName;
 use std::{
+    convert::Infallible,
     io,
     pin::Pin,
     sync::Arc,
@@ -36,10 +39,16 @@ use tonic::{
     service::Routes,
     transport::{Channel, Endpoint, Server, Uri},
 };
-use tower::{Layer, Service, util::MapRequestLayer};
+use tower::{
+    Layer, Service,
+    util::{BoxCloneSyncService, MapRequestLayer},
+};
 
 /// Method path and the roles that may call it.
 pub type AccessTable = &'static [(&'static str, &'static [Role])];
+
+/// A service that answers the calls which the server has authorised.
+pub type Handler = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_HANDSHAKES: usize = 256;
@@ -70,8 +79,20 @@ pub async fn serve(
     identity: Identity,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
+    let handler = Handler::new(routes.prepare());
+    serve_handler(listener, handler, table, identity, stop).await
+}
+
+/// Like [`serve`], for a service that does more than look up routes.
+pub async fn serve_handler(
+    listener: Listener,
+    handler: Handler,
+    table: AccessTable,
+    identity: Identity,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
     let (tx, rx) = mpsc::channel::<io::Result<PeerConnection>>(64);
-    let accept = accept(listener, identity, tx, stop.clone());
+    let accept = accept(listener, identity.clone(), tx, stop.clone());
     let incoming = futures(rx);
     let server = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)
@@ -81,12 +102,11 @@ pub async fn serve(
         .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
-        .layer(AuthorizeLayer { table })
+        .layer(AuthorizeLayer { table, identity })
         .layer(MapRequestLayer::new(|request: http::Request<Body>| {
-            request.map(MessageAligned::new)
+            request.map(|body| Body::new(MessageAligned::new(body)))
         }))
-        .add_routes(routes)
-        .serve_with_incoming_shutdown(incoming, stop.cancelled_owned());
+        .serve_with_incoming_shutdown(handler, incoming, stop.cancelled_owned());
     tokio::select! {
         () = accept => Ok(()),
         r = server => r.context("gRPC server"),
@@ -150,9 +170,10 @@ async fn accept(
     }
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct AuthorizeLayer {
     table: AccessTable,
+    identity: Identity,
 }
 
 impl<S> Layer<S> for AuthorizeLayer {
@@ -161,6 +182,7 @@ impl<S> Layer<S> for AuthorizeLayer {
         Authorize {
             inner,
             table: self.table,
+            identity: self.identity.clone(),
         }
     }
 }
@@ -169,12 +191,18 @@ impl<S> Layer<S> for AuthorizeLayer {
 struct Authorize<S> {
     inner: S,
     table: AccessTable,
+    identity: Identity,
 }
 
 /// Whether `role` may call the method at `path`. Methods without a rule are denied, except for
-/// health checks.
+/// health checks and reflection.
 fn permitted(table: AccessTable, path: &str, role: Role) -> bool {
-    path.starts_with("/grpc.health.v1.Health/")
+    const OPEN_SERVICES: [&str; 3] = [
+        "/grpc.health.v1.Health/",
+        "/grpc.reflection.v1.ServerReflection/",
+        "/grpc.reflection.v1alpha.ServerReflection/",
+    ];
+    OPEN_SERVICES.iter().any(|open| path.starts_with(open))
         || table
             .iter()
             .any(|(p, roles)| *p == path && roles.contains(&role))
@@ -222,6 +250,23 @@ fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<WorkloadI
     peer.of_instance(instance).map_err(malformed)
 }
 
+/// Authorises a request whose extensions hold its [`Peer`], and adds the caller's [`WorkloadId`] to
+/// them. If another node has forwarded the request, its caller takes the place of that node.
+pub fn authorize<B>(
+    table: AccessTable,
+    identity: &Identity,
+    request: &mut http::Request<B>,
+) -> Result<(), Status> {
+    if let Some(peer) = request.extensions().get::<Arc<Peer>>()
+        && let Some(named) = peer.named_caller(request.headers(), identity.revocations())?
+    {
+        request.extensions_mut().insert(Arc::new(named));
+    }
+    let workload = caller(table, request)?;
+    request.extensions_mut().insert(workload);
+    Ok(())
+}
+
 impl<S, B> Service<http::Request<B>> for Authorize<S>
 where
     S: Service<http::Request<B>, Response = http::Response<Body>>,
@@ -237,11 +282,8 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
-        match caller(self.table, &request) {
-            Ok(workload) => {
-                request.extensions_mut().insert(workload);
-                Box::pin(self.inner.call(request))
-            }
+        match authorize(self.table, &self.identity, &mut request) {
+            Ok(()) => Box::pin(self.inner.call(request)),
             Err(status) => Box::pin(std::future::ready(Ok(status.into_http()))),
         }
     }

@@ -22,6 +22,7 @@ use tonic::transport::server::Connected;
 type TlsStream = tokio_rustls::TlsStream<ReadAhead<Socket>>;
 
 /// The authenticated peer of a connection. Every request has it as an extension, in an [`Arc`].
+/// A request that another node has forwarded has the original caller instead.
 #[derive(Debug)]
 pub struct Peer {
     /// The identity in its certificate.
