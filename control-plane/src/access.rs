@@ -35,6 +35,21 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("/sealane.v1.Admin/ReadMessage", &[Admin]),
     ("/sealane.v1.Admin/ListAudit", &[Admin, Viewer]),
     ("/sealane.v1.Admin/ChangeNode", &[Admin, Operator]),
+    ("/sealane.v1.ClusterAdmin/GetStatus", &[Admin, Viewer]),
+    ("/sealane.v1.ClusterAdmin/ListNodes", &[Admin, Viewer]),
+    ("/sealane.v1.ClusterAdmin/ListQueue", &[Admin, Viewer]),
+    ("/sealane.v1.ClusterAdmin/SummarizeQueue", &[Admin, Viewer]),
+    ("/sealane.v1.ClusterAdmin/ShowMessage", &[Admin, Viewer]),
+    ("/sealane.v1.ClusterAdmin/ReadMessage", &[Admin]),
+    ("/sealane.v1.ClusterAdmin/ChangeQueue", &[Admin]),
+    ("/sealane.v1.ClusterAdmin/FindMessage", &[Admin, Viewer]),
+    ("/sealane.v1.ClusterAdmin/OpenEvidence", &[Admin, Viewer]),
+    (
+        "/sealane.v1.ClusterAdmin/ListFailingRoutes",
+        &[Admin, Viewer],
+    ),
+    ("/sealane.v1.ClusterAdmin/SummarizeTls", &[Admin, Viewer]),
+    ("/sealane.v1.ClusterAdmin/ListAudit", &[Admin, Viewer]),
     ("/sealane.v1.History/Find", &[Admin, Viewer]),
     ("/sealane.v1.History/SummarizeTls", &[Admin, Viewer]),
     ("/sealane.v1.Transport/CountTlsSessions", &[Relay]),
@@ -97,11 +112,21 @@ mod tests {
     #[test]
     fn relays_reach_neither_raft_nor_admin() {
         for (path, roles) in TABLE {
-            let private = [".Raft/", ".Admin/", ".Cluster/", ".Backup/", ".History/"];
+            let private = [".Raft/", "Admin/", ".Cluster/", ".Backup/", ".History/"];
             let long = *path == APPLY_POLICY;
             if long || private.iter().any(|service| path.contains(service)) {
                 assert!(!roles.contains(&Relay), "{path}");
             }
+        }
+    }
+
+    /// An older node ignores the caller that a forwarding node names. It must then refuse the call,
+    /// and not run it with the rights of that node.
+    #[test]
+    fn a_node_may_call_nothing_that_it_forwards() {
+        use sealane_runtime::grpc::FORWARDED_ROLES;
+        for (path, roles) in TABLE.iter().filter(|(_, roles)| roles.contains(&Control)) {
+            assert!(!FORWARDED_ROLES.iter().any(|r| roles.contains(r)), "{path}");
         }
     }
 

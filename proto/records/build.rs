@@ -13,6 +13,7 @@ const PROTOS: &[&str] = &[
     "transport",
     "evidence",
     "certified",
+    "cluster_admin",
     "throttle",
     "encryption",
     "pki",

@@ -1,10 +1,10 @@
 //! `sealane audit`: the log of administrative actions.
 use crate::{
     Connection, Output,
+    connect::{missing_shards, report_gaps},
     show::{date, print, table},
 };
 use clap::Args;
-use sealane_wire::v1::{self, admin_client::AdminClient};
 use serde_json::json;
 
 /// Maximum number of characters in the table's DETAIL column. JSON output is not truncated.
@@ -17,37 +17,19 @@ pub(crate) struct AuditArgs {
     limit: usize,
 }
 
-/// Fetches the audit records of all Raft groups, sorted by time.
-async fn records(connection: &Connection) -> anyhow::Result<Vec<(u32, v1::AuditEntry)>> {
-    let mut all = Vec::new();
-    for (channel, groups) in connection.replica_holders().await? {
-        let mut client = AdminClient::new(channel);
-        for group in groups {
-            let mut after = 0;
-            loop {
-                let request = v1::ListAuditRequest { group, after };
-                let page = client.list_audit(request).await?.into_inner().entries;
-                let Some(last) = page.last() else { break };
-                after = last.index;
-                all.extend(page.into_iter().map(|entry| (group, entry)));
-            }
-        }
-    }
-    all.sort_by_key(|(group, entry)| (entry.at_ms, *group, entry.index));
-    Ok(all)
-}
-
 pub(crate) async fn run(
     args: &AuditArgs,
     connection: &Connection,
     output: Output,
 ) -> anyhow::Result<()> {
-    let mut all = records(connection).await?;
-    let all = all.split_off(all.len().saturating_sub(args.limit));
+    let trail = connection.cluster().await?.audit_trail(args.limit).await?;
+    report_gaps(trail.gaps.as_ref());
+    let all = trail.records.into_iter();
+    let all: Vec<_> = all.filter_map(|r| Some((r.group, r.entry?))).collect();
     let records = all.iter().map(|(group, e)| {
         json!({ "at": date(e.at_ms), "actor": e.actor, "action": e.action, "detail": e.detail, "group": group })
     });
-    let value = json!({ "records": records.collect::<Vec<_>>() });
+    let value = json!({ "records": records.collect::<Vec<_>>(), "shardsMissing": missing_shards(trail.gaps.as_ref()) });
     print(output, &value, || {
         let mut t = table(&["AT", "WHO", "WHAT", "DETAIL"]);
         for (_, e) in &all {

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use clap::Subcommand;
 use data_encoding::HEXLOWER;
 use input_file::InputFile;
+use sealane_admin::NodeChannel;
 use sealane_backup::{BackupCipher, Digest, PrivateKeys, RewindPoint, Table, Writer};
 use sealane_backup_file::{Encryption, OutputFile};
 use sealane_wire::v1::{self, backup_client::BackupClient, export_frame::Frame};
@@ -24,7 +25,6 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-use tonic::transport::Channel;
 
 /// Timeout for each message of a group's export stream.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
@@ -132,7 +132,7 @@ impl BackupJob {
     /// Makes one attempt to stream a group from a node into the file.
     async fn export_group(
         &mut self,
-        channel: Channel,
+        channel: NodeChannel,
         group: u32,
     ) -> Result<GroupStats, AttemptError> {
         let mut client = BackupClient::new(channel).max_decoding_message_size(MAX_FRAME_BYTES);

@@ -1,13 +1,14 @@
 //! Connects to the control plane, trying its nodes in turn and reporting one error if none answers.
 use crate::{Connection, states::NodeState};
 use anyhow::{Context, bail};
+use sealane_admin::{CallError, Cluster, NodeChannel};
 use sealane_runtime::{
     grpc,
     identity::{Identity, IdentityConfig},
 };
 use sealane_wire::v1::{self, admin_client::AdminClient};
-use std::{collections::BTreeSet, future::Future, time::Duration};
-use tonic::{Code, Status, transport::Channel};
+use std::{future::Future, time::Duration};
+use tonic::{Status, transport::Channel};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -45,51 +46,48 @@ impl Connection {
             .collect()
     }
 
-    /// Returns channels to the configured addresses and to all other members of the cluster,
-    /// because not every node holds every shard.
-    pub(crate) async fn all_nodes(&self) -> anyhow::Result<Vec<(String, Channel)>> {
-        let mut all = self.channels()?;
-        let identity = self.identity()?;
+    /// Returns a channel to a member of the cluster, whether or not this machine can reach the
+    /// address that it advertises.
+    pub(crate) fn member(&self, node: &v1::NodeInfo) -> anyhow::Result<NodeChannel> {
+        let mut entries = Vec::new();
+        for (address, channel) in self.channels()? {
+            if address == node.address {
+                return Ok(channel.into());
+            }
+            entries.push(channel.into());
+        }
+        let direct = grpc::channel(&node.address, &self.identity()?)?.into();
+        Ok(NodeChannel::discover(node.node_id, entries, direct))
+    }
+
+    /// Returns the control-plane nodes, except those that are lost or removed.
+    pub(crate) async fn members(&self) -> anyhow::Result<Vec<v1::NodeInfo>> {
         let asked = self.first(|c| async move {
             AdminClient::new(c)
                 .list_nodes(v1::ListNodesRequest {})
                 .await
         });
-        for node in asked.await?.nodes {
-            let member = node.node_id != 0 && !NodeState::of(&node).is_gone();
-            if member && !all.iter().any(|(a, _)| *a == node.address) {
-                all.push((
-                    node.address.clone(),
-                    grpc::channel(&node.address, &identity)?,
-                ));
+        let mut nodes = asked.await?.nodes;
+        nodes.retain(|node| node.node_id != 0 && !NodeState::of(node).is_gone());
+        Ok(nodes)
+    }
+
+    /// Returns channels to the configured addresses and to all other members of the cluster,
+    /// because not every node holds every shard.
+    pub(crate) async fn all_nodes(&self) -> anyhow::Result<Vec<(String, NodeChannel)>> {
+        let configured = self.channels()?.into_iter();
+        let mut all: Vec<_> = configured.map(|(a, channel)| (a, channel.into())).collect();
+        for node in self.members().await? {
+            if !all.iter().any(|(a, _)| *a == node.address) {
+                all.push((node.address.clone(), self.member(&node)?));
             }
         }
         Ok(all)
     }
 
-    /// Assigns each Raft group to the first reachable node with a replica of it. Unreachable nodes
-    /// are reported on standard error.
-    pub(crate) async fn replica_holders(&self) -> anyhow::Result<Vec<(Channel, Vec<u32>)>> {
-        let (mut replica_holders, mut known) = (Vec::new(), BTreeSet::new());
-        for (address, channel) in self.all_nodes().await? {
-            let mut client = AdminClient::new(channel.clone());
-            let status = client.cluster_status(v1::ClusterStatusRequest {});
-            let why = match tokio::time::timeout(REQUEST_TIMEOUT, status).await {
-                Ok(Ok(status)) => {
-                    let groups = status.into_inner().groups.into_iter();
-                    let held = groups.filter(|g| g.held).map(|g| g.group);
-                    let new: Vec<u32> = held.filter(|g| known.insert(*g)).collect();
-                    if !new.is_empty() {
-                        replica_holders.push((channel, new));
-                    }
-                    continue;
-                }
-                Ok(Err(s)) => cause(&s),
-                Err(_) => "no answer".to_owned(),
-            };
-            eprintln!("not reached: {address}: {why}");
-        }
-        Ok(replica_holders)
+    /// Returns [`Self::all_nodes`], for the operations that merge their replies.
+    pub(crate) async fn cluster(&self) -> anyhow::Result<Cluster> {
+        self.all_nodes().await.map(Cluster::new)
     }
 
     /// Tries `call` on each configured node until one succeeds. Moves on after a timeout or a
@@ -98,7 +96,7 @@ impl Connection {
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        first_of(self.channels()?, call).await
+        self.first_with(0, call).await
     }
 
     /// Like [`Self::first`], with a longer timeout for a call that carries `bytes` bytes of
@@ -112,57 +110,54 @@ impl Connection {
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         let deadline = REQUEST_TIMEOUT + sealane_policy::extra_timeout(bytes);
-        first_within(deadline, self.channels()?, call).await
+        let reply = sealane_admin::first_within(deadline, self.channels()?, call);
+        reply.await.map_err(call_error)
     }
 }
 
-/// Like `Connection::first`, but tries the given `nodes`.
-pub(crate) async fn first_of<T, F>(
-    nodes: Vec<(String, Channel)>,
-    call: impl Fn(Channel) -> F,
-) -> anyhow::Result<T>
-where
-    F: Future<Output = Result<tonic::Response<T>, Status>>,
-{
-    first_within(REQUEST_TIMEOUT, nodes, call).await
+/// Converts the error of a call that any node could have answered, so that it decides the exit
+/// code.
+pub(crate) fn call_error(error: CallError) -> anyhow::Error {
+    match error {
+        CallError::Refused(_) => error.into(),
+        CallError::Unreachable(nodes) => Unreachable(causes(&nodes).join("\n")).into(),
+    }
 }
 
-async fn first_within<T, F>(
-    deadline: Duration,
-    nodes: Vec<(String, Channel)>,
-    call: impl Fn(Channel) -> F,
-) -> anyhow::Result<T>
-where
-    F: Future<Output = Result<tonic::Response<T>, Status>>,
-{
-    let mut causes = Vec::new();
-    for (address, channel) in nodes {
-        match tokio::time::timeout(deadline, call(channel)).await {
-            Ok(Ok(r)) => return Ok(r.into_inner()),
-            Ok(Err(s))
-                if !matches!(
-                    s.code(),
-                    Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled
-                ) =>
-            {
-                bail!("{}", s.message());
-            }
-            Ok(Err(s)) => causes.push(format!("  {address}: {}", cause(&s))),
-            Err(_) => causes.push(format!("  {address}: no answer within {deadline:?}")),
-        }
+/// Returns an indented line for each node, with its address and why it was not reached.
+pub(crate) fn causes(nodes: &[v1::UnreachedNode]) -> Vec<String> {
+    let line = |node: &v1::UnreachedNode| {
+        format!(
+            "  {}: {}",
+            node.address,
+            explain_tls_alert(node.cause.clone())
+        )
+    };
+    nodes.iter().map(line).collect()
+}
+
+/// Names the nodes that were not reached on standard error.
+pub(crate) fn report_unreached(nodes: &[v1::UnreachedNode]) {
+    for line in causes(nodes) {
+        eprintln!("not reached: {}", line.trim_start());
     }
-    Err(Unreachable(causes.join("\n")).into())
+}
+
+/// Says on standard error what a merged reply does not cover.
+pub(crate) fn report_gaps(gaps: Option<&v1::Gaps>) {
+    report_unreached(gaps.map_or(&[], |gaps| &gaps.unreached));
+    for shard in missing_shards(gaps) {
+        eprintln!("shard {shard} is missing: no node that holds it answers");
+    }
+}
+
+pub(crate) fn missing_shards(gaps: Option<&v1::Gaps>) -> &[u32] {
+    gaps.map_or(&[], |gaps| &gaps.missing_shards)
 }
 
 /// Returns the text of the innermost error, which tonic wraps in several layers.
 pub(crate) fn cause(s: &Status) -> String {
-    let mut text = s.message().to_owned();
-    let mut source = std::error::Error::source(s);
-    while let Some(e) = source {
-        text = e.to_string();
-        source = e.source();
-    }
-    explain_tls_alert(text)
+    explain_tls_alert(sealane_admin::cause(s))
 }
 
 /// Translates a TLS alert about our client certificate into advice. In TLS 1.3, such an alert

@@ -3,18 +3,15 @@ use crate::{
     Connection, Output,
     connect::cause,
     show::{print, table},
-    states::NodeState,
 };
 use anyhow::bail;
 use clap::Subcommand;
 use futures_util::future::join_all;
-use sealane_runtime::grpc;
-use sealane_wire::v1::{
-    self, admin_client::AdminClient, encryption_client::EncryptionClient, volume_encryption::State,
-};
+use sealane_admin::NodeChannel;
+use sealane_wire::v1::{self, encryption_client::EncryptionClient, volume_encryption::State};
 use serde_json::{Value, json};
 use std::time::Duration;
-use tonic::{Code, transport::Channel};
+use tonic::Code;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node may run its key command twice, for up to a minute each.
@@ -34,7 +31,7 @@ pub(crate) enum EncryptionCommand {
 /// A node's reply, or why there is none.
 type Reply = Result<v1::VolumeEncryption, String>;
 
-async fn ask(command: EncryptionCommand, channel: Channel) -> Reply {
+async fn ask(command: EncryptionCommand, channel: NodeChannel) -> Reply {
     use tokio::time::timeout;
     let mut client = EncryptionClient::new(channel);
     let reply = match command {
@@ -101,16 +98,10 @@ pub(crate) async fn run(
     connection: &Connection,
     output: Output,
 ) -> anyhow::Result<()> {
-    let listed = connection.first(|channel| async move {
-        let mut client = AdminClient::new(channel);
-        client.list_nodes(v1::ListNodesRequest {}).await
-    });
-    let mut nodes = listed.await?.nodes;
-    nodes.retain(|node| node.node_id != 0 && !NodeState::of(node).is_gone());
-    let identity = connection.identity()?;
+    let nodes = connection.members().await?;
     let mut calls = Vec::new();
     for node in &nodes {
-        calls.push(ask(command, grpc::channel(&node.address, &identity)?));
+        calls.push(ask(command, connection.member(node)?));
     }
     let replies = join_all(calls).await;
     let all = || nodes.iter().zip(&replies);

@@ -1,12 +1,13 @@
 //! Runs an operation on the leader of a Raft group, following redirects and retrying across
 //! elections.
-use crate::{Connection, connect::cause, states::NodeState};
+use crate::{Connection, connect::cause};
 use anyhow::{Context, bail};
-use sealane_runtime::{grpc, identity::Identity};
-use sealane_wire::v1::{self, admin_client::AdminClient, node_info::Kind};
+use sealane_admin::NodeChannel;
+use sealane_runtime::grpc;
+use sealane_wire::v1;
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 
 /// How long to keep retrying an operation that makes no progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -76,35 +77,39 @@ impl From<anyhow::Error> for AttemptError {
     }
 }
 
-/// The addresses of all control-plane nodes, and the identity with which to connect to them.
+/// The addresses of all control-plane nodes, and the settings with which to connect to them.
 #[derive(Debug)]
 pub(crate) struct Nodes {
-    identity: Identity,
+    connection: Connection,
+    members: Vec<v1::NodeInfo>,
     addresses: Vec<String>,
 }
 
 impl Nodes {
     /// Adds the cluster's node list to the configured addresses, because any node may lead a group.
     pub(crate) async fn find(connection: &Connection) -> anyhow::Result<Self> {
-        let list = connection.first(|c| async move {
-            AdminClient::new(c)
-                .list_nodes(v1::ListNodesRequest {})
-                .await
-        });
-        let listed = tokio::time::timeout(NODE_LIST_TIMEOUT, list)
+        let members = tokio::time::timeout(NODE_LIST_TIMEOUT, connection.members())
             .await
             .context("node list")??;
         let mut addresses = connection.control.clone();
-        for node in listed.nodes {
-            let control = node.kind() == Kind::ControlPlane && !NodeState::of(&node).is_gone();
-            if control && !node.address.is_empty() && !addresses.contains(&node.address) {
-                addresses.push(node.address);
+        for node in &members {
+            if !node.address.is_empty() && !addresses.contains(&node.address) {
+                addresses.push(node.address.clone());
             }
         }
         Ok(Self {
-            identity: connection.identity()?,
+            connection: connection.clone(),
+            members,
             addresses,
         })
+    }
+
+    /// Returns a new channel, so that each attempt looks for the way to its node afresh.
+    fn channel(&self, address: &str) -> anyhow::Result<NodeChannel> {
+        if let Some(node) = self.members.iter().find(|node| node.address == address) {
+            return self.connection.member(node);
+        }
+        Ok(grpc::channel(address, &self.connection.identity()?)?.into())
     }
 
     /// Calls `attempt` on one node after another, following leader hints, until it succeeds, fails
@@ -112,7 +117,7 @@ impl Nodes {
     pub(crate) async fn at_leader<T>(
         &self,
         what: &str,
-        mut attempt: impl AsyncFnMut(Channel) -> Result<T, AttemptError>,
+        mut attempt: impl AsyncFnMut(NodeChannel) -> Result<T, AttemptError>,
     ) -> anyhow::Result<T> {
         let mut since = Instant::now();
         let mut turn = self.addresses.iter().cycle();
@@ -123,7 +128,7 @@ impl Nodes {
                 .take()
                 .or_else(|| turn.next().cloned())
                 .context("--control is missing")?;
-            let channel = grpc::channel(&address, &self.identity)?;
+            let channel = self.channel(&address)?;
             match attempt(channel).await {
                 Ok(done) => return Ok(done),
                 Err(AttemptError::Permanent(e)) => return Err(e.context(what.to_owned())),

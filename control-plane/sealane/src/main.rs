@@ -36,7 +36,6 @@ mod reachability;
 mod restore;
 mod setup;
 mod show;
-mod states;
 mod tls_learn;
 mod tls_refused;
 mod tls_report;
@@ -45,6 +44,7 @@ mod trace;
 mod x509;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use sealane_admin::states;
 use sealane_wire::v1::change_node_request::Action as Change;
 use std::{io::IsTerminal, path::PathBuf, process::ExitCode};
 

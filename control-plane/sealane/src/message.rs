@@ -1,23 +1,18 @@
 //! `sealane message`: the history of a message, both while it is queued and afterwards.
 use crate::{
     Connection, Output,
-    connect::cause,
+    connect::report_gaps,
     content,
     show::{date, print, table},
 };
 use anyhow::bail;
 use clap::Subcommand;
 use comfy_table::{Table, presets::NOTHING};
+use sealane_admin::received_ms;
 use sealane_types::{MessageId, message_id_field};
-use sealane_wire::v1::{self, history_client::HistoryClient, recipient_record::State};
+use sealane_wire::v1::{self, recipient_record::State};
 use serde_json::{Value, json};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
-use tokio::task::JoinSet;
-
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+use std::collections::BTreeMap;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum MessageCommand {
@@ -76,12 +71,8 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Looks up a message by queue id or Message-ID. Queries all nodes, because a replica may lag and
-/// no node need hold every shard.
-pub(crate) async fn find(
-    connection: &Connection,
-    id: &str,
-) -> anyhow::Result<v1::MessageHistoryReply> {
+/// Looks up a message by queue id or Message-ID.
+pub(crate) async fn find(connection: &Connection, id: &str) -> anyhow::Result<v1::FoundMessages> {
     let own = id.trim().parse::<MessageId>().ok();
     let request = match own {
         Some(id) => v1::MessageHistoryRequest {
@@ -96,71 +87,9 @@ pub(crate) async fn find(
     if request.id.is_empty() && request.message_id.is_empty() {
         bail!("the id is empty: give the 26 characters of the log, or a Message-ID");
     }
-    let mut asked = JoinSet::new();
-    for (address, channel) in connection.all_nodes().await? {
-        let request = request.clone();
-        asked.spawn(async move {
-            let mut client = HistoryClient::new(channel).max_decoding_message_size(16 << 20);
-            let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.find(request)).await;
-            let answer = match answer {
-                Ok(Ok(reply)) => Ok(reply.into_inner()),
-                Ok(Err(s)) => Err(cause(&s)),
-                Err(_) => Err(format!("no answer within {REQUEST_TIMEOUT:?}")),
-            };
-            (address, answer)
-        });
-    }
-    let (mut best, mut shards, mut more) = (BTreeMap::new(), BTreeSet::new(), false);
-    let mut causes = Vec::new();
-    while let Some(answer) = asked.join_next().await {
-        let (address, answer) = answer?;
-        match answer {
-            Ok(reply) => {
-                more |= reply.more;
-                shards.extend(reply.shards);
-                for m in reply.messages {
-                    keep_newest(&mut best, m);
-                }
-            }
-            Err(why) => causes.push(format!("{address}: {why}")),
-        }
-    }
-    let unasked = own.is_some_and(|id| !shards.contains(&id.shard().get()));
-    if shards.is_empty() || unasked {
-        bail!(
-            "no node that could know it answered:\n  {}",
-            causes.join("\n  ")
-        );
-    }
-    for why in causes {
-        eprintln!("not reached: {why}");
-    }
-    let mut messages: Vec<v1::MessageHistory> = best.into_values().collect();
-    messages.sort_by_key(received_ms);
-    Ok(v1::MessageHistoryReply {
-        messages,
-        shards: shards.into_iter().collect(),
-        more,
-    })
-}
-
-/// Keeps the most recent of the nodes' histories of a message: a finished one, or else the one with
-/// the most attempts.
-fn keep_newest(best: &mut BTreeMap<bytes::Bytes, v1::MessageHistory>, m: v1::MessageHistory) {
-    let rank = |m: &v1::MessageHistory| {
-        let attempts = m.recipients.iter();
-        let attempts = attempts.map(|p| u64::from(p.attempts) * p.recipients.len() as u64);
-        (m.ended_at_ms, attempts.sum::<u64>(), m.steps.len())
-    };
-    match best.get(&m.id) {
-        Some(known) if rank(known) >= rank(&m) => {}
-        _ => drop(best.insert(m.id.clone(), m)),
-    }
-}
-
-fn received_ms(m: &v1::MessageHistory) -> u64 {
-    let entry = m.entry.as_ref().map(|e| e.accepted_at_ms);
-    entry.filter(|ms| *ms > 0).unwrap_or(m.enqueued_at_ms)
+    let found = connection.cluster().await?.find_message(&request).await?;
+    report_gaps(found.gaps.as_ref());
+    Ok(found)
 }
 
 fn id_text(id: &[u8]) -> String {
@@ -562,18 +491,5 @@ mod tests {
             (&refused["outcome"], &refused["report"]),
             (&json!("failed"), &json!(dsn_id))
         );
-    }
-
-    #[test]
-    fn a_finished_history_wins_over_that_of_a_lagging_node() {
-        let waiting = v1::MessageHistory {
-            ended_at_ms: 0,
-            ..ended()
-        };
-        for order in [[waiting.clone(), ended()], [ended(), waiting]] {
-            let mut best = BTreeMap::new();
-            order.into_iter().for_each(|m| keep_newest(&mut best, m));
-            assert!(best.into_values().all(|m| m.ended_at_ms == 9));
-        }
     }
 }

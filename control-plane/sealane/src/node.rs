@@ -3,7 +3,7 @@
 use crate::{
     Connection, Output, Wait,
     policy::with_revisions,
-    reachability::{PeerReports, Reachability, describe},
+    reachability::{self, PeerReports, Reachability, describe},
     show::{date, now_ms, print, table},
     states::NodeState,
 };
@@ -50,7 +50,7 @@ pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Res
     let nodes = fetch_nodes(connection).await?;
     let (reply, reports) = tokio::join!(
         Box::pin(with_revisions(connection, nodes)),
-        Box::pin(PeerReports::gather(connection))
+        Box::pin(reachability::gather(connection))
     );
     print(output, &as_json(&reply, &reports), || {
         let mut notes = String::new();

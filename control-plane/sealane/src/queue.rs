@@ -2,7 +2,6 @@
 mod change;
 mod content;
 mod list;
-pub(crate) mod nodes;
 mod show;
 mod summary;
 

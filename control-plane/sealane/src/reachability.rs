@@ -1,83 +1,15 @@
-//! Finds out which control-plane nodes are unreachable, and since when.
-//!
-//! The other nodes decide, because this machine may be able to reach only some addresses, as
-//! through a forwarded port. Its own connections decide only where all other nodes are too old to
-//! report on their peers.
+//! Reports which control-plane nodes are unreachable, and since when.
 use crate::{
     Connection,
     show::{age, date},
-    states::NodeState,
 };
-use futures_util::future::join_all;
-use sealane_wire::v1::{self, admin_client::AdminClient};
-use std::time::Duration;
-use tonic::transport::Channel;
+pub(crate) use sealane_admin::{PeerReports, Reachability};
+use sealane_wire::v1;
 
-/// Timeout for one node's answer. It includes the second for which the node waits for its peers.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Whether a member of the cluster answers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reachability {
-    Reachable,
-    /// `since_ms` is a wall-clock time, or `None` if no node knows it.
-    Unreachable {
-        since_ms: Option<u64>,
-    },
-}
-
-/// The replies of all nodes that answered. That of an older node lists no peers.
-#[derive(Debug, Default)]
-pub(crate) struct PeerReports(pub(crate) Vec<v1::ListPeersReply>);
-
-impl PeerReports {
-    /// Asks all nodes at once.
-    pub(crate) async fn gather(connection: &Connection) -> Self {
-        let nodes = connection.all_nodes().await.unwrap_or_default();
-        let asked = nodes
-            .into_iter()
-            .map(|(_, channel)| tokio::time::timeout(RESPONSE_TIMEOUT, ask(channel)));
-        let replies = join_all(asked).await.into_iter();
-        Self(replies.filter_map(|reply| reply.ok()?).collect())
-    }
-
-    /// Returns `None` for a relay, for a node that is lost or removed, and if no node answered.
-    pub(crate) fn of(&self, node: &v1::NodeInfo) -> Option<Reachability> {
-        let id = node.node_id;
-        if id == 0 || NodeState::of(node).is_gone() || self.0.is_empty() {
-            return None;
-        }
-        let peers = self.0.iter().flat_map(|reply| &reply.peers);
-        let views: Vec<&v1::PeerStatus> = peers.filter(|p| p.node_id == id).collect();
-        let reachable = if views.iter().any(|view| view.first_miss_ms == 0) {
-            true
-        } else {
-            // A node that answers us is cut off only if a peer has missed it for long enough.
-            let answers_us = self.0.iter().any(|reply| reply.answered_by == id);
-            answers_us && !views.iter().any(|view| view.unreachable)
-        };
-        if reachable {
-            return Some(Reachability::Reachable);
-        }
-        // A node that restarted during the outage has had no answer, and knows only a later time.
-        let answers = views.iter().map(|view| view.last_answer_ms);
-        let last_answer = answers.max().filter(|ms| *ms > 0);
-        let since_ms = last_answer.or(views.iter().map(|view| view.first_miss_ms).min());
-        Some(Reachability::Unreachable { since_ms })
-    }
-}
-
-async fn ask(channel: Channel) -> Option<v1::ListPeersReply> {
-    let mut client = AdminClient::new(channel);
-    if let Ok(reply) = client.list_peers(v1::ListPeersRequest {}).await {
-        return Some(reply.into_inner());
-    }
-    // An older node refuses that call, but can tell us who it is.
-    let status = client.cluster_status(v1::ClusterStatusRequest {}).await;
-    Some(v1::ListPeersReply {
-        answered_by: status.ok()?.into_inner().answered_by,
-        peers: Vec::new(),
-    })
+/// Asks all nodes about their peers. There are no reports if no node answers.
+pub(crate) async fn gather(connection: &Connection) -> PeerReports {
+    let cluster = connection.cluster().await.unwrap_or_default();
+    cluster.peer_reports().await
 }
 
 /// Describes an unreachable node in a sentence.
@@ -94,7 +26,7 @@ pub(crate) fn describe(node: &v1::NodeInfo, since_ms: Option<u64>, now_ms: u64) 
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use super::{Reachability::*, *};
+    use super::*;
 
     pub(crate) fn node(id: u64) -> v1::NodeInfo {
         v1::NodeInfo {
@@ -119,54 +51,5 @@ pub(crate) mod tests {
             answered_by: by,
             peers: peers.iter().map(peer).collect(),
         }
-    }
-
-    fn third(replies: &[v1::ListPeersReply]) -> Option<Reachability> {
-        PeerReports(replies.to_vec()).of(&node(3))
-    }
-
-    fn since(ms: u64) -> Option<Reachability> {
-        Some(Unreachable { since_ms: Some(ms) })
-    }
-
-    #[test]
-    fn a_dead_node_is_unreachable_since_its_last_answer_to_any_node() {
-        let restarted = reply(4, &[(3, 0, 90)]);
-        let all = [
-            reply(1, &[(3, 10, 15)]),
-            reply(2, &[(3, 12, 17)]),
-            restarted,
-        ];
-        assert_eq!(third(&all), since(12));
-        assert_eq!(third(&all[2..]), since(90));
-    }
-
-    #[test]
-    fn a_node_that_only_this_machine_cannot_reach_is_reachable() {
-        let all = [reply(1, &[(3, 10, 15)]), reply(2, &[(3, 20, 0)])];
-        assert_eq!(third(&all), Some(Reachable));
-    }
-
-    #[test]
-    fn a_node_that_answers_only_this_machine_is_unreachable_once_its_peers_are_sure() {
-        let mut all = [reply(1, &[(3, 10, 15)]), reply(3, &[(1, 10, 15)])];
-        assert_eq!(third(&all), Some(Reachable));
-        all[0].peers[0].unreachable = true;
-        assert_eq!(third(&all), since(10));
-    }
-
-    #[test]
-    fn among_older_nodes_our_own_connection_decides() {
-        let all = [reply(1, &[]), reply(3, &[])];
-        assert_eq!(third(&all), Some(Reachable));
-        assert_eq!(third(&all[..1]), Some(Unreachable { since_ms: None }));
-    }
-
-    #[test]
-    fn nothing_is_claimed_without_a_reply_or_of_a_removed_node() {
-        assert_eq!(third(&[]), None);
-        let mut removed = node(3);
-        removed.state = "removed".into();
-        assert_eq!(PeerReports(vec![reply(1, &[])]).of(&removed), None);
     }
 }

@@ -22,6 +22,7 @@ use bytes::Bytes;
 use clap::Args;
 use data_encoding::HEXLOWER;
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use sealane_admin::NodeChannel;
 use sealane_backup::{Archive, Catalog, Message, Table};
 use sealane_types::MessageId;
 use sealane_wire::v1::{
@@ -39,7 +40,7 @@ use std::{
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Streaming, transport::Channel};
+use tonic::Streaming;
 
 /// Timeout for each reply from a shard's leader.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -316,7 +317,7 @@ impl Session {
 }
 
 impl RestoreJob {
-    async fn session(&self, channel: Channel, shard: u32) -> Result<Session, AttemptError> {
+    async fn session(&self, channel: NodeChannel, shard: u32) -> Result<Session, AttemptError> {
         let (frames, rx) = mpsc::channel(1);
         let hello = Frame::Hello(v1::RestoreHello {
             shard,

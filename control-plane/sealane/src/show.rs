@@ -1,12 +1,15 @@
 //! `sealane cluster status`, and output formatting for all commands.
 use crate::{
     Connection, Output,
-    connect::{Unreachable, cause},
+    connect::{Unreachable, causes},
 };
 use comfy_table::{Table, presets::NOTHING};
-use sealane_wire::v1::{self, admin_client::AdminClient};
+use sealane_wire::v1;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, io::Write as _};
+use std::{io::Write as _, time::Duration};
+
+/// Timeout for one node's status.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) fn table(header: &[&str]) -> Table {
     let mut t = Table::new();
@@ -90,51 +93,19 @@ pub(crate) struct ClusterView {
     pub(crate) full: Vec<String>,
 }
 
-/// Queries every node. For each group, prefers the status with the highest term, and then the
-/// leader's.
+/// Queries every node.
 pub(crate) async fn gather(connection: &Connection) -> anyhow::Result<ClusterView> {
-    // The best status of each group so far, and whether it came from the group's leader.
-    let mut groups: BTreeMap<u32, (v1::GroupStatus, bool)> = BTreeMap::new();
-    let mut head: Option<v1::ClusterStatusReply> = None;
-    let (mut causes, mut clock_skews, mut full) = (Vec::new(), Vec::new(), Vec::new());
-    for (address, channel) in connection.all_nodes().await? {
-        let mut client = AdminClient::new(channel);
-        let call = client.cluster_status(v1::ClusterStatusRequest {});
-        match tokio::time::timeout(std::time::Duration::from_secs(5), call).await {
-            Ok(Ok(r)) => {
-                let r = r.into_inner();
-                for g in &r.groups {
-                    let by_leader = g.leader == r.answered_by;
-                    let rank = |g: &v1::GroupStatus, by_leader| (g.term, by_leader, g.held);
-                    let better = groups.get(&g.group).is_none_or(|(old, old_by_leader)| {
-                        rank(g, by_leader) > rank(old, *old_by_leader)
-                    });
-                    if better {
-                        groups.insert(g.group, (g.clone(), by_leader));
-                    }
-                }
-                // Compare at once, because the next node may take seconds to time out.
-                if r.now_ms > 0 {
-                    clock_skews.push((address.clone(), r.now_ms.abs_diff(now_ms())));
-                }
-                if r.volume_full {
-                    full.push(address);
-                }
-                head.get_or_insert(r);
-            }
-            Ok(Err(s)) => causes.push(format!("  {address}: {}", cause(&s))),
-            Err(_) => causes.push(format!("  {address}: no answer")),
-        }
-    }
-    let Some(head) = head else {
+    let survey = connection.cluster().await?.survey(STATUS_TIMEOUT).await;
+    let causes = causes(&survey.unreached);
+    let Some(head) = survey.status() else {
         return Err(Unreachable(causes.join("\n")).into());
     };
     Ok(ClusterView {
+        groups: head.groups.clone(),
         head,
-        groups: groups.into_values().map(|(g, _)| g).collect(),
         causes,
-        clock_skews,
-        full,
+        clock_skews: survey.clock_skews(),
+        full: survey.full(),
     })
 }
 

@@ -2,28 +2,19 @@
 //! It applies nothing.
 use crate::{
     Connection, Output,
-    connect::cause,
-    queue::nodes::{Node, best, reachable},
+    connect::report_gaps,
     show::{now_ms, print},
 };
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::Args;
 use sealane_policy::{MAX_RESPONSE_BYTES, PolicySnapshot, to_yaml};
 use sealane_tls_policy::{DecidedBy, Row};
 use sealane_types::DomainName;
-use sealane_wire::v1::{
-    self, document::Kind, history_client::HistoryClient, policy_client::PolicyClient,
-    tls_requirement::Level,
-};
+use sealane_wire::v1::{self, document::Kind, policy_client::PolicyClient, tls_requirement::Level};
 use serde_json::json;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 const DAY: u64 = 86_400_000;
-/// Timeout for one node's answer. It is long, because the node may scan many messages.
-const NODE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of hosts that a proposed policy names. A domain with more probably changes them
 /// often.
 const MAX_NAMED_HOSTS: usize = 8;
@@ -87,36 +78,25 @@ fn propose(delivered: &[v1::DeliveredTls]) -> Option<Proposal> {
     })
 }
 
-/// Fetches the TLS statistics of past deliveries, grouped by domain. Each shard is queried on
-/// exactly one node.
+/// Fetches the TLS statistics of past deliveries, grouped by domain.
 async fn delivered(
     connection: &Connection,
     since_ms: u64,
 ) -> anyhow::Result<BTreeMap<String, Vec<v1::DeliveredTls>>> {
-    let nodes = reachable(connection).await?;
-    let mut shards: BTreeMap<&str, (&Node, Vec<u32>)> = BTreeMap::new();
-    for (shard, node) in best(&nodes) {
-        let asked = shards.entry(&node.address);
-        asked.or_insert((node, Vec::new())).1.push(shard);
+    let request = v1::TlsHistoryRequest {
+        since_ms,
+        shards: Vec::new(),
+    };
+    let summary = connection.cluster().await?.summarize_tls(&request).await?;
+    report_gaps(summary.gaps.as_ref());
+    if summary.more {
+        eprintln!(
+            "a node has more messages than it scans, so the statistics are incomplete: try --days 1"
+        );
     }
     let mut all: BTreeMap<String, Vec<v1::DeliveredTls>> = BTreeMap::new();
-    for (address, (node, shards)) in shards {
-        let client = HistoryClient::new(node.channel.clone());
-        let mut client = client.max_decoding_message_size(16 << 20);
-        let request = v1::TlsHistoryRequest { since_ms, shards };
-        let reply = match tokio::time::timeout(NODE_TIMEOUT, client.summarize_tls(request)).await {
-            Ok(Ok(reply)) => reply.into_inner(),
-            Ok(Err(status)) => bail!("{address}: {}", cause(&status)),
-            Err(_) => bail!("{address}: no answer within {NODE_TIMEOUT:?}"),
-        };
-        if reply.more {
-            eprintln!(
-                "{address} has more messages than it scans, so the statistics are incomplete: try --days 1"
-            );
-        }
-        for d in reply.delivered {
-            all.entry(d.destination.clone()).or_default().push(d);
-        }
+    for d in summary.delivered {
+        all.entry(d.destination.clone()).or_default().push(d);
     }
     Ok(all)
 }

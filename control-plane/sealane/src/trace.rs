@@ -4,22 +4,18 @@ mod check;
 
 use crate::{
     Connection, Output,
-    connect::cause,
+    connect::report_unreached,
     message,
     show::{date, print},
 };
 use anyhow::{Context, bail};
 use clap::Subcommand;
+use sealane_admin::NODE_TIMEOUT;
 use sealane_evidence::{Keys, checkpoint::Cosigned, proof};
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, evidence_client::EvidenceClient};
 use serde_json::json;
-use std::{collections::BTreeSet, time::Duration};
-use tonic::{Status, transport::Channel};
-
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum size of a response, in bytes.
-const MAX_RESPONSE_BYTES: usize = 16 << 20;
+use std::collections::BTreeSet;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum TraceCommand {
@@ -68,34 +64,18 @@ pub(crate) async fn run(
     }
 }
 
-/// Calls every node and returns the answers. Unreachable nodes are reported on standard error.
-async fn call_all_nodes<T, F>(
-    connection: &Connection,
-    call: impl Fn(Channel) -> F,
-) -> anyhow::Result<Vec<T>>
-where
-    F: Future<Output = Result<tonic::Response<T>, Status>>,
-{
-    let mut answers = Vec::new();
-    for (address, channel) in connection.all_nodes().await? {
-        match tokio::time::timeout(REQUEST_TIMEOUT, call(channel)).await {
-            Ok(Ok(answer)) => answers.push(answer.into_inner()),
-            Ok(Err(s)) => eprintln!("not reached: {address}: {}", cause(&s)),
-            Err(_) => eprintln!("not reached: {address}: no answer within {REQUEST_TIMEOUT:?}"),
-        }
-    }
-    if answers.is_empty() {
-        bail!("no control-plane node answered");
-    }
-    Ok(answers)
-}
-
 async fn keys(connection: &Connection) -> anyhow::Result<()> {
-    let asked = call_all_nodes(connection, |channel| async move {
+    let cluster = connection.cluster().await?;
+    let asked = cluster.ask_all(NODE_TIMEOUT, |channel| async move {
         let mut client = EvidenceClient::new(channel);
         client.list_trace_keys(v1::ListTraceKeysRequest {}).await
     });
-    let asked = asked.await?.into_iter();
+    let asked = asked.await;
+    report_unreached(&asked.unreached);
+    if asked.replies.is_empty() {
+        bail!("no control-plane node answered");
+    }
+    let asked = asked.replies.into_iter();
     let keys: BTreeSet<String> = asked.flat_map(|a| [a.keys, a.cosigners].concat()).collect();
     if keys.is_empty() {
         bail!("there is no key yet: it is generated when the first relay starts");
@@ -146,24 +126,10 @@ pub(crate) async fn open(
     id: MessageId,
     recipient: &str,
 ) -> anyhow::Result<v1::OpenEvidenceReply> {
-    let request = v1::OpenEvidenceRequest {
-        id: id.to_string(),
-        recipient: recipient.to_owned(),
-    };
-    let asked = call_all_nodes(connection, |channel| {
-        let request = request.clone();
-        async move {
-            let mut client =
-                EvidenceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-            client.open_evidence(request).await
-        }
-    });
-    let answers = asked.await?;
-    if !answers.iter().any(|a| a.held) {
-        bail!("no node that could know {id} answered");
-    }
-    let known = answers.into_iter().filter(|a| !a.delivery.is_empty());
-    let best = known.max_by_key(|a| (a.ended_at_ms, a.proof.is_some()));
+    let cluster = connection.cluster().await?;
+    let (best, unreached) = cluster.open_evidence(id, recipient).await?;
+    report_unreached(&unreached);
+    let best = Some(best).filter(|evidence| !evidence.delivery.is_empty());
     best.with_context(|| {
         format!(
             "{id} is not known: it was never accepted, or its history has expired (history.keep, history.messages)"

@@ -17,6 +17,7 @@ use crate::{
         queue::QueueRpc, throttle::ThrottleRpc, transport::TransportRpc,
     },
 };
+use sealane_admin::Gateway;
 use sealane_runtime::{grpc, world::Listener};
 use sealane_wire::v1::{
     admin_server::AdminServer, backup_server::BackupServer, certified_server::CertifiedServer,
@@ -44,9 +45,10 @@ pub(super) fn start(
     stop: CancellationToken,
 ) -> HealthReporter {
     let (reporter, health) = tonic_health::server::health_reporter();
-    let routes = routes(common, mail).add_service(health);
+    let routes = with_reflection(routes(common, mail).add_service(health));
+    let handler = gateway(common, routes).into_handler();
     let identity = common.identity.clone();
-    let server = grpc::serve(listener, routes, access::TABLE, identity, stop);
+    let server = grpc::serve_handler(listener, handler, access::TABLE, identity, stop);
     tasks.spawn("gRPC server", async move {
         if let Err(e) = server.await {
             tracing::error!(error = %format!("{e:#}"), "gRPC server ended");
@@ -55,7 +57,37 @@ pub(super) fn start(
     reporter
 }
 
-/// Builds the routes of all services except the health service.
+/// Returns what forwards calls to the other members, and merges their replies with those of `local`.
+fn gateway(common: &NodeHandles, local: Routes) -> Gateway {
+    let groups = common.groups.clone();
+    let members = move || {
+        let registry = groups.registry();
+        let living = registry.nodes.values().filter(|n| !registry.refused(n.id));
+        living.map(|n| (n.id, n.address.clone())).collect()
+    };
+    Gateway {
+        node_id: common.groups.node_id(),
+        identity: common.identity.clone(),
+        members: Box::new(members),
+        local,
+        access: access::TABLE,
+    }
+}
+
+/// Adds both versions of the reflection service, because many clients know only `v1alpha`.
+fn with_reflection(routes: Routes) -> Routes {
+    const VALID: &str = "the descriptors were compiled with this program";
+    let described = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(sealane_wire::DESCRIPTORS)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+    routes
+        .add_service(described().build_v1().expect(VALID))
+        .add_service(described().build_v1alpha().expect(VALID))
+}
+
+/// Builds the routes of Sealane's services that answer from this node's state.
 fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
     let (config, proposer) = (&common.config, &common.proposer);
     let (groups, policy) = (&common.groups, &common.policy);

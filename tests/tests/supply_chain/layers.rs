@@ -38,6 +38,7 @@ const DRIVERS: &[&str] = &[
     "sealane-unbound",
     "sealane-mail-checks",
     "sealane-client",
+    "sealane-admin",
     "sealane-store",
     "sealane-backup-file",
     "sealane-policy-check",

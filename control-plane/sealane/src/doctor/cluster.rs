@@ -3,7 +3,7 @@ use super::{Finding, Severity, fail, held, ok, routes, warn};
 use crate::{
     Connection,
     node::fetch_nodes,
-    reachability::{PeerReports, Reachability, describe},
+    reachability::{self, PeerReports, Reachability, describe},
     show::{self, now_ms, placed},
 };
 use sealane_policy::MAX_RESPONSE_BYTES;
@@ -33,7 +33,7 @@ pub(super) async fn check(connection: &Connection) -> (Vec<Finding>, Option<v1::
     // Ask concurrently, because a node that hangs costs each of these a timeout.
     let (nodes, reports, held, routes, policy) = tokio::join!(
         Box::pin(fetch_nodes(connection)),
-        Box::pin(PeerReports::gather(connection)),
+        Box::pin(reachability::gather(connection)),
         Box::pin(held::check(connection)),
         Box::pin(routes::check(connection, &view.groups)),
         Box::pin(policy)

@@ -1,9 +1,7 @@
 //! Checks for messages that are held because relay nodes died while delivering them.
 use super::{Finding, warn};
-use crate::{
-    Connection,
-    queue::{find, nodes::NODE_TIMEOUT},
-};
+use crate::{Connection, queue::find};
+use sealane_admin::NODE_TIMEOUT;
 use sealane_wire::{
     RELAY_DEATH_HOLD,
     v1::{self, queued_recipient::Reason},

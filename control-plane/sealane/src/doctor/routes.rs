@@ -2,14 +2,10 @@
 //!
 //! The findings are warnings, because the mail is safe in the queue and is retried.
 use super::{Finding, warn};
-use crate::{Connection, queue::nodes::NODE_TIMEOUT, show::date};
-use futures_util::future::join_all;
+use crate::{Connection, show::date};
+use sealane_admin::merge_failing_routes;
 use sealane_types::sanitize;
-use sealane_wire::v1::{self, admin_client::AdminClient, failing_route::Cause};
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use sealane_wire::v1::{self, failing_route::Cause};
 
 /// Maximum number of routes that are listed individually.
 const MAX_LISTED_ROUTES: usize = 20;
@@ -23,19 +19,12 @@ const SUMMARY: &str = "sealane queue summary";
 
 /// Returns a warning for each failing route. `groups` shows which shards have mail.
 pub(super) async fn check(connection: &Connection, groups: &[v1::GroupStatus]) -> Vec<Finding> {
-    let nodes = connection.all_nodes().await.unwrap_or_default();
-    let asked = nodes.into_iter().map(|(_, channel)| async move {
-        let mut client = AdminClient::new(channel);
-        let call = client.list_failing_routes(v1::ListFailingRoutesRequest {});
-        let reply = tokio::time::timeout(NODE_TIMEOUT, call).await;
-        Some(reply.ok()?.ok()?.into_inner())
-    });
-    let replies = join_all(asked).await.into_iter().flatten().collect();
-    evaluate(replies, groups)
+    let cluster = connection.cluster().await.unwrap_or_default();
+    evaluate(cluster.failing_routes_by_node().await.replies, groups)
 }
 
 fn evaluate(replies: Vec<v1::ListFailingRoutesReply>, groups: &[v1::GroupStatus]) -> Vec<Finding> {
-    let (routes, examined) = merge(replies);
+    let (routes, examined) = merge_failing_routes(replies);
     let mut findings: Vec<Finding> = routes.iter().take(MAX_LISTED_ROUTES).map(finding).collect();
     if routes.len() > MAX_LISTED_ROUTES {
         findings.push(warn(SUBJECT, "more routes are failing", SUMMARY));
@@ -53,35 +42,6 @@ fn evaluate(replies: Vec<v1::ListFailingRoutesReply>, groups: &[v1::GroupStatus]
         findings.push(warn(SUBJECT, text, SUMMARY));
     }
     findings
-}
-
-/// Returns the routes of all nodes, those with the most mail first, and the shards that they cover.
-fn merge(replies: Vec<v1::ListFailingRoutesReply>) -> (Vec<v1::FailingRoute>, BTreeSet<u32>) {
-    let mut routes: BTreeMap<_, v1::FailingRoute> = BTreeMap::new();
-    let mut examined = BTreeSet::new();
-    for reply in replies {
-        // A node answers twice if it was configured under another address than it advertises.
-        if reply.shards.iter().all(|shard| examined.contains(shard)) {
-            continue;
-        }
-        examined.extend(reply.shards);
-        for mut route in reply.routes {
-            let key = (route.document.clone(), route.served, route.cause);
-            if let Some(known) = routes.remove(&key) {
-                route.waiting += known.waiting;
-                route.destinations.extend(known.destinations);
-                route.destinations.sort_unstable();
-                route.destinations.dedup();
-                if known.failed_at_ms > route.failed_at_ms {
-                    (route.failed_at_ms, route.failure) = (known.failed_at_ms, known.failure);
-                }
-            }
-            routes.insert(key, route);
-        }
-    }
-    let mut routes: Vec<_> = routes.into_values().collect();
-    routes.sort_by_key(|route| Reverse(route.waiting));
-    (routes, examined)
 }
 
 /// Reduces a text to one bounded line of printable ASCII, which a terminal does not interpret.

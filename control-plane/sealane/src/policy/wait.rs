@@ -1,15 +1,12 @@
 //! Finds out which policy revision each relay is using, and waits for a new one to take effect.
 use crate::{Connection, node};
 use anyhow::bail;
-use futures_util::future::join_all;
-use sealane_wire::v1::{self, admin_client::AdminClient, node_info::Kind};
-use std::{collections::BTreeMap, time::Duration};
-use tokio::time::{Instant, sleep, timeout};
+use sealane_wire::v1::{self, node_info::Kind};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// The polling interval while waiting for the relays.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Timeout for one node's answer. A slower node is ignored.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Overall timeout for all relays to adopt a revision.
 const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -17,24 +14,10 @@ const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(60);
 /// revision to only one node.
 pub(crate) async fn with_revisions(
     connection: &Connection,
-    mut reply: v1::ListNodesReply,
+    reply: v1::ListNodesReply,
 ) -> v1::ListNodesReply {
-    let nodes = connection.all_nodes().await.unwrap_or_default();
-    let answers = join_all(nodes.into_iter().map(|(_, channel)| async move {
-        let mut client = AdminClient::new(channel);
-        let asked = timeout(RESPONSE_TIMEOUT, client.list_nodes(v1::ListNodesRequest {}));
-        asked.await.ok()?.ok().map(tonic::Response::into_inner)
-    }));
-    let mut known: BTreeMap<String, u64> = BTreeMap::new();
-    for n in answers.await.into_iter().flatten().flat_map(|a| a.nodes) {
-        let revision = known.entry(n.name).or_default();
-        *revision = n.policy_revision.max(*revision);
-    }
-    for n in reply.nodes.iter_mut().filter(|n| n.kind() == Kind::Relay) {
-        let revision = known.get(&n.name).copied().unwrap_or_default();
-        n.policy_revision = revision.max(n.policy_revision);
-    }
-    reply
+    let cluster = connection.cluster().await.unwrap_or_default();
+    cluster.with_revisions(reply).await
 }
 
 /// Describes the relays that are using a revision older than `revision`.

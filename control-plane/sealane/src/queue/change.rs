@@ -1,22 +1,15 @@
 //! The queue commands that change messages: hold, release, retry, return and delete.
-use super::{
-    Selection,
-    list::{MAX_PAGE_SIZE, find},
+use super::Selection;
+use crate::{
+    Connection, Output,
+    connect::{call_error, report_gaps},
+    show::print,
 };
-use crate::{Connection, Output, connect::first_of, show::print, states::RecipientState};
 use anyhow::{Context, bail};
-use sealane_types::MessageId;
-use sealane_wire::{
-    domain_of,
-    v1::{
-        self, admin_client::AdminClient, change_messages_request::Action, queued_recipient::Reason,
-    },
-};
+use sealane_admin::{self as admin, Cluster};
+use sealane_wire::v1::{self, admin_client::AdminClient, change_messages_request::Action};
 use serde_json::json;
-use std::{
-    collections::BTreeMap,
-    io::{BufRead, IsTerminal, Write},
-};
+use std::io::{BufRead, IsTerminal, Write};
 use tonic::{Code, Response};
 
 #[derive(Debug)]
@@ -39,33 +32,28 @@ impl Change {
         if self.new || (all && self.action == Action::Release) {
             held = self.hold_destination(connection, &destination).await?;
         }
-        let ids: Vec<(String, bool)> = if self.new {
-            // Holding the destination already covers its queued messages.
-            Vec::new()
-        } else if all {
-            let filter = v1::ListQueueRequest {
-                destination: destination.clone(),
-                ..Default::default()
-            };
-            let wanted = |m: &v1::QueuedMessage| applies_to(self.action, m);
-            let found = find(connection, filter, usize::MAX, wanted).await?;
-            let found = found.messages.into_iter();
-            found
-                .map(|m| (m.id.clone(), has_pending_in_other_domain(&m, &destination)))
-                .collect()
-        } else {
-            self.which
-                .ids
-                .iter()
-                .map(|id| (id.clone(), false))
-                .collect()
+        let cluster = connection.cluster().await?;
+        let change = admin::Change {
+            action: self.action,
+            reason: self.reason.clone(),
+            destination: destination.clone(),
         };
-        if self.confirm_first && !ids.is_empty() {
-            confirm(&ids)?;
+        let selection = if self.new {
+            // Holding the destination already covers its queued messages.
+            admin::Selection::default()
+        } else if all {
+            cluster.select(&change).await?
+        } else {
+            admin::Selection::of_ids(&self.which.ids)?
+        };
+        report_gaps(Some(&selection.gaps));
+        if self.confirm_first {
+            confirm(&selection)?;
         }
-        let done = self.change(connection, ids, &destination).await?;
+        let done = apply(&cluster, &change, &selection).await?;
         let value = json!({
             "changed": done.changed, "missing": done.missing, "delivering": done.delivering, "destinations": held,
+            "shardsMissing": selection.gaps.missing_shards,
         });
         print(output, &value, || {
             self.format_result(&done, &held, &destination)
@@ -102,57 +90,6 @@ impl Change {
             }
         });
         Ok(reply.await?.changed)
-    }
-
-    async fn change(
-        &self,
-        connection: &Connection,
-        ids: Vec<(String, bool)>,
-        destination: &str,
-    ) -> anyhow::Result<v1::ChangeMessagesReply> {
-        let mut done = v1::ChangeMessagesReply::default();
-        let nodes = connection.all_nodes().await?;
-        let number = ids.len();
-        // If a message also has recipients in other domains, only some of its recipients change.
-        // Group such messages by shard, because a resulting DSN is written by the shard's leader.
-        let mut requests: BTreeMap<Option<u32>, Vec<String>> = BTreeMap::new();
-        for (id, in_part) in ids {
-            let shard = id.parse::<MessageId>().ok().map(|id| id.shard().get());
-            requests
-                .entry(shard.filter(|_| in_part))
-                .or_default()
-                .push(id);
-        }
-        let requests = requests
-            .iter()
-            .flat_map(|(part, ids)| ids.chunks(MAX_PAGE_SIZE).map(|ids| (part.is_some(), ids)));
-        for (in_part, ids) in requests {
-            // Omit the destination where the whole message changes, because older control planes
-            // support only that.
-            let part = if in_part { destination } else { "" };
-            let request = v1::ChangeMessagesRequest {
-                ids: ids.to_vec(),
-                action: self.action.into(),
-                reason: self.reason.clone(),
-                destination: part.to_owned(),
-            };
-            let reply = first_of(nodes.clone(), |c| {
-                let request = request.clone();
-                async move { AdminClient::new(c).change_messages(request).await }
-            });
-            let reply = match (reply.await, done.changed.len()) {
-                (reply, 0) => reply?,
-                (reply, before) => reply.with_context(|| {
-                    format!(
-                        "{before} of {number} messages were changed; run it again for the others"
-                    )
-                })?,
-            };
-            done.changed.extend(reply.changed);
-            done.missing.extend(reply.missing);
-            done.delivering.extend(reply.delivering);
-        }
-        Ok(done)
     }
 
     /// Formats the result as text.
@@ -208,35 +145,37 @@ impl Change {
     }
 }
 
-/// Whether an action would change anything about a message.
-fn applies_to(action: Action, m: &v1::QueuedMessage) -> bool {
-    let is = |state| m.recipients.iter().any(|r| RecipientState::of(r) == state);
-    match action {
-        Action::Release => is(RecipientState::Held),
-        Action::Retry => {
-            let paused = |r: &v1::QueuedRecipient| r.reason_kind() == Reason::Paused;
-            is(RecipientState::Deferred) || m.recipients.iter().any(paused)
-        }
-        _ => true,
+async fn apply(
+    cluster: &Cluster,
+    change: &admin::Change,
+    selection: &admin::Selection,
+) -> anyhow::Result<v1::ChangeMessagesReply> {
+    let mut done = v1::ChangeMessagesReply::default();
+    for batch in selection.batches() {
+        let reply = cluster.change(change, &batch).await.map_err(call_error);
+        let reply = match done.changed.len() {
+            0 => reply?,
+            before => reply.with_context(|| {
+                let number = selection.ids().count();
+                format!("{before} of {number} messages were changed; run it again for the others")
+            })?,
+        };
+        done.changed.extend(reply.changed);
+        done.missing.extend(reply.missing);
+        done.delivering.extend(reply.delivering);
     }
+    Ok(done)
 }
 
-/// Whether the message has a pending recipient in a domain other than `destination`.
-fn has_pending_in_other_domain(m: &v1::QueuedMessage, destination: &str) -> bool {
-    !destination.is_empty()
-        && m.recipients
-            .iter()
-            .any(|r| RecipientState::of(r).is_pending() && domain_of(&r.mailbox) != destination)
-}
-
-fn confirm(ids: &[(String, bool)]) -> anyhow::Result<()> {
+fn confirm(selection: &admin::Selection) -> anyhow::Result<()> {
+    let what = match (selection.ids().next(), selection.ids().count()) {
+        (None, _) => return Ok(()),
+        (Some(one), 1) => format!("message {one}"),
+        (_, number) => format!("{number} messages"),
+    };
     if !std::io::stdin().is_terminal() {
         bail!("cannot ask for confirmation without a terminal: add --yes");
     }
-    let what = match ids {
-        [(one, _)] => format!("message {one}"),
-        all => format!("{} messages", all.len()),
-    };
     eprint!("Delete {what}, and tell neither senders nor recipients? [yes/no] ");
     std::io::stderr().flush()?;
     let mut answer = String::new();
@@ -273,39 +212,5 @@ mod tests {
             format_result.contains("no deferred mail for partnr.example"),
             "{format_result}"
         );
-    }
-
-    #[test]
-    fn only_pending_recipients_in_other_domains_make_a_change_partial() {
-        let recipient = |mailbox: &str, state: &str| v1::QueuedRecipient {
-            mailbox: mailbox.into(),
-            state: state.into(),
-            ..Default::default()
-        };
-        let mut m = v1::QueuedMessage {
-            recipients: vec![
-                recipient("a@A.example", "due"),
-                recipient("b@b.example", "failed"),
-            ],
-            ..Default::default()
-        };
-        assert!(!has_pending_in_other_domain(&m, "a.example"));
-        m.recipients.push(recipient("c@b.example", "held"));
-        assert!(has_pending_in_other_domain(&m, "a.example"));
-        assert!(!has_pending_in_other_domain(&m, ""));
-    }
-
-    #[test]
-    fn a_retry_applies_to_mail_for_a_paused_destination() {
-        let message = |reason: Reason| v1::QueuedMessage {
-            recipients: vec![v1::QueuedRecipient {
-                state: "due".into(),
-                reason_kind: reason.into(),
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        assert!(applies_to(Action::Retry, &message(Reason::Paused)));
-        assert!(!applies_to(Action::Retry, &message(Reason::Rate)));
     }
 }

@@ -1,8 +1,8 @@
 //! `queue headers` and `queue body`, which print the content of a queued message.
-use crate::{Connection, connect::first_of};
+use crate::{Connection, connect::call_error};
 use anyhow::Context;
 use clap::Args;
-use sealane_wire::v1::{self, admin_client::AdminClient, read_message_request::Part};
+use sealane_wire::v1::{self, read_message_request::Part};
 use std::{
     fmt::Write as _,
     io::{ErrorKind, IsTerminal, Write as _},
@@ -27,11 +27,8 @@ pub(super) async fn run(
         id: args.id,
         part: part.into(),
     };
-    let mut chunks = first_of(connection.all_nodes().await?, |c| {
-        let request = request.clone();
-        async move { AdminClient::new(c).read_message(request).await }
-    })
-    .await?;
+    let cluster = connection.cluster().await?;
+    let mut chunks = cluster.read_message(&request).await.map_err(call_error)?;
     let mut out = std::io::stdout();
     let mut visible = (!args.raw && out.is_terminal()).then(TerminalEscaper::default);
     let mut write = |bytes: &[u8]| match out.write_all(bytes).and_then(|()| out.flush()) {

@@ -1,23 +1,15 @@
 //! `queue list`, and the queue search that other commands share.
-use super::{
-    nodes::{best, reachable, shards},
-    reason_name, truncate,
-};
+use super::{reason_name, truncate};
 use crate::{
     Connection, Output,
+    connect::{missing_shards, report_gaps},
     show::{age, date, last_reply, now_ms, print, table},
 };
 use clap::{Args, ValueEnum};
-use futures_util::future::try_join_all;
 use sealane_runtime::config::ConfigSpan;
-use sealane_wire::v1::{self, admin_client::AdminClient, queued_recipient::Reason};
+use sealane_wire::v1::{self, queued_recipient::Reason};
 use serde_json::{Value, json};
-use tonic::transport::Channel;
 
-/// Maximum number of messages per request, as limited by the control plane.
-pub(super) const MAX_PAGE_SIZE: usize = 1000;
-/// Maximum size of a response, in bytes. A single message may have 10,000 recipients.
-pub(super) const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// Maximum number of characters in the table's REASON column. `queue show` and JSON are not
 /// truncated.
 const MAX_REASON_CHARS: usize = 110;
@@ -87,65 +79,17 @@ impl From<WaitReason> for Reason {
 }
 
 /// Returns the oldest `limit` messages that match `filter` and `wanted`, and the total number of
-/// queued messages. Each shard is asked for `limit` messages, because any of them may hold all the
-/// oldest ones.
+/// queued messages.
 pub(crate) async fn find(
     connection: &Connection,
     filter: v1::ListQueueRequest,
     limit: usize,
-    wanted: impl Fn(&v1::QueuedMessage) -> bool,
-) -> anyhow::Result<v1::ListQueueReply> {
-    let nodes = reachable(connection).await?;
-    let best = best(&nodes);
-    for shard in shards(&nodes).iter().filter(|s| !best.contains_key(s)) {
-        eprintln!("shard {shard} is missing: no node that holds it answers");
-    }
-    let parts = best.into_iter().map(|(shard, node)| {
-        let filter = v1::ListQueueRequest {
-            shards: vec![shard],
-            ..filter.clone()
-        };
-        of_shard(node.channel.clone(), filter, limit, &wanted)
-    });
-    let mut whole = v1::ListQueueReply::default();
-    for part in try_join_all(parts).await? {
-        whole.total_waiting += part.total_waiting;
-        whole.messages.extend(part.messages);
-    }
-    let messages = &mut whole.messages;
-    messages.sort_by(|a, b| (a.accepted_at_ms, &a.id).cmp(&(b.accepted_at_ms, &b.id)));
-    messages.truncate(limit);
-    Ok(whole)
-}
-
-/// Fetches pages of one shard's matching messages, until there are `limit` or no more.
-async fn of_shard(
-    channel: Channel,
-    filter: v1::ListQueueRequest,
-    limit: usize,
-    wanted: &impl Fn(&v1::QueuedMessage) -> bool,
-) -> anyhow::Result<v1::ListQueueReply> {
-    let mut client = AdminClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-    let mut request = v1::ListQueueRequest {
-        limit: u32::try_from(limit.min(MAX_PAGE_SIZE)).unwrap_or(u32::MAX),
-        ..filter
-    };
-    let mut whole: Option<v1::ListQueueReply> = None;
-    loop {
-        let mut part = client.list_queue(request.clone()).await?.into_inner();
-        part.messages.retain(wanted);
-        request.page_token = std::mem::take(&mut part.next_page_token);
-        let found = match &mut whole {
-            Some(whole) => {
-                whole.messages.append(&mut part.messages);
-                whole
-            }
-            None => whole.insert(part),
-        };
-        if found.messages.len() >= limit || request.page_token.is_empty() {
-            return Ok(whole.unwrap_or_default());
-        }
-    }
+    wanted: impl Fn(&v1::QueuedMessage) -> bool + Sync,
+) -> anyhow::Result<v1::QueuePage> {
+    let cluster = connection.cluster().await?;
+    let found = cluster.find_queued(&filter, limit, wanted).await?;
+    report_gaps(found.gaps.as_ref());
+    Ok(found)
 }
 
 pub(super) fn message_json(m: &v1::QueuedMessage) -> Value {
@@ -206,7 +150,7 @@ pub(super) async fn run(
     let filtered = filter != v1::ListQueueRequest::default();
     let reply = find(connection, filter, limit, |_| true).await?;
     let value = json!({
-        "totalWaiting": reply.total_waiting,
+        "totalWaiting": reply.total_waiting, "shardsMissing": missing_shards(reply.gaps.as_ref()),
         "messages": reply.messages.iter().map(message_json).collect::<Vec<_>>(),
     });
     print(output, &value, || {

@@ -1,33 +1,18 @@
 //! `queue show`: one message.
-use super::list::{MAX_RESPONSE_BYTES, message_json};
+use super::list::message_json;
 use crate::{
     Connection, Output,
-    connect::first_of,
+    connect::call_error,
     show::{age, date, last_reply, now_ms, print, table},
     states::RecipientState,
 };
 use comfy_table::{Table, presets::NOTHING};
-use sealane_wire::v1::{self, admin_client::AdminClient};
+use sealane_wire::v1;
 use serde_json::json;
 
 pub(super) async fn run(connection: &Connection, output: Output, id: String) -> anyhow::Result<()> {
-    let mut nodes = connection.all_nodes().await?;
-    // Ask the shard's leader first, because only it knows why the message is waiting.
-    let shard = id.parse().map(|id: sealane_types::MessageId| id.shard());
-    if let Ok(shard) = shard {
-        let reachable = super::nodes::reachable(connection).await?;
-        let best = super::nodes::best(&reachable);
-        if let Some(best) = best.get(&shard.get()) {
-            nodes.sort_by_key(|(address, _)| *address != best.address);
-        }
-    }
-    let request = v1::ShowMessageRequest { id };
-    let reply = first_of(nodes, |c| {
-        let request = request.clone();
-        let mut client = AdminClient::new(c).max_decoding_message_size(MAX_RESPONSE_BYTES);
-        async move { client.show_message(request).await }
-    })
-    .await?;
+    let cluster = connection.cluster().await?;
+    let reply = cluster.show_message(&id).await.map_err(call_error)?;
     let entry = reply.entry.clone().unwrap_or_default();
     let tls = entry.tls.clone().unwrap_or_default();
     let value = json!({

@@ -1,24 +1,15 @@
 //! `queue summary`: how much mail is queued for each destination, and why.
-use super::{
-    nodes::{NODE_TIMEOUT, reachable, shards},
-    reason_name, truncate,
-};
+use super::{reason_name, truncate};
 use crate::{
     Connection, Output,
-    connect::cause,
+    connect::{missing_shards, report_unreached},
     show::{age, date, now_ms, print, table},
 };
 use anyhow::bail;
 use clap::Args;
-use futures_util::future::join_all;
-use sealane_wire::v1::{self, admin_client::AdminClient};
+use sealane_wire::v1;
 use serde_json::json;
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-    io::IsTerminal,
-    time::Duration,
-};
+use std::{io::IsTerminal, time::Duration};
 
 /// The refresh interval of `--watch`.
 const REFRESH: Duration = Duration::from_secs(2);
@@ -35,94 +26,6 @@ pub(crate) struct SummaryArgs {
     watch: bool,
 }
 
-/// The merged counts of all shard leaders.
-#[derive(Debug, Default)]
-struct Summary {
-    destinations: Vec<v1::DestinationSummary>,
-    waiting: u64,
-    /// A lower bound on the number of destinations with queued mail.
-    total_destinations: u64,
-    /// Shards for which no leader reported counts.
-    missing: Vec<u32>,
-}
-
-/// Merges another node's counts for the same destination. The reason is taken from the side with
-/// more mail.
-fn add(all: &mut v1::DestinationSummary, other: v1::DestinationSummary) {
-    let earliest = |a: u64, b: u64| if a == 0 || b == 0 { a.max(b) } else { a.min(b) };
-    // A time of 0 means that mail is due now, so here it counts as the earliest.
-    let next = match (all.waiting, other.waiting) {
-        (0, _) => other.next_try_at_ms,
-        (_, 0) => all.next_try_at_ms,
-        _ => all.next_try_at_ms.min(other.next_try_at_ms),
-    };
-    let v1::DestinationSummary {
-        waiting,
-        oldest_at_ms,
-        ..
-    } = other;
-    let oldest_at_ms = earliest(all.oldest_at_ms, oldest_at_ms);
-    let sum = all.waiting + waiting;
-    if waiting > all.waiting {
-        *all = other;
-    }
-    all.waiting = sum;
-    all.oldest_at_ms = oldest_at_ms;
-    all.next_try_at_ms = next;
-}
-
-fn merge(replies: Vec<v1::SummarizeQueueReply>, shards: &BTreeSet<u32>, limit: usize) -> Summary {
-    let mut all: BTreeMap<String, v1::DestinationSummary> = BTreeMap::new();
-    let mut summary = Summary::default();
-    let mut counted = BTreeSet::new();
-    for reply in replies {
-        summary.waiting += reply.waiting;
-        summary.total_destinations = summary.total_destinations.max(reply.total_destinations);
-        counted.extend(reply.shards);
-        for d in reply.destinations {
-            match all.get_mut(&d.destination) {
-                Some(known) => add(known, d),
-                None => drop(all.insert(d.destination.clone(), d)),
-            }
-        }
-    }
-    let known = all.values().filter(|d| d.waiting > 0).count() as u64;
-    summary.total_destinations = summary.total_destinations.max(known);
-    summary.missing = shards.difference(&counted).copied().collect();
-    let mut all: Vec<v1::DestinationSummary> = all.into_values().collect();
-    all.sort_by_key(|d| Reverse(d.waiting));
-    let shown = all.into_iter().enumerate();
-    let shown = shown.filter(|(n, d)| *n < limit || !d.hold.is_empty());
-    summary.destinations = shown.map(|(_, d)| d).collect();
-    summary
-}
-
-async fn fetch_summary(connection: &Connection, limit: u32) -> anyhow::Result<Summary> {
-    let nodes = reachable(connection).await?;
-    // Ask each node for more than `limit`: a destination may rank low on each node and still rank
-    // high in total.
-    let request = v1::SummarizeQueueRequest {
-        limit: limit.saturating_mul(5).min(10_000),
-    };
-    let asked = nodes.iter().map(|node| async move {
-        let mut client = AdminClient::new(node.channel.clone());
-        let answer = client.summarize_queue(request);
-        let why = match tokio::time::timeout(NODE_TIMEOUT, answer).await {
-            Ok(Ok(reply)) => return Some(reply.into_inner()),
-            Ok(Err(s)) => cause(&s),
-            Err(_) => "no answer".to_owned(),
-        };
-        eprintln!("not counted by {}: {why}", node.address);
-        None
-    });
-    let replies: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-    if replies.is_empty() {
-        bail!("no control-plane node returned a queue summary");
-    }
-    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    Ok(merge(replies, &shards(&nodes), limit))
-}
-
 pub(super) async fn run(
     args: &SummaryArgs,
     connection: &Connection,
@@ -132,7 +35,9 @@ pub(super) async fn run(
         bail!("--watch needs table output on a terminal");
     }
     loop {
-        let summary = fetch_summary(connection, args.limit).await?;
+        let cluster = connection.cluster().await?;
+        let summary = cluster.summarize_queue(args.limit).await?;
+        report_unreached(summary.gaps.as_ref().map_or(&[], |gaps| &gaps.unreached));
         if args.watch {
             // Move the cursor to the top left and clear the screen.
             say!("\x1b[H\x1b[J{}", format_text(&summary));
@@ -148,7 +53,7 @@ pub(super) async fn run(
             })
         });
         let value = json!({
-            "waiting": summary.waiting, "shardsMissing": summary.missing,
+            "waiting": summary.waiting, "shardsMissing": missing_shards(summary.gaps.as_ref()),
             "destinations": destinations.collect::<Vec<_>>(),
         });
         print(output, &value, || format_text(&summary));
@@ -156,7 +61,7 @@ pub(super) async fn run(
     }
 }
 
-fn format_text(s: &Summary) -> String {
+fn format_text(s: &v1::QueueSummary) -> String {
     let mut t = table(&["DESTINATION", "WAITING", "OLDEST", "NEXT TRY", "REASON"]);
     let now = now_ms();
     for d in &s.destinations {
@@ -193,50 +98,13 @@ fn format_text(s: &Summary) -> String {
     if shown < s.total_destinations {
         lines.push("There are more destinations: --limit shows them.".to_owned());
     }
-    if !s.missing.is_empty() {
-        let missing: Vec<String> = s.missing.iter().map(u32::to_string).collect();
+    let missing = missing_shards(s.gaps.as_ref());
+    if !missing.is_empty() {
+        let missing: Vec<String> = missing.iter().map(u32::to_string).collect();
         lines.push(format!(
             "Not counted: the mail of shard {}. It has no leader, or its leader has just begun.",
             missing.join(", ")
         ));
     }
     lines.join("\n")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn reply(shard: u32, name: &str, waiting: u64, next: u64) -> v1::SummarizeQueueReply {
-        v1::SummarizeQueueReply {
-            destinations: vec![v1::DestinationSummary {
-                destination: name.to_owned(),
-                waiting,
-                oldest_at_ms: 10 * u64::from(shard),
-                next_try_at_ms: next,
-                reason: format!("as node {shard} says"),
-                ..Default::default()
-            }],
-            shards: vec![shard],
-            waiting,
-            total_destinations: 1,
-        }
-    }
-
-    #[test]
-    fn counts_are_summed_and_the_largest_supplies_the_reason() {
-        let replies = vec![
-            reply(1, "b.example", 2, 70),
-            reply(2, "a.example", 4, 60),
-            reply(3, "b.example", 3, 50),
-        ];
-        let s = merge(replies, &BTreeSet::from([1, 2, 3, 4]), 9);
-        assert_eq!((s.waiting, s.missing), (9, vec![4]));
-        let [b, a] = &s.destinations[..] else {
-            unreachable!("two destinations")
-        };
-        assert_eq!((b.waiting, a.waiting), (5, 4));
-        assert_eq!((b.oldest_at_ms, b.next_try_at_ms), (10, 50));
-        assert_eq!(b.reason, "as node 3 says");
-    }
 }

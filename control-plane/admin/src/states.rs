@@ -1,10 +1,10 @@
-//! Parses the states that the admin API reports as text. Only the states on which the CLI bases a
+//! Parses the states that the admin API reports as text. Only the states on which a client bases a
 //! decision have a variant. For display, commands pass the original text through.
 use sealane_wire::v1;
 
 /// The membership state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NodeState {
+pub enum NodeState {
     /// The node's volume is lost, and the node waits for its replacement.
     Lost,
     /// The node has left the cluster permanently.
@@ -14,7 +14,7 @@ pub(crate) enum NodeState {
 }
 
 impl NodeState {
-    pub(crate) fn of(node: &v1::NodeInfo) -> Self {
+    pub fn of(node: &v1::NodeInfo) -> Self {
         match node.state.as_str() {
             "lost" => Self::Lost,
             "removed" => Self::Removed,
@@ -23,14 +23,14 @@ impl NodeState {
     }
 
     /// Whether the node will never answer again.
-    pub(crate) fn is_gone(self) -> bool {
+    pub fn is_gone(self) -> bool {
         matches!(self, Self::Lost | Self::Removed)
     }
 }
 
 /// The delivery state of a queued message's recipient.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RecipientState {
+pub enum RecipientState {
     Held,
     Deferred,
     /// The recipient was delivered, has failed or has expired.
@@ -40,7 +40,7 @@ pub(crate) enum RecipientState {
 }
 
 impl RecipientState {
-    pub(crate) fn of(recipient: &v1::QueuedRecipient) -> Self {
+    pub fn of(recipient: &v1::QueuedRecipient) -> Self {
         match recipient.state.as_str() {
             "held" => Self::Held,
             "deferred" => Self::Deferred,
@@ -50,7 +50,7 @@ impl RecipientState {
     }
 
     /// Whether the recipient has no final outcome yet.
-    pub(crate) fn is_pending(self) -> bool {
+    pub fn is_pending(self) -> bool {
         self != Self::Finished
     }
 }

@@ -1,0 +1,224 @@
+//! The `ClusterAdmin` gRPC service, which runs the operations of [`Cluster`] in its caller's name.
+use crate::{Change, Cluster, Gateway, Selection, gateway::caller, queue::parse_id};
+use futures_util::{StreamExt, stream, stream::BoxStream};
+use prost::Message;
+use sealane_wire::v1::{self, change_messages_request::Action, cluster_admin_server::ClusterAdmin};
+use std::sync::Arc;
+use tonic::{Request, Response, Status, Streaming};
+
+/// The number of messages, destinations or records in a reply, if the request gives no limit.
+const DEFAULT_LIMIT: u32 = 100;
+const MAX_AUDIT_RECORDS: u32 = 1000;
+/// Maximum size of the records in an audit reply, in bytes. It is below the 4 MiB that gRPC clients
+/// accept by default, and above the size of one record.
+const MAX_AUDIT_BYTES: usize = 7 << 19;
+
+type Reply<T> = Result<Response<T>, Status>;
+
+#[derive(Debug)]
+pub(crate) struct ClusterAdminRpc(pub(crate) Arc<Gateway>);
+
+impl ClusterAdminRpc {
+    /// Splits a request into the cluster as its caller reaches it, and its message.
+    fn parts<T>(&self, request: Request<T>) -> Result<(Cluster, T), Status> {
+        let cluster = self.0.cluster(&caller(request.extensions())?);
+        Ok((cluster, request.into_inner()))
+    }
+}
+
+fn or_default(limit: u32) -> u32 {
+    if limit == 0 { DEFAULT_LIMIT } else { limit }
+}
+
+#[tonic::async_trait]
+impl ClusterAdmin for ClusterAdminRpc {
+    type ReadMessageStream = Streaming<v1::ContentPiece>;
+    type ChangeQueueStream = BoxStream<'static, Result<v1::ChangeQueueReply, Status>>;
+
+    async fn get_status(
+        &self,
+        request: Request<v1::ClusterStatusRequest>,
+    ) -> Reply<v1::StatusOverview> {
+        let survey = self.parts(request)?.0.reach().await?;
+        Ok(Response::new(v1::StatusOverview {
+            status: survey.status(),
+            full: survey.full(),
+            gaps: Some(survey.gaps(&[], survey.holders().into_keys())),
+        }))
+    }
+
+    async fn list_nodes(&self, request: Request<v1::ListNodesRequest>) -> Reply<v1::NodeOverview> {
+        Ok(Response::new(self.parts(request)?.0.list_nodes().await?))
+    }
+
+    async fn list_queue(&self, request: Request<v1::ListQueueRequest>) -> Reply<v1::QueuePage> {
+        let (cluster, request) = self.parts(request)?;
+        let limit = or_default(request.limit) as usize;
+        Ok(Response::new(cluster.list_queue(&request, limit).await?))
+    }
+
+    async fn summarize_queue(
+        &self,
+        request: Request<v1::SummarizeQueueRequest>,
+    ) -> Reply<v1::QueueSummary> {
+        let (cluster, request) = self.parts(request)?;
+        let summary = cluster.summarize_queue(or_default(request.limit));
+        Ok(Response::new(summary.await?))
+    }
+
+    async fn show_message(
+        &self,
+        request: Request<v1::ShowMessageRequest>,
+    ) -> Reply<v1::ShowMessageReply> {
+        let (cluster, request) = self.parts(request)?;
+        Ok(Response::new(cluster.show_message(&request.id).await?))
+    }
+
+    async fn read_message(
+        &self,
+        request: Request<v1::ReadMessageRequest>,
+    ) -> Reply<Self::ReadMessageStream> {
+        let (cluster, request) = self.parts(request)?;
+        Ok(Response::new(cluster.read_message(&request).await?))
+    }
+
+    async fn change_queue(
+        &self,
+        request: Request<v1::ChangeQueueRequest>,
+    ) -> Reply<Self::ChangeQueueStream> {
+        let (cluster, request) = self.parts(request)?;
+        let change = change(&request)?;
+        let selection = if request.ids.is_empty() {
+            cluster.select(&change).await?
+        } else {
+            Selection::of_ids(&request.ids)?
+        };
+        let batches = selection.batches().into_iter();
+        let first = v1::ChangeQueueReply {
+            batch: None,
+            selected: selection.ids().count() as u64,
+            gaps: Some(selection.gaps),
+        };
+        let state = (cluster, change, batches);
+        let rest = stream::try_unfold(state, |(cluster, change, mut batches)| async move {
+            let Some(batch) = batches.next() else {
+                return Ok(None);
+            };
+            let reply = v1::ChangeQueueReply {
+                batch: Some(cluster.change(&change, &batch).await?),
+                ..Default::default()
+            };
+            Ok(Some((reply, (cluster, change, batches))))
+        });
+        Ok(Response::new(stream::iter([Ok(first)]).chain(rest).boxed()))
+    }
+
+    async fn find_message(
+        &self,
+        request: Request<v1::MessageHistoryRequest>,
+    ) -> Reply<v1::FoundMessages> {
+        let (cluster, request) = self.parts(request)?;
+        Ok(Response::new(cluster.find_message(&request).await?))
+    }
+
+    async fn open_evidence(
+        &self,
+        request: Request<v1::OpenEvidenceRequest>,
+    ) -> Reply<v1::OpenEvidenceReply> {
+        let (cluster, request) = self.parts(request)?;
+        let id = parse_id("id", &request.id)?;
+        let (evidence, _unreached) = cluster.open_evidence(id, &request.recipient).await?;
+        Ok(Response::new(evidence))
+    }
+
+    async fn list_failing_routes(
+        &self,
+        request: Request<v1::ListFailingRoutesRequest>,
+    ) -> Reply<v1::FailingRoutes> {
+        Ok(Response::new(
+            self.parts(request)?.0.failing_routes().await?,
+        ))
+    }
+
+    async fn summarize_tls(
+        &self,
+        request: Request<v1::TlsHistoryRequest>,
+    ) -> Reply<v1::TlsSummary> {
+        let (cluster, request) = self.parts(request)?;
+        Ok(Response::new(cluster.summarize_tls(&request).await?))
+    }
+
+    async fn list_audit(&self, request: Request<v1::AuditTrailRequest>) -> Reply<v1::AuditTrail> {
+        let (cluster, request) = self.parts(request)?;
+        let limit = or_default(request.limit).min(MAX_AUDIT_RECORDS);
+        let mut trail = cluster.audit_trail(limit as usize).await?;
+        let mut bytes = 0;
+        let too_much = trail.records.iter().rposition(|record| {
+            bytes += record.encoded_len();
+            bytes > MAX_AUDIT_BYTES
+        });
+        trail.records.drain(..too_much.map_or(0, |last| last + 1));
+        Ok(Response::new(trail))
+    }
+}
+
+/// Validates a request before anything is selected.
+fn change(request: &v1::ChangeQueueRequest) -> Result<Change, Status> {
+    let destination = request.destination.trim().trim_end_matches('.');
+    let selectors = [
+        !request.ids.is_empty(),
+        !destination.is_empty(),
+        request.all,
+    ];
+    let problem = match request.action() {
+        _ if selectors.into_iter().filter(|given| *given).count() != 1 => {
+            "ids, destination, all: give exactly one of them"
+        }
+        Action::Unspecified => "action: HOLD, RELEASE, RETRY, RETURN or DELETE",
+        Action::Hold if request.reason.trim().is_empty() => "reason: say why it is held",
+        action => {
+            return Ok(Change {
+                action,
+                reason: request.reason.clone(),
+                destination: destination.to_ascii_lowercase(),
+            });
+        }
+    };
+    Err(Status::invalid_argument(problem))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_needs_an_action_and_exactly_one_selector() {
+        for (action, ids, destination, all, expected) in [
+            (
+                Action::Delete,
+                0,
+                "Bank.Example.\n",
+                false,
+                Some("bank.example"),
+            ),
+            (Action::Delete, 0, "", true, Some("")),
+            (Action::Delete, 1, "", false, Some("")),
+            (Action::Delete, 0, "", false, None),
+            (Action::Delete, 0, ".", false, None),
+            (Action::Delete, 1, "", true, None),
+            (Action::Delete, 0, "bank.example", true, None),
+            (Action::Hold, 0, "", true, None),
+            (Action::Unspecified, 0, "", true, None),
+        ] {
+            let request = v1::ChangeQueueRequest {
+                action: action.into(),
+                reason: String::new(),
+                ids: vec![String::new(); ids],
+                destination: destination.into(),
+                all,
+            };
+            let found = change(&request).ok().map(|change| change.destination);
+            assert_eq!(found.as_deref(), expected, "{request:?}");
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Asks all nodes for their status, which shows whom to ask about each group.
+use crate::{
+    Answers, CallError, Cluster, NODE_TIMEOUT, NodeChannel,
+    cluster::{unreached_node, within},
+};
+use futures_util::future::join_all;
+use sealane_runtime::world;
+use sealane_wire::v1::{self, admin_client::AdminClient};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+use tonic::Status;
+
+/// The status of each node that answered.
+#[derive(Debug, Default)]
+pub struct Survey {
+    /// Each node once, under the first of its addresses that answered.
+    nodes: Vec<SurveyedNode>,
+    pub unreached: Vec<v1::UnreachedNode>,
+}
+
+#[derive(Debug)]
+pub(crate) struct SurveyedNode {
+    pub(crate) address: String,
+    pub(crate) channel: NodeChannel,
+    status: v1::ClusterStatusReply,
+    /// Our wall-clock time when the status arrived.
+    received_ms: u64,
+}
+
+impl Cluster {
+    /// Asks all nodes for their status, and waits up to `timeout` for them.
+    pub async fn survey(&self, timeout: Duration) -> Survey {
+        let mut calls = Vec::new();
+        for (address, channel) in &self.nodes {
+            calls.push(ask(address.clone(), channel.clone(), timeout));
+        }
+        let mut survey = Survey::default();
+        for outcome in join_all(calls).await {
+            match outcome {
+                Ok(node) => survey.add(node),
+                Err(unreached) => survey.unreached.push(unreached),
+            }
+        }
+        survey
+    }
+
+    /// Takes a survey for an operation that needs at least one node.
+    pub(crate) async fn reach(&self) -> Result<Survey, CallError> {
+        let survey = self.survey(NODE_TIMEOUT).await;
+        if survey.nodes.is_empty() {
+            return Err(CallError::Unreachable(survey.unreached));
+        }
+        Ok(survey)
+    }
+}
+
+async fn ask(
+    address: String,
+    channel: NodeChannel,
+    timeout: Duration,
+) -> Result<SurveyedNode, v1::UnreachedNode> {
+    let mut client = AdminClient::new(channel.clone());
+    let call = client.cluster_status(v1::ClusterStatusRequest {});
+    match within(timeout, call).await {
+        Ok(status) => Ok(SurveyedNode {
+            address,
+            channel,
+            status,
+            received_ms: world::now_ms(),
+        }),
+        Err(status) => Err(unreached_node(&address, &status)),
+    }
+}
+
+impl Survey {
+    fn add(&mut self, node: SurveyedNode) {
+        let id = node.status.answered_by;
+        if self
+            .nodes
+            .iter()
+            .all(|known| known.status.answered_by != id)
+        {
+            self.nodes.push(node);
+        }
+    }
+
+    /// Returns the status of the first node that answered, with the most authoritative status of
+    /// each group: the one with the highest term, and then the leader's.
+    pub fn status(&self) -> Option<v1::ClusterStatusReply> {
+        let mut groups = BTreeMap::new();
+        for SurveyedNode { status, .. } in &self.nodes {
+            for group in &status.groups {
+                let rank = (group.term, group.leader == status.answered_by, group.held);
+                if groups
+                    .get(&group.group)
+                    .is_none_or(|(best, _)| rank > *best)
+                {
+                    groups.insert(group.group, (rank, group));
+                }
+            }
+        }
+        Some(v1::ClusterStatusReply {
+            groups: groups.into_values().map(|(_, g)| g.clone()).collect(),
+            ..self.nodes.first()?.status.clone()
+        })
+    }
+
+    /// Returns the addresses of the nodes that refuse new mail because their volume is full.
+    pub fn full(&self) -> Vec<String> {
+        let full = self.nodes.iter().filter(|node| node.status.volume_full);
+        full.map(|node| node.address.clone()).collect()
+    }
+
+    /// Returns each node's address, and how far its clock is from ours, in milliseconds. Older
+    /// nodes do not report their time, and are left out.
+    pub fn clock_skews(&self) -> Vec<(String, u64)> {
+        let known = self.nodes.iter().filter(|node| node.status.now_ms > 0);
+        let skews = known.map(|n| (n.address.clone(), n.status.now_ms.abs_diff(n.received_ms)));
+        skews.collect()
+    }
+
+    /// Maps each group to its leader or, failing that, to a node with a replica. The leader is
+    /// preferred, because only it knows why mail is waiting.
+    pub(crate) fn holders(&self) -> BTreeMap<u32, &SurveyedNode> {
+        let mut best = BTreeMap::new();
+        for node in &self.nodes {
+            for group in node.status.groups.iter().filter(|group| group.held) {
+                // Compare terms too, because a deposed leader may still claim to lead.
+                let rank = (group.leader == node.status.answered_by, group.term);
+                if best
+                    .get(&group.group)
+                    .is_none_or(|(known, _)| rank > *known)
+                {
+                    best.insert(group.group, (rank, node));
+                }
+            }
+        }
+        best.into_iter().map(|(g, (_, node))| (g, node)).collect()
+    }
+
+    /// Like [`Self::holders`], for the shards among `wanted`, or for all if that is empty.
+    pub(crate) fn shard_holders(&self, wanted: &[u32]) -> BTreeMap<u32, &SurveyedNode> {
+        let mut holders = self.holders();
+        holders.retain(|group, _| is_wanted(*group, wanted));
+        holders
+    }
+
+    /// Returns the gaps of a reply that has `covered` some of the `wanted` shards. An empty
+    /// `wanted` means all shards.
+    pub(crate) fn gaps(&self, wanted: &[u32], covered: impl IntoIterator<Item = u32>) -> v1::Gaps {
+        let groups = self.nodes.iter().flat_map(|node| &node.status.groups);
+        let mut missing: BTreeSet<u32> = groups.map(|group| group.group).collect();
+        for shard in covered {
+            missing.remove(&shard);
+        }
+        missing.retain(|group| is_wanted(*group, wanted));
+        v1::Gaps {
+            missing_shards: missing.into_iter().collect(),
+            unreached: self.unreached.clone(),
+        }
+    }
+
+    /// Makes `call` once on each node that answered. Those that fail now count as unreached, and
+    /// at least one must not.
+    pub(crate) async fn ask_again<T, F>(
+        &mut self,
+        call: impl Fn(NodeChannel) -> F,
+    ) -> Result<Vec<T>, CallError>
+    where
+        F: Future<Output = Result<tonic::Response<T>, Status>>,
+    {
+        let mut nodes = Vec::new();
+        for node in &self.nodes {
+            nodes.push((node.address.clone(), node.channel.clone()));
+        }
+        let Answers { replies, unreached } = Cluster::new(nodes).ask_all(NODE_TIMEOUT, call).await;
+        self.unreached.extend(unreached);
+        if replies.is_empty() {
+            return Err(CallError::Unreachable(self.unreached.clone()));
+        }
+        Ok(replies)
+    }
+}
+
+fn is_wanted(group: u32, shards: &[u32]) -> bool {
+    group != 0 && (shards.is_empty() || shards.contains(&group))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{dead, status};
+
+    #[test]
+    fn the_newest_leader_of_a_shard_is_preferred_over_other_replicas() {
+        let mut survey = Survey::default();
+        for status in [
+            status(1, &[(0, 1, 1), (1, 1, 4), (2, 3, 1)]),
+            status(2, &[(1, 2, 5), (2, 3, 1)]),
+        ] {
+            survey.add(SurveyedNode {
+                address: format!("a{}", status.answered_by),
+                channel: dead(),
+                status,
+                received_ms: 0,
+            });
+        }
+        let holders = survey.shard_holders(&[]);
+        let best: Vec<_> = holders.iter().map(|(g, n)| (*g, &*n.address)).collect();
+        assert_eq!(best, [(1, "a2"), (2, "a1")]);
+        assert_eq!(survey.gaps(&[], holders.into_keys()).missing_shards, [3]);
+        let merged = survey.status().unwrap_or_default().groups;
+        assert_eq!(
+            merged.iter().map(|g| g.leader).collect::<Vec<_>>(),
+            [1, 2, 3, 0]
+        );
+    }
+}
