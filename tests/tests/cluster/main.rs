@@ -25,6 +25,7 @@ mod interop_postfix;
 mod limits;
 mod mail_flows;
 mod make_run;
+mod one_port;
 mod partners;
 mod plaintext_capture;
 mod powerloss;
