@@ -39,6 +39,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".sealane.v1.CommandReply.result.restore")
         .boxed(".sealane.v1.CommandReply.result.policy")
         .boxed(".sealane.v1.CommandReply.result.certified")
+        // Most mail has none of these, and then pays for a pointer only.
+        .boxed(".sealane.v1.Envelope.flow")
+        .boxed(".sealane.v1.EntryRecord.flow")
+        .boxed(".sealane.v1.Lease.flow")
         // These messages contain secrets. `src/lib.rs` implements `Debug` without them.
         .skip_debug([
             ".sealane.v1.RouteLogin",

@@ -35,6 +35,7 @@ mod egress;
 mod engine;
 mod extensions;
 mod facts;
+mod flow;
 mod lease;
 mod lease_clock;
 mod ledger;

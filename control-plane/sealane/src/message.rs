@@ -371,6 +371,12 @@ fn format_text(m: &v1::MessageHistory) -> String {
     let rule = format!("{} (policy revision {})", entry.rule, entry.policy_revision);
     fact("let in by", rule);
     fact("access rules", entry.access_rules.join(", "));
+    fact("flow rules", entry.flow_rules().join(", "));
+    fact("withheld", entry.withheld_actions().join(", "));
+    fact(
+        "sent as",
+        entry.original_sender().unwrap_or_default().to_owned(),
+    );
     let check = |c: &v1::MailCheck| match c.about.as_str() {
         "" => format!("{} {}", c.method, c.result),
         about => format!("{} {} ({about})", c.method, c.result),
@@ -480,6 +486,7 @@ pub(crate) fn to_json(m: &v1::MessageHistory) -> Value {
         "traceparent": m.trace.as_ref().map(|t| &t.traceparent),
         "entry": { "listener": entry.listener, "peer": entry.peer, "helo": entry.helo, "submitter": entry.submitter,
             "rule": entry.rule, "accessRules": entry.access_rules, "policyRevision": entry.policy_revision,
+            "flowRules": entry.flow_rules(), "withheld": entry.withheld_actions(), "originalSender": entry.original_sender(),
             "relay": entry.relay,
             "tls": tls_json(entry.tls.as_ref()),
             "checks": entry.checks.iter().map(|c| json!({ "method": c.method, "result": c.result,

@@ -75,6 +75,14 @@ pub fn is_protected(message: &[u8]) -> bool {
     !matches!(outermost(message), Layer::None)
 }
 
+/// Whether the outermost layer is a signature that also covers the header (RFC 9788), valid or not.
+pub fn signs_header(message: &[u8]) -> bool {
+    let Layer::Open(_, content) = outermost(message) else {
+        return false;
+    };
+    header_protection::compare(&Entity::parse(message), &Entity::parse(&content)).is_some()
+}
+
 /// Whether the outermost layer encrypts.
 pub fn is_encrypted(message: &[u8]) -> bool {
     matches!(outermost(message), Layer::Closed(finding) if finding.encrypted == Encrypted::Yes)

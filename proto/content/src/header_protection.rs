@@ -7,6 +7,12 @@ const COMPARED_FIELDS: [&str; 4] = ["From", "To", "Cc", "Subject"];
 /// The fields that a submission server adds if they are missing (RFC 6409 section 8).
 const ADDED_FIELDS: [&str; 2] = ["Date", "Message-ID"];
 
+/// Whether changing the field `name` invalidates a signature that covers the header.
+pub fn is_signed_field(name: &str) -> bool {
+    let mut all = COMPARED_FIELDS.iter().chain(&ADDED_FIELDS);
+    all.any(|field| field.eq_ignore_ascii_case(name))
+}
+
 /// Returns `None` if the content has no protected header. Otherwise an error names the first field
 /// that differs from the outer header.
 pub(crate) fn compare(

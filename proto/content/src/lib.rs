@@ -45,10 +45,12 @@ mod smime;
 mod trust;
 
 pub use check::{
-    check, is_encrypted, is_protected, may_be_encrypted, readable_text, sender, visible_recipients,
+    check, is_encrypted, is_protected, may_be_encrypted, readable_text, sender, signs_header,
+    visible_recipients,
 };
 pub use crl_service::answer_revocation_request;
 pub use dates::expiring;
+pub use header_protection::is_signed_field;
 pub use openpgp::{OpenpgpKey, RecipientKey};
 pub use protect::{
     Author, DecryptionKey, Identities, Identity, ImportedKey, Keyring, NotDecrypted, Pkcs12Error,

@@ -5,6 +5,9 @@ use sealane_records::v1;
 
 /// Returns the record's text, whose SHA-256 is the `rec` tag of the trace field. The second line is
 /// a salt, so that the recipients cannot be guessed from the hash.
+///
+/// It has the envelope as the client gave it, because the field is signed before all Flow rules have
+/// acted.
 pub fn text(key: &SigningKey, id: &str, e: &v1::EntryRecord, envelope: &v1::Envelope) -> String {
     let mut text = String::with_capacity(1024);
     text += "sealane-record/v1\n";
@@ -15,8 +18,11 @@ pub fn text(key: &SigningKey, id: &str, e: &v1::EntryRecord, envelope: &v1::Enve
     };
     line("salt", &hex(&key.pseudonym("record", id)));
     line("id", id);
-    line("from", &envelope.reverse_path);
-    for r in &envelope.recipients {
+    line(
+        "from",
+        e.original_sender().unwrap_or(&envelope.reverse_path),
+    );
+    for r in envelope.requested_recipients() {
         line("to", &r.mailbox);
     }
     line("listener", &e.listener);

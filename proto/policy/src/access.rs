@@ -8,27 +8,32 @@
 mod check;
 mod comparisons;
 mod condition;
+mod content_reads;
 mod cost;
 mod findings;
 mod limit;
 mod postponed;
 mod reach;
 mod rule;
+mod selector;
 mod shadow;
 mod values;
 mod yaml;
 
-pub(crate) use check::check;
+pub(crate) use check::{check, check_rules};
+pub(crate) use content_reads::{comparable, is_field_name};
 pub use findings::{Findings, Lookup};
 pub use limit::{GreylistKey, RateCounter};
 pub use postponed::Postponed;
+pub(crate) use reach::Addresses;
 pub(crate) use rule::Rule;
+pub(crate) use selector::{Pending, Selector};
 pub(crate) use shadow::hints;
-pub(crate) use yaml::YamlAccess;
+pub(crate) use yaml::{DEFAULT_ORDER, YamlAccess, YamlConditions, YamlList};
 
 use crate::{ListenerRole, PolicySnapshot, PresentedCertificate};
 use postponed::PostponedRule;
-use reach::{Addresses, Exempt, Reach};
+use reach::{Exempt, Reach};
 use sealane_types::{Mailbox, Reply, ReversePath};
 use std::{cell::LazyCell, net::IpAddr, time::Duration};
 use values::Values;
@@ -151,10 +156,7 @@ impl PolicySnapshot {
         // Set if a failed lookup may have kept an accepting rule from matching.
         let mut in_doubt = false;
         let mut exempt = Exempt::default();
-        let addresses = LazyCell::new(|| Addresses {
-            from: facts.from.mailbox().map(|from| self.canonical(from)),
-            to: self.addresses_behind(facts.to),
-        });
+        let addresses = LazyCell::new(|| Addresses::behind(self, facts.from, facts.to));
         for (rule_index, rule) in self.access_rules().iter().enumerate() {
             if !rule.may_match(facts, addresses.from.as_ref()) || rule.exempts(facts) {
                 continue;
@@ -245,7 +247,9 @@ impl PolicySnapshot {
     /// Whether any rule for this listener role uses the client's certificate.
     pub fn reads_certificates(&self, listener_role: ListenerRole) -> bool {
         let mut rules = self.access_rules().iter();
+        let mut flow_rules = self.flow_rules().iter();
         rules.any(|rule| rule.is_for(listener_role) && rule.reads_certificates())
+            || flow_rules.any(|rule| rule.selector().reads_certificates(listener_role))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Validation of policy documents, shared by the YAML and gRPC paths.
-use crate::{ScramVerifier, access, certificates, content, dkim, egress, networks, protection};
+use crate::{
+    ScramVerifier, access, certificates, content, dkim, egress, flow, networks, protection,
+};
 use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
 use sealane_types::{DomainName, Mailbox, ReversePath};
 use std::collections::BTreeSet;
@@ -45,6 +47,7 @@ pub fn document_key(d: &v1::Document) -> String {
         Some(Kind::Protection(x)) => format!("Protection/{}", x.name),
         Some(Kind::DkimKey(x)) => format!("DkimKey/{}", x.name),
         Some(Kind::Access(x)) => format!("Access/{}", x.name),
+        Some(Kind::Flow(x)) => format!("Flow/{}", x.name),
         None => "unknown".to_owned(),
     }
 }
@@ -61,7 +64,7 @@ impl Document {
             None => {
                 return err(
                     "kind",
-                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection or Access",
+                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, Access or Flow",
                 );
             }
             Some(Kind::Domain(x)) => domain(x)?,
@@ -71,6 +74,7 @@ impl Document {
             Some(Kind::Protection(x)) => protection::check(x)?,
             Some(Kind::DkimKey(x)) => dkim::check(x)?,
             Some(Kind::Access(x)) => access::check(x)?,
+            Some(Kind::Flow(x)) => flow::check(x)?,
         }
         Ok(())
     }
@@ -149,7 +153,7 @@ fn local_part(field: &str, text: &str) -> Result<(), FieldError> {
     Ok(())
 }
 
-fn route(r: &v1::Route) -> Result<(), FieldError> {
+pub(crate) fn route(r: &v1::Route) -> Result<(), FieldError> {
     let literal = r.host.parse::<std::net::IpAddr>().is_ok();
     if !literal && DomainName::parse(&r.host).is_err() {
         return err(

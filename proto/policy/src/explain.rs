@@ -1,9 +1,12 @@
 //! Predicts how the policy would handle a message, and names the document and field behind each
 //! decision.
 mod access;
+mod flow;
 mod words;
 
-use crate::{Decision, ListenerRole, PolicySnapshot, yaml};
+pub use flow::FlowStep;
+
+use crate::{Decision, ListenerRole, PolicySnapshot, ReceivedMessage, yaml};
 use sealane_records::v1::{self, tls_requirement::Level};
 use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
 use serde::Serialize;
@@ -35,7 +38,7 @@ pub struct Question {
 pub struct Source {
     /// The document, as "Kind/name". Empty if the default applies.
     pub document: String,
-    /// The YAML field name, or the rule name for an Access document.
+    /// The YAML field name, or the rule name for an Access or Flow document.
     pub field: Cow<'static, str>,
 }
 
@@ -70,7 +73,9 @@ pub struct Explanation {
     pub not_asked: Vec<String>,
     /// The Content documents that the message has to meet, as "Content/name".
     pub content_rules: Vec<String>,
-    /// One delivery for each mailbox that the recipient expands to.
+    /// The Flow rules that act on the message, in their order.
+    pub flow: Vec<FlowStep>,
+    /// One delivery for each mailbox that the recipient expands to, and for each copy.
     pub deliveries: Vec<Delivery>,
 }
 
@@ -82,6 +87,8 @@ pub struct Delivery {
     pub mailbox: String,
     /// The alias definition that led to the mailbox, if any.
     pub alias: Option<Source>,
+    /// The Flow rule that sends the mailbox a copy, if it is not a recipient.
+    pub copy: Option<Source>,
     /// The static next hop as `host:port`. `None` if MX records or an address literal decide.
     pub next_hop: Option<String>,
     /// Whether the route uses implicit TLS instead of STARTTLS.
@@ -132,6 +139,15 @@ fn reply_line(reply: &Reply) -> String {
 
 /// Decides as a relay would that has this policy.
 pub fn explain(policy: &PolicySnapshot, question: &Question) -> Explanation {
+    explain_message(policy, question, &ReceivedMessage::default())
+}
+
+/// Like [`explain`], with what is known of the content, which Flow rules may read.
+pub fn explain_message(
+    policy: &PolicySnapshot,
+    question: &Question,
+    message: &ReceivedMessage,
+) -> Explanation {
     let trusted_submitter = question.client.and_then(|a| policy.submitter_at(a));
     let known = question.user.is_some() || trusted_submitter.is_some();
     let listener_role = question.listener_role.unwrap_or(if known {
@@ -156,6 +172,7 @@ pub fn explain(policy: &PolicySnapshot, question: &Question) -> Explanation {
         rule: None,
         not_asked: Vec::new(),
         content_rules: Vec::new(),
+        flow: Vec::new(),
         deliveries: Vec::new(),
     };
     let refused = |out: Explanation, reply: &Reply, by, because| Explanation {
@@ -191,8 +208,8 @@ pub fn explain(policy: &PolicySnapshot, question: &Question) -> Explanation {
             if listener_role == ListenerRole::Mx {
                 out.decided_by = source(domain_of(&taken.named), "recipients");
             }
-            let (ruling, not_asked) =
-                access::ask(policy, question, listener_role, submitter, &taken.named);
+            let facts = access::facts(question, listener_role, submitter, &taken.named);
+            let (ruling, not_asked) = access::ask(policy, question, &facts);
             out.not_asked = not_asked;
             if listener_role == ListenerRole::Mx && policy.asks_next_hop(&taken.named) {
                 let by = source(domain_of(&taken.named), "recipients");
@@ -223,6 +240,7 @@ pub fn explain(policy: &PolicySnapshot, question: &Question) -> Explanation {
                 policy.way(mailbox, alias.map(|key| source(key, "aliases")))
             });
             out.deliveries = ways.collect();
+            flow::explain(policy, question, &facts, message, &taken, &mut out);
             out
         }
     }
@@ -249,8 +267,18 @@ impl PolicySnapshot {
     }
 
     fn way(&self, mailbox: &Mailbox, alias: Option<Source>) -> Delivery {
+        self.way_via(mailbox, alias, None)
+    }
+
+    /// Like [`Self::way`], with the route of a Flow rule.
+    fn way_via(
+        &self,
+        mailbox: &Mailbox,
+        alias: Option<Source>,
+        flow: Option<&v1::Route>,
+    ) -> Delivery {
         let domain = mailbox.domain().map_or("", DomainName::as_str);
-        let way = self.destination(domain);
+        let way = self.destination_via(domain, flow);
         let from = |document: Option<String>, field| source(document.unwrap_or_default(), field);
         let (retry, limits) = (&way.retry, &way.limits);
         let level = match way.tls.level() {
@@ -261,6 +289,7 @@ impl PolicySnapshot {
         Delivery {
             mailbox: mailbox.to_string(),
             alias,
+            copy: None,
             next_hop: route.map(address),
             implicit_tls: route.is_some_and(|r| r.implicit_tls),
             smtps_relay: route.is_some_and(|r| r.smtps_relay),

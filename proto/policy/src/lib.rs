@@ -19,6 +19,7 @@ mod dmarc;
 mod document;
 mod egress;
 mod explain;
+mod flow;
 mod lint;
 mod logins;
 mod names;
@@ -52,7 +53,10 @@ pub use destination::{DelayNotice, Destination, Limits, RetrySchedule};
 pub use dkim::in_use;
 pub use dmarc::DmarcRule;
 pub use document::{Document, FieldError, document_key};
-pub use explain::{Delivery, Explanation, Question, Source, explain};
+pub use explain::{Delivery, Explanation, FlowStep, Question, Source, explain, explain_message};
+pub use flow::{
+    Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided,
+};
 pub use lint::hints;
 pub use logins::{hide_passwords, hide_private_keys, keep_passwords};
 pub use names::{parse_key, stored_key};

@@ -1,5 +1,5 @@
 //! Warnings about policy that is valid but probably a mistake.
-use crate::{access, document_key, logins::route, senders, snapshot::PolicySnapshot};
+use crate::{access, document_key, flow, logins::route, senders, snapshot::PolicySnapshot};
 use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
 use sealane_types::Mailbox;
 
@@ -55,6 +55,10 @@ fn about(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
         Some(Kind::Destination(d)) => Some(d.name.trim_start_matches('.')),
         Some(Kind::Access(a)) => {
             out.extend(access::hints(&a.name, policy));
+            None
+        }
+        Some(Kind::Flow(f)) => {
+            out.extend(flow::hints(f, policy));
             None
         }
         _ => None,

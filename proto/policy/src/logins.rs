@@ -4,6 +4,7 @@
 use crate::{
     dkim::hide_dkim_keys,
     document::{FieldError, document_key},
+    flow,
     protection::{hide_key, keep_key},
 };
 use sealane_records::v1::{self, document::Kind};
@@ -16,6 +17,7 @@ pub(crate) fn route(document: &v1::Document) -> Option<&v1::Route> {
         | Kind::DkimKey(_)
         | Kind::Content(_)
         | Kind::Protection(_)
+        | Kind::Flow(_)
         | Kind::Access(_) => None,
     }
 }
@@ -28,6 +30,7 @@ fn route_mut(document: &mut v1::Document) -> Option<&mut v1::Route> {
         | Kind::DkimKey(_)
         | Kind::Content(_)
         | Kind::Protection(_)
+        | Kind::Flow(_)
         | Kind::Access(_) => None,
     }
 }
@@ -41,6 +44,7 @@ pub fn hide_private_keys(document: &mut v1::Document) {
 /// Removes route passwords, and SCRAM verifiers, which allow faster guessing than argon2id.
 pub fn hide_passwords(documents: &mut [v1::Document]) {
     for document in documents.iter_mut() {
+        flow::hide_passwords(document);
         if let Some(Kind::Submitter(submitter)) = &mut document.kind {
             submitter.scram_verifier.clear();
         }
@@ -60,6 +64,7 @@ pub fn keep_passwords(
 ) -> Result<bool, FieldError> {
     let mut kept = false;
     for document in documents {
+        kept |= flow::keep_passwords(document, stored)?;
         kept |= keep_key(document, stored)?;
         let key = document_key(document);
         let Some(route) = route_mut(document) else {

@@ -2,6 +2,7 @@
 use crate::access::YamlAccess;
 use crate::content::YamlContent;
 use crate::dkim::YamlDkimKey;
+use crate::flow::YamlFlow;
 use crate::protection::YamlProtection;
 use crate::yaml::{LEVELS, YamlDestination, YamlDomain, YamlSubmitter};
 use schemars::{JsonSchema, SchemaGenerator, generate::SchemaSettings};
@@ -27,6 +28,7 @@ pub fn schema() -> Value {
         of::<YamlContent>(&mut generator, "Content"),
         of::<YamlProtection>(&mut generator, "Protection"),
         of::<YamlAccess>(&mut generator, "Access"),
+        of::<YamlFlow>(&mut generator, "Flow"),
     ];
     let mut definitions = Value::Object(generator.take_definitions(true));
     if let Some(level) = definitions.pointer_mut("/YamlTls/properties/level") {

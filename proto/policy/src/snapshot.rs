@@ -7,6 +7,7 @@ use crate::{
     destination::{DelayNotice, Destination, Limits, RetrySchedule},
     dmarc::DmarcRule,
     document::{Document, FieldError},
+    flow::FlowRule,
     names::stored_domain,
     protection::ProtectionRule,
     scram::{ScramVerifier, Secret},
@@ -19,6 +20,7 @@ use sealane_types::{DomainName, Mailbox};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    sync::Arc,
 };
 
 /// One revision of the policy, validated and indexed for lookups.
@@ -43,6 +45,8 @@ pub struct PolicySnapshot {
     egress_addresses: BTreeSet<String>,
     /// The Access rules, in evaluation order.
     access: Vec<access::Rule>,
+    /// The Flow rules, in the order in which they act.
+    flow: Vec<Arc<FlowRule>>,
 }
 
 impl PolicySnapshot {
@@ -60,8 +64,9 @@ impl PolicySnapshot {
             revision,
             ..Self::default()
         };
-        // Sorts the Access documents by `order`, then by name.
+        // Sorts the Access and Flow documents by `order`, then by name.
         let mut access = BTreeMap::new();
+        let mut flow = BTreeMap::new();
         for d in documents {
             Document::check(&d)?;
             match d.kind {
@@ -81,6 +86,7 @@ impl PolicySnapshot {
                 }
                 Some(Kind::DkimKey(x)) => drop(out.dkim_keys.insert(x.name.clone(), x)),
                 Some(Kind::Access(x)) => drop(access.insert((x.order, x.name), x.rules)),
+                Some(Kind::Flow(x)) => drop(flow.insert((x.order, x.name), x.rules)),
                 None => {}
             }
         }
@@ -99,6 +105,10 @@ impl PolicySnapshot {
                 .into_iter()
                 .map(|rule| access::Rule::new(&document, rule));
             out.access.extend(rules);
+        }
+        for ((_, document), rules) in flow {
+            let compile = |rule| Arc::new(FlowRule::new(&document, rule));
+            out.flow.extend(rules.into_iter().map(compile));
         }
         // Iterate in name order, so that all relays agree on who owns a network that two submitters
         // list.
@@ -125,6 +135,15 @@ impl PolicySnapshot {
     /// Returns the rules of all Access documents, in evaluation order.
     pub(crate) fn access_rules(&self) -> &[access::Rule] {
         &self.access
+    }
+
+    /// Returns the rules of all Flow documents, in the order in which they act.
+    pub(crate) fn flow_rules(&self) -> &[Arc<FlowRule>] {
+        &self.flow
+    }
+
+    pub(crate) fn has_submitters(&self) -> bool {
+        !self.submitters.is_empty()
     }
 
     /// The served domains, by name.
@@ -436,9 +455,14 @@ impl PolicySnapshot {
     /// Returns the delivery settings for `domain`, each from the most specific document that sets
     /// it. A served domain's route takes precedence.
     pub fn destination(&self, domain: &str) -> Destination {
+        self.destination_via(domain, None)
+    }
+
+    /// Like [`Self::destination`], but the route of a Flow rule takes precedence over all others.
+    pub(crate) fn destination_via(&self, domain: &str, flow: Option<&v1::Route>) -> Destination {
         let domain = domain.to_ascii_lowercase();
         let served = self.domains.get(&domain).and_then(|d| d.route.as_ref());
-        let route = served.or_else(|| {
+        let route = flow.or(served).or_else(|| {
             self.matching_destinations(&domain)
                 .find_map(|d| d.route.as_ref())
         });

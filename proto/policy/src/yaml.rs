@@ -8,6 +8,7 @@ use crate::{
     document::{Document, FieldError},
     document_key,
     egress::YamlEgress,
+    flow::YamlFlow,
     names::{stored_domain, stored_local_part, stored_mailbox},
     networks::with_prefix,
     password,
@@ -71,9 +72,10 @@ pub(crate) enum KindName {
     Content,
     Protection,
     Access,
+    Flow,
 }
 
-const KINDS: [(&str, KindName); 7] = [
+const KINDS: [(&str, KindName); 8] = [
     ("Domain", KindName::Domain),
     ("Submitter", KindName::Submitter),
     ("Destination", KindName::Destination),
@@ -81,6 +83,7 @@ const KINDS: [(&str, KindName); 7] = [
     ("Content", KindName::Content),
     ("Protection", KindName::Protection),
     ("Access", KindName::Access),
+    ("Flow", KindName::Flow),
 ];
 
 /// All kinds, as they are spelt.
@@ -204,6 +207,7 @@ enum Yaml {
     Protection(YamlProtection),
     DkimKey(YamlDkimKey),
     Access(YamlAccess),
+    Flow(YamlFlow),
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -377,6 +381,7 @@ impl Yaml {
             KindName::Protection => Self::Protection(document.parse()?),
             KindName::DkimKey => Self::DkimKey(document.parse()?),
             KindName::Access => Self::Access(document.parse()?),
+            KindName::Flow => Self::Flow(document.parse()?),
         })
     }
 
@@ -513,6 +518,7 @@ impl Yaml {
             Yaml::Protection(protection) => Kind::Protection(protection.into_wire()?),
             Yaml::DkimKey(document) => Kind::DkimKey(document.into_wire()?),
             Yaml::Access(document) => Kind::Access(document.into_wire()?),
+            Yaml::Flow(document) => Kind::Flow(document.into_wire()?),
         };
         Ok(v1::Document { kind: Some(kind) })
     }

@@ -140,6 +140,7 @@ fn every_policy_document_of_the_manual_is_valid() {
                 "Content",
                 "Protection",
                 "Access",
+                "Flow",
             ]
             .iter()
             .any(|kind| example.starts_with(&format!("kind: {kind}")));

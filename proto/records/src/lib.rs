@@ -139,6 +139,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
 }
 
 mod convert;
+mod flow;
 mod revocations;
 mod timing;
 pub use convert::{FieldError, domain_of, message_id};

@@ -12,6 +12,7 @@ mod content;
 #[cfg(test)]
 mod faulty;
 mod first_line;
+mod flow;
 mod hooks;
 mod hops;
 mod inspector;
@@ -136,6 +137,8 @@ ordered_checks! {
     hooks: hooks::Hooks,
     // Edits begin here: the checks above see the message as it arrived.
     own_results: own_results::OwnResults,
+    // Flow rules edit first, so that Content rules judge the message as it will leave.
+    flow: flow::FlowRules,
     content: content::ContentRules,
     results: results::ResultsField,
     certified_size: certified::CertifiedSize,

@@ -2,6 +2,7 @@
 mod authors;
 mod certified;
 pub(crate) mod fake_queue;
+mod flow;
 mod own_results;
 mod panics;
 mod slow_clients;

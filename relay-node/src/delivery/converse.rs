@@ -5,6 +5,7 @@ use super::{
     connection::Connection,
     driver::DriverEvent,
     extensions::{requires_relayed_dsn, time_left},
+    flow,
     line_ends::LineEnds,
     outgoing::{Outgoing, WRITE_BYTES},
     pieces::Pieces,
@@ -92,7 +93,13 @@ impl Connection {
         let replies_before = self.driver.session.replies();
         let (mut content_begun, mut dot_sent) = (false, false);
         self.transactions += 1;
-        self.driver.session.begin(transaction(lease, &content));
+        let mut transaction = transaction(lease, &content);
+        if flow::is_copy(lease) && !self.driver.session.capabilities().dsn {
+            // This host cannot be told NOTIFY=NEVER, and might bounce the copy later (RFC 3461
+            // section 5.2.2).
+            transaction.reverse_path.clear();
+        }
+        self.driver.session.begin(transaction);
         let results = loop {
             match self.driver.step(|session| deadline(options, session)).await {
                 DriverEvent::Action(action @ (Action::SendBody | Action::SendChunk(_))) => {

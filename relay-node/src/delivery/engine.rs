@@ -4,6 +4,7 @@ mod acceptance;
 mod counts;
 mod form;
 mod opening;
+mod parts;
 mod progress;
 mod waits;
 
@@ -14,7 +15,7 @@ use super::{
     connection::Connection,
     converse::{Broken, Content, Ending, needs},
     dead_hosts::DeadHosts,
-    extensions,
+    extensions, flow,
     ledger::Ledger,
     login::{self, RefusedLogins},
     metrics::OutcomeKind,
@@ -191,7 +192,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let work = pin!(async {
             let mut renewals = pin!(self.renew_lease(&lease, &clock));
             let outcomes = tokio::select! {
-                outcomes = self.attempt_with_acceptance(&lease, &clock, &ledger) => outcomes,
+                outcomes = self.attempt_in_parts(&lease, &clock, &ledger) => outcomes,
                 ended = &mut renewals => Err(ended),
             };
             match outcomes {
@@ -265,7 +266,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// Counts and logs outcomes, and returns them as a delivery result.
     fn account(&self, lease: &Lease, mut recipients: Vec<RecipientOutcome>) -> DeliveryResult {
         if let Some(policy) = &*self.policy.borrow() {
-            login::explain(&mut recipients, policy, lease.destination.as_str());
+            login::explain(&mut recipients, policy, lease);
         }
         rewrite::note(lease, &mut recipients);
         account::settle(lease, &recipients, &self.metrics);
@@ -326,7 +327,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             });
         }
         let lease = part.as_ref().unwrap_or(lease);
-        let destination = policy.destination(lease.destination.as_str());
+        let destination = match flow::destination(&policy, lease) {
+            Ok(destination) => destination,
+            Err(gone) => return Ok(HopFailure::own((4, 3, 5), gone.to_string()).for_all(lease)),
+        };
         let until = Instant::now() + resource_timeout(lease);
         let turn = self.turn(lease, &destination);
         let turn = tokio::select! {

@@ -71,6 +71,8 @@ pub struct Lease {
     pub(crate) relay_trace: Option<v1::RelayTrace>,
     /// The signed, encrypted or decrypted content that is sent instead of the queue's copy.
     pub(crate) made: Option<Arc<RewrittenContent>>,
+    /// The routes, copies and author that Flow rules chose. `None` if they chose none.
+    pub(crate) flow: Option<Arc<v1::FlowDelivery>>,
     /// The message's role in certified delivery, if any.
     pub certified: CertifiedMail,
     /// Whether this is the synthetic lease of a callout, which has no message.
@@ -129,6 +131,7 @@ impl Lease {
             own: false,
             relay_trace: None,
             made: None,
+            flow: None,
             certified: CertifiedMail::Unspecified,
             is_callout: true,
         })
@@ -213,6 +216,7 @@ impl TryFrom<v1::Lease> for Lease {
             own: l.own,
             relay_trace: l.relay_trace,
             made: None,
+            flow: l.flow.map(Arc::from),
             is_callout: false,
         })
     }

@@ -1,6 +1,9 @@
 //! Authentication at the hosts of static routes: backoff after rejected credentials, and error
 //! messages for the operator.
-use super::result::{HopFailure, RecipientOutcome};
+use super::{
+    Lease, flow,
+    result::{HopFailure, RecipientOutcome},
+};
 use crate::resolve::Hop;
 use sealane_policy::PolicySnapshot;
 use sealane_smtp::client::Login;
@@ -72,20 +75,24 @@ impl RefusedLogins {
 
 /// Rewrites the replies of authentication failures, so that they tell the operator which policy
 /// field to fix and then quote the server.
-pub(super) fn explain(
-    outcomes: &mut [RecipientOutcome],
-    policy: &PolicySnapshot,
-    destination: &str,
-) {
+pub(super) fn explain(outcomes: &mut [RecipientOutcome], policy: &PolicySnapshot, lease: &Lease) {
     let mut of_login = outcomes.iter_mut().filter(|o| o.login_caused).peekable();
-    if of_login.peek().is_none() {
-        return;
-    }
-    // If there is no such document, the route has been removed since the attempt began.
-    let Some(document) = policy.route_document(destination) else {
+    let Some(first) = of_login.peek() else {
         return;
     };
-    let route = policy.destination(destination).route;
+    let domain = lease.destination.as_str();
+    let (document, destination) = match flow::route_of(lease, first.number) {
+        Some(route) => (
+            Some(format!("Flow rule {}", route.rule)),
+            policy.flow_destination(domain, route).unwrap_or_default(),
+        ),
+        None => (policy.route_document(domain), policy.destination(domain)),
+    };
+    // If there is no such document, the route has been removed since the attempt began.
+    let Some(document) = document else {
+        return;
+    };
+    let route = destination.route;
     let known = route.is_some_and(|route| route.login.is_some());
     for outcome in of_login {
         let host = outcome.remote.split(' ').next().unwrap_or_default();

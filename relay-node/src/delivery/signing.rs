@@ -2,6 +2,7 @@
 use super::{
     ControlPlane, Lease,
     converse::{Content, Ending},
+    flow,
     metrics::UnsignedCause,
     survey::read,
 };
@@ -105,7 +106,7 @@ impl Signing {
 
     /// Returns the signers of the first author whose domain has active keys, or `None` if there is
     /// no such author. Unless the cluster generated the message, the submitter must be allowed to
-    /// send from the domains of all authors.
+    /// send from the domains of all authors, or a Flow rule must have written the author.
     fn choose_signers(
         &self,
         lease: &Lease,
@@ -123,7 +124,9 @@ impl Signing {
         let Some(document) = documents.find(|d| d.keys.iter().any(in_use)) else {
             return Ok(None);
         };
-        let allowed = |d: &DomainName| policy.may_send_from(&lease.submitter, d.as_str());
+        let allowed = |d: &DomainName| {
+            policy.may_send_from(&lease.submitter, d.as_str()) || flow::is_author_domain(lease, d)
+        };
         if !lease.own && !domains.iter().all(allowed) {
             return Err(UnsignedCause::SenderNotAllowed);
         }

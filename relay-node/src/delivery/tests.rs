@@ -13,6 +13,7 @@ mod egress;
 mod explained;
 mod extensions;
 mod fake_server;
+mod flow;
 mod hosts;
 mod leases;
 mod login;

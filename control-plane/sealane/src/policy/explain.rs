@@ -3,7 +3,7 @@ use super::{apply, current, history};
 use crate::{Connection, Output, show::print};
 use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
-use sealane_policy::{ListenerRole, PolicySnapshot, Question, document_key};
+use sealane_policy::{ListenerRole, PolicySnapshot, Question, ReceivedMessage, document_key};
 use sealane_types::{Mailbox, ReversePath};
 use sealane_wire::v1;
 use std::{collections::BTreeMap, net::IpAddr};
@@ -28,6 +28,15 @@ pub(crate) struct ExplainArgs {
     /// The name that the client gives in EHLO, for Access rules.
     #[arg(long, default_value = "")]
     helo: String,
+    /// The subject, as the reader sees it, for Flow rules.
+    #[arg(long)]
+    subject: Option<String>,
+    /// A header field for Flow rules, such as "List-Id: news". "List-Id:" is a missing field.
+    #[arg(long, value_parser = field, value_name = "FIELD")]
+    header: Vec<(String, String)>,
+    /// The size of the message in bytes, for Flow rules.
+    #[arg(long)]
+    size: Option<u64>,
     /// The submitter that the client authenticates as.
     #[arg(long)]
     user: Option<String>,
@@ -63,6 +72,23 @@ fn sender(text: &str) -> Result<ReversePath, String> {
 
 fn recipient(text: &str) -> Result<Mailbox, String> {
     Mailbox::parse(bare(text)).map_err(|e| e.to_string())
+}
+
+fn field(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once(':').ok_or("write \"Name: value\"")?;
+    Ok((name.trim().to_owned(), value.to_owned()))
+}
+
+fn message(args: &ExplainArgs) -> ReceivedMessage {
+    let mut message = ReceivedMessage::default();
+    message.size = args.size;
+    if let Some(subject) = &args.subject {
+        message.add_field("Subject", subject);
+    }
+    for (name, value) in &args.header {
+        message.add_field(name, value);
+    }
+    message
 }
 
 /// Merges `documents` into the stored policy, replacing those of the same kind and name.
@@ -108,6 +134,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let (name, set) = policy(&args, connection).await?;
     let snapshot = PolicySnapshot::new(set.revision, set.documents).context("the policy")?;
+    let message = message(&args);
     let question = Question {
         from: args.from,
         author: args.header_from,
@@ -121,7 +148,7 @@ pub(super) async fn run(
             Listener::Submission => ListenerRole::Submission,
         }),
     };
-    let answer = sealane_policy::explain(&snapshot, &question);
+    let answer = sealane_policy::explain_message(&snapshot, &question, &message);
     let mut value = serde_json::to_value(&answer)?;
     value["policy"] = name.as_str().into();
     print(output, &value, || format!("policy     {name}\n{answer}"));

@@ -38,6 +38,7 @@ pub(super) async fn run(connection: &Connection, output: Output, id: String) -> 
         "bodyParts": reply.body.len(),
         "entry": { "listener": entry.listener, "peer": entry.peer, "helo": entry.helo, "submitter": entry.submitter,
             "rule": entry.rule, "accessRules": entry.access_rules, "policyRevision": entry.policy_revision,
+            "flowRules": entry.flow_rules(),
             "relay": entry.relay,
             "acceptedAt": date(entry.accepted_at_ms), "tls": format!("{} {} {}", tls.version, tls.cipher, tls.group) },
     });
@@ -105,6 +106,9 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
         "let in by",
         format!("{} (policy revision {})", entry.rule, entry.policy_revision),
     );
+    if !entry.flow_rules().is_empty() {
+        fact("flow rules", entry.flow_rules().join(", "));
+    }
     fact(
         "TLS",
         format!("{} {} {}", tls.version, tls.cipher, tls.group),

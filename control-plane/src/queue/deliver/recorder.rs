@@ -83,7 +83,14 @@ impl ResultRecorder {
         };
         // Only the leader's state shows reliably whether the lease is still valid.
         group.leading()?;
-        if let Some(outcome) = destination_outcome(&report) {
+        if let Some(mut outcome) = destination_outcome(&report) {
+            // The host of a Flow rule's route says nothing about the domain's other mail.
+            if outcome == sealane_scheduler::Outcome::Refused
+                && self.policy.current().parsed.has_flow_rules()
+                && has_flow_route(&group, id, &report)
+            {
+                outcome = sealane_scheduler::Outcome::Answered;
+            }
             self.dispatch.outcome(&report.destination, outcome);
         }
         let ack = |accepted| {
@@ -358,6 +365,14 @@ fn is_rate_limit(r: &v1::Reply) -> bool {
     (400..500).contains(&r.code)
         && policy
         && (text.contains("too many") || words.any(|w| RATE_LIMIT_WORDS.contains(&w)))
+}
+
+/// Whether a Flow rule chose the route of the reported recipients, who all took the same one.
+fn has_flow_route(group: &Group, id: MessageId, report: &v1::Report) -> bool {
+    let message = queries::message(&group.store().reader(), id).ok().flatten();
+    let flow = message.and_then(|m| m.record.envelope?.flow);
+    let first = flow.zip(report.recipients.first());
+    first.is_some_and(|(flow, r)| flow.route_of(r.recipient).is_some())
 }
 
 /// Classifies a delivery report by what it shows about the destination as a whole, for the

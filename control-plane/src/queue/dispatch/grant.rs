@@ -281,5 +281,6 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
         own: INTERNAL_LISTENERS.contains(&entry.listener.as_str()),
         certified: envelope.certified,
         relay_trace: entry.relay_trace,
+        flow: envelope.flow,
     }
 }

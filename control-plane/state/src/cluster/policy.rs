@@ -39,6 +39,7 @@ pub(crate) fn document_key(d: &v1::Document) -> Option<String> {
         Kind::Protection(x) => format!("Protection/{}", x.name),
         Kind::DkimKey(x) => format!("DkimKey/{}", x.name),
         Kind::Access(x) => format!("Access/{}", x.name),
+        Kind::Flow(x) => format!("Flow/{}", x.name),
     })
 }
 

@@ -36,6 +36,21 @@ const ADDITIONS: &[Addition] = &[
     required(3, &[47, 5, 6, 16]), // restore_cluster.documents.protection.smime_users
     optional(4, &[17, 91]),       // sweep.last_logged_batch
     optional(4, &[59, 5]),        // log_trace_batch.padded_root
+    // Flow documents, and what their rules record with a message.
+    required(5, &[42, 1, 120]),       // apply_policy.documents.flow
+    required(5, &[47, 5, 120]),       // restore_cluster.documents.flow
+    required(5, &[10, 2, 120]),       // enqueue.envelope.flow
+    required(5, &[10, 3, 120]),       // enqueue.entry.flow
+    required(5, &[15, 4, 2, 120]),    // results.dsn.envelope.flow
+    required(5, &[15, 4, 3, 120]),    // results.dsn.entry.flow
+    required(5, &[18, 1, 4, 2, 120]), // results_batch.items.dsn.envelope.flow
+    required(5, &[18, 1, 4, 3, 120]), // results_batch.items.dsn.entry.flow
+    required(5, &[21, 4, 3, 1, 120]), // restore.message.record.envelope.flow
+    required(5, &[21, 4, 3, 2, 120]), // restore.message.record.entry.flow
+    required(5, &[24, 1, 4, 2, 120]), // return_recipients.results.dsn.envelope.flow
+    required(5, &[24, 1, 4, 3, 120]), // return_recipients.results.dsn.entry.flow
+    required(5, &[57, 3, 2, 120]),    // notice.report.envelope.flow
+    required(5, &[57, 3, 3, 120]),    // notice.report.entry.flow
 ];
 
 #[cfg(test)]

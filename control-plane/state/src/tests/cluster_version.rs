@@ -219,6 +219,21 @@ fn smime_keys_of_users_are_refused_below_version_3() {
 }
 
 #[test]
+fn flow_documents_and_their_routes_are_refused_below_version_5() {
+    let Op::Enqueue(mut routed) = enqueue(1, 1, 5, 0) else {
+        panic!()
+    };
+    routed.envelope.as_mut().unwrap().flow = Some(Box::default());
+    let document = apply_policy(Kind::Flow(v1::FlowDocument::default()));
+    for op in [document, Op::Enqueue(routed)] {
+        for version in 1..5 {
+            assert_eq!(cut_for(version, op.clone()), Err(NeedsUpgrade));
+        }
+        assert_eq!(cut_for(5, op.clone()), Ok(op));
+    }
+}
+
+#[test]
 fn from_strict_is_refused_below_version_3() {
     let strict = Kind::Submitter(v1::SubmitterDocument {
         author_check: v1::submitter_document::AuthorCheck::Strict.into(),

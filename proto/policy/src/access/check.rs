@@ -4,6 +4,7 @@ use crate::{
     certificates,
     content::check_addresses,
     document::{Document, FieldError, err},
+    flow,
 };
 use sealane_records::v1::{
     self,
@@ -36,26 +37,39 @@ fn is_name(name: &str) -> bool {
 }
 
 pub(crate) fn check(x: &v1::AccessDocument) -> Result<(), FieldError> {
+    check_rules(&x.name, &x.rules, |rule| &rule.name, rule)
+}
+
+/// Validates the names in an Access or Flow document, and each of its rules with `check`.
+pub(crate) fn check_rules<R>(
+    document: &str,
+    rules: &[R],
+    name_of: fn(&R) -> &str,
+    check: fn(&R) -> Result<(), FieldError>,
+) -> Result<(), FieldError> {
     let name =
         "needs 1 to 64 letters, digits or signs without blanks and slashes: refusals name it";
-    if !is_name(&x.name) {
+    if !is_name(document) {
         return err("name", name);
     }
-    if x.rules.is_empty() || x.rules.len() > MAX_RULES {
-        let n = x.rules.len();
+    if rules.is_empty() || rules.len() > MAX_RULES {
+        let n = rules.len();
         return err("rules", format!("has {n} rules: write 1 to {MAX_RULES}"));
     }
     let mut seen = BTreeSet::new();
-    for (n, one) in (1..).zip(&x.rules) {
-        if !is_name(&one.name) {
+    for (n, one) in (1..).zip(rules) {
+        if !is_name(name_of(one)) {
             return err("rules", format!("rule {n}: name: {name}"));
         }
-        if !seen.insert(&one.name) {
-            return err("rules", format!("{}: two rules have this name", one.name));
+        if !seen.insert(name_of(one)) {
+            return err(
+                "rules",
+                format!("{}: two rules have this name", name_of(one)),
+            );
         }
-        rule(one).map_err(|e| FieldError {
+        check(one).map_err(|e| FieldError {
             field: "rules".to_owned(),
-            reason: format!("{}: {e}", one.name),
+            reason: format!("{}: {e}", name_of(one)),
         })?;
     }
     Ok(())
@@ -73,11 +87,15 @@ impl Document {
                 }
             }
         }
+        if let Some(v1::document::Kind::Flow(flow)) = &document.kind {
+            flow::check_cost(flow)?;
+        }
         Ok(())
     }
 }
 
-fn rule(x: &v1::AccessRule) -> Result<(), FieldError> {
+/// Validates the conditions that Access and Flow rules share, apart from `if`.
+pub(super) fn conditions(x: &v1::AccessRule) -> Result<(), FieldError> {
     for (field, entries) in [
         ("client", &x.client),
         ("clientName", &x.client_name),
@@ -119,7 +137,11 @@ fn rule(x: &v1::AccessRule) -> Result<(), FieldError> {
     for certificate in &x.certificate {
         certificates::check(certificate).or_else(|e| err("certificate", e))?;
     }
-    lists(x)?;
+    lists(x)
+}
+
+fn rule(x: &v1::AccessRule) -> Result<(), FieldError> {
+    conditions(x)?;
     rate(x)?;
     condition(x)?;
     let printable = x.text.bytes().all(|b| (0x20..0x7f).contains(&b));

@@ -1,9 +1,10 @@
-//! The `if` conditions of Access rules, written in the Common Expression Language (CEL).
+//! The `if` conditions of Access and Flow rules, in the Common Expression Language (CEL).
 //!
 //! The supported subset loops only over lists, so a condition's cost is bounded before it runs.
 use super::{
     Facts, Findings,
     comparisons::Comparisons,
+    content_reads::{ContentReads, HEADER, SIZE, SUBJECT},
     cost,
     values::{value, variables},
 };
@@ -57,10 +58,18 @@ const FUNCTIONS: [&str; 5] = ["size", "contains", "startsWith", "endsWith", "mat
 
 static LANGUAGE: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
+/// The kind of rule that a condition belongs to. Only Flow rules can read the content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dialect {
+    Access,
+    Flow,
+}
+
 /// A parsed and validated condition.
 pub(super) struct Condition {
     expression: Expression,
     reads: BTreeSet<&'static str>,
+    content: ContentReads,
     comparisons: Comparisons,
     /// The reason why the condition is too costly, if it is. Evaluating it then fails at once.
     excess: Option<String>,
@@ -76,15 +85,22 @@ impl Condition {
     /// Parses a condition of a document that is being applied. Returns `None` for an empty text.
     pub(super) fn parse(text: &str) -> Result<Option<Self>, String> {
         let condition = Self::stored(text)?;
-        match condition.as_ref().and_then(|c| c.excess.clone()) {
-            Some(why) => Err(why),
-            None => Ok(condition),
-        }
+        condition.iter().try_for_each(Self::check_cost)?;
+        Ok(condition)
+    }
+
+    pub(super) fn check_cost(&self) -> Result<(), String> {
+        self.excess.clone().map_or(Ok(()), Err)
     }
 
     /// Reads a condition that may have been stored under other limits. One that costs too much is
     /// no error here, because the whole policy would not load.
     pub(super) fn stored(text: &str) -> Result<Option<Self>, String> {
+        Self::read(text, Dialect::Access)
+    }
+
+    /// Like [`Self::stored`], for a rule of either kind.
+    pub(super) fn read(text: &str, dialect: Dialect) -> Result<Option<Self>, String> {
         if text.is_empty() {
             return Ok(None);
         }
@@ -104,7 +120,15 @@ impl Condition {
             let first = e.errors.first().map(|e| e.msg.clone());
             first.unwrap_or_else(|| "is no condition".to_owned())
         })?;
-        let mut analysis = Analysis::default();
+        let content = match dialect {
+            Dialect::Access => ContentReads::default(),
+            Dialect::Flow => ContentReads::mark(&mut expression.expr)?,
+        };
+        let mut analysis = Analysis {
+            dialect,
+            reads: BTreeSet::new(),
+            items: content.samples().into_iter().map(|(n, _)| n).collect(),
+        };
         let steps = analysis.steps(&expression.expr)?;
         let excess = if steps > MAX_STEPS {
             Some(format!(
@@ -122,6 +146,7 @@ impl Condition {
             comparisons: Comparisons::mark(&mut expression.expr),
             expression,
             reads: analysis.reads,
+            content,
             excess,
         };
         if condition.excess.is_none() {
@@ -157,7 +182,7 @@ impl Condition {
                 .map(|name| (name, value(name, &facts, &findings)));
             let (from, to) = (from.to_string(), to.to_string());
             let compared = variables((&from, &to), (&from, &to));
-            self.holds(values.chain(compared), &[])?;
+            self.holds(values.chain(compared), &self.content.samples(), &[])?;
         }
         Ok(())
     }
@@ -178,6 +203,10 @@ impl Condition {
         names.filter(|name| !RESULTS.contains(name))
     }
 
+    pub(super) fn content(&self) -> &ContentReads {
+        &self.content
+    }
+
     pub(super) fn comparisons(&self) -> Comparisons {
         self.comparisons
     }
@@ -186,6 +215,7 @@ impl Condition {
     pub(super) fn holds(
         &self,
         values: impl Iterator<Item = (&'static str, Value)>,
+        content: &[(String, Value)],
         results: &[(&str, &str)],
     ) -> Result<bool, String> {
         if let Some(why) = &self.excess {
@@ -194,6 +224,9 @@ impl Condition {
         let mut context = Context::with_env(LANGUAGE.clone());
         for (name, value) in values {
             context.add_variable_from_value(name, value);
+        }
+        for (name, value) in content {
+            context.add_variable_from_value(name, value.clone());
         }
         for name in RESULTS.into_iter().filter(|name| self.reads(name)) {
             let found = results.iter().find(|(check, _)| *check == name);
@@ -222,10 +255,10 @@ fn depth(text: &str) -> usize {
 }
 
 /// A static analysis that collects a condition's variables and bounds its evaluation steps.
-#[derive(Default)]
 struct Analysis {
+    dialect: Dialect,
     reads: BTreeSet<&'static str>,
-    /// The loop variables in scope, inside macros such as `all` and `exists`.
+    /// The variables for the content, and the loop variables of macros such as `exists`.
     items: Vec<String>,
 }
 
@@ -236,7 +269,10 @@ impl Analysis {
             Expr::Ident(name) => {
                 if !self.items.contains(name) {
                     let fact = FACTS.iter().find(|fact| *fact == name);
-                    let fact = fact.ok_or_else(|| unknown(name, "nothing to read", &FACTS))?;
+                    let fact = fact.ok_or_else(|| {
+                        let known = self.known(&FACTS, &[SUBJECT, SIZE]);
+                        unknown(name, "nothing to read", &known)
+                    })?;
                     self.reads.insert(fact);
                 }
                 0
@@ -247,7 +283,8 @@ impl Analysis {
                 let name = call.func_name.as_str();
                 let is_operator = !name.starts_with(|c: char| c.is_ascii_alphabetic());
                 if !is_operator && !FUNCTIONS.contains(&name) {
-                    return Err(unknown(name, "no function", &FUNCTIONS));
+                    let known = self.known(&FUNCTIONS, &[HEADER]);
+                    return Err(unknown(name, "no function", &known));
                 }
                 let mut steps = 0;
                 if name == "matches" {
@@ -276,6 +313,14 @@ impl Analysis {
             }
         };
         Ok(steps.saturating_add(1))
+    }
+
+    /// Returns the names to suggest for an unknown one.
+    fn known<'a>(&self, common: &[&'a str], of_flow: &[&'a str]) -> Vec<&'a str> {
+        match self.dialect {
+            Dialect::Access => common.to_vec(),
+            Dialect::Flow => [common, of_flow].concat(),
+        }
     }
 
     fn sum<'a>(&mut self, all: impl IntoIterator<Item = &'a Expression>) -> Result<u64, String> {

@@ -46,6 +46,11 @@ impl Findings {
         self.0.insert(lookup, found);
     }
 
+    /// Whether the lookup was made, successfully or not.
+    pub fn has(&self, lookup: &Lookup) -> bool {
+        self.0.contains_key(lookup)
+    }
+
     /// Returns the first value that a lookup found, or an empty string.
     pub(super) fn first(&self, lookup: &Lookup) -> &str {
         self.all(lookup).first().map_or("", String::as_str)
@@ -64,7 +69,7 @@ impl Findings {
     }
 
     /// Whether the lookup was made and failed.
-    pub(super) fn has_failed(&self, lookup: &Lookup) -> bool {
+    pub fn has_failed(&self, lookup: &Lookup) -> bool {
         self.0.get(lookup).is_some_and(Option::is_none)
     }
 

@@ -57,7 +57,7 @@ impl Postponed {
             let failed =
                 |(name, result): &(&str, &str)| *result == TEMPERROR && condition.reads(name);
             let lookup_failed = one.lookup_failed || results.iter().any(failed);
-            match one.values.narrow(rule, condition, &one.reach, results) {
+            match one.values.narrow(rule, condition, &one.reach, &[], results) {
                 Ok(reach) if exempt.covers(&reach) => in_doubt |= lookup_failed && !rule.refuses(),
                 Ok(reach) if !exempt.decides(rule, &reach) => {}
                 Ok(_) => return Some(rule.ruling(lookup_failed || in_doubt || one.in_doubt)),

@@ -4,12 +4,13 @@
 //! accepts or slows one address behind an alias exempts only that address from later rules, because
 //! the alias may have other members.
 use super::rule::Rule;
-use crate::CanonicalAddress;
+use crate::{CanonicalAddress, PolicySnapshot};
+use sealane_types::{Mailbox, ReversePath};
 use std::collections::BTreeSet;
 
 /// The addresses of one RCPT command, as rules compare them.
 #[derive(Debug)]
-pub(super) struct Addresses {
+pub(crate) struct Addresses {
     /// `None` for the null reverse-path.
     pub(super) from: Option<CanonicalAddress>,
     /// The address that the client named, and then those behind it.
@@ -17,6 +18,26 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
+    /// Returns the sender, the recipient and every address that mail for the recipient passes.
+    pub(crate) fn behind(policy: &PolicySnapshot, from: &ReversePath, to: &Mailbox) -> Self {
+        Self {
+            from: from.mailbox().map(|from| policy.canonical(from)),
+            to: policy.addresses_behind(to),
+        }
+    }
+
+    /// Returns the sender and the recipient, without following aliases.
+    pub(crate) fn alone(policy: &PolicySnapshot, from: &ReversePath, to: &Mailbox) -> Self {
+        Self {
+            from: from.mailbox().map(|from| policy.canonical(from)),
+            to: vec![policy.canonical(to)],
+        }
+    }
+
+    pub(crate) fn sender(&self) -> Option<&CanonicalAddress> {
+        self.from.as_ref()
+    }
+
     /// Returns the first address through which a rule with this reach applies.
     pub(super) fn reached(&self, reach: &Reach) -> Option<&CanonicalAddress> {
         match reach {

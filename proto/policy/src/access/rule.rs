@@ -1,7 +1,7 @@
 //! One Access rule, compiled for evaluation.
 use super::{
     Decision, Facts, Findings, Lookup, Ruling,
-    condition::Condition,
+    condition::{Condition, Dialect},
     is_postmaster,
     reach::{Addresses, Reach},
     values::Values,
@@ -52,7 +52,11 @@ pub(super) fn names(pattern: &str, host: &str) -> bool {
 impl Rule {
     /// Compiles a rule of a validated document.
     pub(crate) fn new(document: &str, spec: v1::AccessRule) -> Self {
-        let condition = Condition::stored(&spec.condition);
+        Self::compile(document, spec, Dialect::Access)
+    }
+
+    pub(super) fn compile(document: &str, spec: v1::AccessRule, dialect: Dialect) -> Self {
+        let condition = Condition::read(&spec.condition, dialect);
         let condition = condition.ok().flatten().map(Arc::new);
         let lists = spec.lists.iter().map(|list| {
             let answers = networks(&list.answers);
@@ -177,7 +181,7 @@ impl Rule {
             None => Ok(reach),
             Some(condition) => {
                 let values = Values::new(self, condition, facts, findings, addresses);
-                values.narrow(self, condition, &reach, &[])
+                values.narrow(self, condition, &reach, &[], &[])
             }
         }
     }

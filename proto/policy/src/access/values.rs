@@ -56,18 +56,19 @@ impl Values {
         }
     }
 
-    /// Returns the part of `reach` for which the rule's condition holds. `results` are those of the
-    /// checks of the message.
+    /// Returns the part of `reach` for which the rule's condition holds. `content` are the
+    /// variables of a Flow rule, and `results` are those of the checks of the message.
     pub(super) fn narrow(
         &self,
         rule: &Rule,
         condition: &Condition,
         reach: &Reach,
+        content: &[(String, Value)],
         results: &[(&str, &str)],
     ) -> Result<Reach, String> {
         let holds = |positive, negated| {
             let values = self.facts.iter().cloned();
-            condition.holds(values.chain(variables(positive, negated)), results)
+            condition.holds(values.chain(variables(positive, negated)), content, results)
         };
         let named = (self.from[0].as_str(), self.named.as_str());
         let others = |names| self.pairs(names).filter(move |pair| *pair != named);

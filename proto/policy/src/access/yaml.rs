@@ -38,7 +38,7 @@ const COUNTED: [(&str, bool); 2] = [("messages", false), ("recipients", true)];
 const LISTENERS: [(&str, Listener); 2] =
     [("mx", Listener::Mx), ("submission", Listener::Submission)];
 /// The default `order` of a document.
-const DEFAULT_ORDER: u32 = 100;
+pub(crate) const DEFAULT_ORDER: u32 = 100;
 /// The default delays of `slow` and of `greylist`, in milliseconds.
 const DEFAULT_SLOW_DELAY_MS: u64 = 5000;
 const DEFAULT_GREYLIST_DELAY_MS: u64 = 300_000;
@@ -94,10 +94,28 @@ struct YamlRule {
     text: Option<String>,
 }
 
+/// The name and the conditions of an Access or Flow rule.
+#[derive(Debug)]
+pub(crate) struct YamlConditions {
+    pub(crate) name: Word,
+    pub(crate) listener: Words,
+    pub(crate) client: Words,
+    pub(crate) client_name: Words,
+    pub(crate) helo: Words,
+    pub(crate) from: Words,
+    pub(crate) to: Words,
+    pub(crate) from_domain: Option<Word>,
+    pub(crate) tls: Option<Word>,
+    pub(crate) certificate: Words,
+    pub(crate) lists: Vec<YamlList>,
+    pub(crate) score: Option<u32>,
+    pub(crate) condition: Option<String>,
+}
+
 /// A DNS blocklist, written either as a map of fields or as just its zone.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct YamlList(Fields);
+pub(crate) struct YamlList(Fields);
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -213,12 +231,6 @@ impl YamlAccess {
 
 impl YamlRule {
     fn into_wire(self) -> Result<AccessRule, ConversionError> {
-        let hosts = |field: &str, given: Words| -> Result<Vec<String>, ConversionError> {
-            let one = |text: String| host(&text).or_else(|e| wrong(field, e));
-            given.into_texts().into_iter().map(one).collect()
-        };
-        let networks = |given: Words| given.into_texts().iter().map(|n| network(n)).collect();
-        let listener = |word: String| parse_keyword("listener", &word, LISTENERS).map(i32::from);
         let then = parse_keyword("then", &self.then.0, DECISIONS)?;
         let delay_ms = match self.delay {
             Some(text) if matches!(then, Decision::Slow | Decision::Greylist) => {
@@ -249,6 +261,80 @@ impl YamlRule {
             }
             None => None,
         };
+        let conditions = YamlConditions {
+            name: self.name,
+            listener: self.listener,
+            client: self.client,
+            client_name: self.client_name,
+            helo: self.helo,
+            from: self.from,
+            to: self.to,
+            from_domain: self.from_domain,
+            tls: self.tls,
+            certificate: self.certificate,
+            lists: self.lists,
+            score: self.score,
+            condition: self.condition,
+        };
+        let mut rule = conditions.into_wire()?;
+        // Check the cost here, because document validation must let stored costly conditions pass.
+        Condition::parse(&rule.condition).or_else(|why| wrong("if", why))?;
+        // Submitters exist only on the submission listener, so `per: submitter` implies it.
+        if rule.listener.is_empty() && per.contains(&Per::Submitter) {
+            rule.listener.push(Listener::Submission.into());
+        }
+        Ok(AccessRule {
+            then: then.into(),
+            text: self.text.unwrap_or_default(),
+            delay_ms,
+            rate,
+            ..rule
+        })
+    }
+
+    fn readable(rule: &AccessRule) -> Self {
+        let text = |text: &String| (!text.is_empty()).then(|| text.clone());
+        let rate = rule.rate.as_ref();
+        let when = YamlConditions::readable(rule);
+        Self {
+            name: when.name,
+            listener: when.listener,
+            client: when.client,
+            client_name: when.client_name,
+            helo: when.helo,
+            from: when.from,
+            to: when.to,
+            from_domain: when.from_domain,
+            tls: when.tls,
+            certificate: when.certificate,
+            lists: when.lists,
+            score: when.score,
+            condition: when.condition,
+            rate: rate.map(|r| format!("{}/{}", r.most, ms(r.per_ms))),
+            per: rate
+                .into_iter()
+                .flat_map(|r| r.per())
+                .map(|per| name_of(per, PER))
+                .collect(),
+            count: rate
+                .filter(|r| r.recipients)
+                .map(|r| Word(name_of(r.recipients, COUNTED))),
+            then: Word(name_of(rule.then(), DECISIONS)),
+            delay: (rule.delay_ms > 0).then(|| ms(rule.delay_ms)),
+            text: text(&rule.text),
+        }
+    }
+}
+
+impl YamlConditions {
+    /// Returns a rule without a decision. The caller validates its `if`.
+    pub(crate) fn into_wire(self) -> Result<AccessRule, ConversionError> {
+        let hosts = |field: &str, given: Words| -> Result<Vec<String>, ConversionError> {
+            let one = |text: String| host(&text).or_else(|e| wrong(field, e));
+            given.into_texts().into_iter().map(one).collect()
+        };
+        let networks = |given: Words| given.into_texts().iter().map(|n| network(n)).collect();
+        let listener = |word: String| parse_keyword("listener", &word, LISTENERS).map(i32::from);
         let score = self.score.unwrap_or(u32::from(!self.lists.is_empty()));
         let lists = self.lists.into_iter().map(|YamlList(list)| {
             let zone = list.zone.trim_matches('.').to_ascii_lowercase();
@@ -259,13 +345,8 @@ impl YamlRule {
             })
         });
         let condition = self.condition.unwrap_or_default().trim().to_owned();
-        // Check the cost here, because document validation must let stored costly conditions pass.
-        Condition::parse(&condition).or_else(|why| wrong("if", why))?;
         Ok(AccessRule {
             name: self.name.0,
-            then: then.into(),
-            text: self.text.unwrap_or_default(),
-            delay_ms,
             client: networks(self.client),
             client_name: hosts("clientName", self.client_name)?,
             helo: hosts("helo", self.helo)?,
@@ -279,24 +360,18 @@ impl YamlRule {
             },
             listener: {
                 let all = self.listener.into_texts().into_iter();
-                let mut all = all.map(listener).collect::<Result<Vec<_>, _>>()?;
-                // Submitters exist only on the submission listener, so `per: submitter` implies it.
-                if all.is_empty() && per.contains(&Per::Submitter) {
-                    all.push(Listener::Submission.into());
-                }
-                all
+                all.map(listener).collect::<Result<_, _>>()?
             },
             lists: lists.collect::<Result<_, ConversionError>>()?,
             score,
             condition,
-            rate,
+            ..Default::default()
         })
     }
 
-    fn readable(rule: &AccessRule) -> Self {
+    pub(crate) fn readable(rule: &AccessRule) -> Self {
         let words = |texts: &[String]| texts.iter().cloned().collect();
         let text = |text: &String| (!text.is_empty()).then(|| text.clone());
-        let rate = rule.rate.as_ref();
         let lists = rule.lists.iter().map(|list| {
             YamlList(Fields {
                 zone: list.zone.clone(),
@@ -318,18 +393,6 @@ impl YamlRule {
             lists: lists.collect(),
             score: (rule.score > 1).then_some(rule.score),
             condition: text(&rule.condition),
-            rate: rate.map(|r| format!("{}/{}", r.most, ms(r.per_ms))),
-            per: rate
-                .into_iter()
-                .flat_map(|r| r.per())
-                .map(|per| name_of(per, PER))
-                .collect(),
-            count: rate
-                .filter(|r| r.recipients)
-                .map(|r| Word(name_of(r.recipients, COUNTED))),
-            then: Word(name_of(rule.then(), DECISIONS)),
-            delay: (rule.delay_ms > 0).then(|| ms(rule.delay_ms)),
-            text: text(&rule.text),
         }
     }
 }

@@ -4,15 +4,14 @@ use super::Question;
 use crate::{Access, Facts, Findings, ListenerRole, Lookup, PolicySnapshot, Ruling};
 use sealane_types::Mailbox;
 
-/// Returns the ruling, and descriptions of the skipped lookups that could change it.
-pub(super) fn ask(
-    policy: &PolicySnapshot,
-    question: &Question,
+/// Returns what rules can read of the question.
+pub(super) fn facts<'a>(
+    question: &'a Question,
     listener_role: ListenerRole,
-    submitter: Option<&str>,
-    to: &Mailbox,
-) -> (Option<Ruling>, Vec<String>) {
-    let facts = Facts {
+    submitter: Option<&'a str>,
+    to: &'a Mailbox,
+) -> Facts<'a> {
+    Facts {
         listener_role,
         client: question.client,
         helo: &question.helo,
@@ -22,13 +21,27 @@ pub(super) fn ask(
         to,
         submitter,
         checks_domains: false,
-    };
-    let (mut findings, mut not_asked) = (Findings::default(), Vec::new());
+    }
+}
+
+/// Returns the results of the lookups that the question answers itself.
+pub(super) fn given_findings(question: &Question) -> Findings {
+    let mut findings = Findings::default();
     if let Some(name) = &question.client_name {
         findings.add(Lookup::ClientName, Some(vec![name.clone()]));
     }
+    findings
+}
+
+/// Returns the ruling, and descriptions of the skipped lookups that could change it.
+pub(super) fn ask(
+    policy: &PolicySnapshot,
+    question: &Question,
+    facts: &Facts<'_>,
+) -> (Option<Ruling>, Vec<String>) {
+    let (mut findings, mut not_asked) = (given_findings(question), Vec::new());
     let (ruling, postponed) = loop {
-        let (access, postponed) = policy.access(&facts, &findings);
+        let (access, postponed) = policy.access(facts, &findings);
         match access {
             Access::Open => break (None, postponed),
             Access::Ruled(ruling) => break (Some(ruling), postponed),

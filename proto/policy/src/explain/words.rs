@@ -31,6 +31,9 @@ impl fmt::Display for Explanation {
         for rule in &self.content_rules {
             write!(f, "\ncontent    has to meet {rule}")?;
         }
+        for step in &self.flow {
+            write!(f, "\nflow       {}: {}", step.rule, step.actions.join("; "))?;
+        }
         for what in &self.not_asked {
             write!(f, "\nnot asked  {what}")?;
         }
@@ -45,6 +48,9 @@ impl fmt::Display for Delivery {
         write!(f, "to         {}", self.mailbox)?;
         if let Some(alias) = &self.alias {
             write!(f, " ({alias})")?;
+        }
+        if let Some(rule) = &self.copy {
+            write!(f, ", as a copy ({rule})")?;
         }
         let domain = self.mailbox.rsplit('@').next().unwrap_or_default();
         match &self.next_hop {

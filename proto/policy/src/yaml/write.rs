@@ -9,6 +9,7 @@ use crate::{
     dkim::YamlDkimKey,
     dmarc,
     egress::YamlEgress,
+    flow::YamlFlow,
     names::{unicode_domain_comments, written_local_part},
     password,
     protection::YamlProtection,
@@ -124,6 +125,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                 Kind::Protection(x) => Yaml::Protection(YamlProtection::readable(x)),
                 Kind::DkimKey(x) => Yaml::DkimKey(YamlDkimKey::readable(x)),
                 Kind::Access(x) => Yaml::Access(YamlAccess::readable(x)),
+                Kind::Flow(x) => Yaml::Flow(YamlFlow::readable(x)),
             })
         })
         .collect()

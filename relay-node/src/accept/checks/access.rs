@@ -2,6 +2,8 @@
 //! postponed until the content has arrived.
 mod look_up;
 
+pub(super) use look_up::look_up;
+
 use super::{
     check::{Check, Context, Message, Verdict},
     relay::listener_role,
@@ -10,7 +12,6 @@ use crate::{
     accept::{Refused, RefusingRule, envelope::Recipient},
     metrics::Refusal,
 };
-use look_up::look_up;
 use sealane_policy::{Access, Decision, Facts, Findings, Postponed, Ruling};
 use sealane_types::Mailbox;
 use tokio::time::sleep;
@@ -65,17 +66,7 @@ impl AccessRules {
         let Context { acceptor, envelope } = cx;
         let (client, from) = (&envelope.client, &envelope.reverse_path);
         let resolver = acceptor.resolver.as_deref();
-        let facts = Facts {
-            listener_role: listener_role(client.listener),
-            client: client.ip(),
-            helo: &client.helo,
-            tls: &client.tls.version,
-            certificate: client.certificate.as_ref(),
-            from,
-            to,
-            submitter: client.submitter.as_deref(),
-            checks_domains: acceptor.checks_sender_domains && resolver.is_some(),
-        };
+        let facts = facts(cx, to);
         loop {
             let (access, postponed) = envelope.policy.access(&facts, &self.findings);
             let lookups = match access {
@@ -88,6 +79,23 @@ impl AccessRules {
                 self.findings.add(lookup, found);
             }
         }
+    }
+}
+
+/// Returns what rules can read of the client, the sender and the recipient `to`.
+pub(super) fn facts<'a>(cx: Context<'a>, to: &'a Mailbox) -> Facts<'a> {
+    let Context { acceptor, envelope } = cx;
+    let client = &envelope.client;
+    Facts {
+        listener_role: listener_role(client.listener),
+        client: client.ip(),
+        helo: &client.helo,
+        tls: &client.tls.version,
+        certificate: client.certificate.as_ref(),
+        from: &envelope.reverse_path,
+        to,
+        submitter: client.submitter.as_deref(),
+        checks_domains: acceptor.checks_sender_domains && acceptor.resolver.is_some(),
     }
 }
 

@@ -4,10 +4,12 @@
 //!
 //! The two are one check, because what the relay will sign or encrypt counts towards the rules. A
 //! message to which either applies is staged whole. Other messages are not examined.
+mod edit_guard;
 mod protection;
 mod trust;
 mod verdict;
 
+pub(super) use edit_guard::{DemandedSignature, demanded_signature, would_lose_protection};
 pub(crate) use trust::{TrustCache, trust};
 pub(super) use verdict::NO_RESULT;
 

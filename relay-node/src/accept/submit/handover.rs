@@ -81,6 +81,7 @@ impl Handover {
             priority_in_header: envelope.priority_in_header,
             submitter: submission.entry.submitter.clone(),
             certified: envelope.certified,
+            flow: envelope.flow.clone(),
             relay_trace: submission.entry.relay_trace.clone(),
             ..Default::default()
         };

@@ -304,6 +304,7 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
         own: false,
         relay_trace: None,
         made: None,
+        flow: None,
         is_callout: false,
     }
 }

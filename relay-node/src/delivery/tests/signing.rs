@@ -96,6 +96,21 @@ fn by_app(lease: &mut Lease) {
 }
 
 #[tokio::test]
+async fn the_domain_that_a_flow_rule_wrote_into_from_signs_for_any_submitter() {
+    for (author, is_signed) in [("ann@origin.example", true), ("ann@b.example", false)] {
+        let rewritten = |lease: &mut Lease| {
+            lease.submitter = "cron".into();
+            lease.flow = Some(std::sync::Arc::new(v1::FlowDelivery {
+                author: author.into(),
+                ..Default::default()
+            }));
+        };
+        let got = sent(&format!("{ANN}hello\r\n"), rewritten, &["8BITMIME"]).await;
+        assert_eq!(got.starts_with("DKIM-Signature:"), is_signed, "{got}");
+    }
+}
+
+#[tokio::test]
 async fn submitted_mail_is_signed_as_it_is_sent() {
     let plain = format!("{ANN}.hello\r\n");
     let got = sent(&plain, by_app, &["8BITMIME"]).await;

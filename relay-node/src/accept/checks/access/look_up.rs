@@ -1,4 +1,4 @@
-//! The look-ups that Access rules need: DNS queries, and the cluster's rate and greylist state.
+//! The look-ups that Access and Flow rules need: DNS queries, and the cluster's rate and greylist state.
 use crate::auth::throttle::Throttle;
 use crate::resolve::{ResolveError, Resolver, SenderDomain};
 use futures_util::future::join_all;
@@ -11,7 +11,7 @@ use std::net::IpAddr;
 type Found = Option<Vec<String>>;
 
 /// Runs all `lookups` concurrently, and returns each with its result.
-pub(super) async fn look_up(
+pub(in crate::accept::checks) async fn look_up(
     resolver: Option<&Resolver>,
     throttle: &Throttle,
     lookups: Vec<Lookup>,

@@ -1,0 +1,120 @@
+//! The conditions of an Access rule without its decision. Flow rules select mail with them.
+use super::{
+    Facts, Findings, Lookup, check,
+    condition::{Condition, Dialect},
+    reach::{Addresses, Reach},
+    rule::Rule,
+    values::Values,
+};
+use crate::{
+    CanonicalAddress, ListenerRole,
+    document::{FieldError, err},
+};
+use sealane_records::v1::{self, access_rule::Decision};
+
+/// The compiled conditions of one Flow rule.
+#[derive(Debug)]
+pub(crate) struct Selector(Rule);
+
+/// A recipient that matches a selector if its `if` holds. Equal values give equal results.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Pending {
+    reach: Reach,
+    /// `None` if there is no `if`.
+    values: Option<Values>,
+}
+
+impl Selector {
+    /// Validates the conditions. A stored `if` passes even if it costs too much.
+    pub(crate) fn check(spec: &v1::AccessRule) -> Result<(), FieldError> {
+        if spec.then() != Decision::Unspecified || spec.rate.is_some() {
+            return err("then", "is for Access rules only");
+        }
+        check::conditions(spec)?;
+        let condition = Condition::read(&spec.condition, Dialect::Flow);
+        condition.map(drop).or_else(|why| err("if", why))
+    }
+
+    /// Validates the `if` of a document that is being applied, including its cost.
+    pub(crate) fn check_cost(text: &str) -> Result<(), String> {
+        let condition = Condition::read(text, Dialect::Flow)?;
+        condition.map_or(Ok(()), |condition| condition.check_cost())
+    }
+
+    /// Compiles the conditions of a validated rule.
+    pub(crate) fn new(document: &str, spec: v1::AccessRule) -> Self {
+        Self(Rule::compile(document, spec, Dialect::Flow))
+    }
+
+    pub(crate) fn key(&self) -> &str {
+        self.0.key()
+    }
+
+    pub(crate) fn lookups(&self) -> &[Lookup] {
+        self.0.lookups()
+    }
+
+    /// Returns the header fields that `if` reads, in lower case.
+    pub(crate) fn fields(&self) -> &[String] {
+        self.0.condition().map_or(&[], |c| &c.content().fields)
+    }
+
+    pub(crate) fn reads_size(&self) -> bool {
+        self.0.condition().is_some_and(|c| c.content().has_size)
+    }
+
+    /// Whether `if` reads an SPF, DKIM, DMARC or ARC result.
+    pub(crate) fn reads_results(&self) -> bool {
+        self.0.needs_message()
+    }
+
+    pub(super) fn reads_certificates(&self, listener_role: ListenerRole) -> bool {
+        self.0.is_for(listener_role) && self.0.reads_certificates()
+    }
+
+    /// Whether all fields that need no lookup match, apart from the recipient.
+    pub(crate) fn may_match(&self, facts: &Facts<'_>, from: Option<&CanonicalAddress>) -> bool {
+        self.0.may_match(facts, from)
+    }
+
+    /// Whether the fields that need a lookup match.
+    pub(crate) fn fields_match(&self, findings: &Findings) -> bool {
+        self.0.fields_match(findings)
+    }
+
+    /// Whether `to` matches the recipient or an address behind it.
+    pub(crate) fn reaches(&self, addresses: &Addresses) -> bool {
+        Reach::of(&self.0, &addresses.to) != Reach::NONE
+    }
+
+    /// Returns what `if` needs of a recipient, or `None` if `to` does not match it.
+    pub(crate) fn select(
+        &self,
+        facts: &Facts<'_>,
+        findings: &Findings,
+        addresses: &Addresses,
+    ) -> Option<Pending> {
+        let reach = Reach::of(&self.0, &addresses.to);
+        let values = |condition| Values::new(&self.0, condition, facts, findings, addresses);
+        (reach != Reach::NONE).then(|| Pending {
+            reach,
+            values: self.0.condition().map(values),
+        })
+    }
+
+    /// Evaluates `if`. `fields` has one value for each of [`Self::fields`].
+    pub(crate) fn holds(
+        &self,
+        pending: &Pending,
+        fields: &[&str],
+        size: u64,
+        results: &[(&str, &str)],
+    ) -> Result<bool, String> {
+        let (Some(condition), Some(values)) = (self.0.condition(), &pending.values) else {
+            return Ok(true);
+        };
+        let content = condition.content().variables(fields, size);
+        let reach = values.narrow(&self.0, condition, &pending.reach, &content, results)?;
+        Ok(reach != Reach::NONE)
+    }
+}

@@ -1,0 +1,90 @@
+//! Flow documents: rules that copy, edit, hold or route a message while it is accepted.
+//!
+//! ```text
+//!  envelope ─► flow_candidates ─► Candidate ─► evaluate(message) ─► Match ─► the relay acts
+//! ```
+//!
+//! The conditions are those of Access rules, but every matching rule acts. Conditions see the
+//! message as it arrived, so rules can be evaluated in any order, each as early as possible.
+mod action;
+mod check;
+mod delivery;
+mod lint;
+mod matching;
+mod secrets;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
+mod yaml;
+
+pub use action::Action;
+pub(crate) use check::{check, check_cost};
+pub use delivery::{FlowPlan, RouteGone};
+pub(crate) use lint::hints;
+pub use matching::{Candidate, Match, ReceivedMessage, Undecided};
+pub(crate) use secrets::{hide_passwords, keep_passwords};
+pub(crate) use yaml::YamlFlow;
+
+use crate::access::Selector;
+use sealane_records::v1;
+
+/// A Flow rule, compiled for evaluation.
+#[derive(Debug)]
+pub struct FlowRule {
+    selector: Selector,
+    spec: v1::FlowRule,
+}
+
+impl FlowRule {
+    /// Compiles a rule of a validated document.
+    pub(crate) fn new(document: &str, mut spec: v1::FlowRule) -> Self {
+        let selector = Selector::new(document, spec.when.take().unwrap_or_default());
+        Self { selector, spec }
+    }
+
+    /// Returns the rule's name, as "document/rule".
+    pub fn key(&self) -> &str {
+        self.selector.key()
+    }
+
+    /// Returns the rule's actions, in the order in which they are taken.
+    pub fn actions(&self) -> impl Iterator<Item = Action<'_>> {
+        Action::all(&self.spec)
+    }
+
+    /// Whether the rule changes the header, and so must be decided before the header is queued.
+    pub fn edits_header(&self) -> bool {
+        self.actions().any(Action::edits_header)
+    }
+
+    /// Returns the header fields that the condition reads, in lower case.
+    pub fn fields(&self) -> &[String] {
+        self.selector.fields()
+    }
+
+    /// Whether the condition reads the size or a check result, which are known only at the end.
+    pub fn needs_end(&self) -> bool {
+        self.reads_size() || self.reads_results()
+    }
+
+    pub(crate) fn reads_size(&self) -> bool {
+        self.selector.reads_size()
+    }
+
+    pub(crate) fn reads_results(&self) -> bool {
+        self.selector.reads_results()
+    }
+
+    pub(crate) fn selector(&self) -> &Selector {
+        &self.selector
+    }
+
+    pub(crate) fn route(&self) -> Option<&v1::Route> {
+        self.spec.route.as_ref()
+    }
+}
+
+/// Returns the name of a rule within its document.
+fn name_of(rule: &v1::FlowRule) -> &str {
+    rule.when.as_ref().map_or("", |when| &when.name)
+}

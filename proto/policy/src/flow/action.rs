@@ -1,0 +1,92 @@
+//! The actions of a Flow rule.
+//!
+//! A new action needs a field in `FlowRule` of policy.proto, one in `yaml.rs`, and a variant here.
+//! The compiler then points to the places that validate it and carry it out.
+use sealane_records::v1;
+use std::fmt;
+
+/// One action of a rule.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Action<'a> {
+    /// Remove all fields of these names.
+    RemoveHeaders(&'a [String]),
+    /// Add these fields above the others.
+    AddHeaders(&'a [v1::HeaderField]),
+    /// Put this text in front of the subject.
+    SubjectPrefix(&'a str),
+    /// Replace the envelope sender and the address in the From field.
+    RewriteFrom(&'a str),
+    /// Add these recipients, without telling the sender.
+    CopyTo(&'a [String]),
+    /// Hold the message for an operator, for this reason.
+    Hold(&'a str),
+    /// Deliver to the matching recipients by this route.
+    Route(&'a v1::Route),
+}
+
+impl<'a> Action<'a> {
+    /// Returns the actions that a rule has, in the order in which they are taken.
+    pub(super) fn all(rule: &'a v1::FlowRule) -> impl Iterator<Item = Self> {
+        let v1::FlowRule {
+            when: _,
+            submitters: _,
+            remove_headers,
+            add_headers,
+            subject_prefix,
+            rewrite_from,
+            copy_to,
+            hold,
+            route,
+        } = rule;
+        let actions = [
+            (!remove_headers.is_empty()).then_some(Self::RemoveHeaders(remove_headers)),
+            (!add_headers.is_empty()).then_some(Self::AddHeaders(add_headers)),
+            (!subject_prefix.is_empty()).then_some(Self::SubjectPrefix(subject_prefix)),
+            (!rewrite_from.is_empty()).then_some(Self::RewriteFrom(rewrite_from)),
+            (!copy_to.is_empty()).then_some(Self::CopyTo(copy_to)),
+            (!hold.is_empty()).then_some(Self::Hold(hold)),
+            route.as_ref().map(Self::Route),
+        ];
+        actions.into_iter().flatten()
+    }
+
+    /// Returns the name of the action's field in YAML.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::RemoveHeaders(_) => "removeHeaders",
+            Self::AddHeaders(_) => "addHeaders",
+            Self::SubjectPrefix(_) => "subjectPrefix",
+            Self::RewriteFrom(_) => "rewriteFrom",
+            Self::CopyTo(_) => "copyTo",
+            Self::Hold(_) => "hold",
+            Self::Route(_) => "route",
+        }
+    }
+
+    pub(super) fn edits_header(self) -> bool {
+        match self {
+            Self::RemoveHeaders(_)
+            | Self::AddHeaders(_)
+            | Self::SubjectPrefix(_)
+            | Self::RewriteFrom(_) => true,
+            Self::CopyTo(_) | Self::Hold(_) | Self::Route(_) => false,
+        }
+    }
+}
+
+impl fmt::Display for Action<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())?;
+        match self {
+            Self::RemoveHeaders(all) | Self::CopyTo(all) => write!(f, " {}", all.join(", ")),
+            Self::AddHeaders(fields) => {
+                let fields = fields.iter().map(|h| format!("{}: {}", h.name, h.value));
+                write!(f, " {}", fields.collect::<Vec<_>>().join(", "))
+            }
+            Self::SubjectPrefix(text) | Self::Hold(text) => write!(f, " \"{text}\""),
+            Self::RewriteFrom(address) => write!(f, " {address}"),
+            // `policy explain` shows the route with each delivery.
+            Self::Route(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! What matching Flow rules mean for the envelope, and how a queued route is resolved later.
+use super::{Action, FlowRule, Match, secrets::has_secret};
+use crate::{Destination, PolicySnapshot};
+use sealane_records::v1;
+use sealane_types::Mailbox;
+use std::collections::{BTreeMap, HashSet};
+
+/// The combined effect of the matching rules, apart from their header edits. Where rules route
+/// a mailbox differently, the last one wins.
+#[derive(Debug, Default)]
+pub struct FlowPlan<'a> {
+    /// The mailboxes that get a copy, with aliases expanded. None is a recipient already.
+    pub copies: Vec<(Mailbox, &'a FlowRule)>,
+    /// The reasons for holding the message.
+    pub holds: Vec<String>,
+    /// The rule that routes each mailbox, by the position of the mailbox.
+    pub(crate) routed: BTreeMap<u32, &'a FlowRule>,
+}
+
+impl<'a> FlowPlan<'a> {
+    /// Combines the `matches`, which are in the order of their rules, for mail to `mailboxes`.
+    pub fn new(policy: &PolicySnapshot, matches: &'a [Match], mailboxes: &[Mailbox]) -> Self {
+        let mut plan = Self::default();
+        for Match { rule, recipients } in matches {
+            let rule = rule.as_ref();
+            for action in rule.actions() {
+                match action {
+                    Action::CopyTo(addresses) => {
+                        let all = addresses.iter().flat_map(|a| expanded(policy, a));
+                        plan.copies.extend(all.map(|mailbox| (mailbox, rule)));
+                    }
+                    Action::Hold(why) => plan.holds.push(format!("rule {}: {why}", rule.key())),
+                    Action::Route(_) => plan.routed.extend(recipients.iter().map(|n| (*n, rule))),
+                    Action::RemoveHeaders(_)
+                    | Action::AddHeaders(_)
+                    | Action::SubjectPrefix(_)
+                    | Action::RewriteFrom(_) => {}
+                }
+            }
+        }
+        if !plan.copies.is_empty() {
+            let mut known: HashSet<_> = mailboxes.iter().map(|m| policy.identity(m)).collect();
+            (plan.copies).retain(|(mailbox, _)| known.insert(policy.identity(mailbox)));
+        }
+        plan
+    }
+
+    /// Returns the routes as the queue stores them.
+    pub fn routes(&self) -> Vec<v1::FlowRoute> {
+        let mut routes = BTreeMap::new();
+        for (number, rule) in &self.routed {
+            let route = routes.entry(rule.key()).or_insert_with(|| v1::FlowRoute {
+                rule: rule.key().to_owned(),
+                recipients: Vec::new(),
+                route: rule.route().filter(|route| !has_secret(route)).cloned(),
+            });
+            route.recipients.push(*number);
+        }
+        routes.into_values().collect()
+    }
+}
+
+/// Returns the mailboxes behind an address of `copyTo`. An alias that is too large to expand is
+/// passed on as it is, so that a fault of the copy does not refuse the message.
+fn expanded(policy: &PolicySnapshot, address: &str) -> Vec<Mailbox> {
+    let named = Mailbox::parse(address).into_iter();
+    let mailboxes = named.flat_map(|m| policy.mailboxes(&m).unwrap_or_else(|_| vec![m]));
+    mailboxes.collect()
+}
+
+/// A queued message needs a route with a login, which is no longer in the policy.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the route of Flow rule {0} is no longer in the policy: restore the rule")]
+pub struct RouteGone(String);
+
+impl PolicySnapshot {
+    /// Returns the delivery settings for mail to `domain` that a Flow rule has routed. Everything
+    /// but the route is as in [`Self::destination`].
+    pub fn flow_destination(
+        &self,
+        domain: &str,
+        queued: &v1::FlowRoute,
+    ) -> Result<Destination, RouteGone> {
+        let mut rules = self.flow_rules().iter();
+        let rule = rules.find(|rule| rule.key() == queued.rule);
+        let route = rule.and_then(|rule| rule.route()).or(queued.route.as_ref());
+        let route = route.ok_or_else(|| RouteGone(queued.rule.clone()))?;
+        Ok(self.destination_via(domain, Some(route)))
+    }
+}

@@ -1,0 +1,91 @@
+//! Warnings about Flow rules that are valid but probably a mistake.
+use super::{Action, name_of};
+use crate::PolicySnapshot;
+use sealane_records::v1::{self, access_rule::Listener, tls_requirement::Level};
+use sealane_types::Mailbox;
+
+/// Returns warnings about the rules of one Flow document.
+pub(crate) fn hints(document: &v1::FlowDocument, policy: &PolicySnapshot) -> Vec<String> {
+    let mut out = Vec::new();
+    for rule in &document.rules {
+        let Some(when) = &rule.when else { continue };
+        let mut hint = |text| out.push(format!("rules: {}: {text}", name_of(rule)));
+        // A file without any Submitter is only a part of the policy.
+        let is_unknown = |name: &&String| policy.has_submitters() && policy.senders(name).is_none();
+        for name in rule.submitters.iter().filter(is_unknown) {
+            hint(format!("submitter: there is no Submitter {name:?}"));
+        }
+        for action in Action::all(rule) {
+            for text in about(action, when, policy) {
+                hint(format!("{}: {text}", action.name()));
+            }
+        }
+    }
+    out
+}
+
+fn about(action: Action<'_>, when: &v1::AccessRule, policy: &PolicySnapshot) -> Vec<String> {
+    match action {
+        Action::CopyTo(addresses) => mailboxes(addresses)
+            .flat_map(|mailbox| about_copy(&mailbox, policy))
+            .collect(),
+        Action::Route(route) => about_route(route, when, policy),
+        Action::RemoveHeaders(names) => {
+            let at_mx = when.listener.is_empty() || when.listener().any(|l| l == Listener::Mx);
+            let is_received = |name: &String| name.eq_ignore_ascii_case("Received");
+            let text =
+                "without Received, a mail loop is never detected: write listener: submission";
+            Vec::from_iter((at_mx && names.iter().any(is_received)).then(|| text.to_owned()))
+        }
+        Action::AddHeaders(_)
+        | Action::SubjectPrefix(_)
+        | Action::RewriteFrom(_)
+        | Action::Hold(_) => Vec::new(),
+    }
+}
+
+fn mailboxes(addresses: &[String]) -> impl Iterator<Item = Mailbox> {
+    addresses.iter().filter_map(|a| Mailbox::parse(a).ok())
+}
+
+fn about_copy(mailbox: &Mailbox, policy: &PolicySnapshot) -> Vec<String> {
+    let mut out = Vec::new();
+    if mailbox.domain().is_some_and(|d| policy.serves(d)) && policy.accepts(mailbox).is_err() {
+        out.push(format!(
+            "{mailbox} is in no `recipients`: does the mailbox exist?"
+        ));
+    }
+    let behind = policy.addresses_behind(mailbox);
+    for content in policy.contents().map(|rule| rule.document()) {
+        let to = crate::address::AddressPatterns::new(&content.to);
+        if behind.iter().any(|address| to.matches(address)) {
+            out.push(format!(
+                "{mailbox} gets copies that have not met Content/{}",
+                content.name
+            ));
+        }
+    }
+    out
+}
+
+fn about_route(route: &v1::Route, when: &v1::AccessRule, policy: &PolicySnapshot) -> Vec<String> {
+    let mut out = Vec::new();
+    for named in mailboxes(&when.to) {
+        let is_itself = |m: &Mailbox| policy.identity(m) == policy.identity(&named);
+        if (policy.mailboxes(&named)).is_ok_and(|all| !all.iter().any(is_itself)) {
+            out.push(format!(
+                "{named} is an alias, and routes go by the final mailbox: name its members in `to`"
+            ));
+        }
+    }
+    let domains = when.to.iter().filter_map(|to| Some(to.rsplit_once('@')?.1));
+    let mut domains = domains.chain(when.to.is_empty().then_some("*"));
+    let level = |domain| policy.destination_via(domain, Some(route)).tls.level();
+    if route.login.is_some() && domains.any(|domain| level(domain) == Level::Encrypt) {
+        out.push(
+            "with tls.level encrypt any server that answers gets the password: write secure"
+                .to_owned(),
+        );
+    }
+    out
+}

@@ -1,0 +1,222 @@
+//! Finds the Flow rules that match a message: first by its envelope, then by its content.
+use super::FlowRule;
+use crate::{
+    CanonicalAddress, Facts, Findings, Lookup, PolicySnapshot,
+    access::{Addresses, Pending, comparable},
+};
+use sealane_types::{Mailbox, Reply};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// Maximum number of ways to choose among repeated fields for one condition. Each is evaluated.
+const MAX_COMBINATIONS: usize = 128;
+
+/// What conditions can read of a message.
+#[derive(Debug, Clone, Default)]
+pub struct ReceivedMessage {
+    /// The size in bytes as the client sent it, once that is known.
+    pub size: Option<u64>,
+    /// The distinct values of each field, by its name in lower case.
+    fields: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl ReceivedMessage {
+    /// Records a header field. `text` is its value, with encoded-words decoded.
+    pub fn add_field(&mut self, name: &str, text: &str) {
+        let values = self.fields.entry(name.to_ascii_lowercase()).or_default();
+        values.insert(comparable(text));
+    }
+
+    /// Whether a field is recorded under this name, which must be in lower case.
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        self.fields.contains_key(name)
+    }
+
+    /// Returns every way to choose one value for each of `names`, or `None` if there are too many.
+    /// A missing field has one empty value.
+    fn combinations(&self, names: &[String]) -> Option<Vec<Vec<&str>>> {
+        let mut all = vec![Vec::new()];
+        for name in names {
+            let values: Vec<&str> = match self.fields.get(name) {
+                Some(values) => values.iter().map(String::as_str).collect(),
+                None => vec![""],
+            };
+            if all.len() * values.len() > MAX_COMBINATIONS {
+                return None;
+            }
+            let longer = all.iter().flat_map(|chosen| {
+                let values = values.iter();
+                values.map(move |value| [chosen.as_slice(), &[*value]].concat())
+            });
+            all = longer.collect();
+        }
+        Some(all)
+    }
+}
+
+/// A rule whose conditions match an envelope, apart from its `if`.
+#[derive(Debug)]
+pub struct Candidate {
+    rule: Arc<FlowRule>,
+    /// The positions of the recipients, grouped by what `if` can read of them.
+    groups: Vec<(Pending, Vec<u32>)>,
+}
+
+/// A rule that acts on a message.
+#[derive(Debug)]
+pub struct Match {
+    /// The rule.
+    pub rule: Arc<FlowRule>,
+    /// For a rule with a route, the positions of the mailboxes that it matches, ascending.
+    pub(crate) recipients: Vec<u32>,
+}
+
+/// Why the condition of a rule could not be evaluated.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Undecided {
+    /// The message is at fault.
+    #[error("The header repeats a field too often to be checked")]
+    RepeatedFields,
+    /// The policy is at fault.
+    #[error("Rule {rule} cannot decide: {why}")]
+    Condition {
+        /// The rule's name, as "document/rule".
+        rule: String,
+        /// The error of the evaluation.
+        why: String,
+    },
+}
+
+impl Undecided {
+    /// Returns the reply with which the message is refused.
+    pub fn reply(&self) -> Reply {
+        match self {
+            Self::RepeatedFields => Reply::new(552, (5, 3, 4), self.to_string()),
+            Self::Condition { .. } => Reply::new(451, (4, 3, 5), self.to_string()),
+        }
+    }
+}
+
+impl Candidate {
+    /// Returns the rule.
+    pub fn rule(&self) -> &FlowRule {
+        &self.rule
+    }
+
+    /// Evaluates the rule's `if`, given check results such as `("spf", "fail")`. Where fields are
+    /// repeated, it suffices that the condition holds for one of them, because mail programs
+    /// disagree on which they show.
+    pub fn evaluate(
+        &self,
+        message: &ReceivedMessage,
+        results: &[(&str, &str)],
+    ) -> Result<Option<Match>, Undecided> {
+        let rule = &self.rule;
+        let combinations = message.combinations(rule.fields());
+        let combinations = combinations.ok_or(Undecided::RepeatedFields)?;
+        let size = message.size.unwrap_or(0);
+        let mut recipients = Vec::new();
+        for (pending, positions) in &self.groups {
+            for fields in &combinations {
+                let holds = rule.selector.holds(pending, fields, size, results);
+                let undecided = |why| Undecided::Condition {
+                    rule: rule.key().to_owned(),
+                    why,
+                };
+                if holds.map_err(undecided)? {
+                    recipients.extend(positions);
+                    break;
+                }
+            }
+        }
+        Ok((!recipients.is_empty()).then(|| Match {
+            rule: rule.clone(),
+            recipients,
+        }))
+    }
+}
+
+impl FlowRule {
+    /// Whether the conditions match that need neither the recipient, a lookup nor the content.
+    fn may_match(&self, facts: &Facts<'_>, from: Option<&CanonicalAddress>) -> bool {
+        let submitters = &self.spec.submitters;
+        let is_client = |name: &String| Some(name.as_str()) == facts.submitter;
+        (submitters.is_empty() || submitters.iter().any(is_client))
+            && self.selector.may_match(facts, from)
+    }
+}
+
+impl PolicySnapshot {
+    /// Whether the policy has any Flow document.
+    pub fn has_flow_rules(&self) -> bool {
+        !self.flow_rules().is_empty()
+    }
+
+    /// Returns the lookups that Flow rules need for this recipient, each with a rule that needs it.
+    pub fn flow_lookups(&self, facts: &Facts<'_>) -> BTreeMap<&Lookup, &str> {
+        let addresses = LazyCell::new(|| Addresses::behind(self, facts.from, facts.to));
+        let mut lookups = BTreeMap::new();
+        for rule in self.flow_rules() {
+            let needed = rule.selector.lookups();
+            if !needed.is_empty()
+                && rule.may_match(facts, addresses.sender())
+                && rule.selector.reaches(&addresses)
+            {
+                lookups.extend(needed.iter().map(|lookup| (lookup, rule.key())));
+            }
+        }
+        lookups
+    }
+
+    /// Returns the Flow rules that may match a message, in their order. `named` are its recipients
+    /// as the client gave them, and `mailboxes` those that they expand to. `facts.to` is ignored.
+    ///
+    /// A rule with a route is matched against each mailbox, because the members of an alias may be
+    /// at different hosts. Any other rule also matches through aliases, as an Access rule does.
+    pub fn flow_candidates(
+        &self,
+        facts: &Facts<'_>,
+        findings: &Findings,
+        named: &[Mailbox],
+        mailboxes: &[Mailbox],
+    ) -> Vec<Candidate> {
+        let from = facts.from.mailbox().map(|from| self.canonical(from));
+        let behind = LazyCell::new(|| {
+            let addresses = |to| Addresses::behind(self, facts.from, to);
+            named.iter().map(addresses).collect::<Vec<_>>()
+        });
+        let alone = LazyCell::new(|| {
+            let addresses = |to| Addresses::alone(self, facts.from, to);
+            mailboxes.iter().map(addresses).collect::<Vec<_>>()
+        });
+        let mut candidates = Vec::new();
+        for rule in self.flow_rules() {
+            if !rule.may_match(facts, from.as_ref()) || !rule.selector.fields_match(findings) {
+                continue;
+            }
+            let recipients = match rule.route() {
+                Some(_) => mailboxes.iter().zip(alone.iter()),
+                None => named.iter().zip(behind.iter()),
+            };
+            let mut groups: Vec<(Pending, Vec<u32>)> = Vec::new();
+            for (position, (to, addresses)) in (0..).zip(recipients) {
+                let facts = Facts { to, ..*facts };
+                let Some(pending) = rule.selector.select(&facts, findings, addresses) else {
+                    continue;
+                };
+                match groups.last_mut() {
+                    Some((last, positions)) if *last == pending => positions.push(position),
+                    _ => groups.push((pending, vec![position])),
+                }
+            }
+            if !groups.is_empty() {
+                let rule = rule.clone();
+                candidates.push(Candidate { rule, groups });
+            }
+        }
+        candidates
+    }
+}

@@ -1,0 +1,175 @@
+//! The YAML form of Flow documents.
+use crate::{
+    access::{DEFAULT_ORDER, Selector, YamlConditions, YamlList},
+    names::stored_mailbox,
+    route::YamlRoute,
+    words::{Word, Words},
+    yaml::{ConversionError, KindName, wrong},
+};
+use schemars::JsonSchema;
+use sealane_records::v1::{FlowDocument, FlowRule, HeaderField, access_rule::Listener};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct YamlFlow {
+    kind: KindName,
+    name: Word,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    order: Option<u32>,
+    rules: Vec<YamlFlowRule>,
+}
+
+// The conditions are listed again because serde cannot flatten a struct and refuse unknown fields.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct YamlFlowRule {
+    name: Word,
+    /// `mx`, `submission` or both. Default: `mx`, or `submission` in a rule with `submitter`.
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    listener: Words,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    submitter: Words,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    client: Words,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    client_name: Words,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    helo: Words,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    from: Words,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    to: Words,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    from_domain: Option<Word>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tls: Option<Word>,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    certificate: Words,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    lists: Vec<YamlList>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    score: Option<u32>,
+    #[serde(default, rename = "if", skip_serializing_if = "Option::is_none")]
+    condition: Option<String>,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    remove_headers: Words,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    add_headers: BTreeMap<Word, Word>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    subject_prefix: Option<Word>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rewrite_from: Option<Word>,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    copy_to: Words,
+    /// The reason for holding the message, which operators see.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    hold: Option<Word>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    route: Option<YamlRoute>,
+}
+
+impl YamlFlow {
+    pub(crate) fn into_wire(self) -> Result<FlowDocument, ConversionError> {
+        let rule = |rule: YamlFlowRule| {
+            let name = rule.name.0.clone();
+            let named = |(field, why): ConversionError| {
+                ("rules".to_owned(), format!("{name}: {field}: {why}"))
+            };
+            rule.into_wire().map_err(named)
+        };
+        Ok(FlowDocument {
+            name: self.name.0,
+            order: self.order.unwrap_or(DEFAULT_ORDER),
+            rules: self.rules.into_iter().map(rule).collect::<Result<_, _>>()?,
+        })
+    }
+
+    pub(crate) fn readable(document: &FlowDocument) -> Self {
+        Self {
+            kind: KindName::Flow,
+            name: Word(document.name.clone()),
+            order: Some(document.order),
+            rules: document.rules.iter().map(YamlFlowRule::readable).collect(),
+        }
+    }
+}
+
+/// Returns the text of an action. An empty one would be stored as no action, so it is refused.
+fn text(field: &str, given: Option<Word>) -> Result<String, ConversionError> {
+    match given {
+        Some(Word(text)) if text.is_empty() => wrong(field, "is empty: write a text"),
+        given => Ok(given.map(|word| word.0).unwrap_or_default()),
+    }
+}
+
+impl YamlFlowRule {
+    fn into_wire(self) -> Result<FlowRule, ConversionError> {
+        let conditions = YamlConditions {
+            name: self.name,
+            listener: self.listener,
+            client: self.client,
+            client_name: self.client_name,
+            helo: self.helo,
+            from: self.from,
+            to: self.to,
+            from_domain: self.from_domain,
+            tls: self.tls,
+            certificate: self.certificate,
+            lists: self.lists,
+            score: self.score,
+            condition: self.condition,
+        };
+        let mut when = conditions.into_wire()?;
+        Selector::check_cost(&when.condition).or_else(|why| wrong("if", why))?;
+        if when.listener.is_empty() && !self.submitter.is_empty() {
+            when.listener.push(Listener::Submission.into());
+        }
+        let mailbox = |field, text: &str| stored_mailbox(text).or_else(|e| wrong(field, e));
+        let copy_to = self.copy_to.into_texts();
+        let copy_to = copy_to.iter().map(|address| mailbox("copyTo", address));
+        let field = |(Word(name), Word(value))| HeaderField { name, value };
+        Ok(FlowRule {
+            when: Some(when),
+            submitters: self.submitter.into_texts(),
+            remove_headers: self.remove_headers.into_texts(),
+            add_headers: self.add_headers.into_iter().map(field).collect(),
+            subject_prefix: text("subjectPrefix", self.subject_prefix)?,
+            rewrite_from: mailbox("rewriteFrom", &text("rewriteFrom", self.rewrite_from)?)?,
+            copy_to: copy_to.collect::<Result<_, _>>()?,
+            hold: text("hold", self.hold)?,
+            route: self.route.map(YamlRoute::into_wire).transpose()?,
+        })
+    }
+
+    fn readable(rule: &FlowRule) -> Self {
+        let words = |texts: &[String]| texts.iter().cloned().collect();
+        let word = |text: &String| (!text.is_empty()).then(|| Word(text.clone()));
+        let field = |field: &HeaderField| (Word(field.name.clone()), Word(field.value.clone()));
+        let when = YamlConditions::readable(&rule.when.clone().unwrap_or_default());
+        Self {
+            name: when.name,
+            listener: when.listener,
+            submitter: words(&rule.submitters),
+            client: when.client,
+            client_name: when.client_name,
+            helo: when.helo,
+            from: when.from,
+            to: when.to,
+            from_domain: when.from_domain,
+            tls: when.tls,
+            certificate: when.certificate,
+            lists: when.lists,
+            score: when.score,
+            condition: when.condition,
+            remove_headers: words(&rule.remove_headers),
+            add_headers: rule.add_headers.iter().map(field).collect(),
+            subject_prefix: word(&rule.subject_prefix),
+            rewrite_from: word(&rule.rewrite_from),
+            copy_to: words(&rule.copy_to),
+            hold: word(&rule.hold),
+            route: rule.route.as_ref().map(YamlRoute::readable),
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Flow rules: copies, header edits, holds and routes.
+//!
+//! The envelope narrows the rules down to candidates, and these determine how much is staged. Edits
+//! are made before the header leaves for the queue. All other actions change only the records that
+//! are committed with the message, so they wait for its end, however large it is.
+mod author;
+mod edits;
+mod fields;
+mod subject;
+mod text;
+
+use super::{
+    access::{facts, look_up},
+    check::{Check, Chunk, Context, Edit, Message, Needs, Verdict},
+    content::{self, DemandedSignature},
+};
+use crate::{
+    accept::{Refused, envelope::Recipient},
+    metrics::Refusal,
+};
+use bytes::Bytes;
+use edits::HeaderEdits;
+use sealane_policy::{Candidate, Findings, FlowPlan, FlowRule, Match, ReceivedMessage, Undecided};
+use sealane_runtime::blocking;
+use sealane_types::{MAX_RECIPIENTS, Mailbox, MessageId, Notify};
+use sealane_wire::v1;
+
+/// The maximum number of rules that the entry record of a message names.
+const MAX_RECORDED_RULES: usize = 64;
+/// The maximum number of reasons for a hold that the entry record gives.
+const MAX_HOLDS: usize = 10;
+/// The work of matching one rule against one recipient, in bytes of linear work.
+const MATCH_BYTES: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct FlowRules {
+    /// The answers to look-ups, which all recipients share.
+    findings: Findings,
+    /// `None` if no rule matches the envelope.
+    run: Option<Box<Run>>,
+}
+
+impl Check for FlowRules {
+    async fn rcpt(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
+        if cx.envelope.policy.has_flow_rules() {
+            Box::pin(self.look_up(cx, &recipient.named)).await?;
+        }
+        Ok(())
+    }
+
+    fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
+        self.run = Run::new(cx, &self.findings).map(Box::new);
+        self.run.as_ref().map_or(Needs::Envelope, |run| run.needs())
+    }
+
+    async fn stream(&mut self, _: Context<'_>, chunk: &Chunk<'_>) -> Result<(), Refused> {
+        if let Some(run) = &mut self.run {
+            *run.message.size.get_or_insert(0) += chunk.received.len() as u64;
+        }
+        Ok(())
+    }
+
+    async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
+        match &mut self.run {
+            Some(run) if run.needs() >= Needs::Header => Box::pin(run.header(cx, staged)).await,
+            _ => Ok(Verdict::Accept),
+        }
+    }
+
+    async fn finish(
+        &mut self,
+        cx: Context<'_>,
+        message: &mut Message<'_>,
+    ) -> Result<Verdict, Refused> {
+        match &mut self.run {
+            Some(run) => Box::pin(run.finish(cx, message)).await,
+            None => Ok(Verdict::Accept),
+        }
+    }
+}
+
+impl FlowRules {
+    /// Makes the look-ups that rules need for this recipient, and defers it if one fails.
+    async fn look_up(&mut self, cx: Context<'_>, to: &Mailbox) -> Result<(), Refused> {
+        let Context { acceptor, envelope } = cx;
+        let needed = envelope.policy.flow_lookups(&facts(cx, to));
+        let missing = needed.keys().filter(|lookup| !self.findings.has(lookup));
+        let missing = missing.map(|lookup| (*lookup).clone()).collect();
+        let (resolver, client) = (acceptor.resolver.as_deref(), envelope.client.ip());
+        let from = &envelope.reverse_path;
+        for (lookup, found) in look_up(resolver, &acceptor.throttle, missing, client, from).await {
+            self.findings.add(lookup, found);
+        }
+        match needed.iter().find(|(l, _)| self.findings.has_failed(l)) {
+            Some((_, rule)) => {
+                let text = format!("DNS does not answer, try again later (rule {rule})");
+                Err(Refused::new(Refusal::Access, 451, (4, 4, 3), &text))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// The rules that may act on one message, and what is known of it so far.
+#[derive(Debug)]
+struct Run {
+    candidates: Vec<Candidate>,
+    /// The recipients of the envelope, in their order.
+    mailboxes: Vec<Mailbox>,
+    message: ReceivedMessage,
+    /// The total size of the fields in `message`, in bytes.
+    field_bytes: usize,
+    /// The address that was written into the From field.
+    author: Option<String>,
+    /// The actions that were left out to preserve protection.
+    withheld: Vec<&'static str>,
+}
+
+impl Run {
+    fn new(cx: Context<'_>, findings: &Findings) -> Option<Self> {
+        let (envelope, policy) = (cx.envelope, &cx.envelope.policy);
+        if !policy.has_flow_rules() {
+            return None;
+        }
+        let facts = facts(cx, envelope.first_recipient()?);
+        blocking::if_large(envelope.recipients.len() * MATCH_BYTES, || {
+            let named = envelope.original_recipients.iter();
+            let named: Vec<_> = named.flat_map(|text| Mailbox::parse(text)).collect();
+            let mailboxes = envelope.recipients.iter();
+            let mailboxes: Vec<_> = mailboxes.flat_map(|r| Mailbox::parse(&r.mailbox)).collect();
+            let candidates = policy.flow_candidates(&facts, findings, &named, &mailboxes);
+            (!candidates.is_empty()).then(|| Self {
+                candidates,
+                mailboxes,
+                message: ReceivedMessage::default(),
+                field_bytes: 0,
+                author: None,
+                withheld: Vec::new(),
+            })
+        })
+    }
+
+    fn rules(&self) -> impl Iterator<Item = &FlowRule> {
+        self.candidates.iter().map(Candidate::rule)
+    }
+
+    fn needs(&self) -> Needs {
+        let needs = |rule: &FlowRule| match rule.edits_header() {
+            true if rule.needs_end() => Needs::WholeBody,
+            false if rule.fields().is_empty() => Needs::Envelope,
+            _ => Needs::Header,
+        };
+        self.rules().map(needs).max().unwrap_or(Needs::Envelope)
+    }
+
+    /// Returns the rules that match, among those that are `wanted`.
+    fn matches(
+        &self,
+        wanted: fn(&FlowRule) -> bool,
+        results: &[(&str, &str)],
+    ) -> Result<Vec<Match>, Refused> {
+        let work = self.candidates.len() * self.mailboxes.len();
+        let work = work.saturating_mul(MATCH_BYTES + self.field_bytes);
+        let candidates = self.candidates.iter().filter(|c| wanted(c.rule()));
+        let matches = candidates.filter_map(|c| c.evaluate(&self.message, results).transpose());
+        blocking::if_large(work, || matches.collect::<Result<_, Undecided>>()).map_err(|why| {
+            let (reply, why) = (why.reply(), Refusal::Content);
+            Refused { reply, why }
+        })
+    }
+
+    /// Reads the fields that conditions need, and makes the edits unless they must wait for the end.
+    async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
+        let names = self.candidates.iter().flat_map(|c| c.rule().fields());
+        let names = names.map(String::as_str).collect();
+        self.field_bytes = fields::read(staged, &names, &mut self.message)?;
+        if self.needs() == Needs::WholeBody {
+            return Ok(Verdict::Accept);
+        }
+        let matches = self.matches(FlowRule::edits_header, &[])?;
+        let edited = self.edit(cx, &matches, staged).await?;
+        Ok(edited.map_or(Verdict::Accept, |bytes| Verdict::Edit(Edit::Replace(bytes))))
+    }
+
+    /// Returns `staged` with the edits of `matches`, or `None` if they make none.
+    async fn edit(
+        &mut self,
+        cx: Context<'_>,
+        matches: &[Match],
+        staged: &Bytes,
+    ) -> Result<Option<Bytes>, Refused> {
+        let mut edits = HeaderEdits::new(matches.iter().flat_map(|m| m.rule.actions()));
+        if edits.is_empty() {
+            return Ok(None);
+        }
+        let signature = content::demanded_signature(cx, staged).await?;
+        let leaves_protection = |author| content::would_lose_protection(cx, author);
+        if signature != DemandedSignature::None || edits.author().is_some_and(leaves_protection) {
+            self.withheld.extend(edits.spare_author());
+        }
+        if signature == DemandedSignature::OverHeader {
+            self.withheld.extend(edits.spare_signed_fields());
+        }
+        self.author = edits.author().map(str::to_owned);
+        let edited = blocking::if_large(staged.len(), || edits.apply(staged));
+        Ok(edited.map(Bytes::from))
+    }
+
+    async fn finish(
+        &mut self,
+        cx: Context<'_>,
+        message: &mut Message<'_>,
+    ) -> Result<Verdict, Refused> {
+        let results = message.results.sender.as_ref().map(|facts| facts.named());
+        let matches = self.matches(|_| true, results.as_ref().map_or(&[], |all| all))?;
+        if matches.is_empty() {
+            return Ok(Verdict::Accept);
+        }
+        if self.needs() == Needs::WholeBody {
+            let staged = message.staged.as_mut().ok_or_else(Refused::unchecked)?;
+            if let Some(edited) = self.edit(cx, &matches, &staged.bytes).await? {
+                staged.bytes = edited;
+            }
+        }
+        let mut plan = FlowPlan::new(&cx.envelope.policy, &matches, &self.mailboxes);
+        let original_sender = self.rewrite_sender(&mut message.envelope);
+        let delivery = v1::FlowDelivery {
+            copies: add_copies(&plan, &mut message.envelope)?,
+            routes: plan.routes(),
+            author: self.author.clone().unwrap_or_default(),
+        };
+        message.envelope.flow = (delivery != Default::default()).then(|| Box::new(delivery));
+        let rules = matches.iter().take(MAX_RECORDED_RULES);
+        message.entry.flow = Some(Box::new(v1::FlowRecord {
+            rules: rules.map(|m| m.rule.key().to_owned()).collect(),
+            original_sender: original_sender.unwrap_or_default(),
+            withheld: self.withheld.iter().map(|&name| name.to_owned()).collect(),
+        }));
+        plan.holds.truncate(MAX_HOLDS);
+        Ok(Verdict::hold_for(&plan.holds))
+    }
+
+    /// Gives the envelope the rewritten author as its sender, and returns the previous one. The null
+    /// reverse-path stays, so that a bounce never causes another (RFC 5321 section 4.5.5).
+    fn rewrite_sender(&self, envelope: &mut v1::Envelope) -> Option<String> {
+        let author = self.author.clone();
+        let author = author.filter(|_| !envelope.reverse_path.is_empty())?;
+        Some(std::mem::replace(&mut envelope.reverse_path, author))
+    }
+}
+
+/// Adds the copies to the envelope, and returns their numbers.
+fn add_copies(plan: &FlowPlan<'_>, envelope: &mut v1::Envelope) -> Result<Vec<u32>, Refused> {
+    let first = envelope.recipients.len();
+    if first + plan.copies.len() > MAX_RECIPIENTS {
+        let text = "Too many recipients, send to fewer at once";
+        return Err(Refused::new(Refusal::Recipient, 550, (5, 5, 3), text));
+    }
+    let copies = plan.copies.iter().map(|(mailbox, _)| v1::Recipient {
+        mailbox: mailbox.as_given().to_owned(),
+        notify: Notify::NEVER.bits(),
+        ..Default::default()
+    });
+    envelope.recipients.extend(copies);
+    Ok((0..).take(envelope.recipients.len()).skip(first).collect())
+}

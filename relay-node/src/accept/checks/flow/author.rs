@@ -1,0 +1,60 @@
+//! Replaces the address in a From field.
+use sealane_message::{address, unfold};
+
+/// The longest value that keeps its display name, in bytes. It must fit on one line.
+const MAX_VALUE_BYTES: usize = 900;
+
+/// Returns a From field for `author`, with the display name or comment of the `old` value. These
+/// come from the client, so they are kept only if the result plainly names `author` alone.
+pub(super) fn field(old: &[u8], author: &str) -> Vec<u8> {
+    let old = String::from_utf8(unfold(old)).unwrap_or_default();
+    let old = old.replace('\t', " ");
+    let with_name = match (old.rsplit_once('<'), old.split_once('(')) {
+        (Some((name, _)), _) => format!("{} <{author}>", name.trim()),
+        // This is the form that cron writes: `root (Cron Daemon)`.
+        (None, Some((_, comment))) => format!("{author} ({}", comment.trim_end()),
+        (None, None) => author.to_owned(),
+    };
+    let value = match names_only(&with_name, author) {
+        true => with_name.trim_start(),
+        false => author,
+    };
+    format!("From: {value}\r\n").into_bytes()
+}
+
+fn names_only(value: &str, author: &str) -> bool {
+    let is_author = |list: address::AddressList| {
+        list.is_plain && matches!(&list.mailboxes[..], [one] if one.to_string() == author)
+    };
+    value.len() <= MAX_VALUE_BYTES
+        && !value.contains(char::is_control)
+        && address::parse(value).is_ok_and(is_author)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_display_name_is_kept_unless_it_could_name_another_author() {
+        for (old, expected) in [
+            (" Cron\r\n Daemon <root@h>", "Cron Daemon <it@a.example>"),
+            (" \"Lee, Ann\" <ann@h>", "\"Lee, Ann\" <it@a.example>"),
+            (
+                "=?utf-8?q?J=C3=BC?= <j@h>",
+                "=?utf-8?q?J=C3=BC?= <it@a.example>",
+            ),
+            (" root (Cron Daemon)", "it@a.example (Cron Daemon)"),
+            (" root@h", "it@a.example"),
+            ("", "it@a.example"),
+            (" <ceo@b.example>, A <a@h>", "it@a.example"),
+            (" a@h (x), ceo@b.example", "it@a.example"),
+            (" A\rBcc: x <a@h>", "it@a.example"),
+            (" \"A <a@h>", "it@a.example"),
+        ] {
+            let field = field(old.as_bytes(), "it@a.example");
+            let field = String::from_utf8_lossy(&field);
+            assert_eq!(field, format!("From: {expected}\r\n"), "{old:?}");
+        }
+    }
+}

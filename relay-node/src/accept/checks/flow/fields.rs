@@ -1,0 +1,41 @@
+//! Reads the header fields that conditions name.
+use super::text;
+use crate::{accept::Refused, metrics::Refusal};
+use sealane_message::{Header, Limits};
+use sealane_policy::ReceivedMessage;
+use sealane_runtime::blocking;
+use std::collections::BTreeSet;
+
+/// The maximum size of all fields of one name, in bytes. More is refused and not cut off, or padding
+/// would hide a text from a rule.
+const MAX_FIELD_BYTES: usize = 64 << 10;
+
+/// Records the fields called `names` in `message`, and returns their size in bytes. `staged` begins
+/// with the whole header. One that exceeds the default [`Limits`] is refused, which also bounds the
+/// cost of editing it.
+pub(super) fn read(
+    staged: &[u8],
+    names: &BTreeSet<&str>,
+    message: &mut ReceivedMessage,
+) -> Result<usize, Refused> {
+    let refused = |text: String| Refused::new(Refusal::Size, 552, (5, 3, 4), &text);
+    blocking::if_large(staged.len(), || {
+        let header = Header::parse_within(staged, Limits::DEFAULT)
+            .map_err(|why| refused(format!("The message cannot be checked: {why}")))?;
+        let mut total = 0;
+        for name in names {
+            let mut bytes = 0;
+            for value in header.fields().filter_map(|f| f.value_if_resembles(name)) {
+                bytes += value.len();
+                if bytes > MAX_FIELD_BYTES {
+                    return Err(refused(format!(
+                        "The {name} field is too long to be checked"
+                    )));
+                }
+                message.add_field(name, &text::decode(value));
+            }
+            total += bytes;
+        }
+        Ok(total)
+    })
+}

@@ -1,0 +1,33 @@
+//! The delivery of a lease whose recipients cannot share a transaction, because Flow rules have
+//! given some of them another route or added them as copies.
+use super::{DeliveryEngine, Ended};
+use crate::{
+    certified::Acceptance,
+    delivery::{ControlPlane, Lease, LeaseClock, RecipientOutcome, flow, ledger::Ledger},
+};
+
+impl<C: ControlPlane> DeliveryEngine<C> {
+    /// Makes an attempt for each part of the lease in turn. It reports all parts but the last, whose
+    /// result it returns as [`Self::attempt_with_acceptance`] does.
+    pub(super) async fn attempt_in_parts(
+        &self,
+        lease: &Lease,
+        clock: &LeaseClock,
+        ledger: &Ledger,
+    ) -> Result<(Vec<RecipientOutcome>, Option<Box<Acceptance>>), Ended> {
+        let mut parts = flow::parts(lease);
+        let last = parts.pop();
+        for part in &parts {
+            let attempt = Box::pin(self.attempt_with_acceptance(part, clock, ledger));
+            let (outcomes, acceptance) = attempt.await?;
+            if let Some((certifier, acceptance)) = self.certified.as_ref().zip(acceptance) {
+                Box::pin(certifier.queue_acceptance(&acceptance)).await;
+            }
+            if !outcomes.is_empty() {
+                self.report_outcomes(part, outcomes, ledger).await;
+            }
+        }
+        let last = last.as_ref().unwrap_or(lease);
+        self.attempt_with_acceptance(last, clock, ledger).await
+    }
+}
