@@ -83,7 +83,7 @@ pub struct ClusterRef {
     pub name: String,
 }
 
-/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access: order, rules. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key.
+/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access, Flow: order, rules. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.password)")
@@ -100,7 +100,8 @@ pub struct PolicyDocument {
     /// Domain: a domain whose mail is accepted on port 25. Submitter: a user or application that
     /// may submit mail. Destination: how mail is delivered to a domain. Content: which mail must be
     /// signed or encrypted. Protection: what the relays sign, encrypt and decrypt for a domain.
-    /// Access: which clients are rejected, throttled or admitted.
+    /// Access: which clients are rejected, throttled or admitted. Flow: which mail is copied,
+    /// edited, held or routed.
     pub kind: DocumentKind,
     /// Domain: a domain name. Submitter: the user name. Destination: a domain, ".domain" for its
     /// subdomains, or "*" for the default. Protection: a domain. Other kinds: any name.
@@ -189,6 +190,8 @@ pub enum DocumentKind {
     Protection,
     /// Which clients are rejected, throttled or admitted.
     Access,
+    /// Which mail is copied, edited, held or routed.
+    Flow,
 }
 
 impl DocumentKind {
@@ -201,6 +204,7 @@ impl DocumentKind {
             Self::Content => "Content",
             Self::Protection => "Protection",
             Self::Access => "Access",
+            Self::Flow => "Flow",
         }
     }
 }

@@ -4,6 +4,7 @@
 //! with the same kind and name are a conflict. A conflict or an invalid document rejects all of
 //! them and leaves the live policy in place, because a partial policy could send mail where it must
 //! not go. The order only affects status messages.
+mod flow;
 mod secrets;
 #[cfg(test)]
 mod tests;
@@ -238,7 +239,8 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
             "{label}: password: a RelayPolicy takes no password: everybody who may read it would have it. Name a Secret with passwordVerifierSecretRef"
         ));
     }
-    let rest = Value::Object(d.rest.clone().into_iter().collect());
+    let mut rest = Value::Object(d.rest.clone().into_iter().collect());
+    flow::resolve_routes(&label, &mut rest, verifiers)?;
     let Value::Object(mut fields) = secrets::resolve_references(&label, "", rest, verifiers)?
     else {
         return Err(format!("{label}: is not one document"));
@@ -304,6 +306,12 @@ fn without_secrets(d: &v1::Document) -> (v1::Document, bool) {
     let mut d = d.clone();
     if sealane_policy::hide_key(&mut d) {
         return (d, true);
+    }
+    if matches!(d.kind, Some(Kind::Flow(_))) {
+        let given = d.clone();
+        sealane_policy::hide_passwords(std::slice::from_mut(&mut d));
+        let had_password = d != given;
+        return (d, had_password);
     }
     let route = match &mut d.kind {
         Some(Kind::Domain(x)) => x.route.as_mut(),
