@@ -8,6 +8,7 @@ mod content;
 mod dane;
 mod evidence;
 mod extensions;
+mod flow;
 mod history;
 mod interop;
 mod lenient_clients;

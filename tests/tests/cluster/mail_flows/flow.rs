@@ -1,0 +1,67 @@
+//! Flow rules, from the policy file through the queue to the next hops.
+use super::*;
+use sealane_tests::sink::{Sink, SinkConfig};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_held_message_keeps_its_edit_its_copy_and_its_route() -> Result<()> {
+    let builder = Cluster::builder().control_planes(1).relays(1);
+    let cluster = builder.start().await?;
+    let folder = cluster.layout.root.join("tenant");
+    let tenant = Sink::start(SinkConfig::at("127.0.0.1:0".parse()?, folder)).await?;
+    let [ann, bob, archive] = ["ann", "bob", "archive"].map(|name| format!("{name}@{SERVED}"));
+    let rules = format!(
+        "kind: Flow\nname: office\nrules:\n\
+         - {{ name: archive, copyTo: {archive}, subjectPrefix: '[EXTERN] ' }}\n\
+         - {{ name: look, if: \"subject.contains('wire transfer')\", hold: look first }}\n\
+         - {{ name: moved, to: {ann}, route: '{}' }}\n",
+        tenant.address()
+    );
+    let file = cluster.layout.root.join("flow.yaml");
+    std::fs::write(&file, rules)?;
+    let apply = ["policy", "apply", "--wait", "-f"];
+    let apply = [&apply[..], &[file.to_str().context("a path")?]].concat();
+    cluster.admin_json(&apply).await?;
+
+    let question = ["policy", "explain", "--from", "", "--to", &ann];
+    let question = [&question[..], &["--subject", "Wire transfer"]].concat();
+    let explained = cluster.admin_json(&question).await?;
+    ensure!(explained["flow"][1]["rule"] == "office/look", "{explained}");
+
+    let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
+    let (to, content) = (
+        [ann.clone(), bob.clone()],
+        b"Subject: Wire transfer\r\n\r\nx\r\n",
+    );
+    let reply = client.transaction("a@client.example", &to, content).await?;
+    ensure!(reply.code == 250, "{reply}");
+    let text = reply.to_string();
+    let id = text.split_whitespace().last().context("an id")?;
+    wait::until("the record of the message", TIMEOUT, || async {
+        let shown = cluster.admin_json(&["message", "show", id]).await?;
+        let message = &shown["messages"][0];
+        ensure!(message["hold"] == "rule office/look: look first", "{shown}");
+        ensure!(
+            message["entry"]["flowRules"][2] == "office/moved",
+            "{shown}"
+        );
+        Ok(())
+    })
+    .await?;
+
+    cluster.admin_json(&["queue", "release", id]).await?;
+    cluster.drained(TIMEOUT).await?;
+    for (sink, expected) in [
+        (&tenant, vec![[ann]]),
+        (&cluster.sink, vec![[archive], [bob]]),
+    ] {
+        let mut recipients = Vec::new();
+        for received in sink.store().list()? {
+            let bytes = received.bytes()?;
+            ensure!(bytes.ends_with(b"Subject: [EXTERN] Wire transfer\r\n\r\nx\r\n"));
+            recipients.push(received.envelope.recipients);
+        }
+        recipients.sort();
+        ensure!(recipients == expected, "{recipients:?}");
+    }
+    cluster.pass()
+}
