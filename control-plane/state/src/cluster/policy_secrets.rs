@@ -31,14 +31,10 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
         Some(
             Kind::Domain(v1::DomainDocument { route, .. })
             | Kind::Destination(v1::DestinationDocument { route, .. }),
-        ) => {
-            let login = route.iter_mut().flat_map(|route| &mut route.login);
-            let password = login.map(|login| Secret {
-                field: "route.login.password",
-                public: &[],
-                value: &mut login.password,
-            });
-            password.collect()
+        ) => passwords("route.login.password", route.iter_mut()),
+        Some(Kind::Flow(flow)) => {
+            let routes = flow.rules.iter_mut().flat_map(|rule| &mut rule.route);
+            passwords("rules.route.login.password", routes)
         }
         Some(Kind::DkimKey(dkim)) => {
             let keys = dkim.keys.iter_mut().map(|key| Secret {
@@ -65,6 +61,19 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
         // A Submitter has only hashes of its password.
         Some(Kind::Submitter(_) | Kind::Content(_) | Kind::Access(_)) | None => Vec::new(),
     }
+}
+
+fn passwords<'a>(
+    field: &'static str,
+    routes: impl Iterator<Item = &'a mut v1::Route>,
+) -> Vec<Secret<'a>> {
+    let logins = routes.flat_map(|route| &mut route.login);
+    let passwords = logins.map(|login| Secret {
+        field,
+        public: &[],
+        value: &mut login.password,
+    });
+    passwords.collect()
 }
 
 /// Returns the secrets in the documents that the revisions up to `through` replaced, except those

@@ -140,6 +140,25 @@ fn replaced_secrets_of_every_kind_are_erased_and_the_rest_of_the_history_stays()
 }
 
 #[test]
+fn the_password_of_a_flow_route_is_erased() {
+    let rule = v1::FlowRule {
+        route: route("old secret"),
+        ..Default::default()
+    };
+    let flow = document(Kind::Flow(v1::FlowDocument {
+        name: "a".into(),
+        rules: vec![rule],
+        ..Default::default()
+    }));
+    let mut log = Log::default();
+    change(&mut log, vec![flow], &[], true);
+    change(&mut log, vec![], &["Flow/a"], true);
+    assert!(is_stored(&log, "old secret"));
+    assert_eq!(erase(&mut log, 2), 1);
+    assert!(!is_stored(&log, "old secret"));
+}
+
+#[test]
 fn a_secret_stays_in_the_history_until_no_document_holds_it() {
     let mut log = Log::default();
     let first = vec![destination("a", "shared"), dkim(&[("1", "x"), ("2", "y")])];
