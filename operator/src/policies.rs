@@ -115,7 +115,7 @@ pub(crate) async fn sync(
             merged,
             why: why_not.to_owned(),
         },
-        Some(control) => apply_differences(context, cluster, control, merged).await,
+        Some(control) => apply_differences(context, cluster, control, &inputs, merged).await,
     };
     update_statuses(context, cluster, &policies, &state).await?;
     Ok(state)
@@ -150,6 +150,7 @@ async fn apply_differences(
     context: &Context,
     cluster: &RelayCluster,
     control: &ControlPlane,
+    inputs: &[PolicyInput],
     merged: Merged,
 ) -> PolicyState {
     let wanted = merged.documents.clone().unwrap_or_default();
@@ -205,6 +206,12 @@ async fn apply_differences(
         }
         Err(e) => {
             context.metrics.control_plane_error("Policy/Apply");
+            let e = match e {
+                CallError::Refused(why) => {
+                    CallError::Refused(policy::redacted_refusal(&why, &request.documents, inputs))
+                }
+                other => other,
+            };
             pending(merged, &e)
         }
     }

@@ -4,9 +4,12 @@
 //! with the same kind and name are a conflict. A conflict or an invalid document rejects all of
 //! them and leaves the live policy in place, because a partial policy could send mail where it must
 //! not go. The order only affects status messages.
+mod redaction;
 mod secrets;
 #[cfg(test)]
 mod tests;
+
+pub use redaction::redacted_refusal;
 
 use sealane_crd::{PolicyDocument, PolicyRoute, RelayPolicySpec, SecretKey};
 use sealane_policy::{document_key, parse_yaml, stored_key};
@@ -127,9 +130,8 @@ pub fn wanted_secrets<'a>(
                 .flatten()
                 .map(|r| (r.name.clone(), r.key.clone())),
         );
-        d.rest
-            .values()
-            .for_each(|value| secrets::named(value, &mut all));
+        let others = secrets::references_of(d).into_iter();
+        all.extend(others.map(|r| (r.name, r.key)));
     }
     all.into_iter().collect()
 }
@@ -144,9 +146,7 @@ pub fn merge(policies: &[PolicyInput], verifiers: &Verifiers) -> Merged {
     for (at, p) in sorted.iter().enumerate() {
         let mut faults = Vec::new();
         for (n, d) in p.spec.documents.iter().enumerate() {
-            // Normalize the key, so that the Unicode and A-label forms of a domain count as the
-            // same name.
-            let key = stored_key(&format!("{}/{}", d.kind.as_str(), d.name));
+            let key = key_of(d);
             let owners = holders.entry(key.clone()).or_default();
             if owners.contains(&at) {
                 faults.push(PolicyFault::Invalid(format!(
@@ -160,7 +160,10 @@ pub fn merge(policies: &[PolicyInput], verifiers: &Verifiers) -> Merged {
                     let rank = d.kind as u8;
                     documents.insert((rank, document_key(&document)), document);
                 }
-                Err(why) => faults.push(PolicyFault::Invalid(format!("documents[{n}]: {why}"))),
+                Err(why) => {
+                    let why = redaction::conversion_error(d, verifiers, why);
+                    faults.push(PolicyFault::Invalid(format!("documents[{n}]: {why}")));
+                }
             }
         }
         verdicts.push(PolicyVerdict {
@@ -186,6 +189,17 @@ pub fn merge(policies: &[PolicyInput], verifiers: &Verifiers) -> Merged {
         verdicts,
         documents: whole.then(|| documents.into_values().collect()),
     }
+}
+
+/// Returns a document's "Kind/name" key. It is normalized, so that the Unicode and A-label forms of
+/// a domain count as the same name.
+fn key_of(d: &PolicyDocument) -> String {
+    stored_key(&format!("{}/{}", d.kind.as_str(), d.name))
+}
+
+/// Returns the words with which an error names a document.
+fn label_of(d: &PolicyDocument) -> String {
+    format!("{} {:?}", d.kind.as_str(), d.name)
 }
 
 /// Returns the value of the Secret key `r`. `label` and `field` name the reference in the error.
@@ -230,9 +244,9 @@ fn route(label: &str, r: &PolicyRoute, values: &Verifiers) -> Result<Value, Stri
 }
 
 /// Converts a document to its wire form, and validates it with the same parser as `sealane policy
-/// apply`.
+/// apply`. The error may quote a Secret, and must pass through [`redaction`].
 fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, String> {
-    let label = format!("{} {:?}", d.kind.as_str(), d.name);
+    let label = label_of(d);
     if d.password.is_some() {
         return Err(format!(
             "{label}: password: a RelayPolicy takes no password: everybody who may read it would have it. Name a Secret with passwordVerifierSecretRef"

@@ -1,7 +1,7 @@
 //! Resolves Secret references in policy documents. For example, `keySecretRef: { name, key }`
 //! supplies the field `key`.
 use super::{Verifiers, secret};
-use sealane_crd::SecretKey;
+use sealane_crd::{PolicyDocument, SecretKey};
 use serde_json::{Map, Value, json};
 
 const SUFFIX: &str = "SecretRef";
@@ -16,7 +16,7 @@ fn reference<'a>(field: &'a str, value: &Value) -> Option<(&'a str, SecretKey)> 
 }
 
 /// Collects all (Secret, key) pairs that `value` refers to, at any depth.
-pub(super) fn named(value: &Value, all: &mut Vec<(String, String)>) {
+fn named(value: &Value, all: &mut Vec<(String, String)>) {
     match value {
         Value::Object(fields) => {
             for (field, value) in fields {
@@ -29,6 +29,16 @@ pub(super) fn named(value: &Value, all: &mut Vec<(String, String)>) {
         Value::Array(items) => items.iter().for_each(|item| named(item, all)),
         _ => {}
     }
+}
+
+/// Returns the Secret keys that a document's untyped fields refer to, each once.
+pub(super) fn references_of(d: &PolicyDocument) -> Vec<SecretKey> {
+    let mut all = Vec::new();
+    named(&json!(d.rest), &mut all);
+    all.sort();
+    all.dedup();
+    let reference = |(name, key)| SecretKey { name, key };
+    all.into_iter().map(reference).collect()
 }
 
 /// Replaces the Secret references in `value` with their values, and rejects inline private keys.
