@@ -53,6 +53,9 @@ operator:
 rbac:
   # Extends the ClusterRoles admin, edit and view to cover RelayClusters and RelayPolicies.
   aggregate: true
+  # Lets the operator sign the certificates of `kubectl sealane`, and creates the ClusterRoles of its users. Default:
+  # true, unless operator.namespaces is set and aggregate is false, as for a release without cluster-scoped objects.
+  # kubectlPlugin: true
 
 crds:
   # Refuses to install or upgrade if the CustomResourceDefinitions in the cluster differ from the chart's, because Helm

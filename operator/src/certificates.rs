@@ -7,8 +7,10 @@
 mod draft;
 mod issue;
 mod read;
+mod user;
 
 pub(crate) use issue::IssueError;
+pub(crate) use user::user_chain;
 
 use crate::{context::Context, failure::Failure};
 use draft::Draft;

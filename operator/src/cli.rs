@@ -37,6 +37,10 @@ pub(crate) struct RunArgs {
     /// cache lifetime.
     #[arg(long, env = "SEALANE_SECRET_PROPAGATION", default_value_t = sealane_plan::certs::SECRET_PROPAGATION_SECS)]
     pub(crate) secret_propagation: u64,
+    /// Answer the CertificateSigningRequests of `kubectl sealane`. This needs permissions outside
+    /// the watched namespaces.
+    #[arg(long, env = "SEALANE_SIGN_USER_CERTIFICATES")]
+    pub(crate) sign_user_certificates: bool,
     /// Reach a RelayCluster's control plane at the addresses in its annotation
     /// sealane.io/control-endpoints. For tests only: anyone who can edit the annotation then
     /// decides where the operator connects.

@@ -212,7 +212,8 @@ pub(crate) fn key<K: Resource>(object: &K, kind: &str) -> String {
     format!("{kind}/{namespace}/{}", object.name_any())
 }
 
-fn drain<T, E>(
+/// Runs a controller's passes to their end.
+pub(crate) fn drain<T, E>(
     passes: impl Stream<Item = Result<T, E>> + Send + 'static,
     kind: &'static str,
 ) -> BoxFuture<'static, ()>

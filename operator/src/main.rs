@@ -5,7 +5,8 @@
 //! ([`observe`], [`control_client`]) → validate, plan, build (the pure crate sealane-plan) →
 //! [`certificates`], [`volume_key`], [`apply`] → [`act`] → [`policies`] → [`status`].
 //! [`reconcile`] runs the pipeline, [`controller`] schedules it, [`leader`] elects the process that
-//! may run it, and [`run`] starts all tasks.
+//! may run it, and [`run`] starts all tasks. Beside the passes, [`users`] signs the certificates of
+//! `kubectl sealane`.
 #![forbid(unsafe_code)]
 
 mod act;
@@ -29,6 +30,7 @@ mod policies;
 mod reconcile;
 mod run;
 mod status;
+mod users;
 mod volume_key;
 
 use clap::Parser;

@@ -3,7 +3,7 @@
 //! ```text
 //!   probes, metrics ───────────────────────────── until the end
 //!   Leader::acquire ──► Leader::keep ──────────── lost: the process ends with an error, at once
-//!                       controllers (a pair for each scope) ── SIGTERM: passes under way are finished, the Lease is released
+//!                       controllers (a set for each scope) ── SIGTERM: passes under way are finished, the Lease is released
 //! ```
 use crate::{
     cli::RunArgs,
@@ -12,6 +12,7 @@ use crate::{
     events::Events,
     leader::{Leader, LeaseTiming},
     metrics::Metrics,
+    users,
 };
 use anyhow::Context as _;
 use data_encoding::HEXLOWER;
@@ -131,7 +132,9 @@ async fn controllers(args: &RunArgs, context: Arc<Context>, stop: CancellationTo
             controller::orphans(scope, context.clone(), stop.clone()),
         ]
     });
-    let all = join_all(all);
+    let signing = scopes.iter().filter(|_| args.sign_user_certificates);
+    let signing = signing.map(|scope| users::requests(scope, context.clone(), stop.clone()));
+    let all = join_all(all.chain(signing));
     tokio::pin!(all);
     tokio::select! {
         _ = &mut all => return,

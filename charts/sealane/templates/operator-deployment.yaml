@@ -82,6 +82,9 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            {{- if include "sealane.kubectlPlugin" . }}
+            - { name: SEALANE_SIGN_USER_CERTIFICATES, value: "true" }
+            {{- end }}
           ports:
             - { name: metrics, containerPort: {{ splitList ":" .Values.operator.listen | last | int }}, protocol: TCP }
           resources: {{- toYaml .Values.operator.resources | nindent 12 }}

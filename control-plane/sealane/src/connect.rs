@@ -18,6 +18,9 @@ pub(crate) struct Unreachable(pub(crate) String);
 
 impl Connection {
     pub(crate) fn identity(&self) -> anyhow::Result<Identity> {
+        if let Some(tunnel) = &self.tunnel {
+            return Ok(tunnel.identity.clone());
+        }
         let need = |path: &Option<std::path::PathBuf>, flag: &str, env: &str| {
             path.clone()
                 .with_context(|| format!("{flag} is missing: give it, set {env} or choose a context (sealane context --help)"))
@@ -32,6 +35,9 @@ impl Connection {
 
     /// Returns a gRPC channel for each configured address.
     pub(crate) fn channels(&self) -> anyhow::Result<Vec<(String, Channel)>> {
+        if let Some(tunnel) = &self.tunnel {
+            return Ok(vec![tunnel.node.clone()]);
+        }
         if self.control.is_empty() {
             bail!(
                 "--control is missing: give control-plane addresses, set SEALANE_CONTROL or choose a context (sealane context \

@@ -24,6 +24,7 @@ mod egress;
 mod encryption;
 mod explain;
 mod input;
+mod kubernetes;
 mod leaders;
 mod local_config;
 mod message;
@@ -47,6 +48,7 @@ mod x509;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use sealane_wire::v1::change_node_request::Action as Change;
 use std::{io::IsTerminal, path::PathBuf, process::ExitCode};
+use tokio::runtime::Builder;
 
 /// Administers a Sealane cluster.
 ///
@@ -97,6 +99,9 @@ struct Connection {
     /// The cluster's CA certificate.
     #[arg(long, global = true, env = "SEALANE_CA")]
     ca: Option<PathBuf>,
+    /// The connection of `kubectl sealane`, which takes the place of the addresses and files.
+    #[arg(skip)]
+    tunnel: Option<kubernetes::Tunnel>,
 }
 
 #[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
@@ -257,18 +262,29 @@ struct Wait {
 
 fn main() -> ExitCode {
     sealane_runtime::panics::abort_unless_contained();
-    let cli = Cli::parse();
-    let runtime = match tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-    {
+    let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    if program.ends_with(kubernetes::SUPERVISOR) {
+        return kubernetes::supervise();
+    }
+    let (cli, plugin, mut runtime) = if program.ends_with(kubernetes::PLUGIN) {
+        let (cli, flags) = kubernetes::parse(std::env::args_os()).unwrap_or_else(|e| e.exit());
+        // A worker keeps the one connection alive while a command waits for an editor or an answer.
+        (cli, Some(flags), Builder::new_multi_thread())
+    } else {
+        (Cli::parse(), None, Builder::new_current_thread())
+    };
+    let runtime = match runtime.worker_threads(1).enable_all().build() {
         Ok(r) => r,
         Err(e) => {
             eprintln!("sealane: {e}");
             return ExitCode::FAILURE;
         }
     };
-    match runtime.block_on(run(cli)) {
+    let result = match plugin {
+        Some(flags) => runtime.block_on(kubernetes::run(cli, flags)),
+        None => runtime.block_on(run(cli)),
+    };
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             eprintln!("sealane: {e:#}");
@@ -280,7 +296,7 @@ fn main() -> ExitCode {
 fn exit_code(error: &anyhow::Error) -> u8 {
     if error.is::<sealane_policy::PolicyError>() {
         sealane_runtime::exit_code::CONFIG
-    } else if error.is::<connect::Unreachable>() {
+    } else if error.is::<connect::Unreachable>() || error.is::<kubernetes::Unavailable>() {
         sealane_runtime::exit_code::UNAVAILABLE
     } else {
         1
@@ -303,7 +319,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
             | Command::Completion { .. }
             | Command::Man { .. }
     );
-    if !needs_no_cluster {
+    if !needs_no_cluster && cli.connection.tunnel.is_none() {
         cli.connection = context::resolve(cli.connection, cli.context.as_deref())?;
     }
     match cli.command {

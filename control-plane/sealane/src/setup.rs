@@ -383,6 +383,7 @@ async fn apply_policy() -> anyhow::Result<()> {
         cert: Some(format!("{PKI}/admin.crt").into()),
         key: Some(format!("{PKI}/admin.key").into()),
         ca: Some(CA.into()),
+        tunnel: None,
     };
     let status = own.first(|c| async move {
         AdminClient::new(c)

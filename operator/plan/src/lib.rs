@@ -44,6 +44,7 @@ pub mod observed;
 pub mod plan;
 pub mod policy;
 pub mod quantity;
+pub mod users;
 pub mod validate;
 
 pub use names::Names;

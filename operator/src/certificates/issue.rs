@@ -46,7 +46,7 @@ pub(crate) enum IssueError {
     },
 }
 
-fn params(validity: Validity) -> CertificateParams {
+pub(super) fn params(validity: Validity) -> CertificateParams {
     let at = |seconds: u64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
     let mut p = CertificateParams::default();
     p.not_before = at(validity.now.saturating_sub(BACKDATING.as_secs()));
@@ -79,7 +79,7 @@ pub(crate) fn authority(cluster: &str, validity: Validity) -> Result<Pair, Issue
 
 /// Loads the CA for signing. It uses our lenient PEM reader, because a Secret restored by hand may
 /// be formatted differently.
-fn issuer(ca: &Pair) -> Result<Issuer<'static, KeyPair>, String> {
+pub(super) fn issuer(ca: &Pair) -> Result<Issuer<'static, KeyPair>, String> {
     let key = pem::private_key(ca.key.as_bytes()).map_err(|e| e.to_string())?;
     let all = pem::certificates(ca.certificate.as_bytes()).map_err(|e| e.to_string())?;
     let own = all.first().ok_or("there is no certificate")?;

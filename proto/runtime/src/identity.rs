@@ -311,12 +311,23 @@ impl Identity {
             config.ca.clone(),
         ];
         let figures = CertificateMetrics::default();
-        let live = Live::load(IDENTITY, files, figures, Material::judge)?;
-        Ok(Self {
+        Live::load(IDENTITY, files, figures, Material::judge).map(Self::new)
+    }
+
+    /// Checks the PEM texts of an identity that is in no file, and is therefore never renewed.
+    pub fn from_pem(certificate: &str, key: &str, ca: &str) -> anyhow::Result<Self> {
+        let texts = [("certificate", certificate), ("key", key), ("CA", ca)];
+        let texts = texts.map(|(name, text)| PemFile::in_memory(name, text));
+        let judge = move |_: &[PemFile], old: Option<&Material>| Material::judge(&texts, old);
+        Live::load(IDENTITY, Vec::new(), CertificateMetrics::default(), judge).map(Self::new)
+    }
+
+    fn new(live: Arc<Live<Material>>) -> Self {
+        Self {
             workload: live.current().workload.clone(),
             live,
             revocations: Arc::default(),
-        })
+        }
     }
 
     /// Returns this process's identity, which does not change while it runs.

@@ -57,6 +57,15 @@ impl PemFile {
         })
     }
 
+    /// Wraps a text that is in no file. Errors call it `name`.
+    pub(crate) fn in_memory(name: &str, text: &str) -> Self {
+        Self {
+            path: name.into(),
+            bytes: text.into(),
+            fault: None,
+        }
+    }
+
     /// Like [`Self::read`], but defers a read error until the content is requested, so that other
     /// files remain usable.
     pub(crate) fn read_or_fault(path: &Path) -> Self {

@@ -350,10 +350,11 @@ fn documented() -> Result<BTreeMap<String, Permissions>> {
         .split_once("## Permissions")
         .context("## Permissions")?;
     let mut all: BTreeMap<String, Permissions> = BTreeMap::new();
-    for line in table
-        .lines()
-        .filter(|l| l.starts_with("| watched") || l.starts_with("| own"))
-    {
+    for line in table.lines().filter(|l| {
+        ["| watched", "| own", "| signer"]
+            .iter()
+            .any(|p| l.starts_with(p))
+    }) {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         let [_, place, group, resources, verbs, ..] = cells.as_slice() else {
             anyhow::bail!("{line}");
@@ -410,7 +411,8 @@ fn permissions(
     {
         let title = title(role);
         let place = match title.rsplit('-').next() {
-            Some("edit" | "view") => continue,
+            Some("edit" | "view" | "admin" | "viewer" | "requester") => continue,
+            Some("signer") => "signer",
             Some("lease") => "own",
             _ => "watched",
         };

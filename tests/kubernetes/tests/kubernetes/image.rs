@@ -72,6 +72,7 @@ fn the_image_has_what_its_programs_need_and_nothing_else() {
         "relay-node",
         "operator",
         "sealane",
+        "kubectl-sealane",
         "sealane-probe",
     ];
     let there = names
