@@ -229,6 +229,28 @@ impl ControlPlane {
         .await
     }
 
+    /// Fetches the record of the documents that come from RelayPolicies.
+    pub(crate) async fn policy_owners(&self) -> Result<v1::PolicyOwners, CallError> {
+        self.call_any_node(QUERY_TIMEOUT, |channel| async move {
+            PolicyClient::new(channel)
+                .max_decoding_message_size(MAX_RESPONSE_BYTES)
+                .get_owners(v1::PolicyOwnersRequest {})
+                .await
+        })
+        .await
+    }
+
+    /// Replaces or renews that record, and returns its new revision. Fails with
+    /// [`CallError::Stale`] if it has changed since it was read.
+    pub(crate) async fn set_policy_owners(
+        &self,
+        owners: &v1::PolicyOwners,
+    ) -> Result<u64, CallError> {
+        let set =
+            |channel| async move { PolicyClient::new(channel).set_owners(owners.clone()).await };
+        Ok(self.call_any_node(CHANGE_TIMEOUT, set).await?.revision)
+    }
+
     /// Tries `call` on each node until one succeeds. Moves on after a timeout or a transient error,
     /// but not after a refusal.
     async fn call_any_node<T, F>(

@@ -1,8 +1,10 @@
 //! Applies a cluster's RelayPolicies to its control plane, and writes their statuses. sealane-plan
 //! does the merging.
 mod cluster_index;
+mod ownership;
 
 pub(crate) use cluster_index::ClusterIndex;
+pub(crate) use ownership::{Idle, update_owners};
 
 use crate::{
     context::Context,
@@ -19,10 +21,11 @@ use kube::{
     core::DeserializeGuard,
     runtime::{controller::Action, watcher::Event},
 };
+use ownership::Ownership;
 use sealane_crd::{RelayCluster, RelayPolicy, RelayPolicyStatus};
 use sealane_plan::{
     conditions::{self, PolicyState},
-    policy::{self, Merged, PolicyInput, Verifiers},
+    policy::{self, PolicyInput, Verifiers},
 };
 use sealane_wire::v1;
 use std::{
@@ -98,6 +101,9 @@ pub(crate) async fn sync(
     let namespace = cluster.namespace().unwrap_or_default();
     let policies = of_cluster(context, &namespace, &cluster.name_any()).await?;
     if policies.is_empty() {
+        if let Some(control) = control {
+            update_owners(control, Idle::Release).await;
+        }
         return Ok(PolicyState::NotManaged);
     }
     let inputs: Vec<PolicyInput> = policies
@@ -109,13 +115,23 @@ pub(crate) async fn sync(
         .collect();
     let verifiers = verifiers(context, &namespace, &inputs).await?;
     let merged = policy::merge(&inputs, &verifiers);
-    let state = match control {
-        _ if merged.documents.is_none() => PolicyState::Refused(merged),
-        None => PolicyState::Pending {
+    let state = match (control, &merged.documents) {
+        (_, None) => {
+            if let Some(control) = control {
+                update_owners(control, Idle::Renew(cluster.spec.policy_ownership)).await;
+            }
+            PolicyState::Refused(merged)
+        }
+        (None, _) => PolicyState::Pending {
             merged,
             why: why_not.to_owned(),
         },
-        Some(control) => apply_differences(context, cluster, control, &inputs, merged).await,
+        (Some(control), Some(wanted)) => {
+            match apply_differences(context, cluster, control, &inputs, wanted).await {
+                Ok(revision) => PolicyState::Live { merged, revision },
+                Err(why) => PolicyState::Pending { merged, why },
+            }
+        }
     };
     update_statuses(context, cluster, &policies, &state).await?;
     Ok(state)
@@ -145,76 +161,76 @@ async fn verifiers(
     Ok(found)
 }
 
-/// Compares the merged policy with the live one, and applies the differences.
+/// Compares the documents of `inputs`, which are `wanted`, with the live policy, and applies the
+/// differences. Returns the revision that has them, or why there is none yet.
 async fn apply_differences(
     context: &Context,
     cluster: &RelayCluster,
     control: &ControlPlane,
     inputs: &[PolicyInput],
-    merged: Merged,
-) -> PolicyState {
-    let wanted = merged.documents.clone().unwrap_or_default();
-    let pending = |merged, e: &CallError| PolicyState::Pending {
-        merged,
-        why: e.to_string(),
-    };
-    let live = match control.policy().await {
-        Ok(live) => live,
-        Err(e) => {
-            context.metrics.control_plane_error("Policy/Get");
-            return pending(merged, &e);
+    wanted: &[v1::Document],
+) -> Result<u64, String> {
+    let mut ownership = Ownership::read(control, cluster.spec.policy_ownership, inputs).await?;
+    let mut live = control.policy().await.map_err(|e| {
+        context.metrics.control_plane_error("Policy/Get");
+        e.to_string()
+    })?;
+    ownership.retain_managed(&mut live.documents);
+    let mut revision = live.revision;
+    if let Some(change) = policy::difference(&live.documents, wanted) {
+        if !change.only_secrets {
+            ownership.begin_change(&live.documents).await?;
         }
-    };
-    let Some(change) = policy::difference(&live.documents, &wanted) else {
-        return PolicyState::Live {
-            merged,
-            revision: live.revision,
+        let request = v1::PolicyApplyRequest {
+            documents: change.documents,
+            expected_revision: live.revision,
+            dry_run: change.only_secrets,
+            remove: change.remove,
         };
-    };
-    let mut request = v1::PolicyApplyRequest {
-        documents: change.documents,
-        expected_revision: live.revision,
-        dry_run: change.only_secrets,
-        remove: change.remove,
-    };
+        revision = apply(context, cluster, control, inputs, request).await?;
+    }
+    ownership.confirm().await?;
+    Ok(revision)
+}
+
+/// Sends a change, and returns the resulting revision. A dry run is followed by the change itself
+/// if it finds a difference.
+async fn apply(
+    context: &Context,
+    cluster: &RelayCluster,
+    control: &ControlPlane,
+    inputs: &[PolicyInput],
+    mut request: v1::PolicyApplyRequest,
+) -> Result<u64, String> {
     let mut reply = control.apply_policy(request.clone()).await;
     if request.dry_run && reply.as_ref().is_ok_and(|r| !r.updated.is_empty()) {
         request.dry_run = false;
         reply = control.apply_policy(request.clone()).await;
     }
-    match reply {
-        Ok(reply) if request.dry_run => PolicyState::Live {
-            merged,
-            revision: reply.revision,
-        },
-        Ok(reply) => {
-            context.metrics.policy_applied();
-            let changed = reply.created.len() + reply.updated.len();
-            let removed = reply.removed.len();
-            let note = format!(
-                "policy revision {}: {changed} documents written, {removed} removed",
-                reply.revision
-            );
-            context
-                .events
-                .completed(cluster, "ApplyPolicy", "PolicyApplied", note)
-                .await;
-            PolicyState::Live {
-                merged,
-                revision: reply.revision,
+    let reply = reply.map_err(|e| {
+        context.metrics.control_plane_error("Policy/Apply");
+        match e {
+            CallError::Refused(why) => {
+                let why = policy::redacted_refusal(&why, &request.documents, inputs);
+                CallError::Refused(why).to_string()
             }
+            other => other.to_string(),
         }
-        Err(e) => {
-            context.metrics.control_plane_error("Policy/Apply");
-            let e = match e {
-                CallError::Refused(why) => {
-                    CallError::Refused(policy::redacted_refusal(&why, &request.documents, inputs))
-                }
-                other => other,
-            };
-            pending(merged, &e)
-        }
+    })?;
+    if !request.dry_run {
+        context.metrics.policy_applied();
+        let changed = reply.created.len() + reply.updated.len();
+        let removed = reply.removed.len();
+        let note = format!(
+            "policy revision {}: {changed} documents written, {removed} removed",
+            reply.revision
+        );
+        context
+            .events
+            .completed(cluster, "ApplyPolicy", "PolicyApplied", note)
+            .await;
     }
+    Ok(reply.revision)
 }
 
 /// Publishes Events for rejected policies, and writes the status of every RelayPolicy.

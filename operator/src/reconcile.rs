@@ -147,6 +147,9 @@ async fn reconcile_cluster(
     if let Some(why) = halted {
         plan.halt(why);
     }
+    if let Some(control) = seen.control.as_ref().filter(|_| paused && !another) {
+        policies::update_owners(control, policies::Idle::Suspend).await;
+    }
     let control = seen.control.as_ref().filter(|_| !paused && !another);
     let why_not = match (paused, another) {
         (true, _) => "spec.paused: nothing is applied until it is false",

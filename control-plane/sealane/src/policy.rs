@@ -4,6 +4,7 @@ mod edit;
 mod expiry;
 mod explain;
 mod history;
+mod owners;
 mod password;
 mod wait;
 
@@ -43,6 +44,8 @@ pub(crate) enum PolicyCommand {
     Edit,
     /// Print the JSON Schema of policy files, for completion and validation in editors.
     Schema,
+    /// Show which documents come from RelayPolicies in Kubernetes, and can be changed only there.
+    Owners,
     /// Show who changed the policy, and when.
     History {
         /// Show at most this many of the most recent changes.
@@ -119,6 +122,7 @@ pub(crate) async fn run(
         PolicyCommand::Lint { file } => edit::lint(&file, output)?,
         PolicyCommand::Schema => say!("{:#}", sealane_policy::schema()),
         PolicyCommand::Edit => edit::edit(connection, output).await?,
+        PolicyCommand::Owners => owners::run(connection, output).await?,
         PolicyCommand::History { limit } => history::list(connection, limit, output).await?,
         PolicyCommand::Show { revision } => {
             history::show(connection, revision, requested_output).await?

@@ -1,6 +1,7 @@
 //! The `Policy` gRPC service: watching, reading and applying the policy, and its history and
 //! rollback.
 mod history;
+mod owners;
 
 use super::dkim_keys;
 use crate::{
@@ -107,6 +108,21 @@ impl PolicyService for PolicyRpc {
         Ok(Response::new(reply))
     }
 
+    async fn get_owners(
+        &self,
+        _: Request<v1::PolicyOwnersRequest>,
+    ) -> Result<Response<v1::PolicyOwners>, Status> {
+        self.current_owners().map(Response::new)
+    }
+
+    async fn set_owners(
+        &self,
+        request: Request<v1::PolicyOwners>,
+    ) -> Result<Response<v1::PolicySetOwnersReply>, Status> {
+        let revision = self.record_owners(request.into_inner()).await?;
+        Ok(Response::new(v1::PolicySetOwnersReply { revision }))
+    }
+
     async fn confirm(
         &self,
         request: Request<v1::PolicyConfirmation>,
@@ -193,6 +209,7 @@ impl PolicyRpc {
                 .map_err(|e| Status::invalid_argument(e.to_string()))?;
             let (documents, keys_kept) = dkim_keys::complete(documents, old.clone()).await?;
             let kept = kept || keys_kept;
+            self.check_owners(&actor, &documents, &old, &r.remove)?;
             if r.dry_run {
                 let reply = preview(&current, &v1::PolicyApplyRequest { documents, ..r });
                 return Ok(reply);

@@ -9,6 +9,7 @@ pub(crate) mod nodes;
 pub mod placement;
 pub(crate) mod policy;
 mod policy_history;
+pub mod policy_owners;
 mod registry;
 pub mod revocations;
 pub(crate) mod sts;

@@ -17,7 +17,8 @@ pub enum Table {
     /// empty key → `ClockRecord`; "level" → highest cluster version that a command in the log has
     /// needed (u32 BE)
     Clock = 5,
-    /// empty key → `ClusterRecord`; "restore" → `RestoreRecord` (in shards too)
+    /// empty key → `ClusterRecord`; "restore" → `RestoreRecord` (in shards too);
+    /// "policy-owners" → `PolicyOwners`
     Cluster = 6,
     /// node id (u64 BE) → `NodeRecord`
     Node = 7,

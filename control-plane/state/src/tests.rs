@@ -23,6 +23,7 @@ mod leases;
 mod moving;
 mod nodes;
 mod notices;
+mod owners;
 mod policy_history;
 mod report;
 mod restore;

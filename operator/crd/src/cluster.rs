@@ -2,6 +2,7 @@
 use crate::{
     control_plane::ControlPlane,
     names::SecretName,
+    policy::PolicyOwnership,
     relay::Relay,
     settings::{Certificates, Monitoring, NetworkPolicySettings, PullPolicy, Telemetry},
     status::RelayClusterStatus,
@@ -103,6 +104,11 @@ pub struct RelayClusterSpec {
     /// The control plane, which stores the queue and the policy.
     #[serde(default)]
     pub control_plane: ControlPlane,
+    /// Who manages the policy while the cluster has a RelayPolicy. Exclusive: the RelayPolicies are
+    /// the whole policy, and the operator removes all other documents except DKIM keys. Shared:
+    /// `sealane policy` may manage other documents beside them.
+    #[serde(default)]
+    pub policy_ownership: PolicyOwnership,
     /// The internal certificates for mutual TLS between the processes. The certificate that SMTP
     /// clients see is `relay.certificate`.
     #[serde(default)]

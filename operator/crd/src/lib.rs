@@ -30,8 +30,8 @@ pub use cluster::{RelayCluster, RelayClusterSpec};
 pub use control_plane::{ControlPlane, OnScaleDown, Spread, Storage};
 pub use names::{SecretKey, SecretName, condition, reason};
 pub use policy::{
-    ClusterRef, DocumentKind, PolicyDocument, PolicyLogin, PolicyRoute, RelayPolicy,
-    RelayPolicySpec, RelayPolicyStatus,
+    ClusterRef, DocumentKind, PolicyDocument, PolicyLogin, PolicyOwnership, PolicyRoute,
+    RelayPolicy, RelayPolicySpec, RelayPolicyStatus,
 };
 pub use relay::{
     Autoscaling, ClientAddress, Expose, ExposeType, Listeners, NodePorts, PublicCertificate, Relay,

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
     kind = "RelayPolicy",
     plural = "relaypolicies",
     namespaced,
-    doc = "Policy documents of a RelayCluster. All RelayPolicies of a cluster together are its policy: their documents are joined, and the same kind and name in two of them is a conflict. Then, and when a document is not valid, nothing is applied, and what is live stays.",
+    doc = "Policy documents of a RelayCluster. All RelayPolicies of a cluster together are its policy, unless its policyOwnership is Shared: their documents are joined, and the same kind and name in two of them is a conflict. Then, and when a document is not valid, nothing is applied, and what is live stays.",
     derive = "PartialEq",
     status = "RelayPolicyStatus",
     shortname = "slp",
@@ -73,6 +73,16 @@ pub struct RelayPolicySpec {
     #[schemars(length(max = 1000))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["kind".into(), "name".into()]))]
     pub documents: Vec<PolicyDocument>,
+}
+
+/// Who manages the policy of a cluster that has RelayPolicies.
+#[derive(JsonSchema, Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PolicyOwnership {
+    /// The RelayPolicies are the whole policy.
+    #[default]
+    Exclusive,
+    /// The command line manages the documents that are in no RelayPolicy.
+    Shared,
 }
 
 /// A reference to a RelayCluster in the same namespace.

@@ -7,6 +7,7 @@
 //!   Observed ────────► plan::plan ──► Plan ────┤   one step at most
 //!   certs::CertInput ► certs::decide ─► what to issue, which CAs to trust
 //!   RelayPolicies ───► policy::merge ─► documents, or who is to blame
+//!   a user's request ► users::* ──────► the role and name of a certificate
 //!                                              ▼
 //!                                     build::build ──► Children, to be applied
 //!                                     conditions::*  ──► status

@@ -4,6 +4,7 @@
 //! with the same kind and name are a conflict. A conflict or an invalid document rejects all of
 //! them and leaves the live policy in place, because a partial policy could send mail where it must
 //! not go. The order only affects status messages.
+pub mod owners;
 mod redaction;
 mod secrets;
 #[cfg(test)]

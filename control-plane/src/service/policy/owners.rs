@@ -1,0 +1,78 @@
+//! The owners of policy documents: reading and recording them, and refusing the changes that the
+//! operator would undo. `sealane_state::policy_owners` has the rules.
+use super::{PolicyRpc, refusal};
+use sealane_policy::document_key;
+use sealane_runtime::{
+    blocking,
+    identity::{Role, WorkloadId},
+    world,
+};
+use sealane_state::policy_owners;
+use sealane_types::GroupId;
+use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
+use std::collections::{BTreeMap, BTreeSet};
+use tonic::Status;
+
+impl PolicyRpc {
+    fn stored_owners(&self) -> Result<v1::PolicyOwners, Status> {
+        let group = self.proposer.groups.group(GroupId::META);
+        let group = group.ok_or_else(|| Status::unavailable("group 0 is not running"))?;
+        blocking::in_place(|| policy_owners::stored(&group.store().reader()))
+            .map_err(|e| Status::internal(e.to_string()))
+    }
+
+    /// Returns the owners, with the scope that is protected now.
+    pub(super) fn current_owners(&self) -> Result<v1::PolicyOwners, Status> {
+        let mut record = self.stored_owners()?;
+        record.set_scope(policy_owners::scope_at(&record, world::now_ms()));
+        Ok(record)
+    }
+
+    /// Stores or renews the owners, and returns their revision.
+    pub(super) async fn record_owners(&self, wanted: v1::PolicyOwners) -> Result<u64, Status> {
+        let stored = self.stored_owners()?;
+        let Some(op) = policy_owners::command(&stored, wanted, world::now_ms()) else {
+            return Ok(stored.revision);
+        };
+        let op = Op::SetPolicyOwners(op);
+        match self.proposer.propose(GroupId::META, op).await?.reply.result {
+            Some(Answer::PolicyOwnersRevision(revision)) => Ok(revision),
+            Some(Answer::Refused(why)) => Err(refusal(&why)),
+            _ => Err(Status::internal("unexpected answer of the state machine")),
+        }
+    }
+
+    /// Refuses a change by `actor` that the operator would undo. `documents` replace the stored
+    /// documents `old`, and the documents with the keys in `remove` are deleted.
+    pub(super) fn check_owners(
+        &self,
+        actor: &str,
+        documents: &[v1::Document],
+        old: &[v1::Document],
+        remove: &[String],
+    ) -> Result<(), Status> {
+        let caller = actor.parse::<WorkloadId>();
+        if caller.is_ok_and(|caller| caller.role == Role::Operator) {
+            return Ok(());
+        }
+        let record = self.stored_owners()?;
+        if record.owners.is_empty() {
+            return Ok(());
+        }
+        blocking::in_place(|| {
+            let old: BTreeMap<_, _> = old.iter().map(|d| (document_key(d), d)).collect();
+            let mut written = BTreeSet::new();
+            let mut removed: BTreeSet<String> = remove.iter().cloned().collect();
+            for document in documents {
+                let key = document_key(document);
+                // A document that the request also applies is not removed.
+                removed.remove(&key);
+                if old.get(&key) != Some(&document) {
+                    written.insert(key);
+                }
+            }
+            policy_owners::check(&record, world::now_ms(), &written, &removed)
+        })
+        .map_err(|objection| Status::failed_precondition(objection.to_string()))
+    }
+}
