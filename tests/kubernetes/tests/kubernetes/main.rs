@@ -9,5 +9,6 @@ mod cert_manager;
 mod chart;
 mod image;
 mod install;
+mod kubectl;
 mod mail;
 mod resources;
