@@ -566,6 +566,13 @@ spec:
                   While true, the operator changes nothing and renews no certificates. The
                   cluster keeps running.
                 type: boolean
+              policyOwnership:
+                default: Exclusive
+                description: "Who manages the policy while the cluster has a RelayPolicy. Exclusive: the RelayPolicies are the whole policy, and the operator removes all other documents except DKIM keys. Shared: `sealane policy` may manage other documents beside them."
+                enum:
+                - Exclusive
+                - Shared
+                type: string
               relay:
                 description: The relay nodes, which accept and deliver mail and are stateless.
                 properties:

@@ -42,7 +42,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "Policy documents of a RelayCluster. All RelayPolicies of a cluster together are its policy: their documents are joined, and the same kind and name in two of them is a conflict. Then, and when a document is not valid, nothing is applied, and what is live stays."
+        description: "Policy documents of a RelayCluster. All RelayPolicies of a cluster together are its policy, unless its policyOwnership is Shared: their documents are joined, and the same kind and name in two of them is a conflict. Then, and when a document is not valid, nothing is applied, and what is live stays."
         properties:
           spec:
             description: The desired policy documents.
