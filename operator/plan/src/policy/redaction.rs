@@ -70,7 +70,7 @@ fn without_reason(d: &PolicyDocument, references: &[SecretKey], reason: &str) ->
     )
 }
 
-/// Whether every name in a path such as "rules[2].when" occurs in the RelayPolicy's own text.
+/// Whether every name in a path such as "rules[2].client" occurs in the RelayPolicy's own text.
 fn is_written_in(d: &PolicyDocument, path: &str) -> bool {
     let text = json!(d).to_string();
     let is_index = |rest: &str| {

@@ -95,7 +95,7 @@ fn no_field_of_any_kind_repeats_the_value_of_its_secret() {
         json!({ "kind": "Destination", "name": name, "tls": { "level": "fingerprint" } }),
         json!({ "kind": "Content", "name": "c", "to": "@a.example", "encrypted": "smime" }),
         json!({ "kind": "Protection", "name": name }),
-        json!({ "kind": "Access", "name": "a", "rules": [{ "name": "r", "when": "true", "then": "reject" }] }),
+        json!({ "kind": "Access", "name": "a", "rules": [{ "name": "r", "if": "true", "then": "reject" }] }),
     ];
     let schema = sealane_policy::schema();
     let schema = serde_json::to_value(schema).unwrap();
