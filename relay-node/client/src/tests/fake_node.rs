@@ -297,6 +297,20 @@ impl Policy for Service {
         Ok(Response::new(v1::PolicyConfirmed {}))
     }
 
+    async fn get_owners(
+        &self,
+        _: Request<v1::PolicyOwnersRequest>,
+    ) -> Result<Response<v1::PolicyOwners>, Status> {
+        Err(Status::unimplemented("nobody asks"))
+    }
+
+    async fn set_owners(
+        &self,
+        _: Request<v1::PolicyOwners>,
+    ) -> Result<Response<v1::PolicySetOwnersReply>, Status> {
+        Err(Status::unimplemented("nobody asks"))
+    }
+
     async fn history(
         &self,
         _: Request<v1::PolicyHistoryRequest>,
