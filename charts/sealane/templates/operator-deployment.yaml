@@ -87,6 +87,9 @@ spec:
             {{- . | nindent 12 }}
             {{- end }}
             {{- end }}
+            {{- if include "sealane.kubectlPlugin" . }}
+            - { name: SEALANE_SIGN_USER_CERTIFICATES, value: "true" }
+            {{- end }}
           ports:
             - { name: metrics, containerPort: {{ splitList ":" .Values.operator.listen | last | int }}, protocol: TCP }
           resources: {{- toYaml .Values.operator.resources | nindent 12 }}

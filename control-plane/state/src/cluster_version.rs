@@ -10,7 +10,7 @@
 //! | 2 | everything for which neither these tables nor `additions.rs` name a version |
 //! | 3 | `from: strict`, users' S/MIME keys and the count of relay deaths |
 //! | 4 | the command that records a version; sweeping and joining of trace batches; the filter of evicted greylist records; revocations |
-//! | 5 | erasure of removed secrets from the policy history; Flow documents, and what their rules record with a message |
+//! | 5 | erasure of removed secrets from the policy history; Flow documents, and what their rules record with a message; the owners of policy documents |
 //!
 //! Any change to the result of applying a log needs a version that no existing build has. Raise
 //! [`CLUSTER_VERSION`], and gate the change in one of three ways:
@@ -182,6 +182,7 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (84, 4, &ONE),             // forget_trace_batches
     (90, 4, &ONE),             // change_revocations
     (100, 5, &ONE),            // erase_policy_secrets
+    (110, 5, &ONE),            // set_policy_owners
 ];
 
 /// Returns the field numbers in `COMMAND`.

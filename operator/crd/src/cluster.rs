@@ -5,6 +5,7 @@ use crate::{
     ip_family::IpFamily,
     names::SecretName,
     pod_template::RunAs,
+    policy::PolicyOwnership,
     relay::Relay,
     settings::{Certificates, Monitoring, NetworkPolicySettings, PullPolicy, Telemetry},
     status::RelayClusterStatus,
@@ -113,6 +114,11 @@ pub struct RelayClusterSpec {
     /// Scheduled, encrypted backups of the queue and the policy to a volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Backup>,
+    /// Who manages the policy while the cluster has a RelayPolicy. Exclusive: the RelayPolicies are
+    /// the whole policy, and the operator removes all other documents except DKIM keys. Shared:
+    /// `sealane policy` may manage other documents beside them.
+    #[serde(default)]
+    pub policy_ownership: PolicyOwnership,
     /// The internal certificates for mutual TLS between the processes. The certificate that SMTP
     /// clients see is `relay.certificate`.
     #[serde(default)]

@@ -11,5 +11,6 @@ mod chart;
 mod configuration;
 mod image;
 mod install;
+mod kubectl;
 mod mail;
 mod resources;
