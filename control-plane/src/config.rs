@@ -1,9 +1,11 @@
 //! The configuration of a control-plane node. It is fully validated before any socket is bound.
 mod encryption;
 mod trace;
+mod zone;
 
 pub use encryption::EncryptionConfig;
 pub use trace::TraceConfig;
+pub use zone::{InvalidZone, Zone};
 
 use sealane_runtime::{
     config::{ByteSize, ConfigError, ConfigSpan, Validate},
@@ -28,6 +30,10 @@ pub struct ControlPlaneConfig {
     pub listen: SocketAddr,
     /// The `host:port` at which other members and relays reach this node. Default: `listen`.
     pub advertise: Option<String>,
+    /// The node's failure domain, such as a building. The replicas of each group are spread over
+    /// zones. It may be given with `--zone` instead. Default: none.
+    #[serde(default)]
+    pub zone: Zone,
     /// The directory of the node's volume, with its database, node id and staged snapshots.
     pub data_dir: PathBuf,
     /// Workload identity for mTLS.
@@ -215,6 +221,17 @@ impl ControlPlaneConfig {
         Ok(())
     }
 
+    /// Overrides the node's zone with the one from the command line, unless that is empty.
+    /// Kubernetes passes an empty value for a label that does not exist.
+    pub fn override_zone(&mut self, zone: Option<&str>) -> Result<(), ConfigError> {
+        let zone = zone.unwrap_or_default().parse::<Zone>();
+        let zone = zone.map_err(|e| ConfigError::field("--zone", e))?;
+        if !zone.as_str().is_empty() {
+            self.zone = zone;
+        }
+        Ok(())
+    }
+
     /// Returns the address at which other nodes and relays reach this node.
     pub fn advertised(&self) -> String {
         self.advertise
@@ -317,6 +334,27 @@ impl Validate for ControlPlaneConfig {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_command_line_overrides_the_zone_unless_it_is_empty() {
+        let zone = |in_file: &str, argument: Option<&str>| {
+            let text = format!(
+                "{{listen: '127.0.0.1:7000', dataDir: /data, hostname: mail.example, cluster: {{}},
+                identity: {{certificate: /c, key: /k, ca: /a}}, {in_file}}}"
+            );
+            let config = sealane_yaml::parse::<ControlPlaneConfig>(&text);
+            let mut config = config.map_err(|e| e.to_string())?;
+            config.override_zone(argument).map_err(|e| e.to_string())?;
+            Ok::<_, String>(config.zone.as_str().to_owned())
+        };
+        assert_eq!(zone("", None).unwrap(), "");
+        assert_eq!(zone("zone: 1", None).unwrap(), "1");
+        assert_eq!(zone("zone: A", Some("")).unwrap(), "a");
+        assert_eq!(zone("zone: a", Some("b")).unwrap(), "b");
+        let error = zone("zone: room 1", None).unwrap_err();
+        assert!(error.contains("zone: must be at most 63"), "{error}");
+        assert!(zone("", Some("a/b")).unwrap_err().contains("--zone: must"));
+    }
 
     #[test]
     fn the_command_line_names_a_node_that_its_file_does_not() {

@@ -1,4 +1,4 @@
-//! `control-plane --config FILE [--name NAME] [salvage --to FILE]`
+//! `control-plane --config FILE [--name NAME] [--zone ZONE] [salvage --to FILE]`
 #![forbid(unsafe_code)]
 
 use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
@@ -17,6 +17,9 @@ struct Arguments {
     /// The node's name, in place of `name` in the configuration.
     #[arg(long, env = "SEALANE_NAME", global = true)]
     name: Option<String>,
+    /// The node's zone, in place of `zone` in the configuration. An empty value is ignored.
+    #[arg(long, env = "SEALANE_ZONE", global = true)]
+    zone: Option<String>,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -38,6 +41,7 @@ fn main() -> ExitCode {
     let Arguments {
         config,
         name,
+        zone,
         command,
     } = Arguments::parse();
     // clap cannot require an option that may come before or after the subcommand.
@@ -47,8 +51,11 @@ fn main() -> ExitCode {
             .error(ErrorKind::MissingRequiredArgument, missing)
             .exit()
     };
-    let rename = |c: &mut ControlPlaneConfig| c.rename(name);
-    sealane_runtime::process::run("control-plane", &config, rename, |config| async move {
+    let adjust = |c: &mut ControlPlaneConfig| {
+        c.rename(name)?;
+        c.override_zone(zone.as_deref())
+    };
+    sealane_runtime::process::run("control-plane", &config, adjust, |config| async move {
         let Some(Command::Salvage(arguments)) = command else {
             return Box::pin(node::run(config)).await;
         };

@@ -5,6 +5,7 @@
 //! readiness ([`readiness`]). Each leader moves its group towards the desired placement
 //! ([`membership`], [`leadership`]) and [`report`]s the result to group 0. Replicas that were moved
 //! away are deleted ([`reclaim`]). [`proposer`] sends a command to the leader of any group.
+//! A node keeps the registry informed of its [`zone`].
 //! Operators learn of silent peers from [`reachability`], and of a lost majority from [`quorum`].
 //!
 //! It may import `raft` and no other folder of this crate.
@@ -18,6 +19,7 @@ pub(crate) mod reachability;
 pub(crate) mod readiness;
 pub(crate) mod reclaim;
 pub(crate) mod report;
+pub(crate) mod zone;
 
 use sealane_runtime::{grpc, identity::Identity};
 use sealane_wire::v1::cluster_client::ClusterClient;

@@ -1,6 +1,8 @@
 //! The node registry, as the local replica of the metadata group has it: the nodes, the desired
 //! placement, and the reported membership of each group.
-use sealane_state::queries;
+mod zone_spread;
+
+use sealane_state::{placement::Zones, queries};
 use sealane_store::GroupStore;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, node_record::State};
@@ -114,6 +116,11 @@ impl Registry {
             BTreeSet::new()
         };
         Wanted { voters, learners }
+    }
+
+    /// Returns the zones of all nodes. That includes removed ones, which may still be voters.
+    pub(crate) fn zones(&self) -> Zones {
+        Zones::of(self.nodes.values())
     }
 
     /// Returns the group's preferred leader.

@@ -198,6 +198,7 @@ pub(crate) async fn initialize_cluster(
             id: identity.node_id,
             name: config.name.clone(),
             address: config.advertised(),
+            zone: config.zone.as_str().to_owned(),
             joined_at_ms: groups.clock().wall_ms(),
             ..Default::default()
         }),
@@ -243,6 +244,7 @@ async fn ask(
         name: config.name.clone(),
         address: config.advertised(),
         incarnation: incarnation.to_vec().into(),
+        zone: config.zone.as_str().to_owned(),
     };
     let reply = within(client.join(request))
         .await

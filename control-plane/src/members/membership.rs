@@ -8,11 +8,16 @@
 //!
 //! It is a stateless reconciler, so it may be interrupted at any step. A node moves only one
 //! replica at a time among the groups that it leads, so that adding a node does not copy everything
-//! at once. Groups with too few voters are exempt from this limit.
+//! at once. Groups with too few voters are exempt from this limit. [`promotion`] orders the steps
+//! so that a group stays spread over zones meanwhile.
+mod promotion;
+
 use crate::{
     raft::{Group, GroupView, Groups},
     registry::{Registry, Wanted},
 };
+use promotion::Promotion;
+use sealane_state::placement::Zones;
 use sealane_types::GroupId;
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
@@ -33,11 +38,7 @@ enum MembershipStep {
     /// Completes a joint-consensus change that an earlier leader began.
     Finish,
     AddLearner(u64),
-    /// Promotes a caught-up learner to voter, replacing an unwanted voter if there is one.
-    Promote {
-        node: u64,
-        instead_of: Option<u64>,
-    },
+    Promote(Promotion),
     RemoveVoter(u64),
     RemoveLearner(u64),
 }
@@ -82,10 +83,11 @@ async fn reconcile(groups: &Groups) -> bool {
     if registry.placement.is_empty() || registry.refused(groups.node_id()) {
         return false;
     }
+    let zones = registry.zones();
     let (mut busy, mut moving) = (false, false);
     for group in groups.iter().filter(Group::is_leader) {
         let (wanted, view) = (registry.wanted(group.id()), group.view());
-        let task = next(groups.node_id(), &wanted, &view);
+        let task = next(groups.node_id(), &wanted, &zones, &view);
         // Exempt two cases from moving one replica at a time: the metadata group is small, and a
         // group that lacks voters is at risk.
         let waits = group.id() != GroupId::META && view.voters.len() >= wanted.voters.len();
@@ -103,7 +105,7 @@ async fn reconcile(groups: &Groups) -> bool {
 }
 
 /// Decides the next task for a group that node `me` leads.
-fn next(me: u64, wanted: &Wanted, view: &GroupView) -> Task {
+fn next(me: u64, wanted: &Wanted, zones: &Zones, view: &GroupView) -> Task {
     if wanted.voters.is_empty() {
         return Task::Nothing;
     }
@@ -123,18 +125,29 @@ fn next(me: u64, wanted: &Wanted, view: &GroupView) -> Task {
     };
     let missing = || wanted.voters.difference(&view.voters).copied();
     let learner = |n: &u64| view.learners.contains(n);
-    // Do not promote a learner that has stopped responding, and prefer to replace an unresponsive
-    // voter.
+    // Do not promote a learner that has stopped responding.
     let answers = |n: &u64| view.responsive.contains(n);
-    if let Some(node) = missing().find(|n| learner(n) && caught_up(n) && answers(n)) {
-        let unwanted = || view.voters.difference(&wanted.voters).copied();
-        let instead_of = unwanted().filter(|n| *n != me).min_by_key(answers);
-        if instead_of.is_none() && unwanted().next().is_some() && !successors().is_empty() {
+    let is_ready = |n: &u64| learner(n) && caught_up(n) && answers(n);
+    let ready: Vec<u64> = missing().filter(is_ready).collect();
+    if !ready.is_empty() {
+        let candidates = promotion::Candidates {
+            leader: me,
+            ready: &ready,
+            wanted: &wanted.voters,
+            zones,
+            view,
+        };
+        if let Some(replacement) = candidates.replacement() {
+            return Task::Take(MembershipStep::Promote(replacement));
+        }
+        if !wanted.voters.contains(&me) && !successors().is_empty() {
             return Task::HandOver(successors());
         }
-        return Task::Take(MembershipStep::Promote { node, instead_of });
+        if let Some(addition) = candidates.addition() {
+            return Task::Take(MembershipStep::Promote(addition));
+        }
     }
-    if missing().any(|n| learner(&n) && matched(&n) > 0 && answers(&n)) {
+    if missing().any(|n| learner(&n) && matched(&n) > 0 && answers(&n) && !caught_up(&n)) {
         return Task::Copying;
     }
     let new = missing().chain(wanted.learners.iter().copied());
@@ -175,7 +188,7 @@ async fn act(group: &Group, registry: &Registry, step: MembershipStep) -> bool {
                 Some(n) => group.add_learner(n.id, &n.address, &n.name).await,
                 None => Ok(()),
             },
-            MembershipStep::Promote { node, instead_of } => group.promote(*node, *instead_of).await,
+            MembershipStep::Promote(p) => group.promote(&p.nodes, p.instead_of).await,
             MembershipStep::RemoveVoter(node) => group.remove_voter(*node).await,
             MembershipStep::RemoveLearner(node) => group.remove_learner(*node).await,
         }
@@ -215,6 +228,9 @@ async fn hand_over(group: &Group, successors: &[u64]) -> bool {
 }
 
 #[cfg(test)]
+mod zone_tests;
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use std::collections::BTreeSet;
@@ -240,7 +256,13 @@ mod tests {
     }
 
     fn promote(node: u64, instead_of: Option<u64>) -> Task {
-        Task::Take(MembershipStep::Promote { node, instead_of })
+        let nodes = vec![node];
+        Task::Take(MembershipStep::Promote(Promotion { nodes, instead_of }))
+    }
+
+    /// Decides the next task in a cluster without zones.
+    fn next(me: u64, wanted: &Wanted, view: &GroupView) -> Task {
+        super::next(me, wanted, &Zones::default(), view)
     }
 
     #[test]

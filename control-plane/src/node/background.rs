@@ -6,7 +6,7 @@ use super::{
 use crate::{
     destinations::tokens::TokenClient,
     evidence::{Cosigner, batches, witnesses},
-    members::{leadership, membership, peer_check, quorum, reclaim, report},
+    members::{leadership, membership, peer_check, quorum, reclaim, report, zone},
     policy_view::expiry,
     volume::{compaction, conversion, disk, erasure, scrub},
 };
@@ -65,6 +65,8 @@ fn keep_members(
     );
     tasks.spawn("membership", membership::run(groups(), stop()));
     tasks.spawn("report", report::run(groups(), proposer(), stop()));
+    let configured = common.config.zone.clone();
+    tasks.spawn("zone", zone::run(configured, proposer(), stop()));
     tasks.spawn("reclaim", reclaim::run(groups(), proposer(), stop()));
     tasks.spawn("traces", batches::run(groups(), proposer(), stop()));
     let cosigner = Cosigner {

@@ -39,11 +39,15 @@ impl Group {
             .await
     }
 
-    /// Makes a caught-up learner a voter, in one change with the removal of the voter that it
-    /// replaces.
-    pub async fn promote(&self, node: u64, instead_of: Option<u64>) -> Result<(), ProposeError> {
+    /// Makes caught-up learners voters, in one change with the removal of the voter that they
+    /// replace.
+    pub async fn promote(
+        &self,
+        nodes: &[u64],
+        instead_of: Option<u64>,
+    ) -> Result<(), ProposeError> {
         let mut voters = self.view().voters;
-        voters.insert(node);
+        voters.extend(nodes);
         if let Some(old) = instead_of {
             voters.remove(&old);
         }

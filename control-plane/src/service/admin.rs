@@ -164,6 +164,7 @@ impl AdminService for AdminRpc {
                     shard_leads: number(leads),
                     wanted_shard_leads: number(wanted_leads),
                     policy_revision: 0,
+                    zone: n.zone.clone(),
                 }
             })
             .collect();
@@ -179,6 +180,7 @@ impl AdminService for AdminRpc {
             nodes,
             settled: registry.settled(),
             registry_revision: registry.revision,
+            zone_spread: Some(registry.zone_spread()),
         }))
     }
 

@@ -86,6 +86,7 @@ impl ClusterService for ClusterRpc {
             name: r.name,
             address: r.address,
             incarnation: r.incarnation,
+            zone: r.zone,
         });
         let committed = self.proposer.propose(GroupId::META, op).await?;
         match committed.reply.result {

@@ -147,6 +147,7 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::AllocateNode(o) if meta => without_body(nodes::allocate(s, o)?),
         Op::ChangeNode(o) if meta => without_body(nodes::change(s, &o)?),
         Op::WantCopies(o) if meta => without_body(nodes::set_replication_factor(s, &o)?),
+        Op::SetZone(o) if meta => without_body(nodes::set_zone(s, &o)?),
         Op::GroupReport(o) if meta => without_body(nodes::report(s, o)?),
         Op::ForgetReplica(o) if meta => without_body(nodes::forget_replica(s, &o)?),
         Op::ApplyPolicy(o) if meta => without_body(policy::apply_policy(s, o)?),

@@ -10,6 +10,7 @@
 //! | 2 | everything for which neither these tables nor `additions.rs` name a version |
 //! | 3 | `from: strict`, users' S/MIME keys and the count of relay deaths |
 //! | 4 | the command that records a version; sweeping and joining of trace batches; the filter of evicted greylist records; revocations |
+//! | 5 | the zones of nodes |
 //!
 //! Any change to the result of applying a log needs a version that no existing build has. Raise
 //! [`CLUSTER_VERSION`], and gate the change in one of three ways:
@@ -33,7 +34,7 @@ use sealane_records::v1;
 use std::iter::from_fn;
 
 /// The cluster version of this build.
-pub const CLUSTER_VERSION: u32 = 4;
+pub const CLUSTER_VERSION: u32 = 5;
 /// The number of the field `record_cluster_version` in `Command`.
 const RECORD_CLUSTER_VERSION: u32 = 83;
 
@@ -164,6 +165,7 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (54, 2, &ONE),             // take_tls_report
     (55, 2, &ONE),             // finish_tls_report
     (56, 2, &ONE),             // want_copies
+    (115, 5, &ONE),            // set_zone
     (57, 2, &ONE),             // notice
     (58, 2, &ONE),             // make_trace_key
     (59, 2, &ONE),             // log_trace_batch

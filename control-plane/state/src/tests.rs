@@ -376,6 +376,7 @@ fn p7_node_ids_are_never_reused() {
             name: "control-plane-2".into(),
             address: "a:1".into(),
             incarnation: vec![incarnation; 16].into(),
+            zone: String::new(),
         });
         match log.commit_in(GroupId::META, op, 0) {
             Answer::Node(n) => n.node_id,

@@ -17,9 +17,11 @@ mod change;
 mod join;
 mod replication_factor;
 mod report;
+mod zone;
 
 pub(crate) use bootstrap::init_cluster;
 pub(crate) use change::change;
 pub(crate) use join::allocate;
 pub(crate) use replication_factor::set_replication_factor;
 pub(crate) use report::{forget_replica, report};
+pub(crate) use zone::set_zone;

@@ -1,6 +1,6 @@
 //! The node registry: every node that ever joined, its state, and the resulting replica placement.
 use crate::{
-    cluster::placement::{Placement, place},
+    cluster::placement::{Placement, Zones, place},
     queries,
     records::put,
     step::{ApplyContext, Effect},
@@ -53,6 +53,17 @@ impl Registry {
         usize::try_from(self.cluster.replicas).unwrap_or(usize::MAX)
     }
 
+    /// Returns the spare to activate next: the oldest of those whose zone has the fewest nodes with
+    /// replicas, not counting the node that it `replaces`.
+    pub(super) fn best_spare(&self, replaces: Option<u64>) -> Option<v1::NodeRecord> {
+        let zones = Zones::of(&self.nodes);
+        let mut holders = holders(&self.nodes);
+        holders.retain(|id| Some(*id) != replaces);
+        let spares = self.nodes.iter().filter(|n| n.state() == State::Spare);
+        let best = spares.min_by_key(|n| (zones.sharing(n.id, &holders), n.zone.is_empty()));
+        best.cloned()
+    }
+
     /// Finds a node by name, preferring one that is not removed. If no node has that name, tries it
     /// as a node id.
     pub(super) fn find(&self, name: &str) -> Option<v1::NodeRecord> {
@@ -100,7 +111,8 @@ impl Registry {
     /// Recomputes the placement, and writes it together with the changed node records.
     pub(super) fn write<T: WriteTables>(self, s: &mut ApplyContext<'_, T>) {
         let (shards, replicas) = (self.cluster.shards, self.cluster.replicas);
-        let placement = place(&holders(&self.nodes), shards, replicas, &self.placement);
+        let (holders, zones) = (holders(&self.nodes), Zones::of(&self.nodes));
+        let placement = place(&holders, &zones, shards, replicas, &self.placement);
         for n in self.nodes.iter().filter(|n| self.changed.contains(&n.id)) {
             put(s.tables, Table::Node, &n.id.to_be_bytes(), n);
         }

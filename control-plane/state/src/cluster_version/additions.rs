@@ -34,6 +34,8 @@ const ADDITIONS: &[Addition] = &[
     required(3, &[47, 5, 2, 44]), // restore_cluster.documents.submitter.author_check
     required(3, &[42, 1, 6, 16]), // apply_policy.documents.protection.smime_users
     required(3, &[47, 5, 6, 16]), // restore_cluster.documents.protection.smime_users
+    optional(5, &[40, 5, 115]),   // init_cluster.first.zone
+    optional(5, &[41, 115]),      // allocate_node.zone
     optional(4, &[17, 91]),       // sweep.last_logged_batch
     optional(4, &[59, 5]),        // log_trace_batch.padded_root
 ];

@@ -1,4 +1,6 @@
 //! Rules of the node registry.
+mod zones;
+
 use super::*;
 use sealane_records::v1::{change_node_op::Action, node_record::State};
 
@@ -29,10 +31,14 @@ fn with_replicas(replicas: u32) -> Log {
 
 impl Log {
     fn joins(&mut self, name: &str, volume: u8) -> Answer {
+        self.joins_in("", name, volume)
+    }
+    fn joins_in(&mut self, zone: &str, name: &str, volume: u8) -> Answer {
         let op = Op::AllocateNode(v1::AllocateNodeOp {
             name: name.into(),
             address: format!("{name}:1"),
             incarnation: vec![volume; 16].into(),
+            zone: zone.into(),
         });
         self.commit_in(META, op, 0)
     }

@@ -1,4 +1,5 @@
 //! Bootstrapping a cluster with its first node.
+use super::zone::refuse_zone;
 use crate::{
     cluster::registry::{Registry, allocated},
     records::{get, put},
@@ -30,6 +31,9 @@ pub(crate) fn init_cluster<T: WriteTables>(
     }
     if o.replicas == 0 {
         return Ok(refused("replicas", "needs at least 1"));
+    }
+    if let Some(refusal) = refuse_zone(&first.zone) {
+        return Ok(refusal);
     }
     let record = v1::ClusterRecord {
         cluster_id: o.cluster_id,

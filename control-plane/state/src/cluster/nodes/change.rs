@@ -143,7 +143,7 @@ fn replace(r: &mut Registry, node: &v1::NodeRecord, with: &str) -> Result<u64, A
         ));
     }
     let replacement = if with.is_empty() {
-        r.oldest(|n| n.state() == State::Spare)
+        r.best_spare(Some(node.id))
     } else {
         let Some(replacement) = r.find(with) else {
             return Err(refused("with", format!("there is no {with:?}")));

@@ -1,6 +1,6 @@
 //! Joining a node: allocating its id, and deciding whether it is active, a spare, or another node's
 //! replacement.
-use super::replication_factor::grow;
+use super::{replication_factor::grow, zone::refuse_zone};
 use crate::{
     cluster::registry::{Registry, allocated, group_losing_quorum},
     queries,
@@ -25,6 +25,9 @@ pub(crate) fn allocate<T: WriteTables>(
     };
     if o.incarnation.len() != 16 {
         return Ok(refused("incarnation", "needs 16 bytes"));
+    }
+    if let Some(refusal) = refuse_zone(&o.zone) {
+        return Ok(refusal);
     }
     let mut r = Registry::read(s, cluster)?;
     if let Some(known) = r.newest(|n| n.incarnation == o.incarnation) {
@@ -74,6 +77,7 @@ pub(crate) fn allocate<T: WriteTables>(
         address: o.address,
         incarnation: o.incarnation,
         joined_at_ms: s.now,
+        zone: o.zone,
         ..Default::default()
     };
     // A node that joins under a known name has lost that name's volume, and the old node id will be

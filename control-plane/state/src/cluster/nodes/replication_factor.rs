@@ -67,7 +67,7 @@ pub(super) fn grow<T: WriteTables>(s: &mut ApplyContext<'_, T>, r: &mut Registry
     r.cluster.wanted_replicas = 0;
     put(s.tables, Table::Cluster, b"", &r.cluster);
     while r.count(State::Active) < r.replicas() {
-        let Some(spare) = r.oldest(|n| n.state() == State::Spare) else {
+        let Some(spare) = r.best_spare(None) else {
             break;
         };
         r.set(spare.id, State::Active);

@@ -1,20 +1,34 @@
 //! A minimum-cost flow solver that assigns shards evenly to nodes.
 //!
 //! ```text
-//!  source ──units──► shard ──1, cost──► node ──floor, −REWARD──► sink
-//!                                            ──1, 0 ───────────►
+//!  source ──units──► shard ─────────────────────1, cost──► node ──balance──► sink
+//!                          ──limit──► its zone ──1, cost──►
 //! ```
 //!
-//! The edges show capacity and cost. The reward fills every node up to `floor`, its even share
-//! rounded down, before any node gets one more; among these assignments the cheapest wins. The
-//! algorithm is successive shortest paths, using Bellman-Ford with a queue. It finds at most 255
-//! shards × 7 replicas paths over a few thousand edges, and runs only when the nodes change.
+//! The edges show capacity and cost. A shard has a vertex for each zone that has more nodes than
+//! the shard may use. The costs of the edges into the sink make the assignment even ([`Balance`]),
+//! and among the even assignments the cheapest wins. The algorithm is successive shortest paths,
+//! using Bellman-Ford with a queue. It finds at most 255 shards × 7 replicas paths over a few
+//! thousand edges, and runs only when the nodes change.
+//!
+//! The order of the edges breaks ties, so it is a part of the state machine's behaviour.
 use std::collections::VecDeque;
 
-/// The negative cost of an edge within a node's even share. It outweighs all other costs together.
-const REWARD: i64 = 1 << 32;
+/// The unit of cost on the edges into the sink. It outweighs all other costs together.
+const BALANCE_COST: i64 = 1 << 32;
 const SOURCE: usize = 0;
 const SINK: usize = 1;
+
+/// How evenly the units are assigned to the nodes.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Balance {
+    /// Every node is filled up to its even share, rounded down, before any node gets one more. No
+    /// node can get more than that, so this is only for networks that allow an even assignment.
+    WithinOne,
+    /// Each further unit on a node costs more than the one before, which gives the most even
+    /// assignment that the network allows.
+    BestPossible,
+}
 
 #[derive(Debug)]
 struct Edge {
@@ -26,6 +40,8 @@ struct Edge {
 #[derive(Debug)]
 pub(super) struct Flow {
     shards: usize,
+    /// For each shard, the nodes that it may be assigned to, each with the index of that edge.
+    choices: Vec<Vec<(usize, usize)>>,
     /// Edges in pairs: each odd index is the residual (reverse) edge of the one before it.
     edges: Vec<Edge>,
     /// For each vertex, the indexes of its outgoing edges.
@@ -34,9 +50,10 @@ pub(super) struct Flow {
 
 impl Flow {
     /// Creates a network in which each of `shards` shards needs `units` nodes.
-    pub(super) fn new(shards: usize, nodes: usize, units: usize) -> Self {
+    pub(super) fn new(shards: usize, nodes: usize, units: usize, balance: Balance) -> Self {
         let mut flow = Self {
             shards,
+            choices: vec![Vec::new(); shards],
             edges: Vec::new(),
             from: vec![Vec::new(); 2 + shards + nodes],
         };
@@ -45,8 +62,17 @@ impl Flow {
         }
         let floor = (shards * units).checked_div(nodes).unwrap_or(0);
         for node in 0..nodes {
-            flow.edge(flow.node(node), SINK, floor, -REWARD);
-            flow.edge(flow.node(node), SINK, 1, 0);
+            match balance {
+                Balance::WithinOne => {
+                    flow.edge(flow.node(node), SINK, floor, -BALANCE_COST);
+                    flow.edge(flow.node(node), SINK, 1, 0);
+                }
+                Balance::BestPossible => {
+                    for load in (0..).take(shards) {
+                        flow.edge(flow.node(node), SINK, 1, load * BALANCE_COST);
+                    }
+                }
+            }
         }
         flow
     }
@@ -69,7 +95,32 @@ impl Flow {
 
     /// Allows `shard` to be assigned to `node`, at the given cost.
     pub(super) fn allow(&mut self, shard: usize, node: usize, cost: i64) {
-        self.edge(self.shard(shard), self.node(node), 1, cost);
+        self.choice(shard, self.shard(shard), node, cost);
+    }
+
+    /// Allows `shard` to be assigned to at most `limit` of the `nodes`, each at its cost.
+    pub(super) fn allow_some(
+        &mut self,
+        shard: usize,
+        limit: usize,
+        nodes: impl ExactSizeIterator<Item = (usize, i64)>,
+    ) {
+        let mut via = self.shard(shard);
+        if nodes.len() > limit {
+            via = self.from.len();
+            self.from.push(Vec::new());
+            self.edge(self.shard(shard), via, limit, 0);
+        }
+        for (node, cost) in nodes {
+            self.choice(shard, via, node, cost);
+        }
+    }
+
+    fn choice(&mut self, shard: usize, via: usize, node: usize, cost: i64) {
+        if let Some(choices) = self.choices.get_mut(shard) {
+            choices.push((node, self.edges.len()));
+        }
+        self.edge(via, self.node(node), 1, cost);
     }
 
     /// Solves the flow, and returns the nodes of each shard in ascending order.
@@ -79,14 +130,9 @@ impl Flow {
     }
 
     fn chosen(&self, shard: usize) -> Vec<usize> {
-        let out = self.from.get(self.shard(shard)).into_iter().flatten();
-        let used = out
-            .filter(|e| *e % 2 == 0)
-            .filter_map(|e| self.edges.get(*e));
-        let mut nodes: Vec<usize> = used
-            .filter(|e| e.room == 0)
-            .filter_map(|e| e.to.checked_sub(2 + self.shards))
-            .collect();
+        let choices = self.choices.get(shard).into_iter().flatten();
+        let used = choices.filter(|(_, edge)| self.edges.get(*edge).is_some_and(|e| e.room == 0));
+        let mut nodes: Vec<usize> = used.map(|(node, _)| *node).collect();
         nodes.sort_unstable();
         nodes
     }

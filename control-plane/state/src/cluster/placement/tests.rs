@@ -2,6 +2,11 @@ use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
+/// Places replicas on nodes that have no zones.
+fn place(nodes: &[u64], shards: u32, replicas: u32, previous: &Placement) -> Placement {
+    super::place(nodes, &Zones::default(), shards, replicas, previous)
+}
+
 fn counts(p: &Placement, nodes: &[u64], of: impl Fn(&[u64]) -> Vec<u64>) -> BTreeMap<u64, usize> {
     let mut count: BTreeMap<u64, usize> = nodes.iter().map(|n| (*n, 0)).collect();
     for (_, set) in p.iter().filter(|(g, _)| **g != META) {
@@ -151,6 +156,68 @@ fn the_most_shards_on_many_nodes_are_placed() {
     let after = place(&nodes, 255, 5, &before);
     check(&after, &nodes, 255, 5);
     assert_eq!(moved(&before, &after), 255 * 5 / 20);
+}
+
+/// Nodes of different versions apply the same log, so even the choice among equally good placements
+/// must stay as it is. The checksum is that of cluster version 4.
+#[test]
+fn without_zones_the_placement_is_that_of_earlier_versions() {
+    let mut checksum = 0u64;
+    for (shards, replicas) in [(1, 1), (8, 1), (8, 3), (13, 3), (8, 5), (21, 7)] {
+        let (mut nodes, mut p) = (Vec::new(), Placement::new());
+        for step in 1..30 {
+            if step % 3 == 0 {
+                nodes.remove(step * 7 % nodes.len());
+            } else {
+                nodes.push(u64::try_from(step).unwrap());
+            }
+            p = place(&nodes, shards, replicas, &p);
+            for id in p.values().flatten() {
+                checksum = checksum.wrapping_mul(1_000_003).wrapping_add(*id);
+            }
+        }
+    }
+    assert_eq!(checksum, 11_578_316_334_834_623_107);
+}
+
+/// Returns the nodes 1, 2 and so on, in the zones that the letters of `layout` name.
+fn in_zones(layout: &str) -> (Vec<u64>, Zones) {
+    let zones = (1..).zip(layout.chars().map(String::from));
+    (zones.clone().map(|(id, _)| id).collect(), zones.collect())
+}
+
+#[test]
+fn zones_come_before_balance_and_the_nodes_of_a_zone_share_its_load() {
+    for (layout, replicas, most_in_one_zone, loads) in [
+        ("abca", 3, 1, &[4, 4, 8, 8][..]),
+        ("abcab", 3, 1, &[4, 4, 4, 4, 8]),
+        ("aabbcc", 3, 1, &[4; 6]),
+        ("aaabcd", 3, 1, &[2, 3, 3, 5, 5, 6]),
+        ("aaabbc", 5, 2, &[5, 5, 6, 8, 8, 8]),
+        ("aaaab", 3, 2, &[4, 4, 4, 4, 8]),
+        ("aaaa", 3, 3, &[6; 4]),
+        ("aaab", 1, 1, &[2; 4]),
+    ] {
+        let (nodes, zones) = in_zones(layout);
+        let p = super::place(&nodes, &zones, 8, replicas, &Placement::new());
+        let most = p.values().map(|set| zones.most_in_one_zone(set)).max();
+        assert_eq!(most, Some(most_in_one_zone), "{layout}");
+        let mut actual: Vec<_> = counts(&p, &nodes, <[u64]>::to_vec).into_values().collect();
+        actual.sort_unstable();
+        assert_eq!(actual, loads, "{layout}");
+        let leaders = counts(&p, &nodes, |set| set[..1].to_vec());
+        assert!(differ_by_one(&leaders), "{layout}: {leaders:?}");
+        assert_eq!(super::place(&nodes, &zones, 8, replicas, &p), p, "{layout}");
+    }
+}
+
+#[test]
+fn a_new_node_takes_replicas_only_from_its_own_zone() {
+    let (nodes, zones) = in_zones("abca");
+    let three = super::place(&nodes[..3], &zones, 8, 3, &Placement::new());
+    let four = super::place(&nodes, &zones, 8, 3, &three);
+    assert_eq!(moved(&three, &four), 4, "half of those of node 1");
+    assert_eq!(four[&META], [1, 2, 3]);
 }
 
 /// Generates an arbitrary placement, balanced or not.
