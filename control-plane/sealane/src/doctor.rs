@@ -5,6 +5,7 @@ mod dns;
 mod held;
 mod processes;
 mod routes;
+mod zones;
 
 use crate::{
     Connection, Output, local_config,

@@ -21,6 +21,10 @@ fn kind(n: &v1::NodeInfo) -> &'static str {
     }
 }
 
+fn zone(n: &v1::NodeInfo) -> Option<&str> {
+    Some(n.zone.as_str()).filter(|zone| !zone.is_empty())
+}
+
 pub(crate) async fn fetch_nodes(connection: &Connection) -> anyhow::Result<v1::ListNodesReply> {
     connection
         .first(|c| async move {
@@ -39,7 +43,7 @@ fn as_json(reply: &v1::ListNodesReply, reports: &PeerReports) -> Value {
     };
     json!({ "settled": reply.settled, "nodes": reply.nodes.iter().map(|n| json!({
         "kind": kind(n), "name": n.name, "id": n.node_id, "address": n.address, "state": n.state, "leads": n.leads,
-        "replicas": n.replicas, "wantedReplicas": n.wanted_replicas,
+        "replicas": n.replicas, "wantedReplicas": n.wanted_replicas, "zone": zone(n),
         "shardLeads": n.shard_leads, "wantedShardLeads": n.wanted_shard_leads,
         "since": date(n.connected_since_ms), "policyRevision": n.policy_revision,
         "reachable": reachable(n), "unreachableSince": unreachable_since(n),
@@ -54,9 +58,12 @@ pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Res
     );
     print(output, &as_json(&reply, &reports), || {
         let mut notes = String::new();
-        let mut t = table(&[
+        let has_zones = reply.nodes.iter().any(|n| zone(n).is_some());
+        let mut header = vec![
             "KIND", "NAME", "ID", "ADDRESS", "STATE", "SHARDS", "LEADS", "POLICY", "SINCE",
-        ]);
+        ];
+        header.extend(has_zones.then_some("ZONE"));
+        let mut t = table(&header);
         for n in &reply.nodes {
             let holds = !matches!(n.kind(), v1::node_info::Kind::Relay);
             let of = |is: u32, wanted: u32| {
@@ -74,7 +81,7 @@ pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Res
                 }
                 _ => (n.state.clone(), date(n.connected_since_ms)),
             };
-            t.add_row([
+            let mut row = vec![
                 kind(n).to_owned(),
                 n.name.clone(),
                 if n.node_id == 0 {
@@ -92,7 +99,9 @@ pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Res
                     n.policy_revision.to_string()
                 },
                 since,
-            ]);
+            ];
+            row.extend(has_zones.then(|| zone(n).unwrap_or("-").to_owned()));
+            t.add_row(row);
         }
         let moving = if reply.settled {
             ""

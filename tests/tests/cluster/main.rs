@@ -37,3 +37,4 @@ mod telemetry;
 mod tour;
 mod unknown_outcome;
 mod upgrade;
+mod zones;

@@ -1,5 +1,5 @@
 //! Checks the health of the cluster, as its nodes report it.
-use super::{Finding, Severity, fail, held, ok, routes, warn};
+use super::{Finding, Severity, fail, held, ok, routes, warn, zones};
 use crate::{
     Connection,
     node::fetch_nodes,
@@ -38,9 +38,11 @@ pub(super) async fn check(connection: &Connection) -> (Vec<Finding>, Option<v1::
         Box::pin(routes::check(connection, &view.groups)),
         Box::pin(policy)
     );
+    let zones = nodes.as_ref().ok().and_then(zones::check);
     let nodes = nodes.ok().map(|reply| reply.nodes);
     let members = nodes.as_deref().unwrap_or_default();
     let mut all = evaluate(&view, members, &reports, now_ms());
+    all.extend(zones);
     all.extend(nodes.as_deref().map(relays));
     all.extend(held);
     all.extend(routes);
