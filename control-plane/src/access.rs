@@ -47,7 +47,7 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("/sealane.v1.Transport/CountWarmUp", &[Relay]),
     ("/sealane.v1.Transport/ListWarmUps", &[Admin, Viewer]),
     ("/sealane.v1.Throttle/Ask", &[Relay]),
-    ("/sealane.v1.Admin/WantCopies", &[Admin]),
+    ("/sealane.v1.Admin/WantCopies", &[Admin, Operator]),
     ("/sealane.v1.Encryption/GetEncryption", &[Admin]),
     ("/sealane.v1.Encryption/RotateEncryption", &[Admin]),
     ("/sealane.v1.Evidence/SigningKey", &[Relay]),
@@ -146,6 +146,7 @@ mod tests {
                 "/sealane.v1.Admin/ClusterStatus",
                 "/sealane.v1.Admin/ListNodes",
                 "/sealane.v1.Admin/ChangeNode",
+                "/sealane.v1.Admin/WantCopies",
             ]
         );
     }

@@ -31,6 +31,8 @@ const EVICTION_BLOCKED: u16 = 429;
 const MULTIPLE_BUDGETS: u16 = 500;
 /// The Event reason for a volume that cannot be expanded.
 const GROWTH_REFUSED: &str = "VolumeGrowthRefused";
+/// The refusal of a step that needs the control plane, if no node of it answered.
+const NO_ANSWER: &str = "no control-plane node answered a moment ago";
 
 /// Performs the plan's step. If the step is refused, changes the plan to waiting.
 pub(crate) async fn act(
@@ -75,6 +77,7 @@ async fn perform_step(
     match step {
         PlanStep::AddMember { name } => Ok(change(context, seen, Action::Add, name).await),
         PlanStep::RemoveMember { name } => Ok(change(context, seen, Action::Remove, name).await),
+        PlanStep::RaiseCopies { copies } => Ok(raise_copies(context, seen, *copies).await),
         PlanStep::RestartPod {
             name,
             uid,
@@ -113,13 +116,21 @@ async fn change(
     name: &str,
 ) -> Result<(), String> {
     let Some(control) = &seen.control else {
-        return Err("no control-plane node answered a moment ago".to_owned());
+        return Err(NO_ANSWER.to_owned());
     };
     let changed = control.change_node(action, name).await;
     if changed.is_err() {
         context.metrics.control_plane_error("Admin/ChangeNode");
     }
     changed.map(drop).map_err(|e| e.to_string())
+}
+
+async fn raise_copies(context: &Context, seen: &Observation, copies: u32) -> Result<(), String> {
+    let control = seen.control.as_ref().ok_or(NO_ANSWER)?;
+    control.want_copies(copies).await.map_err(|e| {
+        context.metrics.control_plane_error("Admin/WantCopies");
+        e.to_string()
+    })
 }
 
 /// Evicts a pod, with its normal grace period. `Api::evict` is not used, because it sends the

@@ -118,6 +118,7 @@ pub(crate) async fn finalize(
         condition::PROGRESSING,
         condition::DEGRADED,
         condition::QUORUM_HEALTHY,
+        condition::ZONE_REDUNDANT,
         condition::CERTIFICATES_READY,
         condition::POLICY_SYNCED,
     ];

@@ -199,6 +199,14 @@ impl ControlPlane {
         Ok(reply.node_id)
     }
 
+    /// Raises the replication factor. Returns once the change is committed, before any replicas
+    /// have been made.
+    pub(crate) async fn want_copies(&self, copies: u32) -> Result<(), CallError> {
+        let request = v1::WantCopiesRequest { copies };
+        let call = |channel| async move { AdminClient::new(channel).want_copies(request).await };
+        self.call_any_node(CHANGE_TIMEOUT, call).await.map(drop)
+    }
+
     /// Fetches the current policy from the first node that answers.
     pub(crate) async fn policy(&self) -> Result<v1::PolicySet, CallError> {
         self.call_any_node(POLICY_FETCH_TIMEOUT, |channel| async move {

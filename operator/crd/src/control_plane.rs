@@ -32,14 +32,14 @@ pub struct ControlPlane {
         .message("shards: is fixed when the cluster is founded: a message never moves between shards. For another number found another RelayCluster and restore a backup into it"))]
     pub shards: u32,
     /// The replication factor: 1, 3 or 5. With 3, the cluster keeps working when one node is lost.
-    /// It cannot be changed after the cluster is bootstrapped.
+    /// It can be raised while mail flows, but never lowered.
     #[serde(default = "three")]
     #[schemars(range(min = 1, max = 5))]
     #[x_kube(
         validation = Rule::new("self in [1, 3, 5]")
             .message("copies: must be 1, 3 or 5: an even number of copies survives no more failures than one less"),
-        validation = Rule::new("self == oldSelf")
-            .message("copies: is fixed when the cluster is founded. For another number found another RelayCluster and restore a backup into it")
+        validation = Rule::new("self >= oldSelf")
+            .message("copies: can be raised, but not lowered. For fewer copies found another RelayCluster and restore a backup into it")
     )]
     pub copies: u32,
     /// The volume of each node.

@@ -44,6 +44,8 @@ pub mod condition {
     pub const DEGRADED: &str = "Degraded";
     /// RelayCluster: every group of the control plane has a leader and all its voters answer.
     pub const QUORUM_HEALTHY: &str = "QuorumHealthy";
+    /// RelayCluster: every group of the control plane survives the loss of any one zone.
+    pub const ZONE_REDUNDANT: &str = "ZoneRedundant";
     /// RelayCluster: all certificates exist and are not about to expire.
     pub const CERTIFICATES_READY: &str = "CertificatesReady";
     /// RelayCluster: the control plane's policy matches the RelayPolicies.
@@ -82,6 +84,10 @@ pub mod reason {
     pub const NO_QUORUM: &str = "NoQuorum";
     /// Some members do not answer; every group has a quorum.
     pub const MEMBER_DOWN: &str = "MemberDown";
+    /// Some or all control-plane nodes have no zone.
+    pub const NO_ZONES: &str = "NoZones";
+    /// The control-plane nodes are in too few zones, or too many of them are in one.
+    pub const TOO_FEW_ZONES: &str = "TooFewZones";
     /// Kubernetes cannot make pods, or cannot start them.
     pub const PODS_STUCK: &str = "PodsStuck";
     /// No relay node is ready.

@@ -21,8 +21,8 @@ pub struct RelayClusterStatus {
     /// Label selector of the relay nodes' pods, for the scale subresource.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub selector: String,
-    /// The conditions Available, Progressing, Degraded, QuorumHealthy, CertificatesReady and
-    /// PolicySynced.
+    /// The conditions Available, Progressing, Degraded, QuorumHealthy, ZoneRedundant,
+    /// CertificatesReady and PolicySynced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
@@ -79,6 +79,9 @@ pub struct MemberStatus {
     pub shards: u32,
     /// Number of queue shards that this node leads.
     pub leads: u32,
+    /// The node's zone, from the label topology.kubernetes.io/zone of its pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
 }
 
 /// Statistics of the mail queue.

@@ -1,6 +1,9 @@
 //! Conditions of both resources. `docs/conditions.md` says what each means and what to do.
 #[cfg(test)]
 mod tests;
+mod zones;
+
+pub use zones::zone_redundant;
 
 use crate::{
     certs::{CertFacts, CertPlan, CertState, ServerCertFacts},

@@ -38,6 +38,11 @@ pub enum PlanStep {
         /// The member's name.
         name: String,
     },
+    /// Call `WantCopies`, which activates spares and gives every group more replicas.
+    RaiseCopies {
+        /// `spec.controlPlane.copies`.
+        copies: u32,
+    },
     /// Stop the pod with the highest ordinal, whose member is already removed. Done by applying the
     /// StatefulSet.
     LowerReplicas {
@@ -76,6 +81,7 @@ impl PlanStep {
             Self::RaiseReplicas { .. } => "RaiseReplicas",
             Self::AddMember { .. } => "AddMember",
             Self::RemoveMember { .. } => "RemoveMember",
+            Self::RaiseCopies { .. } => "RaiseCopies",
             Self::LowerReplicas { .. } => "LowerReplicas",
             Self::DeleteVolume { .. } => "DeleteVolume",
             Self::RestartPod { .. } => "RestartPod",
@@ -106,6 +112,7 @@ impl fmt::Display for PlanStep {
             }
             Self::AddMember { name } => write!(f, "adding {name}: copies move to it"),
             Self::RemoveMember { name } => write!(f, "removing {name}: its copies move to others"),
+            Self::RaiseCopies { copies } => write!(f, "raising the number of copies to {copies}"),
             Self::LowerReplicas { replicas } => write!(
                 f,
                 "stopping a control-plane node that is removed, {replicas} stay"

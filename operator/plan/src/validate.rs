@@ -14,6 +14,7 @@ pub const CONTROL_OWNED: &[&str] = &[
     "name",
     "listen",
     "advertise",
+    "zone",
     "dataDir",
     "encryption",
     "identity",

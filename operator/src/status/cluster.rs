@@ -55,7 +55,7 @@ pub(crate) fn of_cluster(cluster: &RelayCluster, s: &StatusInput<'_>) -> RelayCl
         .relays
         .is_some_and(|r| r.image == spec.image && r.is_complete());
     let all_run = s.plan.control_current && relays_complete;
-    let wanted = conditions::cluster(&ClusterView {
+    let mut wanted = conditions::cluster(&ClusterView {
         plan: s.plan,
         relays: s.relays,
         relays_wanted: spec.relay.replicas,
@@ -66,6 +66,7 @@ pub(crate) fn of_cluster(cluster: &RelayCluster, s: &StatusInput<'_>) -> RelayCl
         policy: s.policy,
         now: u64::try_from(Timestamp::now().as_second()).unwrap_or(0),
     });
+    wanted.push(conditions::zone_redundant(s.replies.map(|r| &r.nodes)));
     RelayClusterStatus {
         observed_generation: cluster.meta().generation,
         replicas: s.relays.map_or(0, |r| r.total),
@@ -114,10 +115,9 @@ fn members(s: &StatusInput<'_>, old: &RelayClusterStatus) -> Vec<MemberStatus> {
             })
             .collect();
     };
-    let word = |m: &MemberFacts| {
+    let info = |m: &MemberFacts| {
         let mut all = replies.nodes.nodes.iter();
-        let found = all.find(|n| n.node_id == m.id && n.name == m.name);
-        found.map(|n| n.state.clone()).unwrap_or_default()
+        all.find(|n| n.node_id == m.id && n.name == m.name)
     };
     let mut all: Vec<MemberStatus> = cluster
         .members
@@ -126,12 +126,13 @@ fn members(s: &StatusInput<'_>, old: &RelayClusterStatus) -> Vec<MemberStatus> {
         .map(|m| MemberStatus {
             name: m.name.clone(),
             id: m.id,
-            state: word(m),
+            state: info(m).map(|n| n.state.clone()).unwrap_or_default(),
             // A ready pod with the name of a lost member is its replacement, so the lost member is
             // not ready.
             ready: m.state.is_raft_peer() && ready(&m.name),
             shards: m.shards,
             leads: m.leads,
+            zone: info(m).map(|n| n.zone.clone()).filter(|z| !z.is_empty()),
         })
         .collect();
     all.sort_by(|a, b| a.name.cmp(&b.name).then(a.id.cmp(&b.id)));
@@ -216,6 +217,7 @@ mod tests {
             ready: true,
             shards: 3,
             leads: 1,
+            zone: None,
         };
         let leaders = shard_leaders(&replies, &[member]);
         let leaders: Vec<_> = leaders.iter().map(|(s, n)| (&**s, &**n)).collect();

@@ -53,14 +53,15 @@ pub(super) fn relay_map(i: &BuildInput<'_>) -> ConfigMap {
 }
 
 /// Returns a digest of the settings whose change requires restarting the control plane. It leaves
-/// out the per-node fields, and `peers` and `bootstrap`, which matter only while a volume is empty.
+/// out the per-node fields, and `peers`, `bootstrap` and `replicas`, which matter only while a
+/// volume is empty.
 pub(super) fn control_digest(i: &BuildInput<'_>) -> String {
     let mut common = control(i, 0);
     for per_node_field in ["name", "advertise"] {
         common.remove(per_node_field);
     }
     if let Some(Value::Object(cluster)) = common.get_mut("cluster") {
-        for bootstrap_field in ["bootstrap", "peers"] {
+        for bootstrap_field in ["bootstrap", "peers", "replicas"] {
             cluster.remove(bootstrap_field);
         }
     }

@@ -124,7 +124,7 @@ fn container(i: &BuildInput<'_>) -> Container {
             "--config={}/$(POD_NAME).yaml",
             config::CONFIG_DIR
         )]),
-        env: Some(vec![pod::pod_name("POD_NAME")]),
+        env: Some(vec![pod::pod_name("POD_NAME"), pod::zone()]),
         ports: Some(vec![
             port("grpc", GRPC_PORT, None),
             port("metrics", METRICS_PORT, None),

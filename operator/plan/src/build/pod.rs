@@ -167,13 +167,27 @@ pub(super) fn readiness_probe() -> Probe {
 }
 
 pub(super) fn pod_name(variable: &str) -> EnvVar {
+    pod_field(variable, "metadata.name")
+}
+
+/// Builds the variable that gives a control-plane node its zone. Kubernetes copies the label from
+/// the Node to the pod when it schedules it, so nobody needs permission to read Nodes. Without the
+/// label the variable is empty, and older images ignore it.
+pub(super) fn zone() -> EnvVar {
+    pod_field(
+        "SEALANE_ZONE",
+        "metadata.labels['topology.kubernetes.io/zone']",
+    )
+}
+
+fn pod_field(variable: &str, path: &str) -> EnvVar {
     EnvVar {
         name: variable.to_owned(),
         value: None,
         value_from: Some(EnvVarSource {
             field_ref: Some(ObjectFieldSelector {
                 api_version: Some("v1".to_owned()),
-                field_path: "metadata.name".to_owned(),
+                field_path: path.to_owned(),
             }),
             ..EnvVarSource::default()
         }),

@@ -30,7 +30,9 @@ const KUBERNETES_RULES: &[Rule] = &[
 /// 7. Add a spare, scale up, or remove a member: one at a time, and only if the cluster is stable.
 /// 8. Restart a pod that has an old template.
 /// 9. Recreate the StatefulSet for larger volumes.
-/// 10. Wait for replicas that are moving without a step, as after the loss of a volume.
+/// 10. Raise the replication factor. This follows restarts, because the control plane may have to
+///     be upgraded before it lets the operator do so.
+/// 11. Wait for replicas that are moving without a step, as after the loss of a volume.
 const MEMBERSHIP_RULES: &[Rule] = &[
     foreign_cluster,
     restore_member_pods,
@@ -45,6 +47,7 @@ const MEMBERSHIP_RULES: &[Rule] = &[
     remove,
     restart,
     recreate,
+    raise_copies,
     moving,
 ];
 
@@ -366,6 +369,11 @@ fn when_stable(v: &View<'_>, what: &str, step: PlanStep) -> Decision {
 
 /// Activates the wanted spare with the lowest ordinal, which moves replicas to it.
 fn add_spare(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
+    // Raising the replication factor activates spares itself, and adding them before would move
+    // replicas twice. A removal comes first, however, and may need them.
+    if v.lacks_copies() && unwanted(v).is_none() {
+        return None;
+    }
     let wanted = v.o.wanted.replicas.min(set.replicas);
     let spare = (0..wanted).find(|n| v.state(*n) == Some(MemberState::Spare))?;
     let name = v.name(spare);
@@ -398,7 +406,7 @@ fn scale_up(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
         Some(_) if v.is_permanently_removed(new) => Some(blocked_by_volume(v, &volume)),
         // No node becomes ready until there are as many as the replication factor, so do not wait
         // for that. Adding a pod is harmless.
-        _ if v.active() < usize::try_from(v.o.wanted.replication_factor).unwrap_or(usize::MAX) => {
+        _ if v.active() < usize::try_from(v.replication_factor()).unwrap_or(usize::MAX) => {
             Some(Decision::step(PlanStep::RaiseReplicas {
                 replicas: new + 1,
             }))
@@ -525,6 +533,19 @@ fn recreate(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
         "making the StatefulSet again, for larger volumes,",
         PlanStep::RecreateStatefulSet,
     ))
+}
+
+/// Raises the replication factor to that of the spec. The earlier rules have started enough nodes.
+fn raise_copies(v: &View<'_>, _: &StatefulSetFacts) -> Option<Decision> {
+    if !v.lacks_copies() {
+        return None;
+    }
+    let copies = v.o.wanted.replication_factor;
+    let what = format!("raising the number of copies to {copies}");
+    Some(match lost(v) {
+        Some(why) => Decision::wait(reason::WAITING, format!("{what} waits: {why}")),
+        None => when_stable(v, &what, PlanStep::RaiseCopies { copies }),
+    })
 }
 
 fn moving(v: &View<'_>, _: &StatefulSetFacts) -> Option<Decision> {

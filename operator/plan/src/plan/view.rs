@@ -100,7 +100,27 @@ impl<'a> View<'a> {
     /// Whether ending the pod would destroy its volume while that holds the only replica of its
     /// data.
     pub(super) fn restart_would_lose_data(&self, ordinal: u32) -> bool {
-        self.o.wanted.replication_factor == 1 && self.is_volume_deletion_pending(ordinal)
+        self.has_single_replicas() && self.is_volume_deletion_pending(ordinal)
+    }
+
+    /// Returns the replication factor in effect, which is below the spec's until it is raised.
+    pub(super) fn replication_factor(&self) -> u32 {
+        let wanted = self.o.wanted.replication_factor;
+        let actual = self.o.cluster.as_ref().map(|c| c.replication_factor);
+        actual.filter(|n| *n != 0).unwrap_or(wanted).min(wanted)
+    }
+
+    /// Whether the spec asks for a higher replication factor than the cluster has.
+    pub(super) fn lacks_copies(&self) -> bool {
+        self.replication_factor() < self.o.wanted.replication_factor
+    }
+
+    /// Whether some mail may have only one replica. The spec alone cannot tell, because its
+    /// replication factor may just have been raised.
+    fn has_single_replicas(&self) -> bool {
+        self.replication_factor() == 1
+            || self.groups().iter().any(|g| g.voters.len() == 1)
+            || self.set().is_some_and(|s| s.replicas == 1)
     }
 
     pub(super) fn is_ready(&self, ordinal: u32) -> bool {
@@ -152,7 +172,7 @@ impl<'a> View<'a> {
         if g.leader.is_none() || !g.quorum {
             return false;
         }
-        if self.o.wanted.replication_factor == 1
+        if self.replication_factor() == 1
             && g.voters.len() == 1
             && g.voters.first().copied() == without
         {
@@ -256,28 +276,29 @@ impl<'a> View<'a> {
             .map_or_else(|| format!("node {id}"), |m| m.name.clone())
     }
 
-    /// Reports a mismatch between the spec and the cluster's fixed shard count or replication
-    /// factor. It happens when a RelayCluster is recreated over old volumes with other values.
+    /// Reports a spec that the cluster cannot follow: another shard count, or a lower replication
+    /// factor. It happens when a RelayCluster is recreated over old volumes with other values, or
+    /// after `sealane cluster copies`.
     fn bootstrap_mismatch(&self) -> Option<Problem> {
         let cluster = self.o.cluster.as_ref().filter(|c| c.settled)?;
         let shards = cluster.groups.iter().map(|g| g.group).max()?;
-        let wanted = &self.o.wanted;
-        let fields = [
-            ("shards", wanted.shards, shards),
-            (
-                "copies",
-                wanted.replication_factor,
-                cluster.replication_factor,
-            ),
-        ];
-        let (field, specified, actual) = fields
-            .into_iter()
-            .find(|(_, specified, actual)| *actual != 0 && specified != actual)?;
+        let (wanted, copies) = (&self.o.wanted, cluster.replication_factor);
+        let message = if shards != 0 && shards != wanted.shards {
+            format!(
+                "spec.controlPlane.shards is {}, but the cluster on these volumes was founded with {shards}, which stays. Delete the RelayCluster (its volumes stay) and make it again with shards: {shards}",
+                wanted.shards
+            )
+        } else if copies > wanted.replication_factor {
+            format!(
+                "spec.controlPlane.copies is {}, but the cluster on these volumes has {copies}, and they never become fewer. Set copies: {copies}",
+                wanted.replication_factor
+            )
+        } else {
+            return None;
+        };
         Some(Problem {
             reason: reason::INVALID,
-            message: format!(
-                "spec.controlPlane.{field} is {specified}, but the cluster on these volumes was founded with {actual}, which stays. Delete the RelayCluster (its volumes stay) and make it again with {field}: {actual}"
-            ),
+            message,
         })
     }
 
@@ -320,7 +341,7 @@ impl<'a> View<'a> {
             .filter(|n| self.is_volume_deletion_pending(**n))
         {
             let (name, volume) = (self.name(*n), self.o.names.volume(*n));
-            let then = if self.o.wanted.replication_factor == 1 {
+            let then = if self.has_single_replicas() {
                 "and with it mail that nobody else has: keep the pod running, and back up now (`sealane backup create`)"
             } else {
                 "and its copies are made again from the others: delete the pod when all others are ready"

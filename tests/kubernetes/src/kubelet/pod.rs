@@ -114,6 +114,9 @@ impl LocalPod {
                     "metadata.name" => self.name.1.clone(),
                     "metadata.namespace" => self.name.0.clone(),
                     "metadata.uid" => text(pod, "/metadata/uid").to_owned(),
+                    "metadata.labels['topology.kubernetes.io/zone']" => {
+                        text(pod, "/metadata/labels/topology.kubernetes.io~1zone").to_owned()
+                    }
                     "spec.nodeName" => text(pod, "/spec/nodeName").to_owned(),
                     _ => bail!("a variable from where it is not known here: {variable}"),
                 },

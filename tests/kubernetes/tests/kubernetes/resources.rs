@@ -289,8 +289,8 @@ async fn immutable(cluster: &Cluster) -> Result<()> {
             &["shards", "restore a backup"][..],
         ),
         (
-            json!({ "controlPlane": { "replicas": 5, "copies": 5 } }),
-            &["copies", "restore a backup"],
+            json!({ "controlPlane": { "copies": 1 } }),
+            &["copies", "not lowered", "restore a backup"],
         ),
         (
             json!({ "controlPlane": { "storage": { "storageClassName": "fast" } } }),

@@ -67,6 +67,10 @@ pub(super) struct Model {
     pub(super) volumes: BTreeMap<u32, Volume>,
     pub(super) members: Vec<MemberFacts>,
     pub(super) groups: Vec<Group>,
+    /// The replication factor of the control plane, which may be below that of the spec.
+    pub(super) copies: u32,
+    /// The number of voters that a group needs to be ready. It follows `copies` once all exist.
+    assured_copies: u32,
 }
 
 /// Images of this name never start.
@@ -93,6 +97,8 @@ impl Model {
             pods: BTreeMap::new(),
             volumes: BTreeMap::new(),
             members: Vec::new(),
+            copies: replication_factor,
+            assured_copies: replication_factor,
             groups: (0..5)
                 .map(|id| Group {
                     id,
@@ -286,9 +292,7 @@ impl Model {
 
     fn placement(&self, group: &Group) -> BTreeSet<u64> {
         let active = self.active();
-        let replication_factor = usize::try_from(self.wanted.replication_factor)
-            .unwrap()
-            .min(active.len());
+        let replication_factor = usize::try_from(self.copies).unwrap().min(active.len());
         if group.id == 0 {
             let stay = group.voters.iter().filter(|v| active.contains(v)).copied();
             let mut all: BTreeSet<u64> = stay.take(replication_factor).collect();
@@ -316,6 +320,8 @@ impl Model {
             let running = (0..configured).filter(|n| self.runs(*n)).count();
             if n == 0 && !self.bootstrapped && running * 2 > usize::try_from(configured).unwrap() {
                 let id = self.allocate(0, MemberState::Active);
+                self.copies = self.wanted.replication_factor;
+                self.assured_copies = self.copies;
                 for g in &mut self.groups {
                     g.voters = BTreeSet::from([id]);
                 }
@@ -331,7 +337,7 @@ impl Model {
             .iter()
             .any(|m| m.name == name && m.state != MemberState::Removed);
         assert!(!known, "{name} lost its volume: nobody may do that here");
-        let few = self.active().len() < usize::try_from(self.wanted.replication_factor).unwrap();
+        let few = self.active().len() < usize::try_from(self.copies).unwrap();
         self.allocate(
             n,
             if few {
@@ -379,6 +385,10 @@ impl Model {
         if self.groups.iter().any(|g| !self.has_quorum(g)) {
             return;
         }
+        let full = usize::try_from(self.copies).unwrap();
+        if self.groups.iter().all(|g| g.voters.len() >= full) {
+            self.assured_copies = self.copies;
+        }
         let held: BTreeSet<u64> = self.groups.iter().flat_map(|g| g.voters.clone()).collect();
         for m in &mut self.members {
             if m.state == MemberState::Leaving && !held.contains(&m.id) {
@@ -407,15 +417,23 @@ impl Model {
         true
     }
 
+    /// Simulates `WantCopies`, and asserts that there are enough nodes for it to take effect.
+    pub(super) fn raise_copies(&mut self, copies: u32) {
+        self.copies = copies;
+        while self.active().len() < usize::try_from(copies).unwrap() {
+            let mut members = self.members.iter_mut();
+            let spare = members.find(|m| m.state == MemberState::Spare);
+            spare.expect("too few nodes").state = MemberState::Active;
+        }
+    }
+
     /// Simulates `ChangeNode` REMOVE. Returns false if group 0 has no quorum.
     pub(super) fn remove_member(&mut self, name: &str) -> bool {
         if !self.has_quorum(&self.groups[0]) {
             return false;
         }
-        let (active, replication_factor) = (
-            self.active().len(),
-            usize::try_from(self.wanted.replication_factor).unwrap(),
-        );
+        let (active, replication_factor) =
+            (self.active().len(), usize::try_from(self.copies).unwrap());
         let Some(m) = self.find(name) else {
             return true;
         };

@@ -364,6 +364,10 @@ fn check(o: &Observed, p: &Plan) {
             assert!(is_removed(o, &pod));
             assert_eq!(o.wanted.on_scale_down, OnScaleDown::Delete);
         }
+        PlanStep::RaiseCopies { copies } => {
+            assert_eq!(*copies, o.wanted.replication_factor);
+            assert!((0..set.replicas).all(|n| is_ready_or_removed(o, n)));
+        }
         PlanStep::RecreateStatefulSet => {
             assert!((0..set.replicas).all(|n| is_ready_or_removed(o, n)));
         }

@@ -536,7 +536,7 @@ fn a_mismatch_in_shards_or_replication_factor_is_reported() {
         ),
         (
             |w| w.replication_factor = 1,
-            "spec.controlPlane.copies is 1, but the cluster on these volumes was founded with 3",
+            "spec.controlPlane.copies is 1, but the cluster on these volumes has 3",
         ),
     ] {
         let mut o = steady(3);
@@ -549,6 +549,31 @@ fn a_mismatch_in_shards_or_replication_factor_is_reported() {
             p.problems
         );
     }
+}
+
+#[test]
+fn copies_are_raised_once_all_nodes_are_ready_and_upgraded() {
+    let mut o = steady(5);
+    o.wanted.replication_factor = 5;
+    member(&mut o, 4).state = MemberState::Spare;
+    assert_eq!(step(&o), PlanStep::RaiseCopies { copies: 5 });
+    assert_eq!(plan(&o).problems, vec![]);
+    o.pods[4].ready = false;
+    waits(&o, "copies to 5 waits: mail-control-4 is not ready");
+    o.pods[4].ready = true;
+    set(&mut o).update_revision = Some("r2".to_owned());
+    assert_eq!(step(&o), restarts(4));
+}
+
+#[test]
+fn the_only_replica_is_kept_although_the_spec_asks_for_more() {
+    let mut o = steady(1);
+    o.wanted.replicas = 3;
+    o.volumes[0].terminating = true;
+    (o.pods[0].ready, o.pods[0].running) = (false, false);
+    set(&mut o).update_revision = Some("r2".to_owned());
+    o.cluster = None;
+    assert_eq!(step(&o), PlanStep::RaiseReplicas { replicas: 3 });
 }
 
 #[test]

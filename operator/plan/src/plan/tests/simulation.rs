@@ -24,6 +24,8 @@ enum Event {
     /// A pod is evicted.
     Evict(u32),
     Replicas(u32),
+    /// The spec's replication factor rises by two, and with it the number of nodes if need be.
+    MoreCopies,
     Image(u32),
     /// The spec changes to an image that never starts.
     BadImage(u32),
@@ -45,6 +47,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => (0..8u32).prop_map(Event::Crash),
         1 => (0..8u32).prop_map(Event::Evict),
         2 => (1..8u32).prop_map(Event::Replicas),
+        1 => Just(Event::MoreCopies),
         1 => (1..4u32).prop_map(Event::Image),
         1 => (1..3u32).prop_map(Event::BadImage),
         1 => any::<bool>().prop_map(Event::Retain),
@@ -67,6 +70,10 @@ impl Model {
             Event::Crash(n) => self.crash(*n),
             Event::Evict(n) => self.delete_pod(*n),
             Event::Replicas(n) => self.wanted.replicas = (*n).max(self.wanted.replication_factor),
+            Event::MoreCopies => {
+                self.wanted.replication_factor = (self.wanted.replication_factor + 2).min(5);
+                self.wanted.replicas = self.wanted.replicas.max(self.wanted.replication_factor);
+            }
             Event::Image(n) => self.wanted.image = format!("v{n}"),
             Event::BadImage(n) => self.wanted.image = format!("{BAD}{n}"),
             Event::Retain(true) => self.wanted.on_scale_down = OnScaleDown::Retain,
@@ -164,7 +171,7 @@ impl Model {
                         self.is_settled(),
                         "copies are moving while {name} is removed"
                     );
-                    assert!(self.wanted.replication_factor == 1 || self.depends_on(n).is_empty());
+                    assert!(self.copies == 1 || self.depends_on(n).is_empty());
                 }
                 self.remove_member(name);
             }
@@ -179,6 +186,10 @@ impl Model {
                     "{pod} is a member"
                 );
                 self.delete_volume(n);
+            }
+            PlanStep::RaiseCopies { copies } => {
+                assert!(self.is_settled() && *copies > self.copies);
+                self.raise_copies(*copies);
             }
             PlanStep::RecreateStatefulSet => {
                 assert!(self.pods.values().all(|p| !p.terminating));
@@ -206,7 +217,7 @@ impl Model {
     fn check_restart(&self, n: u32) {
         let lost = self.depends_on(n);
         assert!(
-            lost.is_empty() || self.wanted.replication_factor == 1 || !self.bootstrapped,
+            lost.is_empty() || self.copies == 1 || !self.bootstrapped,
             "groups {lost:?} lose their quorum"
         );
         if self.is_ready(n) {
@@ -289,6 +300,7 @@ impl Model {
     }
 
     fn check_converged(&self) {
+        assert_eq!(self.copies, self.wanted.replication_factor);
         let wanted = self.wanted.replicas;
         let set = self.set.as_ref().unwrap();
         assert_eq!(
@@ -373,6 +385,19 @@ proptest! {
         }
         m.check_converged();
     }
+}
+
+#[test]
+fn one_copy_becomes_three_and_then_five_without_a_restart() {
+    let mut m = Model::new(1, 1);
+    m.converge();
+    let first = m.pods[&0].uid.clone();
+    for _ in 0..2 {
+        m.apply_event(&Event::MoreCopies);
+        m.converge();
+        m.check_converged();
+    }
+    assert_eq!((m.copies, &m.pods[&0].uid), (5, &first));
 }
 
 #[test]

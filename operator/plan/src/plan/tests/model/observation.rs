@@ -9,7 +9,7 @@ impl Model {
         let Some(id) = self.volumes.get(&n).and_then(|v| v.identity) else {
             return false;
         };
-        let full = usize::try_from(self.wanted.replication_factor).unwrap();
+        let full = usize::try_from(self.assured_copies).unwrap();
         let whole = |g: &Group| self.has_quorum(g) && g.voters.len() >= full;
         let mut held = self
             .groups
@@ -104,7 +104,7 @@ impl Model {
                     quorum: self.has_quorum(g),
                 })
                 .collect(),
-            replication_factor: self.wanted.replication_factor,
+            replication_factor: self.copies,
             settled: self.is_settled(),
         }
     }
