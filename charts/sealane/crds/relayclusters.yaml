@@ -159,15 +159,15 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                   copies:
                     default: 3
-                    description: "The replication factor: 1, 3 or 5. With 3, the cluster keeps working when one node is lost. It cannot be changed after the cluster is bootstrapped."
+                    description: "The replication factor: 1, 3 or 5. With 3, the cluster keeps working when one node is lost. It can be raised while mail flows, but never lowered."
                     maximum: 5.0
                     minimum: 1.0
                     type: integer
                     x-kubernetes-validations:
                     - message: "copies: must be 1, 3 or 5: an even number of copies survives no more failures than one less"
                       rule: self in [1, 3, 5]
-                    - message: "copies: is fixed when the cluster is founded. For another number found another RelayCluster and restore a backup into it"
-                      rule: self == oldSelf
+                    - message: "copies: can be raised, but not lowered. For fewer copies found another RelayCluster and restore a backup into it"
+                      rule: self >= oldSelf
                   nodeSelector:
                     additionalProperties:
                       type: string
@@ -962,7 +962,7 @@ spec:
                 type: string
               conditions:
                 description: >-
-                  The conditions Available, Progressing, Degraded, QuorumHealthy,
+                  The conditions Available, Progressing, Degraded, QuorumHealthy, ZoneRedundant,
                   CertificatesReady and PolicySynced.
                 items:
                   description: >-
@@ -1050,6 +1050,9 @@ spec:
                       type: integer
                     state:
                       description: One of spare, active, leaving (with the number of replicas left) and lost.
+                      type: string
+                    zone:
+                      description: The node's zone, from the label topology.kubernetes.io/zone of its pod.
                       type: string
                   required:
                   - id
