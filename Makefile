@@ -10,7 +10,7 @@
 #                                 OLD=FOLDER takes older programs that are built already; not part of the gate
 #   make test-k8s                 the chart and the operator on a real API server, which is built once (needs Go);
 #                                 TESTS=NAME runs a part of it, SEALANE_UPDATE=1 writes the expected objects anew
-#   make e2e-k8s                  helm install on a real node of its own (kubelet, containerd, kube-proxy), as root, with
+#   make e2e-k8s                  helm install on three real nodes of its own, which then fail under mail; as root, with
 #                                 the image sealane:0.3.0 of the Docker engine; IMAGE=NAME:TAG another one,
 #                                 BINARIES=target/debug without Docker; not part of the gate
 #   make bench                    measure the whole system; CASES="base 64k" runs some, PEER=postfix runs
@@ -53,7 +53,7 @@ TEST_PACKAGES := $(RUN_PACKAGES) postfix libsasl2-modules strace tcpdump iproute
   $(if $(shell command -v go),,golang-go)
 
 # containerd only where there is none: it comes in more than one package.
-NODE_PACKAGES := runc containernetworking-plugins conntrack iptables iproute2 openssl
+NODE_PACKAGES := runc containernetworking-plugins conntrack iptables iproute2 openssl procps python3
 
 BENCH := $(TARGET)/release/sealane-bench
 
@@ -110,7 +110,7 @@ test-k8s: packages-test
 	assets=$$(tests/kubernetes/build) && KUBEBUILDER_ASSETS="$$assets" \
 	  cargo test --workspace --locked --test kubernetes -- --include-ignored --nocapture $(strip $(TESTS))
 
-# Nothing of ours is built here but what the node needs; its programs stay in ~/.cache/sealane/kubernetes as well.
+# Nothing of ours is built here but what the nodes need; their programs stay in ~/.cache/sealane/kubernetes as well.
 e2e-k8s:
 	@tests/install-packages $(NODE_PACKAGES) $(if $(shell command -v containerd),,containerd)
 	@IMAGE="$(IMAGE)" BINARIES="$(BINARIES)" tests/kubernetes/e2e
