@@ -119,6 +119,7 @@ pub(crate) async fn finalize(
         condition::DEGRADED,
         condition::QUORUM_HEALTHY,
         condition::BACKUP_SUCCEEDED,
+        condition::ZONE_REDUNDANT,
         condition::CERTIFICATES_READY,
         condition::POLICY_SYNCED,
     ];

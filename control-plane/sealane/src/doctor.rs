@@ -7,6 +7,7 @@ mod processes;
 mod revoked;
 mod routes;
 mod telemetry;
+mod zones;
 
 use crate::{
     Connection, Output, local_config,

@@ -20,6 +20,7 @@ pub const CONTROL_OWNED: &[&str] = &[
     "name",
     "listen",
     "advertise",
+    "zone",
     "dataDir",
     "identity",
     "cluster",

@@ -136,7 +136,7 @@ fn container(i: &BuildInput<'_>) -> Container {
             "--config={}/$(POD_NAME).yaml",
             config::CONFIG_DIR
         )]),
-        env: Some(vec![pod::pod_name("POD_NAME")]),
+        env: Some(vec![pod::pod_name("POD_NAME"), pod::zone()]),
         ports: Some(ports),
         resources: Some(s.control_plane.resources.clone()),
         startup_probe: Some(pod::startup_probe(START_MINUTES)),

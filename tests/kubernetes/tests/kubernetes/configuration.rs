@@ -56,6 +56,7 @@ const COMMON: &[(&str, Source)] = &[
 const CONTROL_PLANE: &[(&str, Source)] = &[
     ("listen", Operator("the Services depend on the port")),
     ("advertise", Operator("it is the pod's name in DNS")),
+    ("zone", Operator("it is the zone of the pod's node")),
     ("dataDir", Operator("it mounts the volume")),
     ("cluster.bootstrap", Operator("it must happen only once")),
     ("cluster.peers", Operator("they are the other pods")),
