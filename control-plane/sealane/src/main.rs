@@ -244,8 +244,8 @@ enum NodeCommand {
     Replace {
         /// The lost node's name from `node list`, or its id if the name was used twice.
         node: String,
-        /// The spare that takes over its replicas. Default: the oldest spare, or the next node that
-        /// joins.
+        /// The spare that takes over its replicas. Default: the oldest spare in the zone with the
+        /// fewest active nodes, or the next node that joins.
         #[arg(long)]
         with: Option<String>,
         #[command(flatten)]
