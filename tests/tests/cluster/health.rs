@@ -115,7 +115,7 @@ async fn dead_nodes_are_shown_and_a_lost_quorum_is_one_error() -> Result<()> {
     let doctor = Diagnosis::of(&cluster).await?;
     doctor.shows(
         "node",
-        &[VICTIMS[1], "unreachable since 20", "restore a backup"],
+        &[VICTIMS[1], "unreachable since 20", "control-plane salvage"],
     )?;
     doctor.shows("quorum", &["fail: "])?;
     ensure!(doctor.exit_code == Some(1), "{doctor:?}");
