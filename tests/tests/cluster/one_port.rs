@@ -4,7 +4,7 @@
 mod grpc;
 mod laptop;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -17,6 +17,8 @@ use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const SHARDS: u32 = 4;
+/// Maximum number of queued messages in each shard.
+const PER_SHARD: usize = 4;
 
 async fn start(nodes: usize, relays: usize) -> Result<(Cluster, Laptop)> {
     let builder = Cluster::builder().control_planes(nodes).relays(relays);
@@ -61,7 +63,18 @@ async fn fill_all_shards(cluster: &Cluster) -> Result<()> {
             ensure!(reply.code == 250, "{reply}");
         }
         let list = cluster.admin_json(&["queue", "list"]).await?;
-        let shards: BTreeSet<_> = ids(&list).iter().map(|id| shard_of(id)).collect();
+        // A relay stays with one leader for a while. Delete the surplus, so that the queue fits on
+        // the first page of a list.
+        let mut shards: BTreeMap<_, Vec<String>> = BTreeMap::new();
+        for id in ids(&list) {
+            shards.entry(shard_of(&id)).or_default().push(id);
+        }
+        let surplus = shards.values().flat_map(|ids| ids.iter().skip(PER_SHARD));
+        let surplus: Vec<&str> = surplus.map(String::as_str).collect();
+        if !surplus.is_empty() {
+            let delete = [&["queue", "delete", "--yes"], &surplus[..]].concat();
+            cluster.admin_json(&delete).await?;
+        }
         ensure!(shards.len() == SHARDS as usize, "{shards:?}");
         Ok(())
     })
