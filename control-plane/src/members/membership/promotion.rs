@@ -45,7 +45,7 @@ impl Candidates<'_> {
         });
         all.filter(|p| self.keeps_spread(p)).min_by_key(|p| {
             let responds = |old| self.view.responsive.contains(&old);
-            let crowding = self.zones.most_in_one_zone(&self.voters_after(p));
+            let crowding = self.zones.max_per_zone(&self.voters_after(p));
             (p.instead_of.is_some_and(responds), crowding)
         })
     }

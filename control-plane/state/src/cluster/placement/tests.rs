@@ -188,7 +188,7 @@ fn in_zones(layout: &str) -> (Vec<u64>, Zones) {
 
 #[test]
 fn zones_come_before_balance_and_the_nodes_of_a_zone_share_its_load() {
-    for (layout, replicas, most_in_one_zone, loads) in [
+    for (layout, replicas, max_per_zone, loads) in [
         ("abca", 3, 1, &[4, 4, 8, 8][..]),
         ("abcab", 3, 1, &[4, 4, 4, 4, 8]),
         ("aabbcc", 3, 1, &[4; 6]),
@@ -200,8 +200,8 @@ fn zones_come_before_balance_and_the_nodes_of_a_zone_share_its_load() {
     ] {
         let (nodes, zones) = in_zones(layout);
         let p = super::place(&nodes, &zones, 8, replicas, &Placement::new());
-        let most = p.values().map(|set| zones.most_in_one_zone(set)).max();
-        assert_eq!(most, Some(most_in_one_zone), "{layout}");
+        let found = p.values().map(|set| zones.max_per_zone(set)).max();
+        assert_eq!(found, Some(max_per_zone), "{layout}");
         let mut actual: Vec<_> = counts(&p, &nodes, <[u64]>::to_vec).into_values().collect();
         actual.sort_unstable();
         assert_eq!(actual, loads, "{layout}");

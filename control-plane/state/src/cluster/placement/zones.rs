@@ -36,14 +36,14 @@ impl Zones {
     }
 
     /// Returns the highest number of `nodes` that are in one zone.
-    pub fn most_in_one_zone(&self, nodes: &[u64]) -> usize {
+    pub fn max_per_zone(&self, nodes: &[u64]) -> usize {
         let counts = nodes.iter().map(|n| self.sharing(*n, nodes));
         counts.max().unwrap_or(0)
     }
 
     /// Returns whether a majority of `voters` remains, whichever zone fails.
     pub fn survives_zone_loss(&self, voters: &[u64]) -> bool {
-        self.most_in_one_zone(voters) * 2 < voters.len()
+        self.max_per_zone(voters) * 2 < voters.len()
     }
 
     /// Divides `nodes` into zones, and returns the indexes in `nodes` for each zone.
