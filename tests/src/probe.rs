@@ -19,8 +19,9 @@ use tokio::time::sleep;
 
 use crate::ledger::{Ledger, Offer, Outcome};
 use crate::load::{content, token};
-use crate::sink::{Sink, SinkConfig};
+use crate::sink::{Counts, Sink, SinkConfig};
 use crate::smtp::Client;
+use crate::wait::until;
 
 /// The pause between attempts.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -106,6 +107,14 @@ pub async fn main(cli: &Cli) -> Result<()> {
         "it came damaged: {:?}",
         verdict.damaged
     );
+    // The sink stores a message before it replies. Without the reply, the relay would keep the
+    // message in its queue and bounce it later.
+    until("the reply to the relay", limit, || async {
+        let sent = Counts::get(&sink.counts().acknowledged);
+        ensure!(sent > 0, "it has not been sent");
+        Ok(())
+    })
+    .await?;
     let received = sink.store().list()?;
     let envelope = &received.first().context("the message that came")?.envelope;
     println!(

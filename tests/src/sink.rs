@@ -35,6 +35,8 @@ const CONNECTIONS: usize = 2000;
 pub struct Counts {
     pub connections: AtomicU64,
     pub messages: AtomicU64,
+    /// Messages for which the reply 250 has been sent.
+    pub acknowledged: AtomicU64,
     /// MAIL, RCPT, DATA or AUTH before TLS.
     pub clear_commands: AtomicU64,
     /// Messages that held a CR or LF outside CRLF.

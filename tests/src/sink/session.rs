@@ -375,7 +375,9 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Session<'a, S> {
             }
         }
         let name = self.keep(envelope, bytes).await?;
-        self.reply(&format!("250 2.0.0 kept {name}")).await
+        self.reply(&format!("250 2.0.0 kept {name}")).await?;
+        Counts::add(&self.shared.counts.acknowledged);
+        Ok(())
     }
 
     async fn keep(&self, envelope: Envelope, bytes: Vec<u8>) -> Result<String> {
