@@ -14,7 +14,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The error when no node accepted or refused a request, so that a retry may succeed.
 #[derive(Debug, thiserror::Error)]
-#[error("no control-plane node answered:\n{0}")]
+#[error("no control-plane node answered, or none can serve the request now:\n{0}")]
 pub(crate) struct Unreachable(pub(crate) String);
 
 impl Connection {

@@ -11,6 +11,8 @@ use tonic::{Code, Status};
 
 /// How long to keep retrying an operation that makes no progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time without progress after which the user is told what the command waits for.
+const NOTICE_DELAY: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Timeout for fetching the list of nodes.
 const NODE_LIST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -122,6 +124,7 @@ impl Nodes {
         let mut since = Instant::now();
         let mut turn = self.addresses.iter().cycle();
         let mut leader_hint = None;
+        let mut is_announced = false;
         loop {
             let hinted = leader_hint.is_some();
             let address = leader_hint
@@ -144,6 +147,10 @@ impl Nodes {
                         bail!(
                             "{what}: no progress for {PROGRESS_TIMEOUT:?}; last error: {address}: {why}"
                         );
+                    }
+                    if since.elapsed() >= NOTICE_DELAY && !is_announced {
+                        is_announced = true;
+                        eprintln!("{what}: waiting up to {PROGRESS_TIMEOUT:?} for a leader: {why}");
                     }
                     // Pause when no leader is known, and between two consecutive hints, so that an
                     // election or a redirect cycle does not cause a busy loop.

@@ -4,6 +4,7 @@ use super::cluster_client;
 use crate::raft::{Committed, Group, Groups, ProposeError};
 use bytes::Bytes;
 use prost::Message;
+use sealane_admin::cause;
 use sealane_runtime::{blocking, identity::Identity};
 use sealane_state::cluster_version::{for_version, needed_by};
 use sealane_types::GroupId;
@@ -84,7 +85,7 @@ impl Proposer {
                                 // Retrying is pointless: a member must be upgraded first, and the
                                 // error names it.
                                 Ok(s) if s.code() == Code::FailedPrecondition => return Err(s),
-                                Ok(s) => last = s.to_string(),
+                                Ok(s) => last = format!("node {node}: {}", cause(&s)),
                                 Err(e) => last = format!("{e:#}"),
                             },
                         }

@@ -44,8 +44,8 @@ impl Filter {
         let id = id.strip_prefix('<').unwrap_or(id);
         let mut id = id.strip_suffix('>').unwrap_or(id).to_owned();
         id.truncate(id.floor_char_boundary(MESSAGE_ID));
-        let [destination, from, to] =
-            [&r.destination, &r.from, &r.to].map(|text| text.to_ascii_lowercase());
+        let destination = r.destination.trim().trim_end_matches('.');
+        let [destination, from, to] = [destination, &r.from, &r.to].map(str::to_ascii_lowercase);
         let texts = [&destination, &from, &to, &id, &r.hold].into_iter();
         let texts = texts.filter(|text| !matches!(text.as_str(), "" | "<>"));
         Self {
@@ -190,6 +190,7 @@ mod tests {
         assert!(request(&|r| r.to = "kim@C".into()));
         assert!(!request(&|r| r.to = "bob".into()), "he has it");
         assert!(request(&|r| r.destination = "B.example".into()));
+        assert!(request(&|r| r.destination = "b.example.".into()));
         assert!(!request(&|r| r.destination = "example".into()));
         assert!(!request(&|r| {
             r.destination = "b.example".into();

@@ -138,7 +138,15 @@ fn evaluate(
         let text = format!("all {} groups have a majority", view.groups.len());
         all.push(ok("quorum", text));
     } else {
-        let help = "start the nodes that are down: mail in these groups is not delivered until they have a quorum";
+        let is_majority_up = |group: &&v1::GroupStatus| {
+            let down = group.voters.iter().filter(|n| unreachable.contains(n));
+            down.count().max(view.causes.len()) * 2 < group.voters.len()
+        };
+        let help = if stuck.iter().all(is_majority_up) {
+            "most of their nodes are running, so they are electing a leader or answer too slowly. If this lasts, check the load, disks and network of those machines"
+        } else {
+            "start the nodes that are down: mail in these groups is not delivered until they have a quorum"
+        };
         all.push(fail("quorum", format!("none for {}", named(stuck)), help));
     }
     let replicas = match &view.head {
@@ -265,6 +273,24 @@ mod tests {
         assert_eq!(about("node"), [(Severity::Warn, node)]);
         let copies = "2 of 2 groups have replicas on unreachable nodes; meta has 2 of its 3 left";
         assert_eq!(about("copies"), [(Severity::Warn, copies)]);
+    }
+
+    #[test]
+    fn a_missing_quorum_blames_stopped_nodes_only_if_they_explain_it() {
+        let mut view = healthy();
+        view.groups.push(v1::GroupStatus {
+            voters: vec![1, 2, 3],
+            ..group(7, false)
+        });
+        let advises_a_start = |view: &show::ClusterView| {
+            let all = evaluate(view, &[1, 2, 3].map(node), &PeerReports(vec![]), 0);
+            let finding = all.iter().find(|f| f.subject == "quorum");
+            format!("{finding:?}").contains("start the nodes")
+        };
+        view.causes.push("a2:1: connection refused".into());
+        assert!(!advises_a_start(&view));
+        view.causes.push("a3:1: connection refused".into());
+        assert!(advises_a_start(&view));
     }
 
     #[test]
