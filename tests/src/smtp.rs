@@ -2,7 +2,7 @@
 //!
 //! It shares no code with the product, so that the two cannot have the same bug.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use data_encoding::BASE64;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -94,6 +94,10 @@ impl Client {
     /// When nobody listens.
     pub async fn connect(address: SocketAddr) -> Result<Self> {
         let stream = timeout(Duration::from_secs(5), TcpStream::connect(address)).await??;
+        Self::over(stream)
+    }
+
+    fn over(stream: TcpStream) -> Result<Self> {
         stream.set_nodelay(true)?;
         Ok(Self {
             stream: BufReader::new(Box::new(stream)),
@@ -107,7 +111,21 @@ impl Client {
     /// # Errors
     /// When a step gets an unexpected reply.
     pub async fn starttls(address: SocketAddr) -> Result<(Self, Reply)> {
-        let mut client = Self::connect(address).await?;
+        Self::greet(Self::connect(address).await?).await
+    }
+
+    /// Like [`Self::starttls`], from the local address `source`.
+    ///
+    /// # Errors
+    /// As for [`Self::starttls`].
+    pub async fn starttls_from(source: IpAddr, address: SocketAddr) -> Result<(Self, Reply)> {
+        let socket = TcpSocket::new_v4()?;
+        socket.bind(SocketAddr::new(source, 0))?;
+        let stream = timeout(Duration::from_secs(5), socket.connect(address)).await??;
+        Self::greet(Self::over(stream)?).await
+    }
+
+    async fn greet(mut client: Self) -> Result<(Self, Reply)> {
         client.expect(220).await?;
         client.command("EHLO client.example").await?;
         client.command_expecting("STARTTLS", 220).await?;

@@ -55,6 +55,7 @@ fn needs_cluster(command: &Command) -> bool {
         command,
         Command::Setup(_)
             | Command::Join(_)
+            | Command::Import(_)
             | Command::Context(_)
             | Command::Completion { .. }
             | Command::Man { .. }

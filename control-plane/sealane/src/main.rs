@@ -23,6 +23,7 @@ mod doctor;
 mod egress;
 mod encryption;
 mod explain;
+mod import;
 mod input;
 mod kubernetes;
 mod leaders;
@@ -124,6 +125,9 @@ enum Command {
     Setup(setup::SetupArgs),
     /// Add this server to a cluster, using the invitation from `sealane node invite`.
     Join(setup::join::JoinArgs),
+    /// Translate the configuration of Postfix into a policy.
+    #[command(subcommand)]
+    Import(import::ImportCommand),
     /// Check for problems with certificates, processes, ports, disks, the cluster, its policy and
     /// DNS.
     Doctor(doctor::DoctorArgs),
@@ -294,7 +298,9 @@ fn main() -> ExitCode {
 }
 
 fn exit_code(error: &anyhow::Error) -> u8 {
-    if error.is::<sealane_policy::PolicyError>() {
+    if error.is::<sealane_policy::PolicyError>()
+        || error.is::<sealane_postfix_import::ImportError>()
+    {
         sealane_runtime::exit_code::CONFIG
     } else if error.is::<connect::Unreachable>() || error.is::<kubernetes::Unavailable>() {
         sealane_runtime::exit_code::UNAVAILABLE
@@ -315,6 +321,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Pki(pki::PkiCommand::Authority(_))
             | Command::Setup(_)
             | Command::Join(_)
+            | Command::Import(_)
             | Command::Context(_)
             | Command::Completion { .. }
             | Command::Man { .. }
@@ -325,6 +332,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
     match cli.command {
         Command::Setup(args) => Box::pin(setup::run(args, &cli.connection, output)).await,
         Command::Join(args) => Box::pin(setup::join::run(args, output)).await,
+        Command::Import(c) => import::run(c, cli.output),
         Command::Doctor(args) => Box::pin(doctor::run(&args, &cli.connection, output)).await,
         Command::Context(c) => context::run(c, &cli.connection, output),
         Command::Completion { shell } => completion::completion(shell),

@@ -4,6 +4,7 @@ mod files;
 pub(crate) mod invite;
 pub(crate) mod join;
 mod machine;
+mod msmtp;
 mod plan;
 mod records;
 pub(crate) mod services;
@@ -74,6 +75,10 @@ pub(crate) struct SetupArgs {
     /// Write the files below this directory and start nothing, for building an image.
     #[arg(long, value_name = "DIR")]
     root: Option<PathBuf>,
+    /// Also write /etc/msmtprc, so that cron and PHP can send mail through msmtp's sendmail. Every
+    /// account on this machine can then send from your domains.
+    #[arg(long)]
+    msmtp: bool,
     /// List the files that would be written, without changing anything.
     #[arg(long)]
     dry_run: bool,
@@ -268,6 +273,9 @@ fn bootstrap_files(
     parts.push(policy.part(fresh_password()));
     parts.push(plan::context(machine));
     parts.extend(site.system_parts(machine, args.programs.as_deref())?);
+    if args.msmtp {
+        parts.extend(msmtp::files(&machine.hostname, domains));
+    }
     Ok(parts)
 }
 
@@ -310,6 +318,9 @@ pub(crate) async fn run(
     if stage == Stage::Running {
         services::until_ready(services::CONTROL, BOOTSTRAP_TIMEOUT).await?;
         apply_policy().await?;
+        if args.msmtp {
+            apply_file(msmtp::POLICY)?;
+        }
         services::until_ready(services::RELAY, RELAY_READY_TIMEOUT).await?;
     }
     let policy = std::fs::read_to_string(files.real(POLICY)).unwrap_or_default();
@@ -330,7 +341,12 @@ pub(crate) async fn run(
         is_self_signed: is_self_signed(&files.real(&format!("{}.crt", plan::PUBLIC))),
         machine,
     };
-    print(output, &summary.json(), || summary.text());
+    let advice = if site.dry_run {
+        ""
+    } else {
+        msmtp::advice(args.msmtp)
+    };
+    print(output, &summary.json(), || summary.text() + advice);
     Ok(())
 }
 
@@ -393,19 +409,23 @@ async fn apply_policy() -> anyhow::Result<()> {
     if status.await?.policy_revision > 0 {
         return Ok(());
     }
-    // Run `sealane policy apply` as a subprocess, exactly as an administrator would.
+    apply_file(POLICY)
+}
+
+/// Runs `sealane policy apply` as a subprocess, exactly as an administrator would.
+fn apply_file(file: &str) -> anyhow::Result<()> {
     let me = std::env::current_exe().context("locating this program")?;
-    let flags = ["--control", &own.control.join(",")].map(str::to_owned);
+    let flags = ["--control", &format!("127.0.0.1:{PORT}")].map(str::to_owned);
     let done = Command::new(me)
         .args(flags)
         .args(["--cert", &format!("{PKI}/admin.crt")])
         .args(["--key", &format!("{PKI}/admin.key"), "--ca", CA])
-        .args(["policy", "apply", "-f", POLICY])
+        .args(["policy", "apply", "-f", file])
         .output()
         .context("applying the policy")?;
     if !done.status.success() {
         let error_text = String::from_utf8_lossy(&done.stderr).trim().to_owned();
-        bail!("{error_text}\nCorrect {POLICY}, then run this command again");
+        bail!("{error_text}\nCorrect {file}, then run this command again");
     }
     Ok(())
 }

@@ -28,6 +28,7 @@ mod make_run;
 mod one_port;
 mod partners;
 mod plaintext_capture;
+mod postfix_import;
 mod powerloss;
 mod powerloss_calibration;
 mod powerloss_lies;

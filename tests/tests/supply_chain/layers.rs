@@ -26,6 +26,7 @@ const PURE: &[&str] = &[
     "sealane-scheduler",
     "sealane-dsn",
     "sealane-backup",
+    "sealane-postfix-import",
     "sealane-crd",
     "sealane-plan",
 ];

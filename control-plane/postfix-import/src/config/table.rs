@@ -1,0 +1,162 @@
+//! Lookup tables. An indexed table such as `hash:` is read from the source file that `postmap` is
+//! run on.
+use super::{Postfix, Test, logical_lines, pattern::Dialect, table_formats, unbraced, words};
+use crate::{networks, report::Origin};
+use sealane_types::Network;
+use std::{collections::HashMap, rc::Rc};
+
+const INDEXED_TYPES: [&str; 7] = ["hash", "btree", "lmdb", "cdb", "dbm", "sdbm", "texthash"];
+
+/// What the left side of a table line matches.
+#[derive(Debug, Clone)]
+pub(crate) enum Key {
+    /// This text, in lower case.
+    Exact(String),
+    /// Text that passes all tests: those of the enclosing `if` lines, then the line's own. A
+    /// `static:` table has none.
+    Pattern(Vec<Test>),
+    Networks(Vec<Network>),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Entry {
+    pub(crate) origin: Origin,
+    pub(crate) key: Key,
+    pub(crate) value: String,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    pub(super) entries: Vec<Entry>,
+    /// The position of each exact key in `entries`.
+    pub(super) index: HashMap<String, usize>,
+    /// Whether Postfix may find something that `entries` lacks.
+    pub(super) has_gaps: bool,
+    /// Why the table could not be read at all.
+    failure: Option<String>,
+}
+
+/// The tables of one parameter, in the order in which they are searched.
+#[derive(Debug, Default)]
+pub(crate) struct Tables(Vec<Rc<Table>>);
+
+impl Tables {
+    /// Opens tables by their `type:name`. A failure is reported at `origin`, the parameter.
+    pub(crate) fn open(postfix: &Postfix<'_>, origin: &Origin, names: &[&str]) -> Self {
+        let tables = Self::open_quietly(postfix, origin, names);
+        for why in tables.0.iter().filter_map(|table| table.failure.as_ref()) {
+            postfix.report.not_possible(origin, why);
+        }
+        tables
+    }
+
+    /// Like [`Self::open`], but a table that cannot be read is just empty.
+    pub(crate) fn open_quietly(postfix: &Postfix<'_>, origin: &Origin, names: &[&str]) -> Self {
+        let open = |name: &&str| {
+            let name = name.strip_prefix("proxy:").unwrap_or(name);
+            let mut tables = postfix.tables.borrow_mut();
+            let table = tables.entry(name.to_owned()).or_insert_with(|| {
+                Rc::new(read(postfix, origin, name).unwrap_or_else(|why| Table {
+                    has_gaps: true,
+                    failure: Some(why),
+                    ..Table::default()
+                }))
+            });
+            Rc::clone(table)
+        };
+        Self(names.iter().map(open).collect())
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.0.iter().all(|table| !table.has_gaps)
+    }
+
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.numbered_entries().map(|(_, entry)| entry)
+    }
+
+    /// Returns each entry with the position of its table.
+    pub(crate) fn numbered_entries(&self) -> impl Iterator<Item = (usize, &Entry)> {
+        let tables = self.0.iter().enumerate();
+        tables.flat_map(|(n, table)| table.entries.iter().map(move |entry| (n, entry)))
+    }
+
+    /// Looks up a key as `postmap -q` does.
+    pub(crate) fn find(&self, key: &str) -> Option<&Entry> {
+        let folded = key.to_lowercase();
+        self.0
+            .iter()
+            .find_map(|table| match table.index.is_empty() {
+                true => table.entries.iter().find(|entry| entry.key.matches(key)),
+                false => table.entries.get(*table.index.get(&folded)?),
+            })
+    }
+
+    /// Like [`Self::find`], but skips patterns, as Postfix does for parts of an address.
+    pub(crate) fn find_exact(&self, key: &str) -> Option<&Entry> {
+        let mut tables = self.0.iter();
+        tables.find_map(|table| table.entries.get(*table.index.get(key)?))
+    }
+}
+
+impl Key {
+    fn matches(&self, text: &str) -> bool {
+        match self {
+            Self::Exact(key) => key.eq_ignore_ascii_case(text),
+            Self::Pattern(tests) => tests.iter().all(|t| t.regex.is_match(text) != t.is_negated),
+            Self::Networks(all) => networks::parse(text)
+                .is_some_and(|address| all.iter().any(|n| n.contains(address.base()))),
+        }
+    }
+}
+
+/// Returns the name of a table without what may be its contents, which can be a password.
+pub(crate) fn display_name(name: &str) -> String {
+    let name = name.strip_prefix("proxy:").unwrap_or(name);
+    match name.split_once(':') {
+        Some((kind, path)) if kind != "static" && path.starts_with('/') => name.to_owned(),
+        Some((kind, _)) if kind.chars().all(|c| c.is_ascii_lowercase()) => format!("{kind}:…"),
+        _ => "…".to_owned(),
+    }
+}
+
+fn read(postfix: &Postfix<'_>, origin: &Origin, name: &str) -> Result<Table, String> {
+    let malformed = "A table is not of the form type:name, so Postfix cannot read it either.";
+    let (kind, argument) = name.split_once(':').ok_or(malformed)?;
+    let is_inline = argument.starts_with('{') || kind == "static";
+    let lines = || -> Result<Vec<(usize, String)>, String> {
+        if is_inline {
+            let rules = words(unbraced(argument)).into_iter();
+            return Ok(rules
+                .map(|r| (origin.line, unbraced(r).to_owned()))
+                .collect());
+        }
+        let unreadable =
+            |why| format!("{why}. Provide the source of this table, and import again.");
+        Ok(logical_lines(&postfix.text(argument).map_err(unreadable)?))
+    };
+    let place = |line: usize, key: &str| match is_inline {
+        true => origin.part(key),
+        false => Origin::new(argument, line, key),
+    };
+    let mut reader = table_formats::Reader::new(&postfix.report, &place);
+    match kind {
+        "static" => reader.constant(origin.part("static"), unbraced(argument)),
+        "inline" => reader.indexed(&lines()?, &['=', ' ', '\t']),
+        // postalias(1) separates a name from its value with a colon.
+        _ if INDEXED_TYPES.contains(&kind) && origin.item.starts_with("alias_") => {
+            reader.indexed(&lines()?, &[':', ' ', '\t']);
+        }
+        _ if INDEXED_TYPES.contains(&kind) => reader.indexed(&lines()?, &[' ', '\t']),
+        "regexp" => reader.patterns(&lines()?, Dialect::Posix),
+        "pcre" => reader.patterns(&lines()?, Dialect::Pcre),
+        "cidr" => reader.networks(&lines()?),
+        _ => {
+            return Err(format!(
+                "{} is not a text file. Export its entries to a texthash: table, and import again.",
+                display_name(name)
+            ));
+        }
+    }
+    Ok(reader.table)
+}

@@ -1,0 +1,91 @@
+//! Header checks, and rules by sender.
+use super::*;
+
+/// Returns the lines of the table whose rules act on a message with one field.
+fn acting(imported: &Imported, name: &str, text: &str) -> Vec<String> {
+    let explanation = imported.explain(INSIDE, "a@b.example", "c@d.example", &[(name, text)]);
+    let rules = explanation
+        .flow
+        .iter()
+        .map(|step| step.rule.trim_start_matches("postfix/h-"));
+    rules.map(str::to_owned).collect()
+}
+
+#[test]
+fn a_header_check_acts_on_the_fields_that_it_matches_first() {
+    let imported = imported(
+        "header_checks = regexp:/etc/postfix/h",
+        &[(
+            "h",
+            "/^Subject: *safe/ DUNNO\n/^Subject:.* it's \"50%\"/ HOLD\n/^subject: (.*)$/ REPLACE Subject: [EXT] $1\n\
+                 /^X-Empty: [0-9]*$/ PREPEND X-Number: yes\n",
+        )],
+    );
+    for (name, text, expected) in [
+        ("Subject", "It's \"50%\" off", &["2"][..]),
+        ("Subject", "Safe, it's \"50%\"", &[]),
+        ("Subject", "Hello", &["3"]),
+        ("X-Empty", "12", &["4"]),
+        ("X-Other", "12", &[]),
+    ] {
+        assert_eq!(acting(&imported, name, text), expected, "{text}");
+    }
+    imported.assert_has(r#"subjectPrefix: "[EXT] ""#);
+}
+
+#[test]
+fn a_header_check_without_an_exact_translation_says_so() {
+    for line in [
+        "/^Received: from .*internal/ IGNORE",
+        "/^Subject: spam/ REJECT",
+        "/^Subject:a|b/ HOLD",
+        "/^X-.*:/ IGNORE",
+        "/^Content-Type:.*exe/ HOLD",
+        "/^From:/ IGNORE",
+        "/^To: (.*)/ PREPEND X-To: $1",
+        "!/^Subject:/ HOLD",
+        "/^Subject: CASE/i HOLD",
+    ] {
+        let imported = imported("header_checks = pcre:/etc/postfix/h", &[("h", line)]);
+        let finding = imported
+            .result
+            .findings
+            .iter()
+            .find(|f| f.file.ends_with("/h"));
+        assert_eq!(finding.unwrap().outcome, Outcome::NotPossible, "{line}");
+    }
+}
+
+#[test]
+fn the_checks_of_the_submission_port_apply_only_to_submissions() {
+    let master = format!(
+        "{MASTER}submission inet n - n - - smtpd -o cleanup_service_name=private\n\
+         private unix n - n - 0 cleanup -o header_checks=pcre:/etc/postfix/h\n"
+    );
+    let imported = imported(
+        "",
+        &[("master.cf", &master), ("h", "/^\\s*Received:/ IGNORE")],
+    );
+    imported.assert_has("{ name: h-1, listener: [submission], removeHeaders: [Received] }");
+}
+
+#[test]
+fn a_transport_by_sender_leaves_served_domains_alone() {
+    let imported = imported(
+        "relay_domains = clinic.example\nrelayhost = [smart.example]\n\
+         sender_dependent_default_transport_maps = regexp:{ {/^news/ smtp:[bulk.example]} }",
+        &[],
+    );
+    assert_eq!(
+        imported.deliveries("news@a.example", "x@b.example"),
+        "x@b.example bulk.example:25"
+    );
+    assert_eq!(
+        imported.deliveries("ann@a.example", "x@b.example"),
+        "x@b.example smart.example:25"
+    );
+    assert_eq!(
+        imported.deliveries("news@a.example", "x@clinic.example"),
+        "x@clinic.example smart.example:25"
+    );
+}

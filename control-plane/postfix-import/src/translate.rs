@@ -1,0 +1,44 @@
+//! Turns settings and tables into documents. Each step records the outcome of what it reads, and
+//! `remaining` accounts for the rest.
+mod access;
+mod flow;
+mod listeners;
+mod matching;
+mod relay_configuration;
+mod remaining;
+mod routing;
+mod site;
+
+use crate::{
+    Passwords,
+    config::Postfix,
+    yaml::{Fields, PolicyFile},
+};
+use listeners::Listeners;
+use routing::{Domains, Router};
+use site::Site;
+
+/// Returns the policy and the relay configuration.
+pub(crate) fn translate(postfix: &Postfix<'_>, passwords: Passwords) -> (String, String) {
+    let main = postfix.main();
+    let (site, listeners) = (Site::read(main), Listeners::find(main));
+    let mut policy = PolicyFile::default();
+
+    let router = Router::new(main, passwords);
+    let domains = Domains::read(&site, &router, &mut policy);
+    let clients = access::Clients::read(&site, &listeners, &domains, &router);
+    domains.write(&router, clients.verifies_recipients, &mut policy);
+    routing::write_destinations(&router, &domains, &mut policy);
+    clients.write(&mut policy);
+    flow::write(&site, &listeners, &domains, &router, &mut policy);
+    let relay_configuration = relay_configuration::translate(main, &listeners);
+
+    router.report_unused();
+    remaining::report(main);
+    // A policy file needs a document, and this one only states the default.
+    if policy.is_empty() {
+        let tls = Fields::default().with("level", "encrypt");
+        policy.add(&Fields::document("Destination", "*").with("tls", tls));
+    }
+    (policy.into_text(), relay_configuration.to_yaml())
+}

@@ -1,0 +1,139 @@
+//! Rules of which the first match decides, and the way to chain two lists of them.
+//!
+//! In Postfix, `OK` ends only the current restriction list and `DUNNO` only the current table,
+//! whereas an Access rule decides for good. [`chain`] closes that gap without negation: in front of
+//! a rule that merely ends its list, it repeats the following rules, narrowed to that rule's mail.
+use crate::{
+    config::Scope,
+    report::{Origin, Report},
+    translate::matching::{Condition, RuleSet},
+    yaml::Fields,
+};
+use std::rc::Rc;
+
+/// Maximum number of rules for one kind of client. Chaining multiplies them.
+const MAX_RULES: usize = 2000;
+/// Maximum bytes of the text in a reply.
+const MAX_TEXT_BYTES: usize = 300;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The restriction list ends, and the next one is evaluated.
+    Permit,
+    /// The restriction ends, and the next one is evaluated.
+    Dunno,
+    Reject(String),
+    Tempfail(String),
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Rule {
+    pub(super) origins: Rc<[Origin]>,
+    pub(super) when: Condition,
+    pub(super) verdict: Verdict,
+}
+
+#[derive(Debug)]
+pub(super) struct TooManyRules;
+
+impl Rule {
+    /// Returns this rule for only the mail that also meets `when`, if there can be any.
+    pub(super) fn narrowed(&self, when: &Condition) -> Option<Self> {
+        Some(Self {
+            origins: Rc::clone(&self.origins),
+            when: self.when.and(when)?,
+            verdict: self.verdict.clone(),
+        })
+    }
+
+    /// Adds the rule with the condition `when`. Returns whether the policy can express it.
+    pub(super) fn add_to(
+        &self,
+        set: &mut RuleSet,
+        listener: &str,
+        when: &Condition,
+        report: &Report,
+    ) -> bool {
+        let (then, text) = match &self.verdict {
+            Verdict::Permit | Verdict::Dunno => ("accept", ""),
+            Verdict::Reject(text) => ("reject", text.as_str()),
+            Verdict::Tempfail(text) => ("tempfail", text.as_str()),
+        };
+        let printable = text
+            .chars()
+            .map(|c| if c.is_ascii_graphic() { c } else { ' ' });
+        let text: String = printable.take(MAX_TEXT_BYTES).collect();
+        let action = Fields::default().with("then", then);
+        let action = action.with_some("text", Some(text.trim()).filter(|text| !text.is_empty()));
+        let added = self
+            .origins
+            .first()
+            .map(|origin| set.add(origin, &[listener], when, action));
+        if let Some(Err(why)) = &added {
+            self.origins
+                .iter()
+                .for_each(|origin| report.not_possible(origin, why));
+        }
+        matches!(added, Some(Ok(())))
+    }
+}
+
+/// Whether some rule matches all mail, so that nothing after these rules is reached.
+pub(super) fn is_exhaustive(rules: &[Rule]) -> bool {
+    rules.last().is_some_and(|rule| rule.when.is_always())
+}
+
+/// Returns rules that act like `first`, and then like `second` for the mail that `first` does not
+/// match or gives the verdict `proceed`.
+pub(super) fn chain(
+    first: &[Rule],
+    proceed: &Verdict,
+    second: &[Rule],
+) -> Result<Vec<Rule>, TooManyRules> {
+    if first.len() > MAX_RULES {
+        return Err(TooManyRules);
+    }
+    let end = first.iter().position(|rule| rule.when.is_always());
+    let first = first
+        .get(..end.map_or(first.len(), |at| at + 1))
+        .unwrap_or_default();
+    let mut chained = Vec::new();
+    for (at, rule) in first.iter().enumerate() {
+        let mut later = first.iter().skip(at + 1);
+        if rule.verdict != *proceed {
+            chained.push(rule.clone());
+        } else if later.any(|l| l.verdict != *proceed && l.when.and(&rule.when).is_some()) {
+            chained.extend(second.iter().filter_map(|next| next.narrowed(&rule.when)));
+            if !is_exhaustive(second) {
+                chained.push(rule.clone());
+            }
+        }
+        if chained.len() + second.len() > MAX_RULES {
+            return Err(TooManyRules);
+        }
+    }
+    if !is_exhaustive(&chained) {
+        chained.extend_from_slice(second);
+    }
+    Ok(chained)
+}
+
+/// Returns the actions of the rules that replace the rate limits of anvil(8).
+pub(super) fn rate_limits(scope: Scope<'_>) -> Vec<(Origin, Fields)> {
+    let limits = [
+        ("smtpd_client_message_rate_limit", "messages"),
+        ("smtpd_client_recipient_rate_limit", "recipients"),
+    ];
+    let limit = |(name, counted): (&str, &str)| {
+        let note = "An Access rule with a rate, for unauthenticated clients.";
+        let limit = scope.take(name, note);
+        let count = limit.value.parse::<u32>().ok().filter(|count| *count > 0)?;
+        let seconds = scope.take("anvil_rate_time_unit", note).seconds('s')?;
+        let action = Fields::default()
+            .with("rate", format!("{count}/{seconds}s"))
+            .with("per", "client")
+            .with("count", counted);
+        Some((limit.origin, action.with("then", "tempfail")))
+    };
+    limits.into_iter().filter_map(limit).collect()
+}

@@ -1,0 +1,61 @@
+//! The recipients that Postfix refuses because their transport is error(8).
+use super::{
+    rules::{Rule, Verdict},
+    vocabulary::reply_text,
+};
+use crate::translate::{
+    matching::{Condition, Field, Lookup, merged, select},
+    routing::{Class, Delivery, Domains, Hop, Router},
+    site::Site,
+};
+use std::cmp::Reverse;
+
+/// Returns the transports as one more restriction list, from the most specific to the default.
+pub(super) fn rules(site: &Site<'_>, domains: &Domains, router: &Router<'_>) -> Vec<Rule> {
+    let rule = |hop: Hop, class: Class, when| {
+        let verdict = match router.delivery(&hop, None) {
+            _ if class == Class::VirtualAlias => Verdict::Permit,
+            Delivery::Refused if hop.is_retry() => Verdict::Tempfail(reply_text(&hop.nexthop)),
+            Delivery::Refused => Verdict::Reject(reply_text(&hop.nexthop)),
+            // Mail that Postfix discards or hands to a command must not leave by another route.
+            Delivery::Impossible if class == Class::Default => {
+                let note = "Until then, an Access rule defers this mail.";
+                hop.origins
+                    .iter()
+                    .for_each(|o| site.main.report.not_possible(o, note));
+                Verdict::Tempfail("No route".into())
+            }
+            _ => Verdict::Permit,
+        };
+        let origins = hop.origins.into();
+        Rule {
+            origins,
+            when,
+            verdict,
+        }
+    };
+    let mut rules = Vec::new();
+    for line in merged(select(site, &router.transports, Lookup::Recipient)) {
+        let hop = router.class_hop(Class::Default, "*");
+        rules.push(rule(
+            hop.redirect(&line.value, &line.origins),
+            Class::Default,
+            line.when,
+        ));
+    }
+    let mut names = router.names();
+    names.extend(domains.names().cloned());
+    let mut names = Vec::from_iter(names);
+    names.sort_by_key(|name| (Reverse(name.split('.').count()), name.starts_with('.')));
+    for name in names {
+        let when = Condition::of(Field::To, [format!("@{name}")]);
+        rules.extend(when.map(|when| rule(router.hop(domains, &name), domains.class(&name), when)));
+    }
+    rules.push(rule(
+        router.hop(domains, "*"),
+        Class::Default,
+        Condition::default(),
+    ));
+    rules.dedup_by(|next, last| last.verdict == next.verdict && last.when.absorb(&next.when));
+    rules
+}

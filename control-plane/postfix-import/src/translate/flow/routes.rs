@@ -1,0 +1,197 @@
+//! Routes that depend on the sender or on the mailbox, and so do not fit a Domain or Destination.
+use super::{ALL_MAIL, Flow};
+use crate::{
+    config::Key,
+    names,
+    translate::{
+        matching::{Condition, Field, Lookup, Selection, merged, select},
+        routing::{Class, Delivery, Domains, Hop, Router, tls_requirement},
+        site::Site,
+    },
+    yaml::{Fields, Value},
+};
+
+struct Routes<'r, 'a> {
+    site: &'r Site<'r>,
+    domains: &'r Domains,
+    router: &'r Router<'r>,
+    flow: &'r mut Flow<'a>,
+}
+
+/// Adds the rules in rising precedence: `relayhost` by sender, `default_transport` by sender, and
+/// the transport table's lines for single addresses.
+pub(super) fn add(site: &Site<'_>, domains: &Domains, router: &Router<'_>, flow: &mut Flow<'_>) {
+    let mut routes = Routes {
+        site,
+        domains,
+        router,
+        flow,
+    };
+    routes.by_relayhost();
+    routes.by_default_transport();
+    for line in merged(select(site, &router.transports, Lookup::Recipient))
+        .iter()
+        .rev()
+    {
+        let domain = line.key.as_ref().and_then(|key| key.rsplit('@').next());
+        let domain = domain.unwrap_or("*");
+        let hop = router.class_hop(domains.class(domain), domain);
+        routes.add(&hop.redirect(&line.value, &line.origins), line);
+    }
+}
+
+impl Routes<'_, '_> {
+    fn by_relayhost(&mut self) {
+        let (site, router) = (self.site, self.router);
+        let tables = site
+            .main
+            .tables("sender_dependent_relayhost_maps", "Flow routes.");
+        let mut lines = select(site, &tables, Lookup::Address(Field::From));
+        // A sender can also have just a login of its own, at the host that it would use anyway.
+        if site
+            .main
+            .get("smtp_sender_dependent_authentication")
+            .is_yes()
+        {
+            let logins = router.logins(site.main);
+            let is_sender = |key: &Key| matches!(key, Key::Exact(key) if key.contains('@'));
+            for entry in logins.entries().filter(|entry| is_sender(&entry.key)) {
+                let Key::Exact(key) = &entry.key else {
+                    continue;
+                };
+                let (user, domain) = key.split_at(key.rfind('@').unwrap_or(0));
+                let address = names::address(key)
+                    .or_else(|| Some(format!("@{}", names::domain(domain.get(1..)?)?)));
+                let Some(when) =
+                    Condition::of(Field::From, address).filter(|_| tables.find(key).is_none())
+                else {
+                    continue;
+                };
+                let line = Selection {
+                    origins: vec![entry.origin.clone()],
+                    when,
+                    value: tables
+                        .find_exact(domain)
+                        .map_or("DUNNO".to_owned(), |e| e.value.clone()),
+                    key: Some(key.clone()),
+                };
+                lines.insert(if user.is_empty() { lines.len() } else { 0 }, line);
+            }
+        } else {
+            lines = merged(lines);
+        }
+        let default = router.hop(self.domains, "*");
+        if default.is_fixed {
+            let note = "default_transport or the transport table takes precedence. If a relay \
+                        domain still depends on it, write a Flow rule with a route.";
+            lines
+                .iter()
+                .for_each(|line| self.flow.not_possible(&line.origins, note));
+            return;
+        }
+        for line in lines.iter().rev() {
+            let mut hop = default.clone();
+            hop.origins.clone_from(&line.origins);
+            if !line.value.eq_ignore_ascii_case("DUNNO") {
+                hop.nexthop.clone_from(&line.value);
+            }
+            self.add(&hop, line);
+        }
+        self.restore(&lines, |hop, _| hop.is_fixed);
+    }
+
+    fn by_default_transport(&mut self) {
+        let (site, router) = (self.site, self.router);
+        let tables = site
+            .main
+            .tables("sender_dependent_default_transport_maps", "Flow routes.");
+        let lines = select(site, &tables, Lookup::Address(Field::From));
+        let default = router.class_hop(Class::Default, "*");
+        for line in lines.iter().rev() {
+            if router.transports.find_exact("*").is_some() {
+                let note = "The line * of the transport table takes precedence.";
+                line.origins
+                    .iter()
+                    .for_each(|origin| self.flow.report.not_needed(origin, note));
+                continue;
+            }
+            let is_dunno = line.value.eq_ignore_ascii_case("DUNNO");
+            let mut hop = default
+                .clone()
+                .redirect(if is_dunno { ":" } else { &line.value }, &line.origins);
+            if hop.nexthop.is_empty() {
+                hop.nexthop = site.main.get("relayhost").value;
+            }
+            if router.has_own_source(&hop) {
+                let note =
+                    "A Flow rule cannot choose the source address. Give the Submitter an egress.";
+                self.flow.not_possible(&line.origins, note);
+            }
+            self.add(&hop, line);
+        }
+        self.restore(&lines, |hop, class| hop.is_fixed || class != Class::Default);
+    }
+
+    /// Adds the rule for one line. A transport that refuses mail is left to the Access rules.
+    fn add(&mut self, hop: &Hop, line: &Selection) {
+        let Some(route) = self.route(hop, line.key.as_deref()) else {
+            if line.when.patterns(Field::From).is_some() {
+                self.flow
+                    .not_possible(&line.origins, "Refuse this sender with an Access rule.");
+            }
+            return;
+        };
+        let required = tls_requirement(self.router, hop);
+        let usual = tls_requirement(self.router, &self.router.hop(self.domains, "*"));
+        if required.is_some() && required != usual && !route.has_field("login") {
+            let note = "The rule's host gets the TLS level of the recipient's Destination, not its \
+                        own. Set that level in the Destination.";
+            self.flow.not_possible(&line.origins, note);
+        }
+        self.flow.add(
+            &line.origins,
+            ALL_MAIL,
+            &line.when,
+            Fields::default().with("route", route),
+        );
+    }
+
+    fn route(&self, hop: &Hop, sender: Option<&str>) -> Option<Value> {
+        match self.router.delivery(hop, sender) {
+            Delivery::Route(route) => Some(route),
+            Delivery::Mx => Some("mx".into()),
+            Delivery::Refused | Delivery::Impossible => None,
+        }
+    }
+
+    /// Adds rules that keep the domains on their own routes which `overrules` the senders' lines.
+    fn restore(&mut self, lines: &[Selection], overrules: fn(&Hop, Class) -> bool) {
+        let mut senders: Vec<Selection> = lines.to_vec();
+        senders.iter_mut().for_each(|line| line.value.clear());
+        let senders = merged(senders);
+
+        let mut names = self.router.names();
+        names.extend(self.domains.names().cloned());
+        let keeps_route = |name: &str| {
+            let class = self.domains.class(name);
+            class != Class::VirtualAlias && overrules(&self.router.hop(self.domains, name), class)
+        };
+        let mut kept: Vec<&String> = names.iter().filter(|name| keeps_route(name)).collect();
+        // Wider patterns come first, because the last rule wins.
+        kept.sort_by_key(|name| (name.split('.').count(), !name.starts_with('.')));
+        let mut routes: Vec<(Value, Condition)> = Vec::new();
+        for name in kept.into_iter().filter(|_| !senders.is_empty()) {
+            let route = self.route(&self.router.hop(self.domains, name), None);
+            routes.extend(route.zip(Condition::of(Field::To, [format!("@{name}")])));
+        }
+        routes.dedup_by(|next, last| last.0 == next.0 && last.1.absorb(&next.1));
+        for sender in &senders {
+            for (route, recipients) in &routes {
+                if let Some(when) = sender.when.and(recipients) {
+                    let action = Fields::default().with("route", route.clone());
+                    self.flow.add(&sender.origins, ALL_MAIL, &when, action);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Assigns the SMTP servers of `master.cf` to the listeners of a relay node.
+use crate::{
+    Outcome,
+    config::{Scope, Service},
+};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+pub(super) const MX: &str = "mx";
+pub(super) const SUBMISSION: &str = "submission";
+const SUBMISSIONS: &str = "submissions";
+
+pub(super) struct Listener<'a> {
+    /// The name of the field in `listeners`.
+    pub(super) name: &'static str,
+    pub(super) address: SocketAddr,
+    pub(super) scope: Scope<'a>,
+}
+
+pub(super) struct Listeners<'a>(Vec<Listener<'a>>);
+
+impl<'a> Listeners<'a> {
+    pub(super) fn find(main: Scope<'a>) -> Self {
+        let is_server = |service: &&Service| {
+            service.kind == "inet" && ["smtpd", "postscreen"].contains(&service.command.as_str())
+        };
+        let mut servers: Vec<&Service> = main.postfix.services.iter().filter(is_server).collect();
+        // A server on another port counts only if the standard ports leave its role free.
+        servers.sort_by_key(|server| !matches!(port(&server.name), Some(25 | 465 | 587)));
+        let mut listeners: Vec<Listener<'a>> = Vec::new();
+        for server in servers {
+            let smtpd = match server.command.as_str() {
+                "postscreen" => main.postfix.service("smtpd").unwrap_or(server),
+                _ => server,
+            };
+            let (scope, port) = (main.of(Some(smtpd)), port(&server.name));
+            let note = "It selects listeners.submissions.";
+            let name = match port {
+                _ if scope.take("smtpd_tls_wrappermode", note).is_yes() => SUBMISSIONS,
+                Some(587) => SUBMISSION,
+                _ => MX,
+            };
+            let Some(port) = port.filter(|_| listeners.iter().all(|l| l.name != name)) else {
+                report_extra_server(main, server);
+                continue;
+            };
+            let note = format!("listeners.{name} in the relay configuration.");
+            main.report.translated(&server.origin, &note);
+            main.report.translated(&smtpd.origin, &note);
+            listeners.push(Listener {
+                name,
+                address: SocketAddr::new(interface(scope, &server.name), port),
+                scope,
+            });
+        }
+        Self(listeners)
+    }
+
+    pub(super) fn all(&self) -> &[Listener<'a>] {
+        &self.0
+    }
+
+    pub(super) fn mx(&self) -> Option<&Listener<'a>> {
+        self.0.iter().find(|listener| listener.name == MX)
+    }
+
+    /// Returns the listeners with the role `submission`, with STARTTLS or implicit TLS.
+    pub(super) fn submission(&self) -> impl Iterator<Item = &Listener<'a>> {
+        self.0.iter().filter(|listener| listener.name != MX)
+    }
+}
+
+fn report_extra_server(main: Scope<'_>, server: &Service) {
+    let note = "A relay node has one listener for each of the ports 25, 587 and 465. Move its \
+                clients to one of those. A filter that returns mail here has to become a hook.";
+    let overrides = server.overrides.values().map(|setting| &setting.origin);
+    for origin in overrides.chain([&server.origin]) {
+        main.report.record(origin, Outcome::NotPossible, note);
+    }
+}
+
+/// Returns the port of `host:port`, `port` or a service name such as `smtp`.
+pub(super) fn port(name: &str) -> Option<u16> {
+    match name.rsplit(':').next()? {
+        "lmtp" => Some(24),
+        "smtp" => Some(25),
+        "smtps" | "submissions" => Some(465),
+        "submission" => Some(587),
+        number => number.parse().ok().filter(|port| *port != 0),
+    }
+}
+
+fn interface(scope: Scope<'_>, service: &str) -> IpAddr {
+    let parse = |host: &str| match host.trim_matches(['[', ']']) {
+        "localhost" | "loopback-only" => Some(IpAddr::V4(Ipv4Addr::LOCALHOST)),
+        host => host.parse().ok(),
+    };
+    if let Some(address) = service.rsplit_once(':').and_then(|(host, _)| parse(host)) {
+        return address;
+    }
+    let note = "The addresses of the listeners in the relay configuration.";
+    let interfaces = scope.take("inet_interfaces", note);
+    let protocols = scope.take("inet_protocols", note);
+    let any = match protocols
+        .words()
+        .iter()
+        .any(|p| ["all", "ipv6"].contains(p))
+    {
+        true => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+        false => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+    };
+    let addresses: Option<Vec<IpAddr>> = interfaces.words().into_iter().map(parse).collect();
+    match addresses.as_deref() {
+        _ if interfaces.value == "all" => any,
+        Some([address]) => *address,
+        Some([first, rest @ ..]) if first.is_loopback() && rest.iter().all(IpAddr::is_loopback) => {
+            *first
+        }
+        _ => {
+            let note = "A listener has one address or all. Write it into the relay configuration, \
+                        or close the others in the firewall.";
+            scope.report.not_possible(&interfaces.origin, note);
+            any
+        }
+    }
+}

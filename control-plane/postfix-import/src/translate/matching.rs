@@ -1,0 +1,8 @@
+//! What Access and Flow rules share: their conditions, and the documents that hold them.
+mod condition;
+mod rule_set;
+mod selection;
+
+pub(super) use condition::{Condition, Field, literal};
+pub(super) use rule_set::RuleSet;
+pub(super) use selection::{Lookup, Selection, merged, select};

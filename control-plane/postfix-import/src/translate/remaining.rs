@@ -1,0 +1,88 @@
+//! Gives an outcome to the settings and services that no translation has used.
+mod advice;
+
+use crate::{
+    Outcome,
+    config::{Scope, Service, Setting, Tables, words},
+};
+
+/// The delivery agents. One that nothing selects is idle.
+const TRANSPORTS: [&str; 7] = [
+    "smtp", "lmtp", "pipe", "local", "virtual", "error", "discard",
+];
+
+pub(super) fn report(main: Scope<'_>) {
+    for service in &main.postfix.services {
+        let is_idle = TRANSPORTS.contains(&service.command.as_str())
+            && !main.report.has_outcome(&service.origin);
+        let (outcome, note) = service_outcome(service);
+        main.report.otherwise(&service.origin, outcome, note);
+        for (name, setting) in &service.overrides {
+            match is_idle {
+                true => main.report.otherwise(&setting.origin, outcome, note),
+                false => report_setting(main.of(Some(service)), name, setting),
+            }
+        }
+    }
+    for (name, setting) in &main.postfix.settings {
+        report_setting(main, name, setting);
+    }
+    // What is left is not a parameter of Postfix that the importer knows.
+    let overrides = main
+        .postfix
+        .services
+        .iter()
+        .flat_map(|s| s.overrides.values());
+    for Setting { origin, .. } in overrides.chain(main.postfix.settings.values()) {
+        let (outcome, note) = match main.postfix.is_variable(origin) {
+            true => (
+                Outcome::Translated,
+                "It is expanded where other settings refer to it.",
+            ),
+            false => (Outcome::NotPossible, advice::UNKNOWN),
+        };
+        main.report.otherwise(origin, outcome, note);
+    }
+}
+
+fn service_outcome(service: &Service) -> (Outcome, &'static str) {
+    match service.command.as_str() {
+        "pickup" => (
+            Outcome::NotPossible,
+            "Sealane has no sendmail command. For cron and PHP, run `sealane setup --msmtp`.",
+        ),
+        "spawn" => (
+            Outcome::NotPossible,
+            "Sealane starts no programs. Run it as a service with a hook.",
+        ),
+        "qmqpd" => (
+            Outcome::NotPossible,
+            "Sealane has no QMQP. Let the clients use SMTP.",
+        ),
+        command if TRANSPORTS.contains(&command) => (
+            Outcome::NotNeeded,
+            "No translated route uses this transport.",
+        ),
+        _ => (Outcome::NotNeeded, "It is an internal part of Postfix."),
+    }
+}
+
+fn report_setting(scope: Scope<'_>, name: &str, setting: &Setting) {
+    let (report, origin) = (scope.report, &setting.origin);
+    if report.has_outcome(origin) {
+        return;
+    }
+    // Some parameters are not expanded, and may have any use of `$`.
+    let value = scope
+        .expand(&setting.value)
+        .unwrap_or_else(|_| setting.value.clone());
+    let Some((outcome, note)) = advice::find(name, value.trim()) else {
+        return;
+    };
+    report.record(origin, outcome, note);
+    if outcome == Outcome::NotPossible && (name.ends_with("_maps") || name.ends_with("_checks")) {
+        for entry in Tables::open_quietly(scope.postfix, origin, &words(&value)).entries() {
+            report.otherwise(&entry.origin, outcome, note);
+        }
+    }
+}

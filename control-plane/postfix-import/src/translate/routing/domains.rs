@@ -1,0 +1,260 @@
+//! The domains that Postfix accepts mail for (ADDRESS_CLASS_README).
+use super::{Delivery, Router, aliases, recipients};
+use crate::{
+    config::{Key, Scope, elements},
+    names,
+    report::Origin,
+    translate::site::{Site, is_placeholder},
+    yaml::{Fields, PolicyFile, Value},
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Class {
+    Local,
+    VirtualAlias,
+    VirtualMailbox,
+    Relay,
+    /// All other domains.
+    Default,
+}
+
+/// The parameter that lists each class. A domain that is in several belongs to the first.
+const LISTS: [(Class, &str); 4] = [
+    (Class::Local, "mydestination"),
+    (Class::VirtualAlias, "virtual_alias_domains"),
+    (Class::VirtualMailbox, "virtual_mailbox_domains"),
+    (Class::Relay, "relay_domains"),
+];
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Recipients {
+    Any,
+    /// The list is unknown, so the next hop has to be asked.
+    Unknown,
+    Directory(String),
+    Listed(BTreeSet<String>),
+}
+
+#[derive(Debug)]
+pub(super) struct Domain {
+    pub(super) class: Class,
+    origin: Origin,
+    pub(super) recipients: Recipients,
+    /// The members of each alias. The catch-all has the name `*`.
+    pub(super) aliases: BTreeMap<String, Vec<String>>,
+    pub(super) alias_of: Option<String>,
+}
+
+/// The served domains by name. A name with a leading dot stands for all subdomains.
+#[derive(Debug, Default)]
+pub(crate) struct Domains {
+    pub(super) all: BTreeMap<String, Domain>,
+    delimiter: Option<char>,
+}
+
+impl Domains {
+    /// Reads the domains with their aliases and recipients. Directories are added to `policy`.
+    pub(crate) fn read(site: &Site<'_>, router: &Router<'_>, policy: &mut PolicyFile) -> Self {
+        let mut domains = Self {
+            delimiter: site.delimiter,
+            ..Self::default()
+        };
+        for (class, list) in LISTS {
+            for (name, origin) in listed(site.main, class, list) {
+                let domain = Domain::new(class, origin);
+                domains.all.entry(name).or_insert(domain);
+            }
+        }
+        // A subdomain with a transport of its own needs a Domain of its own for the route.
+        for name in router.names() {
+            domains.get_mut(&name);
+        }
+        aliases::read(site, router, &mut domains);
+        recipients::read(site, router, &mut domains, policy);
+        domains
+    }
+
+    /// Returns a served domain. A subdomain that is served through its parent is added.
+    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut Domain> {
+        if !self.all.contains_key(name) {
+            let parent = names::parents(name).find_map(|parent| self.all.get(parent))?;
+            let domain = Domain::new(parent.class, parent.origin.clone());
+            self.all.insert(name.to_owned(), domain);
+        }
+        self.all.get_mut(name)
+    }
+
+    pub(crate) fn class(&self, name: &str) -> Class {
+        let mut names = std::iter::once(name).chain(names::parents(name));
+        let domain = names.find_map(|name| self.all.get(name));
+        domain.map_or(Class::Default, |domain| domain.class)
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.all.keys()
+    }
+
+    /// Adds the Domain documents. With `verifies`, Postfix asks the next hop about recipients.
+    pub(crate) fn write(&self, router: &Router<'_>, verifies: bool, policy: &mut PolicyFile) {
+        let report = router.main.report;
+        for (name, domain) in &self.all {
+            let document = Fields::document("Domain", name);
+            let aliases = domain.aliases.iter();
+            let aliases = aliases.fold(Fields::default(), |all, (alias, members)| {
+                all.with(alias, Value::list(members))
+            });
+            if let Some(target) = &domain.alias_of {
+                let document = document.with("aliasOf", target);
+                policy.add(&document.with_some("aliases", aliases.non_empty()));
+                continue;
+            }
+            let delivery = match domain.class {
+                Class::VirtualAlias => Delivery::Refused,
+                _ => router.delivery(&router.hop(self, name), None),
+            };
+            let route = match &delivery {
+                Delivery::Route(route) => Some(route.clone()),
+                Delivery::Mx if router.is_routed_above(self, name) => Some("mx".into()),
+                Delivery::Mx | Delivery::Refused => None,
+                Delivery::Impossible => {
+                    let note = format!(
+                        "Only the aliases of {name} are served. For its mailboxes, give the Domain \
+                         a route to Dovecot or another mailbox server, and its recipients."
+                    );
+                    report.not_possible(&domain.origin, &note);
+                    None
+                }
+            };
+            let has_mailboxes = matches!(delivery, Delivery::Route(_) | Delivery::Mx);
+            let nobody = Recipients::Listed(BTreeSet::new());
+            let recipients = match has_mailboxes {
+                true => &domain.recipients,
+                false => &nobody,
+            };
+            let serves_nobody = *recipients == nobody && domain.aliases.is_empty();
+            if serves_nobody && (name.starts_with('.') || !has_mailboxes) {
+                continue;
+            }
+            let recipients = match recipients {
+                // In Postfix, a catch-all also takes the mail for existing mailboxes.
+                _ if domain.aliases.contains_key("*") => None,
+                Recipients::Any if !verifies => Some("any".into()),
+                Recipients::Any | Recipients::Unknown => Some("ask".into()),
+                Recipients::Directory(name) => {
+                    Some(Fields::default().with("directory", name).into())
+                }
+                Recipients::Listed(users) => {
+                    let mut users = users.clone();
+                    // It is always accepted, and an empty list would mean `any`.
+                    users.insert("postmaster".to_owned());
+                    Some(Value::list(users))
+                }
+            };
+            policy.add(
+                &document
+                    .with_some("recipients", recipients)
+                    .with_some("recipientDelimiter", self.delimiter.map(String::from))
+                    .with_some("aliases", aliases.non_empty())
+                    .with_some("route", route),
+            );
+        }
+    }
+}
+
+impl Domain {
+    /// Whether the addresses without an alias of their own already lead somewhere.
+    pub(super) fn has_catch_all(&self) -> bool {
+        self.alias_of.is_some() || self.aliases.contains_key("*")
+    }
+
+    fn new(class: Class, origin: Origin) -> Self {
+        Self {
+            class,
+            origin,
+            recipients: Recipients::Listed(BTreeSet::new()),
+            aliases: BTreeMap::new(),
+            alias_of: None,
+        }
+    }
+}
+
+/// Returns the names in the parameter `list`, each with its origin.
+fn listed(main: Scope<'_>, class: Class, list: &str) -> Vec<(String, Origin)> {
+    let (list, report) = (main.take(list, "Domain documents."), main.report);
+    if class == Class::Relay && list.origin.is_default() {
+        if !list.value.is_empty() {
+            let note = "Below compatibility level 2, Postfix also relays to the subdomains of \
+                        mydestination. If you rely on that, add a Domain for them.";
+            report.not_possible(&list.origin, note);
+        }
+        return Vec::new();
+    }
+    let subdomains = class == Class::Relay && main.matches_subdomains("relay_domains");
+    let elements = elements(main.postfix, &list.origin, &list.value);
+    // By default, the tables of addresses also list the domains.
+    let mentioned: BTreeSet<&str> = (elements.iter())
+        .filter_map(|element| match &element.key {
+            Some(Key::Exact(key)) => Some(key.rsplit_once('@')?.1),
+            _ => None,
+        })
+        .collect();
+    let (mut found, mut excluded) = (Vec::new(), BTreeSet::<String>::new());
+    for element in &elements {
+        let origin = &element.origin;
+        let key = match &element.key {
+            Some(Key::Exact(key)) if key.contains('@') => continue,
+            Some(Key::Exact(key)) if list.origin.is_default() && element.is_from_table => {
+                match mentioned.contains(key.as_str()) {
+                    true => key,
+                    false => continue,
+                }
+            }
+            Some(Key::Exact(key)) => key,
+            other => {
+                if other.is_some() {
+                    let note = "A Domain has a name, not a pattern. Add one for each domain.";
+                    report.not_possible(origin, note);
+                }
+                if element.is_excluded {
+                    let note = "The domains after an exclusion that cannot be translated are left \
+                                out. Add a Domain for each.";
+                    report.not_possible(&list.origin, note);
+                    break;
+                }
+                continue;
+            }
+        };
+        let Some(name) = names::domain_pattern(key) else {
+            report.not_possible(
+                origin,
+                &format!("{key:?} is not a domain name. Correct it."),
+            );
+            continue;
+        };
+        let names = match name.starts_with('.') {
+            true if subdomains || class != Class::Relay => Vec::new(),
+            _ if is_placeholder(name.trim_start_matches('.')) => Vec::new(),
+            false if subdomains => vec![format!(".{name}"), name],
+            _ => vec![name],
+        };
+        report.not_needed(origin, "It matches no domain that others can send mail to.");
+        for name in names {
+            report.translated(origin, "Domain documents.");
+            let is_excluded = |name: &str| excluded.contains(name);
+            if element.is_excluded {
+                excluded.insert(name);
+            } else if excluded
+                .iter()
+                .any(|e| names::parents(e).any(|p| p == name))
+            {
+                let note =
+                    format!("The Domain {name} cannot have exceptions. List the subdomains.");
+                report.not_possible(origin, &note);
+            } else if !is_excluded(&name) && !names::parents(&name).any(is_excluded) {
+                found.push((name, origin.clone()));
+            }
+        }
+    }
+    found
+}

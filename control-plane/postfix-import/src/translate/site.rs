@@ -1,0 +1,92 @@
+//! The machine's own names, with which Postfix completes addresses.
+use crate::{
+    config::{Key, Scope, elements},
+    names,
+};
+
+/// The characters that a Domain's `recipientDelimiter` can be.
+const DELIMITERS: &str = "#$&*+-/=?^_`{|}~";
+
+pub(super) struct Site<'a> {
+    pub(super) main: Scope<'a>,
+    /// The domain that is appended to a bare user name.
+    pub(super) origin: Option<String>,
+    /// The domains in which a table's key may be a bare user name.
+    pub(super) own_domains: Vec<String>,
+    pub(super) delimiter: Option<char>,
+    /// The domain that is appended to a host name without a dot.
+    search_domain: Option<String>,
+}
+
+impl<'a> Site<'a> {
+    pub(super) fn read(main: Scope<'a>) -> Self {
+        let note = "It completes the addresses in tables.";
+        let origin = origin(main).filter(|_| main.take("append_at_myorigin", note).is_yes());
+        let mydestination = main.get("mydestination");
+        let local = elements(main.postfix, &mydestination.origin, &mydestination.value);
+        let local = local.into_iter().filter_map(|element| match element.key {
+            Some(Key::Exact(name)) if !element.is_excluded => names::domain(&name),
+            _ => None,
+        });
+        let mut own_domains: Vec<String> = origin.iter().cloned().chain(local).collect();
+        own_domains.retain(|name| !is_placeholder(name));
+        own_domains.sort();
+        own_domains.dedup();
+        let appends_domain = main.take("append_dot_mydomain", note).is_yes();
+        Self {
+            main,
+            origin,
+            own_domains,
+            delimiter: delimiter(main),
+            search_domain: appends_domain.then(|| main.take("mydomain", note).value),
+        }
+    }
+
+    /// Returns the full address for the result of a table, which may lack its domain.
+    pub(super) fn qualify(&self, text: &str) -> Option<String> {
+        let text = text.trim_start_matches('<').trim_end_matches('>');
+        match (text.rsplit_once('@'), &self.search_domain) {
+            (None, _) => names::address(&format!("{text}@{}", self.origin.as_ref()?)),
+            (Some((_, host)), Some(domain)) if !host.contains('.') => {
+                names::address(&format!("{text}.{domain}"))
+            }
+            _ => names::address(text),
+        }
+    }
+}
+
+/// Whether a name means nothing outside the machine itself.
+pub(super) fn is_placeholder(name: &str) -> bool {
+    !name.contains('.') || name.starts_with("localhost.")
+}
+
+fn origin(main: Scope<'_>) -> Option<String> {
+    let note = "It is the defaultDomain of Submitters, and completes the addresses in tables.";
+    let myorigin = main.take("myorigin", note);
+    // Debian's Postfix reads the name from a file, usually /etc/mailname.
+    let name = match myorigin.value.starts_with('/') {
+        true => main.postfix.text(&myorigin.value),
+        false => Ok(myorigin.value.clone()),
+    };
+    let origin = name.and_then(|text| {
+        let name = names::domain(text.lines().next().unwrap_or_default().trim());
+        let name = name.filter(|name| !is_placeholder(name));
+        name.ok_or_else(|| "It is not a full domain name".to_owned())
+    });
+    let report = |why: &String| {
+        let note = format!("{why}. Set myorigin to your domain, and import again.");
+        main.report.not_possible(&myorigin.origin, &note);
+    };
+    origin.inspect_err(report).ok()
+}
+
+fn delimiter(main: Scope<'_>) -> Option<char> {
+    let note = "recipientDelimiter of each Domain. An alias does not pass the extension on.";
+    let setting = main.take("recipient_delimiter", note);
+    let delimiter = setting.value.chars().find(|c| DELIMITERS.contains(*c));
+    if setting.value.len() > usize::from(delimiter.is_some()) {
+        let note = "A Domain has one delimiter, such as + or -. List other spellings as aliases.";
+        main.report.not_possible(&setting.origin, note);
+    }
+    delimiter
+}
