@@ -50,6 +50,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".sealane.v1.SmimeKey",
             ".sealane.v1.OpenpgpKey",
             ".sealane.v1.DkimKey",
+            ".sealane.v1.Srs",
             ".sealane.v1.TraceKeyRecord",
             ".sealane.v1.MakeTraceKeyOp",
             ".sealane.v1.CosignerRecord",

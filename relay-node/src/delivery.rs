@@ -53,6 +53,7 @@ mod rewrite;
 mod run;
 mod signing;
 mod slots;
+mod srs;
 mod survey;
 #[cfg(test)]
 mod tests;

@@ -9,8 +9,8 @@ use crate::{
     policy_view::{PolicyRevision, PolicyView},
 };
 use sealane_policy::{
-    audit_summary, compare, describe, document_key, hide_passwords, hide_private_keys,
-    keep_passwords,
+    audit_summary, compare, complete_srs_secrets, describe, document_key, hide_passwords,
+    hide_private_keys, keep_passwords,
 };
 use sealane_runtime::{
     blocking,
@@ -207,6 +207,7 @@ impl PolicyRpc {
             let mut documents = r.documents.clone();
             let kept = keep_passwords(&mut documents, &old)
                 .map_err(|e| Status::invalid_argument(e.to_string()))?;
+            let kept = complete_srs_secrets(&mut documents, &old, rand::random) || kept;
             let (documents, keys_kept) = dkim_keys::complete(documents, old.clone()).await?;
             let kept = kept || keys_kept;
             self.check_owners(&actor, &documents, &old, &r.remove)?;

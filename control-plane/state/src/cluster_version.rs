@@ -13,14 +13,16 @@
 //! | 5 | erasure of removed secrets from the policy history; Flow documents, and what their rules record with a message; the owners of policy documents; the zones of nodes |
 //!
 //! Any change to the result of applying a log needs a version that no existing build has. Raise
-//! [`CLUSTER_VERSION`], and gate the change in one of three ways:
+//! [`CLUSTER_VERSION`], and gate the change in one of four ways:
 //!
 //! - A new command gets a row in `COMMAND`.
 //! - A new field gets a row in `additions.rs`. Without the field, the command must do what it did.
+//! - A new value in a policy field, which older nodes could not load, gets a row in `values.rs`.
 //! - A new rule for an unchanged command applies only once the group has [`reached`] the version.
 //!   The leader records the version in the log as soon as all members support it, so all replicas
 //!   switch at the same entry.
 mod additions;
+mod values;
 
 use crate::{
     records::CLUSTER_VERSION_KEY,
@@ -34,7 +36,7 @@ use sealane_records::v1;
 use std::iter::from_fn;
 
 /// The cluster version of this build.
-pub const CLUSTER_VERSION: u32 = 5;
+pub const CLUSTER_VERSION: u32 = 6;
 /// The number of the field `record_cluster_version` in `Command`.
 const RECORD_CLUSTER_VERSION: u32 = 83;
 
@@ -323,12 +325,14 @@ pub struct NeedsUpgrade;
 
 /// Returns the lowest cluster version that understands all of an encoded `Command`.
 pub fn needed_by(command: &[u8]) -> u32 {
-    if is_version_1(command) {
+    let of_values = values::highest_version(command);
+    if of_values.is_none() && is_version_1(command) {
         return 1;
     }
     let versions = fields(command).map(|field| version_of(&field));
     versions
         .chain(additions::highest_version(command))
+        .chain(of_values)
         .fold(2, u32::max)
 }
 
@@ -336,6 +340,9 @@ pub fn needed_by(command: &[u8]) -> u32 {
 /// it has no such fields.
 pub fn for_version(version: u32, command: &[u8]) -> Result<Option<Vec<u8>>, NeedsUpgrade> {
     if fields(command).any(|field| version_of(&field) > version.max(1)) {
+        return Err(NeedsUpgrade);
+    }
+    if values::highest_version(command).is_some_and(|needed| needed > version) {
         return Err(NeedsUpgrade);
     }
     let reduced = additions::remove_above(version, command)?;

@@ -113,8 +113,8 @@ pub struct PolicyDocument {
     /// Access: which clients are rejected, throttled or admitted. Flow: which mail is copied,
     /// edited, held or routed.
     pub kind: DocumentKind,
-    /// Domain: a domain name. Submitter: the user name. Destination: a domain, ".domain" for its
-    /// subdomains, or "*" for the default. Protection: a domain. Other kinds: any name.
+    /// Domain: a domain, or ".domain" for its subdomains. Submitter: the user name. Destination: a
+    /// domain, ".domain", or "*" for the default. Protection: a domain. Other kinds: any name.
     #[schemars(length(min = 1, max = 255))]
     pub name: String,
     /// Not allowed. Use passwordVerifierSecretRef.
@@ -129,7 +129,7 @@ pub struct PolicyDocument {
     /// Submitter: the Secret in this namespace that holds the password's PHC string.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_verifier_secret_ref: Option<SecretKey>,
-    /// Submitter: the allowed sender addresses: user@domain, @domain, or "*" for any.
+    /// Submitter: the allowed sender addresses: user@domain, @domain, @.domain, or "*" for any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1000), inner(length(min = 1, max = 320)))]
     pub senders: Option<Vec<String>>,

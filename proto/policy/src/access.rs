@@ -29,7 +29,7 @@ pub(crate) use reach::Addresses;
 pub(crate) use rule::Rule;
 pub(crate) use selector::{Pending, Selector};
 pub(crate) use shadow::hints;
-pub(crate) use yaml::{DEFAULT_ORDER, YamlAccess, YamlConditions, YamlList};
+pub(crate) use yaml::{DEFAULT_ORDER, LISTENERS, YamlAccess, YamlConditions, YamlList};
 
 use crate::{ListenerRole, PolicySnapshot, PresentedCertificate};
 use postponed::PostponedRule;

@@ -3,7 +3,8 @@
 use crate::{PolicySnapshot, RecipientRefusal};
 use sealane_types::{Mailbox, Reply, ReversePath};
 
-/// The role of the listener that a client connected to.
+/// The role of the listener that a client connected to. The mail of a submitter that relays on port
+/// 25 has the role `Submission`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ListenerRole {
     /// The MX listener: unauthenticated clients may send to served domains only.
@@ -32,7 +33,11 @@ impl PolicySnapshot {
     ) -> Result<(), Reply> {
         match (listener_role, submitter) {
             (ListenerRole::Mx, _) => Ok(()),
-            (ListenerRole::Submission, Some(name)) if self.may_send_as(name, path) => Ok(()),
+            (ListenerRole::Submission, Some(name))
+                if self.may_send_as(name, path) || self.is_forwarded(name, path) =>
+            {
+                Ok(())
+            }
             _ => {
                 let text = "Not allowed to send as this address";
                 Err(Reply::new(550, (5, 7, 1), text))
@@ -40,8 +45,21 @@ impl PolicySnapshot {
         }
     }
 
-    /// Checks RCPT TO, and expands the recipient into the mailboxes to deliver to.
+    /// Checks RCPT TO at the time `now_ms`, and expands the recipient into the mailboxes to deliver
+    /// to.
     pub fn admit_recipient(
+        &self,
+        listener_role: ListenerRole,
+        mailbox: &Mailbox,
+        now_ms: u64,
+    ) -> Result<AcceptedRecipient, Reply> {
+        self.verify_srs(mailbox, now_ms)?;
+        self.admit_unverified(listener_role, mailbox)
+    }
+
+    /// Like [`Self::admit_recipient`], but trusts an SRS address. Only relays have the secret to
+    /// verify one.
+    pub(crate) fn admit_unverified(
         &self,
         listener_role: ListenerRole,
         mailbox: &Mailbox,

@@ -1,7 +1,13 @@
 //! Alias expansion.
-use crate::served::{ServedDomain, local_part};
-use sealane_types::{DomainName, Mailbox};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use crate::{
+    domains::ServedDomains,
+    served::{CATCH_ALL, local_part},
+};
+use sealane_types::Mailbox;
+use std::{
+    borrow::Cow,
+    collections::{HashMap, HashSet, VecDeque},
+};
 
 /// Maximum number of mailboxes that one alias may expand to.
 const MAX_MAILBOXES: usize = 1000;
@@ -11,8 +17,7 @@ const MAX_MAILBOXES: usize = 1000;
 #[error("stands for more than {} mailboxes", MAX_MAILBOXES)]
 pub struct TooManyMailboxes;
 
-type Domains = BTreeMap<String, ServedDomain>;
-/// Domain and local part of an alias.
+/// The name of a Domain document, and the local part of one of its aliases.
 type Name<'a> = (&'a str, &'a str);
 
 /// An item on the work stack of the expansion.
@@ -23,9 +28,9 @@ enum ExpansionStep<'a> {
 }
 
 /// Returns a key that is equal for identical mailboxes. Served domains ignore letter case.
-pub(crate) fn identity(domains: &Domains, mailbox: &Mailbox) -> String {
+pub(crate) fn identity(domains: &ServedDomains, mailbox: &Mailbox) -> String {
     match mailbox.domain() {
-        Some(d) if domains.contains_key(d.as_str()) => format!("{}@{d}", local_part(mailbox)),
+        Some(d) if domains.of(mailbox).is_some() => format!("{}@{d}", local_part(mailbox)),
         _ => mailbox.to_string(),
     }
 }
@@ -33,26 +38,26 @@ pub(crate) fn identity(domains: &Domains, mailbox: &Mailbox) -> String {
 /// Expands `named` into distinct mailboxes. An address that is no alias expands to itself. Where an
 /// alias leads back to itself, it means the real mailbox, spelt as it was on the way in.
 pub(crate) fn resolve(
-    domains: &Domains,
+    domains: &ServedDomains,
     named: &Mailbox,
 ) -> Result<Vec<Mailbox>, TooManyMailboxes> {
     let mut found = Vec::new();
     let mut known = HashSet::new();
     // Maps each visited alias to the address that led to it, or to `None` once fully expanded.
-    let mut seen: HashMap<Name<'_>, Option<&Mailbox>> = HashMap::new();
+    let mut seen: HashMap<Name<'_>, Option<Cow<'_, Mailbox>>> = HashMap::new();
     let mut steps = vec![ExpansionStep::Resolve(named)];
     while let Some(step) = steps.pop() {
         let mailbox = match step {
-            ExpansionStep::Resolve(mailbox) => mailbox,
+            ExpansionStep::Resolve(mailbox) => domains.follow(mailbox),
             ExpansionStep::Leave(name) => {
                 seen.insert(name, None);
                 continue;
             }
         };
-        let end = match alias(domains, mailbox) {
-            None => mailbox,
-            Some((name, mailboxes)) => match seen.get(&name).copied() {
-                Some(Some(itself)) => itself,
+        let end = match alias(domains, &mailbox) {
+            None => mailbox.into_owned(),
+            Some((name, mailboxes)) => match seen.get(&name) {
+                Some(Some(entered)) => real_mailbox(domains, name, entered, &mailbox),
                 Some(None) => continue,
                 None => {
                     seen.insert(name, Some(mailbox));
@@ -62,40 +67,62 @@ pub(crate) fn resolve(
                 }
             },
         };
-        if known.insert(identity(domains, end)) {
+        if known.insert(identity(domains, &end)) {
             if found.len() == MAX_MAILBOXES {
                 return Err(TooManyMailboxes);
             }
-            found.push(end.clone());
+            found.push(end);
         }
     }
     Ok(found)
 }
 
-/// Returns `named`, and the members of every alias that it leads to. Each alias is expanded once.
-pub(crate) fn reachable<'a>(domains: &'a Domains, named: &'a Mailbox) -> Vec<&'a Mailbox> {
-    let (mut all, mut expanded) = (vec![named], HashSet::new());
-    let mut next = 0;
-    while let Some(mailbox) = all.get(next) {
-        if let Some((name, members)) = alias(domains, mailbox)
+/// Returns the mailbox that `member` means when it leads back to the alias `name`, which the address
+/// `entered` is expanding.
+fn real_mailbox(
+    domains: &ServedDomains,
+    (_, local): Name<'_>,
+    entered: &Mailbox,
+    member: &Mailbox,
+) -> Mailbox {
+    // A catch-all, and an alias for all subdomains, also match addresses other than the member's.
+    let is_same = local != CATCH_ALL && entered.domain() == member.domain();
+    let mailbox = if is_same { entered } else { member };
+    // An alias domain has no mailboxes of its own.
+    let in_target = domains.of(mailbox).and_then(|d| d.in_target(mailbox));
+    in_target.unwrap_or_else(|| mailbox.clone())
+}
+
+/// Returns `named`, and every address that it leads to. Each alias is expanded once.
+pub(crate) fn reachable<'a>(
+    domains: &'a ServedDomains,
+    named: &'a Mailbox,
+) -> Vec<Cow<'a, Mailbox>> {
+    let (mut all, mut expanded) = (Vec::new(), HashSet::new());
+    let mut pending = VecDeque::new();
+    let mut next = Some(named);
+    while let Some(mailbox) = next {
+        all.extend(domains.path(mailbox));
+        if let Some((name, members)) = all.last().and_then(|last| alias(domains, last))
             && expanded.insert(name)
         {
-            all.extend(members);
+            pending.extend(members);
         }
-        next += 1;
+        next = pending.pop_front();
     }
     all
 }
 
-pub(crate) fn is_alias(domains: &Domains, mailbox: &Mailbox) -> bool {
-    alias(domains, mailbox).is_some()
+/// Whether `mailbox` stands for other addresses.
+pub(crate) fn is_alias(domains: &ServedDomains, mailbox: &Mailbox) -> bool {
+    let served = domains.of(mailbox);
+    served.is_some_and(|d| d.alias(mailbox).is_some() || d.redirect(mailbox).is_some())
 }
 
-fn alias<'a>(domains: &'a Domains, mailbox: &Mailbox) -> Option<(Name<'a>, &'a [Mailbox])> {
-    let domain = mailbox.domain().map(DomainName::as_str)?;
-    let (domain, served) = domains.get_key_value(domain)?;
+fn alias<'a>(domains: &'a ServedDomains, mailbox: &Mailbox) -> Option<(Name<'a>, &'a [Mailbox])> {
+    let served = domains.of(mailbox)?;
     let (local, mailboxes) = served.alias(mailbox)?;
-    Some(((domain, local), mailboxes))
+    Some(((&served.name, local), mailboxes))
 }
 
 #[cfg(test)]
@@ -105,8 +132,9 @@ mod tests {
     use sealane_records::v1;
 
     /// Returns a.example and b.example, with the recipient delimiter "+" and these aliases.
-    fn domains(aliases: &[(&str, &[&str])]) -> Domains {
-        let domain = |name: &str| {
+    fn domains(aliases: &[(&str, &[&str])]) -> ServedDomains {
+        let mut domains = ServedDomains::default();
+        for name in ["a.example", "b.example"] {
             let document = v1::DomainDocument {
                 name: name.to_owned(),
                 recipient_delimiter: "+".into(),
@@ -122,12 +150,12 @@ mod tests {
                     .collect(),
                 ..Default::default()
             };
-            (name.to_owned(), ServedDomain::new(document))
-        };
-        ["a.example", "b.example"].map(domain).into()
+            domains.add(document);
+        }
+        domains
     }
 
-    fn behind(domains: &Domains, named: &str) -> Vec<String> {
+    fn behind(domains: &ServedDomains, named: &str) -> Vec<String> {
         let found = resolve(domains, &Mailbox::parse(named).unwrap()).unwrap();
         found.iter().map(ToString::to_string).collect()
     }

@@ -1,6 +1,7 @@
 //! Validation of policy documents, shared by the YAML and gRPC paths.
 use crate::{
-    ScramVerifier, access, certificates, content, dkim, egress, flow, networks, protection,
+    ScramVerifier, access, certificates, content, dkim, domains, egress, flow, listeners, networks,
+    protection,
 };
 use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
 use sealane_types::{DomainName, Mailbox, ReversePath};
@@ -97,7 +98,7 @@ pub(crate) fn name_is_domain(field: &str, name: &str) -> Result<(), FieldError> 
 }
 
 fn domain(x: &v1::DomainDocument) -> Result<(), FieldError> {
-    name_is_domain("name", &x.name)?;
+    domains::check(x)?;
     for r in &x.recipients {
         local_part("recipients", r)?;
     }
@@ -112,12 +113,6 @@ fn domain(x: &v1::DomainDocument) -> Result<(), FieldError> {
     for alias in &x.aliases {
         let name = &alias.local_part;
         local_part("aliases", name)?;
-        if name == "*" {
-            return err(
-                "aliases",
-                "\"*\" is no name: an alias stands for one local part",
-            );
-        }
         if !seen.insert(name.to_ascii_lowercase()) {
             return err("aliases", format!("{name:?} stands there twice"));
         }
@@ -250,13 +245,20 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
     if let Some(e) = &x.egress {
         egress::check(e)?;
     }
+    listeners::check(x)?;
+    if !x.default_domain.is_empty() {
+        name_is_domain("defaultDomain", &x.default_domain)?;
+        if !x.default_domain.contains('.') {
+            return err("defaultDomain", "must be fully qualified, as example.org");
+        }
+    }
     if x.senders.is_empty() {
         return err("senders", "names nobody: this submitter could not send");
     }
     for s in &x.senders {
         let ok = s == "*"
             || match s.strip_prefix('@') {
-                Some(domain) => DomainName::parse(domain).is_ok(),
+                Some(name) => DomainName::parse(name.strip_prefix('.').unwrap_or(name)).is_ok(),
                 // Require an unquoted mailbox. A comma here is probably several addresses in one
                 // string, which would match nobody.
                 None => {
@@ -266,7 +268,7 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
         if !ok {
             return err(
                 "senders",
-                format!("{s:?} is neither user@domain, @domain nor \"*\""),
+                format!("{s:?} is neither user@domain, @domain, @.domain nor \"*\""),
             );
         }
     }

@@ -1,6 +1,7 @@
 //! Predicts how the policy would handle a message, and names the document and field behind each
 //! decision.
 mod access;
+mod addresses;
 mod flow;
 mod words;
 
@@ -89,6 +90,8 @@ pub struct Delivery {
     pub alias: Option<Source>,
     /// The Flow rule that sends the mailbox a copy, if it is not a recipient.
     pub copy: Option<Source>,
+    /// The domain of the SRS address that replaces the envelope sender, if any.
+    pub srs_domain: Option<String>,
     /// The static next hop as `host:port`. `None` if MX records or an address literal decide.
     pub next_hop: Option<String>,
     /// Whether the route uses implicit TLS instead of STARTTLS.
@@ -148,19 +151,11 @@ pub fn explain_message(
     question: &Question,
     message: &ReceivedMessage,
 ) -> Explanation {
-    let trusted_submitter = question.client.and_then(|a| policy.submitter_at(a));
-    let known = question.user.is_some() || trusted_submitter.is_some();
-    let listener_role = question.listener_role.unwrap_or(if known {
-        ListenerRole::Submission
-    } else {
-        ListenerRole::Mx
-    });
-    let submitter = match listener_role {
-        ListenerRole::Mx => None,
-        ListenerRole::Submission => question.user.as_deref().or(trusted_submitter),
-    };
+    let user = question.user.as_deref();
+    let (port, submitter) = policy.identify(question.listener_role, user, question.client);
+    let listener_role = submitter.map_or(port, |_| ListenerRole::Submission);
     let mut out = Explanation {
-        listener: match listener_role {
+        listener: match port {
             ListenerRole::Mx => "mx",
             ListenerRole::Submission => "submission",
         },
@@ -193,26 +188,37 @@ pub fn explain_message(
             let why = "there is no such submitter with a password";
             return refused(out, &reply, source(key, "password"), Some(why));
         }
-        out.decided_by = source(key, "senders");
+        if let Err(reply) = policy.admit_submitter(port, name) {
+            return refused(out, &reply, source(key, "listener"), None);
+        }
+        if port == ListenerRole::Mx {
+            out.because = Some("its mail counts as a submission");
+        }
+        let is_forwarded = policy.is_forwarded(name, &question.from);
+        out.decided_by = source(key, if is_forwarded { "forwards" } else { "senders" });
         if let Err(reply) = policy.admit_sender(listener_role, submitter, &question.from) {
             let by = out.decided_by.clone();
             return refused(out, &reply, by, None);
         }
     }
-    match policy.admit_recipient(listener_role, &question.to) {
+    match policy.admit_unverified(listener_role, &question.to) {
         Err(reply) => {
             let (by, because) = policy.refusal_source(&question.to);
             refused(out, &reply, by, because)
         }
         Ok(taken) => {
             if listener_role == ListenerRole::Mx {
-                out.decided_by = source(domain_of(&taken.named), "recipients");
+                out.decided_by = addresses::accepting_field(policy, &taken.named);
             }
             let facts = access::facts(question, listener_role, submitter, &taken.named);
             let (ruling, not_asked) = access::ask(policy, question, &facts);
             out.not_asked = not_asked;
-            if listener_role == ListenerRole::Mx && policy.asks_next_hop(&taken.named) {
-                let by = source(domain_of(&taken.named), "recipients");
+            if policy.is_srs(&taken.named) {
+                (out.not_asked).push("the hash and the age of the SRS address".to_owned());
+            }
+            let redirected = policy.redirected(&taken.named);
+            if listener_role == ListenerRole::Mx && policy.asks_next_hop(&redirected) {
+                let by = source(policy.domain_key_of(&redirected), "recipients");
                 out.not_asked.push(format!("the next hop, for {by}"));
             }
             if let Some(ruling) = ruling {
@@ -236,18 +242,15 @@ pub fn explain_message(
             let rules = rules.map(|rule| format!("Content/{}", rule.document().name));
             out.content_rules = rules.collect();
             let ways = taken.mailboxes.iter().map(|mailbox| {
-                let alias = (*mailbox != taken.named).then(|| domain_of(&taken.named));
-                policy.way(mailbox, alias.map(|key| source(key, "aliases")))
+                let alias = || addresses::expanding_field(policy, &taken.named);
+                policy.way(mailbox, (*mailbox != taken.named).then(alias))
             });
             out.deliveries = ways.collect();
             flow::explain(policy, question, &facts, message, &taken, &mut out);
+            addresses::add_srs(policy, question, submitter, &taken, &mut out);
             out
         }
     }
-}
-
-fn domain_of(mailbox: &Mailbox) -> String {
-    format!("Domain/{}", mailbox.domain().map_or("", DomainName::as_str))
 }
 
 impl PolicySnapshot {
@@ -256,14 +259,14 @@ impl PolicySnapshot {
         let Some(named) = self.qualified(mailbox) else {
             return (source("", "name"), Some("no domain is served"));
         };
-        let key = domain_of(&named);
+        let key = self.domain_key_of(&named);
         if !named.domain().is_some_and(|d| self.serves(d)) {
             return (source(key, "name"), Some("there is no such document"));
         }
         if self.accepts(&named).is_ok() {
             return (source(key, "aliases"), None);
         }
-        (source(key, "recipients"), None)
+        (addresses::refusing_field(self, &named), None)
     }
 
     fn way(&self, mailbox: &Mailbox, alias: Option<Source>) -> Delivery {
@@ -290,6 +293,7 @@ impl PolicySnapshot {
             mailbox: mailbox.to_string(),
             alias,
             copy: None,
+            srs_domain: None,
             next_hop: route.map(address),
             implicit_tls: route.is_some_and(|r| r.implicit_tls),
             smtps_relay: route.is_some_and(|r| r.smtps_relay),

@@ -35,8 +35,10 @@ fn route_mut(document: &mut v1::Document) -> Option<&mut v1::Route> {
     }
 }
 
-/// Removes the DKIM keys and the Protection keys from a document. Only relays need them.
+/// Removes the DKIM keys, the Protection keys and the SRS secret from a document. Only relays need
+/// them.
 pub fn hide_private_keys(document: &mut v1::Document) {
+    crate::srs::hide_secret(document);
     hide_dkim_keys(document);
     hide_key(document);
 }

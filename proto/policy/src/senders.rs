@@ -8,25 +8,69 @@ use crate::{
     yaml::ConversionError,
 };
 use sealane_records::v1::{SubmitterDocument, submitter_document::AuthorCheck};
-use sealane_types::{Mailbox, Reply, ReversePath};
+use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
 
 const NAMES: [(&str, AuthorCheck); 2] =
     [("any", AuthorCheck::Any), ("strict", AuthorCheck::Strict)];
 
-/// The fields `senders` and `from` of a Submitter document, ready for look-ups.
+/// The fields `senders`, `from`, `forwards` and `defaultDomain` of a Submitter document, ready for
+/// look-ups.
 #[derive(Debug, Clone)]
 pub(crate) struct Senders {
     patterns: AddressPatterns,
     is_strict: bool,
+    forwards: bool,
+    default_domain: Option<DomainName>,
+    /// The domains that `senders` names, in its order.
+    domains: Vec<DomainName>,
 }
 
 impl Senders {
     pub(crate) fn new(document: &SubmitterDocument) -> Self {
+        let domain = |sender: &String| DomainName::parse(sender.rsplit_once('@')?.1).ok();
         Self {
             patterns: AddressPatterns::new(&document.senders),
             is_strict: is_strict(document),
+            forwards: document.forwards,
+            default_domain: DomainName::parse(&document.default_domain).ok(),
+            domains: document.senders.iter().filter_map(domain).collect(),
         }
     }
+
+    /// Returns the default domain, and then those that `senders` names.
+    pub(crate) fn domains(&self) -> impl Iterator<Item = &DomainName> {
+        self.default_domain.iter().chain(&self.domains)
+    }
+}
+
+/// Whether an entry of `senders` allows some address of a lower-case `domain`.
+pub(crate) fn covers_domain(sender: &str, domain: &str) -> bool {
+    let Some((_, named)) = sender.rsplit_once('@') else {
+        return sender == "*";
+    };
+    let named = named.trim_end_matches('.');
+    let mut parents = domain
+        .match_indices('.')
+        .filter_map(|(n, _)| domain.get(n..));
+    named.eq_ignore_ascii_case(domain) || parents.any(|parent| named.eq_ignore_ascii_case(parent))
+}
+
+/// Returns the warnings about `forwards` and `defaultDomain`.
+pub(crate) fn hints(document: &SubmitterDocument, policy: &PolicySnapshot) -> Vec<String> {
+    let (name, domain) = (&document.name, &document.default_domain);
+    let mut out = Vec::new();
+    if document.forwards && policy.srs_domain_of(name).is_none() {
+        out.push(
+            "forwards: the mail may fail SPF at other sites: set srs: true for a Domain in senders"
+                .to_owned(),
+        );
+    }
+    if !domain.is_empty() && !policy.may_send_from(name, domain) {
+        out.push(format!(
+            "defaultDomain: senders has no address of {domain}, so MAIL FROM:<root> is refused"
+        ));
+    }
+    out
 }
 
 /// Whether the submitter has `from: strict`. An unknown value from a newer version counts as
@@ -57,6 +101,24 @@ impl PolicySnapshot {
         }
     }
 
+    /// Whether the submitter may use this reverse-path only because it has `forwards: true`. Such
+    /// mail was written elsewhere, so none of our domains vouches for it.
+    pub fn is_forwarded(&self, submitter: &str, path: &ReversePath) -> bool {
+        path.mailbox()
+            .is_some_and(|sender| self.forwards_for(submitter, sender))
+    }
+
+    fn forwards_for(&self, submitter: &str, mailbox: &Mailbox) -> bool {
+        self.senders(submitter).is_some_and(|s| s.forwards)
+            && self.is_outsider(mailbox)
+            && !self.is_sender_of(submitter, mailbox)
+    }
+
+    /// Returns the domain that completes the submitter's addresses if they have none.
+    pub fn default_domain(&self, submitter: &str) -> Option<&DomainName> {
+        self.senders(submitter)?.default_domain.as_ref()
+    }
+
     /// Whether the submitter has `from: strict`.
     pub fn checks_authors(&self, submitter: &str) -> bool {
         self.senders(submitter).is_some_and(|s| s.is_strict)
@@ -70,7 +132,10 @@ impl PolicySnapshot {
         field: &str,
         author: &Mailbox,
     ) -> Result<(), Reply> {
-        if !self.checks_authors(submitter) || self.is_sender_of(submitter, author) {
+        if !self.checks_authors(submitter)
+            || self.is_sender_of(submitter, author)
+            || self.forwards_for(submitter, author)
+        {
             return Ok(());
         }
         // Do not quote a non-ASCII address, because the session may lack SMTPUTF8.

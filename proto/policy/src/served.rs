@@ -1,8 +1,11 @@
 //! A served domain: its valid recipients and aliases.
-use crate::dmarc::DmarcRule;
+use crate::{dmarc::DmarcRule, srs};
 use sealane_records::v1;
-use sealane_types::Mailbox;
+use sealane_types::{DomainName, Mailbox};
 use std::collections::{HashMap, HashSet};
+
+/// The name of the alias that stands for every local part that a document does not list.
+pub(crate) const CATCH_ALL: &str = "*";
 
 /// Characters that source-route a local part to another host: `user%host`, `host!user`,
 /// `"user@host"`, `"host::user"` (RFC 2505 section 2.1).
@@ -22,11 +25,16 @@ pub enum RecipientRefusal {
 /// A Domain document, ready for look-ups. All local parts are in lower case and without quotes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ServedDomain {
+    /// The document's name, which begins with a dot if it is for subdomains.
+    pub(crate) name: String,
+    pub(crate) alias_of: Option<DomainName>,
+    pub(crate) srs: Option<v1::Srs>,
     pub(crate) route: Option<v1::Route>,
     /// The valid local parts. If empty, any is accepted.
     recipients: HashSet<String>,
     delimiter: Option<char>,
     aliases: HashMap<String, Vec<Mailbox>>,
+    catch_all: Option<Vec<Mailbox>>,
     /// The local part that receives TLS reports. Empty if there is none.
     pub(crate) tls_reports: String,
     pub(crate) dmarc: DmarcRule,
@@ -50,14 +58,18 @@ impl ServedDomain {
                 .filter_map(|m| Mailbox::parse(m).ok());
             parsed.filter(|m| m.domain().is_some()).collect()
         };
-        let aliases = document.aliases.iter();
+        let mut aliases: HashMap<_, _> = (document.aliases.iter())
+            .map(|alias| (lower(&alias.local_part), mailboxes(alias)))
+            .filter(|(_, mailboxes)| !mailboxes.is_empty())
+            .collect();
         Self {
+            name: document.name.clone(),
+            alias_of: DomainName::parse(&document.alias_of).ok(),
+            srs: document.srs.clone(),
             recipients: document.recipients.iter().map(lower).collect(),
             delimiter: document.recipient_delimiter.chars().next(),
-            aliases: aliases
-                .map(|alias| (lower(&alias.local_part), mailboxes(alias)))
-                .filter(|(_, mailboxes)| !mailboxes.is_empty())
-                .collect(),
+            catch_all: aliases.remove(CATCH_ALL),
+            aliases,
             tls_reports: lower(&document.tls_reports),
             dmarc: DmarcRule::new(&document),
             accepts_certified: document.accepts_certified,
@@ -66,12 +78,50 @@ impl ServedDomain {
         }
     }
 
+    /// Returns this alias domain with those settings of its `target` that it does not set itself.
+    pub(crate) fn inheriting(&self, target: &Self) -> Self {
+        let mut out = self.clone();
+        out.delimiter = self.delimiter.or(target.delimiter);
+        if self.dmarc == DmarcRule::default() {
+            out.dmarc = target.dmarc.clone();
+        }
+        out
+    }
+
+    /// Whether `mailbox` has the form of an SRS address, and this domain makes such addresses.
+    pub(crate) fn is_srs(&self, mailbox: &Mailbox) -> bool {
+        self.srs.is_some() && srs::has_prefix(mailbox)
+    }
+
+    /// Returns the address that replaces `mailbox`: the one inside an SRS address, whose hash only
+    /// admission verifies, or the same local part in the domain that `aliasOf` names.
+    pub(crate) fn redirect(&self, mailbox: &Mailbox) -> Option<Mailbox> {
+        if self.is_srs(mailbox) {
+            return srs::original(mailbox);
+        }
+        self.in_target(mailbox)
+            .filter(|_| self.alias(mailbox).is_none())
+    }
+
+    /// Returns `mailbox` in the domain that `aliasOf` names, unless that address is too long.
+    pub(crate) fn in_target(&self, mailbox: &Mailbox) -> Option<Mailbox> {
+        let target = self.alias_of.as_ref()?;
+        Mailbox::parse(&format!("{}@{target}", mailbox.local_part())).ok()
+    }
+
     /// Checks whether the MX listener accepts mail for this mailbox of the domain.
     pub(crate) fn accepts(&self, mailbox: &Mailbox) -> Result<(), RecipientRefusal> {
+        if self.is_srs(mailbox) {
+            return (srs::original(mailbox).map(drop)).ok_or(RecipientRefusal::Unknown);
+        }
+        if self.alias_of.is_some() && self.in_target(mailbox).is_none() {
+            return Err(RecipientRefusal::Unknown);
+        }
         let local = local_part(mailbox);
+        let is_closed = !self.recipients.is_empty() && self.catch_all.is_none();
         match self.entry(&local) {
             Some(name) if name == local => Ok(()),
-            None if !self.recipients.is_empty() => Err(RecipientRefusal::Unknown),
+            None if is_closed => Err(RecipientRefusal::Unknown),
             _ if local.contains(SOURCE_ROUTING) || local.starts_with(ENCAPSULATED_PREFIX) => {
                 Err(RecipientRefusal::Relaying)
             }
@@ -84,10 +134,14 @@ impl ServedDomain {
         self.asks_next_hop && self.entry(&local_part(mailbox)).is_none()
     }
 
-    /// Returns the name and members of the alias that `mailbox` matches, if any.
+    /// Returns the name and members of the alias that `mailbox` matches, if any. Recipients, other
+    /// aliases and postmaster take precedence over the catch-all.
     pub(crate) fn alias(&self, mailbox: &Mailbox) -> Option<(&str, &[Mailbox])> {
         let local = local_part(mailbox);
-        let (name, mailboxes) = self.aliases.get_key_value(self.entry(&local)?)?;
+        let Some(entry) = self.entry(&local) else {
+            return Some((CATCH_ALL, self.catch_all.as_deref()?));
+        };
+        let (name, mailboxes) = self.aliases.get_key_value(entry)?;
         Some((name, mailboxes))
     }
 

@@ -7,12 +7,14 @@ use crate::{
     destination::{DelayNotice, Destination, Limits, RetrySchedule},
     dmarc::DmarcRule,
     document::{Document, FieldError},
+    domains::ServedDomains,
     flow::FlowRule,
+    listeners::SubmitterListeners,
     names::stored_domain,
     protection::ProtectionRule,
     scram::{ScramVerifier, Secret},
-    senders::Senders,
-    served::{RecipientRefusal, ServedDomain, local_part},
+    senders::{Senders, covers_domain},
+    served::{RecipientRefusal, local_part},
     trusted_networks::TrustedNetworks,
 };
 use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
@@ -27,10 +29,11 @@ use std::{
 #[derive(Debug, Clone, Default)]
 pub struct PolicySnapshot {
     revision: u64,
-    domains: BTreeMap<String, ServedDomain>,
+    domains: ServedDomains,
     submitters: BTreeMap<String, v1::SubmitterDocument>,
     /// The allowed sender addresses, by submitter name.
     senders: BTreeMap<String, Senders>,
+    submitter_listeners: SubmitterListeners,
     trusted_networks: TrustedNetworks,
     credentials: Credentials,
     /// Whether every submitter with a password also has a SCRAM verifier.
@@ -70,9 +73,7 @@ impl PolicySnapshot {
         for d in documents {
             Document::check(&d)?;
             match d.kind {
-                Some(Kind::Domain(x)) => {
-                    drop(out.domains.insert(x.name.clone(), ServedDomain::new(x)))
-                }
+                Some(Kind::Domain(x)) => out.domains.add(x),
                 Some(Kind::Submitter(x)) => drop(out.submitters.insert(x.name.clone(), x)),
                 Some(Kind::Destination(x)) => drop(out.destinations.insert(x.name.clone(), x)),
                 Some(Kind::Content(x)) => {
@@ -90,6 +91,7 @@ impl PolicySnapshot {
                 None => {}
             }
         }
+        out.domains.inherit();
         let submitters = out.submitters.values().filter_map(|s| s.egress.as_ref());
         let destinations = out.destinations.values().filter_map(|d| d.egress.as_ref());
         let otherwise = |e: &v1::Egress| {
@@ -115,6 +117,7 @@ impl PolicySnapshot {
         for submitter in out.submitters.values() {
             let senders = Senders::new(submitter);
             out.senders.insert(submitter.name.clone(), senders);
+            out.submitter_listeners.add(submitter);
             out.credentials.add(submitter);
             for network in &submitter.networks {
                 out.trusted_networks.add(network, &submitter.name);
@@ -146,9 +149,13 @@ impl PolicySnapshot {
         !self.submitters.is_empty()
     }
 
-    /// The served domains, by name.
-    pub(crate) fn domains(&self) -> &BTreeMap<String, ServedDomain> {
+    /// The served domains.
+    pub(crate) fn domains(&self) -> &ServedDomains {
         &self.domains
+    }
+
+    pub(crate) fn submitter_listeners(&self) -> &SubmitterListeners {
+        &self.submitter_listeners
     }
 
     /// Returns the revision number.
@@ -158,16 +165,16 @@ impl PolicySnapshot {
 
     /// Whether mail for this domain is accepted on the MX listener.
     pub fn serves(&self, domain: &DomainName) -> bool {
-        self.domains.contains_key(domain.as_str())
+        self.domains.get(domain.as_str()).is_some()
     }
 
-    /// Whether this recipient is accepted on the MX listener.
-    pub fn accepts(&self, mailbox: &Mailbox) -> Result<(), RecipientRefusal> {
-        let served = mailbox.domain().and_then(|d| self.domains.get(d.as_str()));
-        served.ok_or(RecipientRefusal::Relaying)?.accepts(mailbox)
+    /// Whether this recipient is accepted on the MX listener, if an SRS address is taken on trust.
+    pub(crate) fn accepts(&self, mailbox: &Mailbox) -> Result<(), RecipientRefusal> {
+        self.domains.accepts(mailbox)
     }
 
-    /// Whether a recipient that [`Self::accepts`] allows must be verified by a callout.
+    /// Whether an admitted recipient must be verified by a callout. Pass the address to which it is
+    /// [redirected](Self::redirected).
     pub fn asks_next_hop(&self, mailbox: &Mailbox) -> bool {
         let served = mailbox.domain().and_then(|d| self.domains.get(d.as_str()));
         served.is_some_and(|served| served.asks_next_hop(mailbox))
@@ -185,7 +192,7 @@ impl PolicySnapshot {
 
     /// Returns the first served domain by name, which receives mail for a bare `postmaster`.
     pub fn home(&self) -> Option<&str> {
-        self.domains.keys().next().map(String::as_str)
+        self.domains.home()
     }
 
     /// Returns a submitter's argon2id verifier, or `None` if it is unknown or has no password.
@@ -284,12 +291,7 @@ impl PolicySnapshot {
     /// Whether the submitter may use some reverse-path of this domain.
     pub fn may_send_from(&self, name: &str, domain: &str) -> bool {
         let submitter = self.submitters.get(name);
-        submitter.is_some_and(|s| {
-            s.senders.iter().any(|sender| {
-                let of = sender.rsplit_once('@').map_or("", |(_, domain)| domain);
-                sender == "*" || of.trim_end_matches('.').eq_ignore_ascii_case(domain)
-            })
-        })
+        submitter.is_some_and(|s| s.senders.iter().any(|sender| covers_domain(sender, domain)))
     }
 
     /// Whether this mailbox is the `tlsReports` address of a served domain.
@@ -334,7 +336,7 @@ impl PolicySnapshot {
     pub fn route_document(&self, domain: &str) -> Option<String> {
         let domain = domain.to_ascii_lowercase();
         if self.domains.get(&domain).is_some_and(|d| d.route.is_some()) {
-            return Some(format!("Domain/{domain}"));
+            return Some(self.domain_key(&domain));
         }
         let found = self
             .matching_destinations(&domain)
@@ -383,8 +385,8 @@ impl PolicySnapshot {
     }
 
     /// Returns the egress settings for a submitter's mail to `domain`: the submitter's own, or else
-    /// the destination's. `None` allows any source. `submitter` is empty for mail from the MX
-    /// listener.
+    /// the destination's. `None` allows any source. `submitter` is empty for mail from an
+    /// unauthenticated client.
     pub fn egress(&self, submitter: &str, domain: &str) -> Option<&v1::Egress> {
         let submitter = self.submitters.get(submitter);
         let own = submitter.and_then(|s| s.egress.as_ref());

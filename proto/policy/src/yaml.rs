@@ -9,6 +9,7 @@ use crate::{
     document_key,
     egress::YamlEgress,
     flow::YamlFlow,
+    listeners,
     names::{stored_domain, stored_local_part, stored_mailbox},
     networks::with_prefix,
     password,
@@ -142,6 +143,12 @@ pub(crate) struct YamlDomain {
     recipient_delimiter: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     aliases: Option<BTreeMap<Word, Words>>,
+    /// The domain whose mailboxes get this domain's mail.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    alias_of: Option<String>,
+    /// Whether mail that is forwarded to other sites gets a rewritten envelope sender.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    srs: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_reports: Option<Word>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -170,6 +177,15 @@ pub(crate) struct YamlSubmitter {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tokens: Option<Words>,
     senders: Words,
+    /// The domain that completes an address without one, such as `root`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    default_domain: Option<String>,
+    /// `mx` lets its networks and certificates relay on port 25. Default: `submission`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    listener: Option<Words>,
+    /// Whether it may pass on mail with senders of other organisations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    forwards: bool,
     /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<Word>,
@@ -342,6 +358,18 @@ fn each(
     texts.into_texts().into_iter().map(one).collect()
 }
 
+/// Converts an optional domain name to its stored form, which is empty if there is none.
+fn domain_name(field: &str, given: Option<String>) -> Result<String, ConversionError> {
+    let Some(given) = given else {
+        return Ok(String::new());
+    };
+    let ascii = stored_domain(&given).or_else(|e| wrong(field, e))?;
+    match sealane_types::DomainName::parse(&ascii) {
+        Ok(name) => Ok(name.to_string()),
+        Err(e) => wrong(field, format!("{given:?}: {e}")),
+    }
+}
+
 /// Whether `recipients` is the keyword `ask`, which selects callouts to the next hop.
 fn asks_next_hop(given: &Words) -> bool {
     matches!(given, Words::One(Word(text)) if text.eq_ignore_ascii_case("ask"))
@@ -401,6 +429,8 @@ impl Yaml {
                 recipients: given,
                 recipient_delimiter,
                 aliases,
+                alias_of,
+                srs,
                 tls_reports,
                 dmarc: given_dmarc,
                 trusted_sealers,
@@ -426,6 +456,8 @@ impl Yaml {
                         .into_iter()
                         .map(alias)
                         .collect::<Result<_, _>>()?,
+                    alias_of: domain_name("aliasOf", alias_of)?,
+                    srs: srs.then(v1::Srs::default),
                     tls_reports: tls_reports
                         .map_or_else(|| Ok(String::new()), |w| local_part(&w.0))
                         .or_else(|e| wrong("tlsReports", e))?,
@@ -454,6 +486,9 @@ impl Yaml {
                 certificates: shown,
                 tokens,
                 senders,
+                default_domain,
+                listener,
+                forwards,
                 from,
                 egress,
             }) => {
@@ -480,6 +515,9 @@ impl Yaml {
                     password_verifier,
                     scram_verifier,
                     senders: each("senders", senders, stored_mailbox)?,
+                    default_domain: domain_name("defaultDomain", default_domain)?,
+                    listener: listeners::stored(listener)?,
+                    forwards,
                     author_check: senders::stored(from)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),

@@ -87,6 +87,13 @@ impl std::fmt::Debug for v1::MakeTraceKeyOp {
     }
 }
 
+impl std::fmt::Debug for v1::Srs {
+    /// Omits the secret, to keep it out of logs.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Srs").finish_non_exhaustive()
+    }
+}
+
 impl std::fmt::Debug for v1::CosignerRecord {
     /// Omits the key's seed, to keep it out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -130,6 +137,9 @@ impl std::fmt::Debug for v1::SubmitterDocument {
         f.debug_struct("SubmitterDocument")
             .field("name", &self.name)
             .field("senders", &self.senders)
+            .field("default_domain", &self.default_domain)
+            .field("listener", &self.listener)
+            .field("forwards", &self.forwards)
             .field("author_check", &self.author_check)
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)

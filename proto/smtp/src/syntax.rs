@@ -1,6 +1,7 @@
 //! Parsers for the arguments of MAIL and RCPT.
 use crate::{DeliverBy, Hold, xtext};
 use sealane_types::{DomainName, Mailbox, Notify, Reply, Returned, ReversePath};
+use std::borrow::Cow;
 
 /// The supported ESMTP parameters of MAIL.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -99,6 +100,17 @@ fn without_route(path: &str) -> &str {
     if hops && !rest.is_empty() { rest } else { path }
 }
 
+/// Returns the address in a path, completed with `default_domain` if it has no domain.
+fn address<'a>(path: &'a str, default_domain: Option<&DomainName>) -> Cow<'a, str> {
+    let address = without_route(path);
+    match default_domain {
+        Some(domain) if !address.is_empty() && !address.contains('@') => {
+            format!("{address}@{domain}").into()
+        }
+        _ => address.into(),
+    }
+}
+
 fn after_keyword<'a>(argument: &'a str, keyword: &str) -> Option<&'a str> {
     let (head, rest) = argument.split_at_checked(keyword.len())?;
     head.eq_ignore_ascii_case(keyword).then_some(rest)
@@ -108,12 +120,13 @@ fn after_keyword<'a>(argument: &'a str, keyword: &str) -> Option<&'a str> {
 pub(crate) fn mail(
     argument: &str,
     brackets: Brackets,
+    default_domain: Option<&DomainName>,
 ) -> Result<(ReversePath, MailParameters), Reply> {
     let rest = after_keyword(argument, "FROM:")
         .ok_or_else(|| Reply::new(501, (5, 5, 4), "Syntax: MAIL FROM:<address>"))?;
     let (path, parameters) =
         split_path(rest, brackets).map_err(|e| Reply::new(501, (5, 1, 7), e))?;
-    let path = ReversePath::parse(without_route(path))
+    let path = ReversePath::parse(&address(path, default_domain))
         .map_err(|e| Reply::new(501, (5, 1, 7), e.to_string()))?;
     Ok((path, mail_parameters(parameters)?))
 }
@@ -253,12 +266,16 @@ fn orcpt(v: &str) -> Option<String> {
 }
 
 /// Parses the argument of RCPT: `TO:<forward-path> [parameters]`.
-pub(crate) fn rcpt(argument: &str, brackets: Brackets) -> Result<(Mailbox, RcptParameters), Reply> {
+pub(crate) fn rcpt(
+    argument: &str,
+    brackets: Brackets,
+    default_domain: Option<&DomainName>,
+) -> Result<(Mailbox, RcptParameters), Reply> {
     let rest = after_keyword(argument, "TO:")
         .ok_or_else(|| Reply::new(501, (5, 5, 4), "Syntax: RCPT TO:<address>"))?;
     let (path, parameters) =
         split_path(rest, brackets).map_err(|e| Reply::new(501, (5, 1, 3), e))?;
-    let mailbox = Mailbox::parse(without_route(path))
+    let mailbox = Mailbox::parse(&address(path, default_domain))
         .map_err(|e| Reply::new(501, (5, 1, 3), e.to_string()))?;
     Ok((mailbox, rcpt_parameters(parameters)?))
 }

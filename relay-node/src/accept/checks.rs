@@ -9,6 +9,7 @@ mod callout;
 mod certified;
 mod check;
 mod content;
+mod default_domain;
 #[cfg(test)]
 mod faulty;
 mod first_line;
@@ -130,12 +131,14 @@ ordered_checks! {
     callout: callout::Callout,
     first_line: first_line::FirstLine,
     hops: hops::Hops,
+    // This completes a submission's From field, so that the checks below see a whole address.
+    default_domain: default_domain::DefaultDomain,
     authors: authors::Authors,
     certified: certified::Certified,
     mail_auth: mail_auth::MailAuth,
     postponed_access: access::PostponedRules,
     hooks: hooks::Hooks,
-    // Edits begin here: the checks above see the message as it arrived.
+    // The other edits begin here: the checks above see the message as it arrived.
     own_results: own_results::OwnResults,
     // Flow rules edit first, so that Content rules judge the message as it will leave.
     flow: flow::FlowRules,

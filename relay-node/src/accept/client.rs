@@ -1,5 +1,5 @@
 //! The client of a transaction, as its transport knows it.
-use sealane_policy::PresentedCertificate;
+use sealane_policy::{ListenerRole, PresentedCertificate};
 use sealane_smtp::server::Listener;
 use sealane_types::TlsFacts;
 use std::net::{IpAddr, SocketAddr};
@@ -13,7 +13,7 @@ pub(crate) struct Client {
     pub(crate) listener: Listener,
     pub(crate) helo: String,
     pub(crate) tls: TlsFacts,
-    /// The client's certificate, if an Access rule reads it.
+    /// The client's certificate, if the policy reads it.
     pub(crate) certificate: Option<PresentedCertificate>,
     /// The name of the client's Submitter document.
     pub(crate) submitter: Option<String>,
@@ -27,8 +27,17 @@ impl Client {
         (!self.is_hidden).then_some(self.address.ip())
     }
 
-    /// Whether the client submits new mail, as opposed to relaying it.
+    /// Whether the client's mail is a submission. That of a submitter is one on port 25 too.
     pub(super) fn is_submission(&self) -> bool {
-        self.listener.is_submission()
+        self.listener.is_submission() || self.submitter.is_some()
+    }
+
+    /// Returns the role under which the policy judges the client's mail.
+    pub(super) fn role(&self) -> ListenerRole {
+        if self.is_submission() {
+            ListenerRole::Submission
+        } else {
+            ListenerRole::Mx
+        }
     }
 }

@@ -2,10 +2,10 @@
 use super::{Client, Refused, RefusingRule, checks::admitting_rule, header::Summary};
 use sealane_policy::{PolicySnapshot, Postponed};
 use sealane_smtp::{MailParameters, RcptParameters, xtext};
-use sealane_types::{MAX_RECIPIENTS, Mailbox, Returned, ReversePath};
+use sealane_types::{DomainName, MAX_RECIPIENTS, Mailbox, Returned, ReversePath};
 use sealane_wire::v1;
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::Arc,
     time::SystemTime,
 };
@@ -51,6 +51,8 @@ pub(super) struct Envelope {
     pub(super) recipients: Vec<v1::Recipient>,
     /// The [`PolicySnapshot::identity`] of each mailbox in `recipients`, to detect duplicates.
     known: HashSet<String>,
+    /// The indexes in `recipients` that get an SRS address as their sender, by its domain.
+    srs: BTreeMap<DomainName, Vec<u32>>,
     /// The accepted recipients as the client gave them, before aliases are expanded.
     pub(super) original_recipients: Vec<String>,
     /// The first accepted recipient, as the client named it.
@@ -78,6 +80,7 @@ impl Envelope {
             parameters,
             recipients: Vec::new(),
             known: HashSet::new(),
+            srs: BTreeMap::new(),
             original_recipients: Vec::new(),
             first: None,
             several: false,
@@ -112,6 +115,7 @@ impl Envelope {
         if self.access_rules.len() < MAX_ACCESS_RULES {
             self.access_rules.extend(accepting_rule);
         }
+        self.note_forwards(&named, new.iter().map(|(_, mailbox)| mailbox));
         // Only the first mailbox of an alias keeps NOTIFY=SUCCESS, so that the sender gets one
         // success DSN (RFC 3461 section 5.2.7.3).
         let mut notify = asked.notify;
@@ -133,6 +137,29 @@ impl Envelope {
         let first = self.first.get_or_insert_with(|| named.clone());
         self.several |= self.policy.identity(first) != self.policy.identity(&named);
         Ok(())
+    }
+
+    /// Records which of the `mailboxes` behind `named`, which are about to be added, get a rewritten
+    /// sender.
+    fn note_forwards<'a>(&mut self, named: &Mailbox, mailboxes: impl Iterator<Item = &'a Mailbox>) {
+        let next = u32::try_from(self.recipients.len()).unwrap_or(u32::MAX);
+        let outside = mailboxes
+            .zip(next..)
+            .filter(|(m, _)| !self.policy.is_local(m));
+        let mut numbers = outside.map(|(_, number)| number).peekable();
+        let submitter = self.client.submitter.as_deref();
+        if numbers.peek().is_some()
+            && let Some(domain) = self.policy.srs_domain(submitter, &self.reverse_path, named)
+        {
+            self.srs.entry(domain).or_default().extend(numbers);
+        }
+    }
+
+    /// Whether the header's requests for a priority and for weaker TLS are a submitter's own. In mail
+    /// that it forwards, they come from an outsider.
+    fn trusts_header(&self) -> bool {
+        let submitter = self.client.submitter.as_deref();
+        submitter.is_some_and(|name| !self.policy.is_forwarded(name, &self.reverse_path))
     }
 
     /// The recipient that the client named, if it named only one.
@@ -175,10 +202,15 @@ impl Envelope {
         let marks = &content.fields;
         // The MT-Priority header field is trusted only in submissions (RFC 6710 section 11, RFC
         // 6758).
-        let in_header = marks.priority().filter(|_| self.client.is_submission());
+        let in_header = marks.priority().filter(|_| self.trusts_header());
         let priority = asked.priority.or(in_header).unwrap_or(0);
+        let forward = |(domain, numbers): (&DomainName, &Vec<u32>)| v1::SrsForward {
+            domain: domain.to_string(),
+            recipients: numbers.clone(),
+        };
         v1::Envelope {
             reverse_path: self.reverse_path.to_string(),
+            srs: self.srs.iter().map(forward).collect(),
             recipients: self.recipients.clone(),
             body_type: body_type.into(),
             envid: asked.envid.clone(),
@@ -191,9 +223,7 @@ impl Envelope {
             require_tls: asked.require_tls,
             // `TLS-Required: No` counts only in submissions, and REQUIRETLS overrides it (RFC 8689
             // section 4.1).
-            tls_optional: self.client.is_submission()
-                && !asked.require_tls
-                && marks.is_tls_optional(),
+            tls_optional: marks.is_tls_optional() && !asked.require_tls && self.trusts_header(),
             smtputf8: asked.smtputf8 && marks.is_eight_bit(),
             certified: marks.certified().into(),
             dsn_return: match asked.returned {
@@ -213,7 +243,7 @@ impl Envelope {
         let rule = self
             .first
             .as_ref()
-            .map(|first| admitting_rule(client, first));
+            .map(|first| admitting_rule(&self.policy, client, first));
         v1::EntryRecord {
             listener: client.listener.as_str().to_owned(),
             peer: client.address.to_string(),

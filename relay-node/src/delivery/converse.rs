@@ -303,7 +303,7 @@ fn transaction<C>(lease: &Lease, content: &Content<'_, C>) -> Transaction {
         orcpt: r.orcpt.clone(),
     });
     Transaction {
-        reverse_path: lease.reverse_path.to_string(),
+        reverse_path: (lease.srs_sender.clone()).unwrap_or_else(|| lease.reverse_path.to_string()),
         recipients: recipients.collect(),
         needs: needs(lease, content),
         exact: content.plan.is_none(),

@@ -73,6 +73,10 @@ pub struct Lease {
     pub(crate) made: Option<Arc<RewrittenContent>>,
     /// The routes, copies and author that Flow rules chose. `None` if they chose none.
     pub(crate) flow: Option<Arc<v1::FlowDelivery>>,
+    /// The recipients of the message that get an SRS address as their sender.
+    pub(crate) srs: Vec<v1::SrsForward>,
+    /// The SRS address that replaces `reverse_path` in MAIL FROM, for a part of such recipients.
+    pub(crate) srs_sender: Option<String>,
     /// The message's role in certified delivery, if any.
     pub certified: CertifiedMail,
     /// Whether this is the synthetic lease of a callout, which has no message.
@@ -132,6 +136,8 @@ impl Lease {
             relay_trace: None,
             made: None,
             flow: None,
+            srs: Vec::new(),
+            srs_sender: None,
             certified: CertifiedMail::Unspecified,
             is_callout: true,
         })
@@ -217,6 +223,8 @@ impl TryFrom<v1::Lease> for Lease {
             relay_trace: l.relay_trace,
             made: None,
             flow: l.flow.map(Arc::from),
+            srs: l.srs,
+            srs_sender: None,
             is_callout: false,
         })
     }

@@ -106,7 +106,8 @@ impl Signing {
 
     /// Returns the signers of the first author whose domain has active keys, or `None` if there is
     /// no such author. Unless the cluster generated the message, the submitter must be allowed to
-    /// send from the domains of all authors, or a Flow rule must have written the author.
+    /// send from the domains of all authors, or a Flow rule must have written the author. Mail that
+    /// the submitter only forwards is never signed, because an outsider chose its From field.
     fn choose_signers(
         &self,
         lease: &Lease,
@@ -124,8 +125,10 @@ impl Signing {
         let Some(document) = documents.find(|d| d.keys.iter().any(in_use)) else {
             return Ok(None);
         };
+        let is_forwarded = policy.is_forwarded(&lease.submitter, &lease.reverse_path);
         let allowed = |d: &DomainName| {
-            policy.may_send_from(&lease.submitter, d.as_str()) || flow::is_author_domain(lease, d)
+            (!is_forwarded && policy.may_send_from(&lease.submitter, d.as_str()))
+                || flow::is_author_domain(lease, d)
         };
         if !lease.own && !domains.iter().all(allowed) {
             return Err(UnsignedCause::SenderNotAllowed);

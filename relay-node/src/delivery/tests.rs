@@ -23,6 +23,7 @@ mod protection;
 mod replies;
 mod rows;
 mod signing;
+mod srs;
 mod sts;
 mod tls;
 mod trace;

@@ -5,6 +5,7 @@ mod certificate;
 mod greeting;
 mod handshake;
 mod partner;
+mod submitter;
 mod transaction;
 
 use super::{context::IngressContext, pace::Pace, refusals::Refusals, stream::Stream};
@@ -52,8 +53,9 @@ pub(super) struct Connection {
     transaction: Option<Transaction>,
     refusals: Refusals,
     login: Login,
-    /// The client's certificate, if an Access rule reads it.
+    /// The client's certificate, if a rule reads it or it may identify a submitter on port 25.
     certificate: Option<PresentedCertificate>,
+    mx_submitter: Option<submitter::MxSubmitter>,
     /// The transfer rate of the current message.
     pace: Pace,
     progress: Progress,
@@ -105,6 +107,7 @@ impl Connection {
             refusals: Refusals::default(),
             login: Login::default(),
             certificate: None,
+            mx_submitter: None,
             pace: Pace::new(),
             progress: Progress {
                 at: Instant::now(),
@@ -349,6 +352,11 @@ impl Connection {
         if outcome == AuthOutcome::Rejected {
             self.context.metrics.auth_failed(self.listener.as_str());
             tracing::info!(peer = %self.peer, listener = self.listener.as_str(), helo = self.session.helo(), user, reason, "authentication failed");
+        }
+        if let AuthOutcome::Accepted(name) = &outcome
+            && let Some(policy) = self.context.policy()
+        {
+            self.announce_submitter(&policy, name);
         }
         // Restart the command timeout, so that the login throttle's delay does not count against
         // the client.

@@ -1,5 +1,6 @@
 //! Tests of whole SMTP sessions over sockets, with a fake queue.
 mod access;
+mod addresses;
 mod bare_lf;
 mod content;
 mod content_rules;

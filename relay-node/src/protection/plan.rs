@@ -168,10 +168,12 @@ impl OutboundMessage {
     ) -> Option<Self> {
         let rules = match from.mailbox() {
             _ if submitter.is_empty() => return None,
-            Some(sender) => vec![policy.protection(sender.domain()?)?],
+            Some(sender) if !policy.is_forwarded(submitter, from) => {
+                vec![policy.protection(sender.domain()?)?]
+            }
             // The null sender has no domain, so use the submitter's domains. Otherwise `MAIL
-            // FROM:<>` would bypass their protection.
-            None => policy.protections_without_sender(submitter),
+            // FROM:<>` would bypass their protection, and so would the sender of forwarded mail.
+            _ => policy.protections_without_sender(submitter),
         };
         Addressee::apply_rules(&mut recipients, policy, &rules);
         // Only one domain's keys can be used. If they do not serve a recipient for whom another
@@ -253,7 +255,12 @@ impl OutboundMessage {
         let signs = policy
             .protection(&self.domain)
             .is_some_and(ProtectionRule::signs);
-        if signs && let Err(why) = &facts.from {
+        // An outsider chose the From field of forwarded mail, so no signature may vouch for it.
+        let is_forwarded = policy.is_forwarded(&self.submitter, &self.from);
+        if signs
+            && !is_forwarded
+            && let Err(why) = &facts.from
+        {
             return Err(ProtectionFailure {
                 is_permanent: true,
                 text: format!(
@@ -269,7 +276,7 @@ impl OutboundMessage {
             |kind: &Option<ContentFormat>| demands.iter().all(|d| d.accepts_signed(*kind));
         let kind = [usual].into_iter().chain(others).find(is_taken);
         let kind = kind.unwrap_or(usual);
-        plan.sign = kind.filter(|_| self.may_sign(policy, facts));
+        plan.sign = kind.filter(|_| !is_forwarded && self.may_sign(policy, facts));
         // Only rejecting rules count here. Unsigned mail that a rule held may be delivered once an
         // operator has released it.
         let mut rejecting = (demands.iter()).filter(|d| d.rule.otherwise() == Otherwise::Reject);

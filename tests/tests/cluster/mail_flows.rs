@@ -20,6 +20,7 @@ mod queue_management;
 mod reasons;
 mod senders;
 mod signed;
+mod srs;
 
 use std::process::{Command, Stdio};
 use std::sync::Arc;

@@ -65,7 +65,8 @@ pub(super) async fn check(hostname: Option<&str>, policy: Option<&v1::PolicySet>
     all
 }
 
-/// Returns the domains that the policy serves, noting whether each has a route.
+/// Returns the domains that the policy serves, noting whether each has a route. An alias domain needs
+/// none, and a document for subdomains has no name to look up.
 fn served(policy: &v1::PolicySet) -> Vec<Domain> {
     let kinds = || policy.documents.iter().filter_map(|d| d.kind.as_ref());
     let routed = |name: &str| {
@@ -75,9 +76,9 @@ fn served(policy: &v1::PolicySet) -> Vec<Domain> {
         })
     };
     let domain = |kind: &Kind| match kind {
-        Kind::Domain(d) => Some(Domain {
+        Kind::Domain(d) if !d.name.starts_with('.') => Some(Domain {
             name: d.name.clone(),
-            has_route: d.route.is_some() || routed(&d.name),
+            has_route: d.route.is_some() || !d.alias_of.is_empty() || routed(&d.name),
             ..Domain::default()
         }),
         _ => None,
@@ -239,6 +240,17 @@ mod tests {
             severities(&evaluate_domain(&domain, None)),
             [Severity::Warn]
         );
+    }
+
+    #[test]
+    fn subdomains_are_not_looked_up_and_an_alias_domain_needs_no_route() {
+        let yaml = "kind: Domain\nname: .a.example\n---\nkind: Domain\nname: b.example\naliasOf: c.example\n";
+        let policy = v1::PolicySet {
+            revision: 1,
+            documents: sealane_policy::parse_with_passwords(yaml, "t").unwrap().0,
+        };
+        let found: Vec<_> = (served(&policy).into_iter().map(|d| (d.name, d.has_route))).collect();
+        assert_eq!(found, [("b.example".to_owned(), true)]);
     }
 
     #[test]

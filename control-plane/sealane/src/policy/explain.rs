@@ -1,24 +1,24 @@
 //! `policy explain`.
 use super::{apply, current, history};
 use crate::{Connection, Output, show::print};
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use clap::{Args, ValueEnum};
 use sealane_policy::{ListenerRole, PolicySnapshot, Question, ReceivedMessage, document_key};
-use sealane_types::{Mailbox, ReversePath};
+use sealane_types::{DomainName, Mailbox, ReversePath};
 use sealane_wire::v1;
 use std::{collections::BTreeMap, net::IpAddr};
 
 #[derive(Args, Debug)]
 pub(crate) struct ExplainArgs {
     /// The sender, as in MAIL FROM. "" is the null sender of a bounce.
-    #[arg(long, value_parser = sender)]
-    from: ReversePath,
+    #[arg(long, value_parser = |text: &str| or_local_name(text, sender))]
+    from: String,
     /// Address in the From field, for a submitter with `from: strict`.
     #[arg(long, value_parser = recipient)]
     header_from: Option<Mailbox>,
     /// Recipient, as in RCPT TO.
-    #[arg(long, value_parser = recipient)]
-    to: Mailbox,
+    #[arg(long, value_parser = |text: &str| or_local_name(text, recipient))]
+    to: String,
     /// Address of the client.
     #[arg(long)]
     client: Option<IpAddr>,
@@ -72,6 +72,22 @@ fn sender(text: &str) -> Result<ReversePath, String> {
 
 fn recipient(text: &str) -> Result<Mailbox, String> {
     Mailbox::parse(bare(text)).map_err(|e| e.to_string())
+}
+
+/// Checks an address with `parse`. It may lack its domain, which the policy may supply.
+fn or_local_name<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<String, String> {
+    let any_domain = DomainName::parse("example").ok();
+    parse(&completed(text, any_domain.as_ref())).map(|_| text.to_owned())
+}
+
+/// Adds the submitter's default domain to an address that has none.
+fn completed(text: &str, default_domain: Option<&DomainName>) -> String {
+    match (bare(text), default_domain) {
+        (name, Some(domain)) if !name.is_empty() && !name.contains('@') => {
+            format!("{name}@{domain}")
+        }
+        (address, _) => address.to_owned(),
+    }
 }
 
 fn field(text: &str) -> Result<(String, String), &'static str> {
@@ -135,18 +151,24 @@ pub(super) async fn run(
     let (name, set) = policy(&args, connection).await?;
     let snapshot = PolicySnapshot::new(set.revision, set.documents).context("the policy")?;
     let message = message(&args);
+    let listener_role = args.listener.map(|l| match l {
+        Listener::Mx => ListenerRole::Mx,
+        Listener::Submission => ListenerRole::Submission,
+    });
+    let (_, submitter) = snapshot.identify(listener_role, args.user.as_deref(), args.client);
+    let domain = submitter.and_then(|name| snapshot.default_domain(name));
+    let incomplete = |option: &str, why: String| {
+        anyhow!("{option}: {why}: write user@domain, or name a submitter with a defaultDomain")
+    };
     let question = Question {
-        from: args.from,
+        from: sender(&completed(&args.from, domain)).map_err(|e| incomplete("--from", e))?,
         author: args.header_from,
-        to: args.to,
+        to: recipient(&completed(&args.to, domain)).map_err(|e| incomplete("--to", e))?,
         client: args.client,
         client_name: args.client_name,
         helo: args.helo,
         user: args.user,
-        listener_role: args.listener.map(|l| match l {
-            Listener::Mx => ListenerRole::Mx,
-            Listener::Submission => ListenerRole::Submission,
-        }),
+        listener_role,
     };
     let answer = sealane_policy::explain_message(&snapshot, &question, &message);
     let mut value = serde_json::to_value(&answer)?;
@@ -179,5 +201,15 @@ mod tests {
         );
         assert!(sender("<>").unwrap().mailbox().is_none());
         assert!(recipient("nobody at all").is_err());
+    }
+
+    #[test]
+    fn a_local_name_waits_for_the_default_domain() {
+        assert!(or_local_name("<root>", recipient).is_ok());
+        assert!(or_local_name("nobody at all", recipient).is_err());
+        let domain = DomainName::parse("a.example").ok();
+        for (text, whole) in [("<root>", "root@a.example"), ("<>", ""), ("a@b", "a@b")] {
+            assert_eq!(completed(text, domain.as_ref()), whole);
+        }
     }
 }

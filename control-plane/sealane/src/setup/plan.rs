@@ -239,7 +239,9 @@ impl FirstPolicy {
         for domain in &self.domains {
             text += &format!(
                 "kind: Domain\nname: {}\n# Better a list, such as [ann, bob], if your mailbox server refuses unknown ones.\n\
-                 recipients: any\n{route}---\n",
+                 recipients: any\n\
+                 # Mail that aliases forward to other sites gets a sender in this domain, and passes SPF.\n\
+                 srs: true\n{route}---\n",
                 quoted(domain)
             );
         }

@@ -74,7 +74,7 @@ impl Routes {
         let served = DomainName::parse(&name).is_ok_and(|domain| policy.serves(&domain));
         let document = match policy.route_document(&name) {
             Some(document) => document,
-            None if served => format!("Domain/{name}"),
+            None if served => policy.domain_key(&name),
             None => return,
         };
         let entry = self.0.entry((document, served, failure.cause));

@@ -282,5 +282,6 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
         certified: envelope.certified,
         relay_trace: entry.relay_trace,
         flow: envelope.flow,
+        srs: envelope.srs,
     }
 }

@@ -13,6 +13,9 @@ use bytes::Bytes;
 use sealane_records::v1::{self, command_reply::Result as Answer, document::Kind};
 use std::collections::BTreeSet;
 
+/// The field of a Domain whose secret only the cluster ever knows.
+const SRS: &str = "srs";
+
 /// A field of a document that holds a secret.
 struct Secret<'a> {
     /// The field's path in YAML.
@@ -28,10 +31,18 @@ struct Secret<'a> {
 /// introduces that field.
 fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
     match &mut document.kind {
-        Some(
-            Kind::Domain(v1::DomainDocument { route, .. })
-            | Kind::Destination(v1::DestinationDocument { route, .. }),
-        ) => passwords("route.login.password", route.iter_mut()),
+        Some(Kind::Domain(v1::DomainDocument { route, srs, .. })) => {
+            let mut all = passwords("route.login.password", route.iter_mut());
+            all.extend(srs.as_mut().map(|srs| Secret {
+                field: SRS,
+                public: &[],
+                value: &mut srs.secret,
+            }));
+            all
+        }
+        Some(Kind::Destination(v1::DestinationDocument { route, .. })) => {
+            passwords("route.login.password", route.iter_mut())
+        }
         Some(Kind::Flow(flow)) => {
             let routes = flow.rules.iter_mut().flat_map(|rule| &mut rule.route);
             passwords("rules.route.login.password", routes)
@@ -159,11 +170,13 @@ pub struct MissingSecret {
 /// them if they were applied again after their erasure.
 ///
 /// A key is recognised by its public key or certificate. Nothing shows whether the current password
-/// or OpenPGP key is the erased one, so these are never filled in.
+/// or OpenPGP key is the erased one, so these are never filled in. An erased SRS secret stays empty,
+/// and the current or a new one takes its place when the document is applied.
 pub fn complete(old: &mut v1::Document, mut current: v1::Document) -> Result<(), MissingSecret> {
     let mut known = secrets(&mut current);
     known.retain(|secret| !secret.public.is_empty() && !secret.value.is_empty());
-    for secret in secrets(old).into_iter().filter(|s| s.value.is_empty()) {
+    let is_missing = |secret: &Secret<'_>| secret.value.is_empty() && secret.field != SRS;
+    for secret in secrets(old).into_iter().filter(is_missing) {
         let same = known.iter().find(|known| known.public == secret.public);
         let field = secret.field;
         let same = same.ok_or(MissingSecret { field })?;

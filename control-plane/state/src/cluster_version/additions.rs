@@ -53,6 +53,24 @@ const ADDITIONS: &[Addition] = &[
     required(5, &[24, 1, 4, 3, 120]), // return_recipients.results.dsn.entry.flow
     required(5, &[57, 3, 2, 120]),    // notice.report.envelope.flow
     required(5, &[57, 3, 3, 120]),    // notice.report.entry.flow
+    // Alias domains, SRS, and submitters that are mail servers.
+    required(6, &[42, 1, 1, 160]), // apply_policy.documents.domain.alias_of
+    required(6, &[42, 1, 1, 161]), // apply_policy.documents.domain.srs
+    required(6, &[42, 1, 2, 160]), // apply_policy.documents.submitter.default_domain
+    required(6, &[42, 1, 2, 161]), // apply_policy.documents.submitter.listener
+    required(6, &[42, 1, 2, 162]), // apply_policy.documents.submitter.forwards
+    required(6, &[47, 5, 1, 160]), // restore_cluster.documents.domain.alias_of
+    required(6, &[47, 5, 1, 161]), // restore_cluster.documents.domain.srs
+    required(6, &[47, 5, 2, 160]), // restore_cluster.documents.submitter.default_domain
+    required(6, &[47, 5, 2, 161]), // restore_cluster.documents.submitter.listener
+    required(6, &[47, 5, 2, 162]), // restore_cluster.documents.submitter.forwards
+    // Without these, forwarded mail keeps its sender.
+    optional(6, &[10, 2, 160]),       // enqueue.envelope.srs
+    optional(6, &[15, 4, 2, 160]),    // results.dsn.envelope.srs
+    optional(6, &[18, 1, 4, 2, 160]), // results_batch.items.dsn.envelope.srs
+    optional(6, &[21, 4, 3, 1, 160]), // restore.message.record.envelope.srs
+    optional(6, &[24, 1, 4, 2, 160]), // return_recipients.results.dsn.envelope.srs
+    optional(6, &[57, 3, 2, 160]),    // notice.report.envelope.srs
 ];
 
 #[cfg(test)]

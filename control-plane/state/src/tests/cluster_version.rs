@@ -234,6 +234,48 @@ fn flow_documents_and_their_routes_are_refused_below_version_5() {
 }
 
 #[test]
+fn subdomains_and_the_catch_all_are_refused_below_version_6() {
+    let domain = |name: &str, alias: &[&str]| {
+        let alias = alias.iter().map(|name| v1::Alias {
+            local_part: (*name).into(),
+            ..Default::default()
+        });
+        Kind::Domain(v1::DomainDocument {
+            name: name.into(),
+            aliases: alias.collect(),
+            ..Default::default()
+        })
+    };
+    let submitter = |sender: &str| {
+        Kind::Submitter(v1::SubmitterDocument {
+            senders: vec!["a@a.example".into(), sender.into()],
+            ..Default::default()
+        })
+    };
+    for (kind, version) in [
+        (domain(".a.example", &[]), 6),
+        (domain("a.example", &["x", "*"]), 6),
+        (submitter("@.a.example"), 6),
+        (domain("a.example", &["*x"]), 2),
+        (submitter("@a.example"), 1),
+    ] {
+        let restore = Op::RestoreCluster(v1::RestoreClusterOp {
+            documents: vec![v1::Document {
+                kind: Some(kind.clone()),
+            }],
+            ..Default::default()
+        });
+        for op in [apply_policy(kind), restore] {
+            assert_eq!(needed_by(&encoded(op.clone())), version, "{op:?}");
+            for older in 1..version {
+                assert_eq!(cut_for(older, op.clone()), Err(NeedsUpgrade));
+            }
+            assert_eq!(cut_for(version, op.clone()), Ok(op));
+        }
+    }
+}
+
+#[test]
 fn from_strict_is_refused_below_version_3() {
     let strict = Kind::Submitter(v1::SubmitterDocument {
         author_check: v1::submitter_document::AuthorCheck::Strict.into(),

@@ -189,6 +189,25 @@ fn a_secret_that_a_later_revision_removed_is_left_for_a_later_erasure() {
 }
 
 #[test]
+fn an_srs_secret_is_erased_and_does_not_block_a_rollback() {
+    let with_srs = |secret: &str| {
+        document(Kind::Domain(v1::DomainDocument {
+            name: "a".into(),
+            srs: Some(v1::Srs {
+                secret: secret.into(),
+            }),
+            ..Default::default()
+        }))
+    };
+    let mut log = Log::default();
+    change(&mut log, vec![with_srs("secret")], &[], true);
+    change(&mut log, vec![], &["Domain/a"], true);
+    assert_eq!(erase(&mut log, 2), 1);
+    assert!(!is_stored(&log, "secret"));
+    assert_eq!(complete(&mut with_srs(""), v1::Document::default()), Ok(()));
+}
+
+#[test]
 fn secrets_before_an_unrecorded_change_are_erased_too() {
     let mut log = Log::default();
     change(&mut log, vec![domain("secret")], &[], true);

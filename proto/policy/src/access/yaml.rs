@@ -35,7 +35,7 @@ const PER: [(&str, Per); 5] = [
     ("toDomain", Per::ToDomain),
 ];
 const COUNTED: [(&str, bool); 2] = [("messages", false), ("recipients", true)];
-const LISTENERS: [(&str, Listener); 2] =
+pub(crate) const LISTENERS: [(&str, Listener); 2] =
     [("mx", Listener::Mx), ("submission", Listener::Submission)];
 /// The default `order` of a document.
 pub(crate) const DEFAULT_ORDER: u32 = 100;

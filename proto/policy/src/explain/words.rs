@@ -52,6 +52,9 @@ impl fmt::Display for Delivery {
         if let Some(rule) = &self.copy {
             write!(f, ", as a copy ({rule})")?;
         }
+        if let Some(domain) = &self.srs_domain {
+            write!(f, "\nsender     an SRS address in {domain}")?;
+        }
         let domain = self.mailbox.rsplit('@').next().unwrap_or_default();
         match &self.next_hop {
             Some(hop) => write!(f, "\nnext hop   {hop}")?,

@@ -10,6 +10,7 @@ use crate::{
     dmarc,
     egress::YamlEgress,
     flow::YamlFlow,
+    listeners,
     names::{unicode_domain_comments, written_local_part},
     password,
     protection::YamlProtection,
@@ -64,6 +65,8 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                         };
                         x.aliases.iter().map(pair).collect()
                     }),
+                    alias_of: (!x.alias_of.is_empty()).then(|| x.alias_of.clone()),
+                    srs: x.srs.is_some(),
                     tls_reports: (!x.tls_reports.is_empty())
                         .then(|| Word(written_local_part(&x.tls_reports))),
                     dmarc: dmarc::readable(x.dmarc()),
@@ -81,6 +84,10 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                     certificates: (!x.certificates.is_empty()).then(|| words(&x.certificates)),
                     tokens: (!x.token_subjects.is_empty()).then(|| words(&x.token_subjects)),
                     senders: words(&x.senders),
+                    default_domain: (!x.default_domain.is_empty())
+                        .then(|| x.default_domain.clone()),
+                    listener: listeners::readable(x),
+                    forwards: x.forwards,
                     from: senders::readable(x),
                     egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
                 }),

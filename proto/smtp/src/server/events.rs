@@ -1,7 +1,7 @@
 //! The interface between a server session and its I/O driver: events go in, actions come out.
 use crate::{Durable, MailParameters, RcptParameters};
 use bytes::Bytes;
-use sealane_types::{Mailbox, Reply, ReversePath, TlsFacts};
+use sealane_types::{DomainName, Mailbox, Reply, ReversePath, TlsFacts};
 use std::fmt;
 
 /// A password or SASL message that is passed to the driver for verification. `Debug` omits it.
@@ -100,6 +100,13 @@ pub enum Event {
     /// The client's address is in a trusted network, so it may submit under this name without AUTH.
     /// Send this after TLS is established, because a handshake resets it.
     TrustedNetwork(String),
+    /// The client is a submitter, on whichever listener. Its addresses must then be fully qualified,
+    /// and `default_domain` completes one that has no domain. Send this after TLS is established, and
+    /// before an [`Event::Auth`] that accepts a login.
+    Submitter {
+        /// The domain for an address such as `root`. Without one, such an address is refused.
+        default_domain: Option<DomainName>,
+    },
     /// Offer these mechanisms in addition to PLAIN and LOGIN. Send this after TLS is established,
     /// because a handshake resets it.
     Mechanisms(Vec<Mechanism>),

@@ -12,7 +12,7 @@ use super::{
 use auth::ExpectedResponse;
 use bytes::{Buf, BytesMut};
 use sealane_mutants::mutant;
-use sealane_types::{Reply, ReversePath, TlsFacts, sanitize};
+use sealane_types::{DomainName, Reply, ReversePath, TlsFacts, sanitize};
 use std::{borrow::Cow, collections::VecDeque, fmt::Write as _, sync::Arc};
 
 #[derive(Debug)]
@@ -61,6 +61,10 @@ pub struct ServerSession {
     submitter: Option<String>,
     /// The submitter name that the client has without AUTH, because it is in a trusted network.
     network_submitter: Option<String>,
+    /// Whether addresses must be fully qualified (RFC 6409 section 4.2).
+    needs_qualified_addresses: bool,
+    /// The domain that completes an address without one.
+    default_domain: Option<DomainName>,
     sender: Option<ReversePath>,
     /// Whether the current transaction uses SMTPUTF8, which allows non-ASCII addresses.
     utf8: bool,
@@ -100,6 +104,8 @@ impl ServerSession {
     /// Creates a session. It sends its greeting on [`Event::Connected`].
     pub fn new(config: Arc<ServerConfig>) -> Self {
         Self {
+            needs_qualified_addresses: config.listener.needs_auth(),
+            default_domain: None,
             config,
             state: State::Command,
             input: BytesMut::new(),
@@ -260,6 +266,12 @@ impl ServerSession {
             Event::TrustedNetwork(name) => {
                 if self.tls.is_some() && self.config.listener.needs_auth() {
                     self.network_submitter = Some(name);
+                }
+            }
+            Event::Submitter { default_domain } => {
+                if self.tls.is_some() {
+                    self.needs_qualified_addresses = true;
+                    self.default_domain = default_domain;
                 }
             }
             Event::Mechanisms(offered) => {

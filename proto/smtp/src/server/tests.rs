@@ -1,5 +1,6 @@
 //! Tests of the server session. Each plays an SMTP conversation that shows one rule.
 mod auth;
+mod default_domain;
 mod devices;
 mod early;
 mod extensions;

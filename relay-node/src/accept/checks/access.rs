@@ -4,10 +4,7 @@ mod look_up;
 
 pub(super) use look_up::look_up;
 
-use super::{
-    check::{Check, Context, Message, Verdict},
-    relay::listener_role,
-};
+use super::check::{Check, Context, Message, Verdict};
 use crate::{
     accept::{Refused, RefusingRule, envelope::Recipient},
     metrics::Refusal,
@@ -87,7 +84,7 @@ pub(super) fn facts<'a>(cx: Context<'a>, to: &'a Mailbox) -> Facts<'a> {
     let Context { acceptor, envelope } = cx;
     let client = &envelope.client;
     Facts {
-        listener_role: listener_role(client.listener),
+        listener_role: client.role(),
         client: client.ip(),
         helo: &client.helo,
         tls: &client.tls.version,

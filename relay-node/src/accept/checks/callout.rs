@@ -37,12 +37,13 @@ pub(super) struct Callout;
 
 impl Check for Callout {
     async fn rcpt(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
-        let (policy, named) = (&cx.envelope.policy, &recipient.named);
+        let policy = &cx.envelope.policy;
+        let named = &*policy.redirected(&recipient.named);
         if cx.envelope.client.is_submission() || !policy.asks_next_hop(named) {
             return Ok(());
         }
-        let identity = policy.identity(named);
-        cx.acceptor.callouts.check(named, identity).await
+        let (identity, document) = (policy.identity(named), policy.domain_key_of(named));
+        cx.acceptor.callouts.check(named, identity, document).await
     }
 }
 
@@ -61,7 +62,8 @@ pub(crate) struct RecipientVerifier {
     /// Rejected addresses have their own cache, because any client can fill it by guessing, and
     /// guesses must not evict existing mailboxes.
     refused: Cache<String, CachedResult>,
-    /// The domains whose latest callout timed out, and when.
+    /// The Domain documents whose latest callout timed out, and when. Domains would not do as keys,
+    /// because a client can invent any number of subdomains.
     timed_out: Mutex<HashMap<String, Instant>>,
 }
 
@@ -85,8 +87,13 @@ impl RecipientVerifier {
     }
 
     /// Checks that `mailbox` exists, from the cache or by a callout. `identity` is the cache key,
-    /// which is the same for all spellings of the address.
-    async fn check(&self, mailbox: &Mailbox, identity: String) -> Result<(), Refused> {
+    /// which is the same for all spellings of the address. `document` is the key of its Domain.
+    async fn check(
+        &self,
+        mailbox: &Mailbox,
+        identity: String,
+        document: String,
+    ) -> Result<(), Refused> {
         let known = self.refused.get(&identity);
         let known = known.or_else(|| self.existing.get(&identity));
         let age = known.as_ref().map(|k| k.at.elapsed());
@@ -106,7 +113,7 @@ impl RecipientVerifier {
             ) if age < NEGATIVE_TTL => {
                 return Err(refused(no));
             }
-            _ => self.ask(mailbox).await,
+            _ => self.ask(mailbox, document).await,
         };
         match result {
             CalloutResult::Accepted => {
@@ -138,13 +145,11 @@ impl RecipientVerifier {
         }
     }
 
-    async fn ask(&self, mailbox: &Mailbox) -> CalloutResult {
+    async fn ask(&self, mailbox: &Mailbox, document: String) -> CalloutResult {
         let Some(call_outs) = &self.call_outs else {
             return CalloutResult::Unknown("nobody delivers".to_owned());
         };
-        let domain = mailbox.domain().map(ToString::to_string);
-        let domain = domain.unwrap_or_default();
-        let since = self.timed_out().get(&domain).copied();
+        let since = self.timed_out().get(&document).copied();
         if since.is_some_and(|since| since.elapsed() < TIMEOUT_BACKOFF) {
             return CalloutResult::TimedOut;
         }
@@ -152,9 +157,9 @@ impl RecipientVerifier {
         let mut timed_out = self.timed_out();
         if result == CalloutResult::TimedOut {
             timed_out.retain(|_, since| since.elapsed() < TIMEOUT_BACKOFF);
-            timed_out.insert(domain, Instant::now());
+            timed_out.insert(document, Instant::now());
         } else {
-            timed_out.remove(&domain);
+            timed_out.remove(&document);
         }
         result
     }
@@ -238,7 +243,9 @@ mod tests {
         let (recipients, set_result, asked) = next_hop();
         let check = async |local: &str| {
             let mailbox = Mailbox::parse(&format!("{local}@served.example")).unwrap();
-            let checked = recipients.check(&mailbox, local.to_owned()).await;
+            let checked = recipients
+                .check(&mailbox, local.to_owned(), String::new())
+                .await;
             checked.map_err(|refused| refused.reply.to_string())
         };
         assert_eq!(check("bob").await, Ok(()));

@@ -245,6 +245,8 @@ impl Run {
     fn rewrite_sender(&self, envelope: &mut v1::Envelope) -> Option<String> {
         let author = self.author.clone();
         let author = author.filter(|_| !envelope.reverse_path.is_empty())?;
+        // The operator chose the new sender, so it needs no SRS address.
+        envelope.srs.clear();
         Some(std::mem::replace(&mut envelope.reverse_path, author))
     }
 }

@@ -5,8 +5,9 @@ use crate::{
     metrics::Refusal,
 };
 use sealane_policy::{AcceptedRecipient, ListenerRole, PolicySnapshot};
+use sealane_runtime::world;
 use sealane_smtp::server::Listener;
-use sealane_types::{DomainName, Mailbox, ReversePath};
+use sealane_types::{Mailbox, Reply, ReversePath};
 
 #[derive(Debug, Default)]
 pub(super) struct Relay;
@@ -20,16 +21,15 @@ impl Check for Relay {
             !client.by_network || client.ip().and_then(|ip| policy.submitter_at(ip)) == Some(*name)
         };
         let submitter = client.submitter.as_deref().filter(is_current);
-        sender(
-            policy,
-            client.listener,
-            submitter,
-            &cx.envelope.reverse_path,
-        )
+        if let Some(name) = submitter {
+            let admitted = policy.admit_submitter(listener_role(client.listener), name);
+            admitted.map_err(refused_sender)?;
+        }
+        sender(policy, client.role(), submitter, &cx.envelope.reverse_path)
     }
 
     async fn rcpt(&mut self, cx: Context<'_>, to: &mut Recipient) -> Result<(), Refused> {
-        let taken = recipient(&cx.envelope.policy, cx.envelope.client.listener, &to.named)?;
+        let taken = recipient(&cx.envelope.policy, cx.envelope.client.role(), &to.named)?;
         to.named = taken.named;
         to.mailboxes = taken.mailboxes;
         Ok(())
@@ -47,25 +47,27 @@ pub(crate) fn listener_role(listener: Listener) -> ListenerRole {
 /// Checks whether the policy admits the sender of a MAIL command.
 fn sender(
     policy: &PolicySnapshot,
-    listener: Listener,
+    role: ListenerRole,
     submitter: Option<&str>,
     path: &ReversePath,
 ) -> Result<(), Refused> {
-    let admitted = policy.admit_sender(listener_role(listener), submitter, path);
-    admitted.map_err(|reply| Refused {
-        reply,
-        why: Refusal::Sender,
-    })
+    let admitted = policy.admit_sender(role, submitter, path);
+    admitted.map_err(refused_sender)
+}
+
+fn refused_sender(reply: Reply) -> Refused {
+    let why = Refusal::Sender;
+    Refused { reply, why }
 }
 
 /// Checks whether the policy admits the recipient of a RCPT command, and returns the mailboxes to
 /// deliver to.
 fn recipient(
     policy: &PolicySnapshot,
-    listener: Listener,
+    role: ListenerRole,
     mailbox: &Mailbox,
 ) -> Result<AcceptedRecipient, Refused> {
-    let admitted = policy.admit_recipient(listener_role(listener), mailbox);
+    let admitted = policy.admit_recipient(role, mailbox, world::now_ms());
     admitted.map_err(|reply| Refused {
         reply,
         why: Refusal::Recipient,
@@ -73,13 +75,11 @@ fn recipient(
 }
 
 /// Returns the name of the policy document that admitted the message, for its entry record.
-pub(crate) fn rule(client: &Client, first: &Mailbox) -> String {
-    match (client.listener, &client.submitter) {
-        (Listener::Mx | Listener::SmtpsRelay, _) | (_, None) => {
-            format!("Domain/{}", first.domain().map_or("", DomainName::as_str))
-        }
-        (_, Some(name)) if client.by_network => format!("Submitter/{name} by network"),
-        (_, Some(name)) => format!("Submitter/{name}"),
+pub(crate) fn rule(policy: &PolicySnapshot, client: &Client, first: &Mailbox) -> String {
+    match &client.submitter {
+        None => policy.domain_key_of(first),
+        Some(name) if client.by_network => format!("Submitter/{name} by network"),
+        Some(name) => format!("Submitter/{name}"),
     }
 }
 
@@ -144,7 +144,7 @@ mod tests {
             ("x%elsewhere.example@any.example", Some((550, "5.7.1"))),
             ("many@any.example", Some((550, "5.2.4"))),
         ] {
-            let got = recipient(&p, Listener::Mx, &Mailbox::parse(to).unwrap());
+            let got = recipient(&p, ListenerRole::Mx, &Mailbox::parse(to).unwrap());
             let got = got
                 .err()
                 .map(|r| (r.reply.code, r.reply.enhanced.unwrap().to_string()));
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn on_every_listener_an_alias_is_replaced() {
-        for listener in [Listener::Mx, Listener::Submission, Listener::Submissions] {
+        for listener in [ListenerRole::Mx, ListenerRole::Submission] {
             for to in ["postmaster", "PostMaster@any.example"] {
                 let taken = recipient(&policy(), listener, &Mailbox::parse(to).unwrap()).unwrap();
                 assert_eq!(
@@ -177,28 +177,36 @@ mod tests {
         assert!(
             sender(
                 &p,
-                Listener::Submission,
+                ListenerRole::Submission,
                 Some("alice"),
                 &path("alice@own.example")
             )
             .is_ok()
         );
-        assert!(sender(&p, Listener::Submission, Some("alice"), &path("")).is_ok());
+        assert!(sender(&p, ListenerRole::Submission, Some("alice"), &path("")).is_ok());
         assert!(
             sender(
                 &p,
-                Listener::Submission,
+                ListenerRole::Submission,
                 Some("alice"),
                 &path("bob@own.example")
             )
             .is_err()
         );
-        assert!(sender(&p, Listener::Submissions, None, &path("alice@own.example")).is_err());
-        assert!(sender(&p, Listener::Mx, None, &path("anyone@served.example")).is_ok());
+        assert!(
+            sender(
+                &p,
+                ListenerRole::Submission,
+                None,
+                &path("alice@own.example")
+            )
+            .is_err()
+        );
+        assert!(sender(&p, ListenerRole::Mx, None, &path("anyone@served.example")).is_ok());
         assert!(
             recipient(
                 &p,
-                Listener::Submission,
+                ListenerRole::Submission,
                 &Mailbox::parse("x@elsewhere.example").unwrap()
             )
             .is_ok()

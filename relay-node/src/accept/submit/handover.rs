@@ -82,6 +82,7 @@ impl Handover {
             submitter: submission.entry.submitter.clone(),
             certified: envelope.certified,
             flow: envelope.flow.clone(),
+            srs: envelope.srs.clone(),
             relay_trace: submission.entry.relay_trace.clone(),
             ..Default::default()
         };

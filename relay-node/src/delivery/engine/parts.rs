@@ -1,10 +1,12 @@
 //! The delivery of a lease whose recipients cannot share a transaction, because Flow rules have
-//! given some of them another route or added them as copies.
+//! given some of them another route or added them as copies, or because only some get an SRS sender.
 use super::{DeliveryEngine, Ended};
 use crate::{
     certified::Acceptance,
-    delivery::{ControlPlane, Lease, LeaseClock, RecipientOutcome, flow, ledger::Ledger},
+    delivery::{ControlPlane, Lease, LeaseClock, RecipientOutcome, flow, ledger::Ledger, srs},
 };
+use sealane_runtime::world;
+use std::slice;
 
 impl<C: ControlPlane> DeliveryEngine<C> {
     /// Makes an attempt for each part of the lease in turn. It reports all parts but the last, whose
@@ -16,6 +18,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         ledger: &Ledger,
     ) -> Result<(Vec<RecipientOutcome>, Option<Box<Acceptance>>), Ended> {
         let mut parts = flow::parts(lease);
+        if !lease.srs.is_empty() {
+            let (policy, now) = (self.current_policy().await?, world::now_ms());
+            let whole = slice::from_ref(lease);
+            let routed = if parts.is_empty() { whole } else { &parts };
+            let split = |part| srs::parts(part, &policy, now);
+            parts = routed.iter().flat_map(split).collect();
+        }
         let last = parts.pop();
         for part in &parts {
             let attempt = Box::pin(self.attempt_with_acceptance(part, clock, ledger));

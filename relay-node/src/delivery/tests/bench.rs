@@ -305,6 +305,8 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
         relay_trace: None,
         made: None,
         flow: None,
+        srs: Vec::new(),
+        srs_sender: None,
         is_callout: false,
     }
 }

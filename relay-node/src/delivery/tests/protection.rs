@@ -45,7 +45,7 @@ fn smime(person: &Person) -> Option<v1::SmimeKey> {
     })
 }
 
-/// `app` may send from `origin.example`.
+/// `app` may send from `origin.example`. So may `exchange`, which forwards outsiders' mail too.
 fn documents(protection: v1::ProtectionDocument) -> Vec<v1::Document> {
     let submitter = v1::SubmitterDocument {
         name: "app".into(),
@@ -53,12 +53,18 @@ fn documents(protection: v1::ProtectionDocument) -> Vec<v1::Document> {
         networks: vec!["10.0.0.0/24".into()],
         ..Default::default()
     };
+    let exchange = v1::SubmitterDocument {
+        name: "exchange".into(),
+        forwards: true,
+        ..submitter.clone()
+    };
     let domain = v1::DomainDocument {
         name: "dest.example".into(),
         ..Default::default()
     };
     let kinds = [
         Kind::Submitter(submitter),
+        Kind::Submitter(exchange),
         Kind::Domain(domain),
         Kind::Protection(protection),
     ];
@@ -84,7 +90,11 @@ async fn send(
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
     let mut message = lease(&[to]);
-    message.reverse_path = sealane_types::ReversePath::parse("ann@origin.example").unwrap();
+    let sender = match submitter {
+        "exchange" => "eve@far.example",
+        _ => "ann@origin.example",
+    };
+    message.reverse_path = sealane_types::ReversePath::parse(sender).unwrap();
     message.submitter = submitter.into();
     message.eight_bit = !content.is_ascii();
     message.binary = content.contains(&0);
@@ -145,6 +155,17 @@ async fn a_plain_message_leaves_signed_and_encrypted_for_its_recipient() {
             .unwrap()
             .contains("\r\nf=C3=BCr dich\r\n.\r\n")
     );
+
+    // Forwarded mail must be encrypted too, but nobody vouches for its From field.
+    let sent = send(
+        protection.clone(),
+        "exchange",
+        BOB,
+        CONTENT.as_bytes(),
+        |_| {},
+    )
+    .await;
+    assert_eq!(sent.outcome.protection, "smime encrypted, key from policy");
 
     // Mail from unauthenticated clients is not changed.
     let sent = send(protection, "", BOB, CONTENT.as_bytes(), |_| {}).await;

@@ -39,6 +39,13 @@ fn policy_for(domain: &str, pem: &str) -> Vec<v1::Document> {
             networks: vec!["10.0.0.0/24".into()],
             ..Default::default()
         })),
+        document(Kind::Submitter(v1::SubmitterDocument {
+            name: "exchange".into(),
+            senders: vec![format!("@{domain}")],
+            networks: vec!["10.0.1.0/24".into()],
+            forwards: true,
+            ..Default::default()
+        })),
     ]
 }
 
@@ -93,6 +100,18 @@ async fn sent(
 
 fn by_app(lease: &mut Lease) {
     lease.submitter = "app".into();
+}
+
+#[tokio::test]
+async fn forwarded_mail_is_not_signed_even_if_its_author_claims_to_be_ours() {
+    for (sender, is_signed) in [("ann@origin.example", true), ("eve@far.example", false)] {
+        let by_exchange = |lease: &mut Lease| {
+            lease.submitter = "exchange".into();
+            lease.reverse_path = sealane_types::ReversePath::parse(sender).unwrap();
+        };
+        let got = sent(&format!("{ANN}hello\r\n"), by_exchange, &["8BITMIME"]).await;
+        assert_eq!(got.starts_with("DKIM-Signature:"), is_signed, "{got}");
+    }
 }
 
 #[tokio::test]

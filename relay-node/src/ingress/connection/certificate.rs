@@ -1,18 +1,22 @@
-//! The client's certificate, for Access rules that read it.
+//! The client's certificate, for rules that read it and for submitters on port 25.
 use super::Connection;
 use crate::{accept::listener_role, auth::client_certificates::Role, ingress::stream::Stream};
 use sealane_policy::PresentedCertificate;
+use sealane_smtp::server::Listener;
 
 impl Connection {
-    /// Returns whether an Access rule for this listener reads the client's certificate.
+    /// Returns whether the policy reads the client's certificate on this listener.
     pub(super) fn reads_certificate(&self) -> bool {
         let listener_role = listener_role(self.listener);
         let policy = self.context.policy();
-        policy.is_some_and(|policy| policy.reads_certificates(listener_role))
+        policy.is_some_and(|policy| {
+            policy.reads_certificates(listener_role)
+                || (self.listener == Listener::Mx && policy.mx_submitters_need_certificates())
+        })
     }
 
-    /// Returns the details of the client's certificate, if it presented one and an Access rule
-    /// reads it.
+    /// Returns the details of the client's certificate, if it presented one and the policy reads
+    /// it.
     pub(super) fn shown_certificate(&self, stream: &Stream) -> Option<PresentedCertificate> {
         let Stream::Tls(tls) = stream else {
             return None;

@@ -8,7 +8,6 @@ use crate::{
     tls::{failed_with_client, tls_facts},
 };
 use rustls::ServerConnection;
-use sealane_policy::PolicySnapshot;
 use sealane_runtime::{read_ahead::ReadAhead, world};
 use sealane_smtp::server::{Event, Listener};
 use sealane_types::TlsFacts;
@@ -33,7 +32,7 @@ impl Connection {
     }
 
     /// After the handshake, tells the session which AUTH mechanisms and FUTURERELEASE limits to
-    /// offer, and whether the client is in a trusted network.
+    /// offer, and whether the client is a submitter without a login.
     pub(super) fn recognise(&mut self, stream: &Stream) {
         self.certificate = self.shown_certificate(stream);
         let policy = self.context.policy();
@@ -45,17 +44,9 @@ impl Connection {
             self.session.handle(Event::Mechanisms(offered));
         }
         self.session.handle(future_release_offer(world::now_ms()));
-        let name = policy
-            .as_ref()
-            .and_then(|policy| self.submitter_by_network(policy));
-        if let Some(name) = name.map(str::to_owned) {
-            self.session.handle(Event::TrustedNetwork(name));
+        if let Some(policy) = &policy {
+            self.identify(policy);
         }
-    }
-
-    fn submitter_by_network<'a>(&self, policy: &'a PolicySnapshot) -> Option<&'a str> {
-        let address = (!self.hidden).then_some(self.peer.ip())?;
-        policy.submitter_at(address)
     }
 
     pub(super) async fn handshake(

@@ -103,11 +103,15 @@ impl Connection {
     /// Describes the client. The description is reused until EHLO, STARTTLS or AUTH changes it.
     fn client(&mut self) -> Arc<Client> {
         let session = &self.session;
+        let (submitter, by_network) = match &self.mx_submitter {
+            Some(submitter) => submitter.identity(),
+            None => (session.submitter(), session.is_by_network()),
+        };
         self.client.take_if(|client| {
             client.helo != session.helo()
                 || session.tls().is_some_and(|tls| *tls != client.tls)
-                || client.submitter.as_deref() != session.submitter()
-                || client.by_network != session.is_by_network()
+                || client.submitter.as_deref() != submitter
+                || client.by_network != by_network
         });
         let client = self.client.get_or_insert_with(|| {
             Arc::new(Client {
@@ -117,8 +121,8 @@ impl Connection {
                 helo: session.helo().to_owned(),
                 tls: session.tls().cloned().unwrap_or_default(),
                 certificate: self.certificate.clone(),
-                submitter: session.submitter().map(str::to_owned),
-                by_network: session.is_by_network(),
+                submitter: submitter.map(str::to_owned),
+                by_network,
             })
         });
         client.clone()

@@ -15,6 +15,7 @@ async fn the_next_hop_is_asked_before_the_250_and_only_about_what_nobody_else_kn
     .await;
     relay.obey(
         "kind: Domain\nname: served.example\nrecipients: ask\naliases: { sales: [ann@own.example] }\n---\n\
+         kind: Domain\nname: old.example\naliasOf: served.example\n---\n\
          kind: Access\nname: a\nrules:\n  - { name: spam, from: '@spam.example', then: reject }\n",
     );
     let asked = Arc::<Mutex<Vec<String>>>::default();
@@ -34,6 +35,7 @@ async fn the_next_hop_is_asked_before_the_250_and_only_about_what_nobody_else_kn
         ("a@b.example", "bob@served.example", "250"),
         ("a@b.example", "Bob@served.example", "250"),
         ("a@b.example", "sales@served.example", "250"),
+        ("a@b.example", "gone@old.example", "550 5.1.1 The mailbox"),
         ("a@b.example", "postmaster@served.example", "250"),
         (
             "a@b.example",

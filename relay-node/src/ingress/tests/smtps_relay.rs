@@ -8,7 +8,7 @@ use sealane_runtime::pem;
 
 /// Returns a CA certificate, a certificate that it issued for `name`, and that one's key. Like
 /// those of public CAs, the certificate is for `serverAuth` only.
-fn issued(name: &str) -> (String, CertificateDer<'static>, KeyPair) {
+pub(super) fn issued(name: &str) -> (String, CertificateDer<'static>, KeyPair) {
     let mut ca = CertificateParams::new(Vec::new()).unwrap();
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let ca_key = KeyPair::generate().unwrap();

@@ -29,7 +29,8 @@ impl ServerSession {
         if self.sender.is_some() {
             return self.error(503, (5, 5, 1), "Sender given already");
         }
-        let (path, parameters) = match syntax::mail(argument, self.brackets()) {
+        let default_domain = self.default_domain.as_ref();
+        let (path, parameters) = match syntax::mail(argument, self.brackets(), default_domain) {
             Ok(m) => m,
             Err(r) => return self.refuse(&r),
         };
@@ -45,7 +46,7 @@ impl ServerSession {
             .mailbox()
             .and_then(Mailbox::domain)
             .is_none_or(DomainName::is_fully_qualified);
-        if self.config.listener.needs_auth() && !qualified {
+        if self.needs_qualified_addresses && !qualified {
             return self.error(554, (5, 1, 8), "Sender domain must be fully qualified");
         }
         if parameters.size.is_some_and(|s| s > self.config.max_size) {
@@ -74,7 +75,8 @@ impl ServerSession {
             self.refused_recipients += 1;
             return self.error(553, (5, 6, 7), NEEDS_SMTPUTF8);
         }
-        let (mailbox, parameters) = match syntax::rcpt(argument, self.brackets()) {
+        let default_domain = self.default_domain.as_ref();
+        let (mailbox, parameters) = match syntax::rcpt(argument, self.brackets(), default_domain) {
             Ok(m) => m,
             Err(r) => {
                 self.refused_recipients += 1;
@@ -82,7 +84,7 @@ impl ServerSession {
             }
         };
         let qualified = mailbox.domain().is_none_or(DomainName::is_fully_qualified);
-        if self.config.listener.needs_auth() && !qualified {
+        if self.needs_qualified_addresses && !qualified {
             self.refused_recipients += 1;
             return self.error(554, (5, 1, 3), "Recipient domain must be fully qualified");
         }

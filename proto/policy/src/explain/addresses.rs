@@ -1,0 +1,83 @@
+//! Explains who the client is, and which field of a Domain document handles a recipient.
+use super::{Explanation, Question, Source, source};
+use crate::{AcceptedRecipient, ListenerRole, PolicySnapshot, served::CATCH_ALL};
+use sealane_types::Mailbox;
+use std::net::IpAddr;
+
+impl PolicySnapshot {
+    /// Returns the listener that a hypothetical client connects to, unless it is `given`, and the
+    /// submitter that it is there. On port 25, `user` stands for that submitter's certificate.
+    pub fn identify<'a>(
+        &'a self,
+        given: Option<ListenerRole>,
+        user: Option<&'a str>,
+        client: Option<IpAddr>,
+    ) -> (ListenerRole, Option<&'a str>) {
+        let known = user.or_else(|| self.submitter_at(client?));
+        let submits = known.is_some_and(|name| self.may_use(ListenerRole::Submission, name));
+        match given {
+            Some(ListenerRole::Submission) => (ListenerRole::Submission, known),
+            None if submits => (ListenerRole::Submission, known),
+            Some(ListenerRole::Mx) | None => {
+                let relays = known.filter(|name| self.may_use(ListenerRole::Mx, name));
+                (ListenerRole::Mx, relays)
+            }
+        }
+    }
+}
+
+/// Returns the field that replaces `named` with another address, if any.
+fn redirecting_field(policy: &PolicySnapshot, named: &Mailbox) -> Option<&'static str> {
+    let served = policy.domains().of(named)?;
+    if served.is_srs(named) {
+        return Some("srs");
+    }
+    served.redirect(named).map(|_| "aliasOf")
+}
+
+/// Returns the field under which the MX listener accepts `named`.
+pub(super) fn accepting_field(policy: &PolicySnapshot, named: &Mailbox) -> Source {
+    let alias = policy.domains().of(named).and_then(|d| d.alias(named));
+    let otherwise = match alias {
+        Some((CATCH_ALL, _)) => "aliases",
+        _ => "recipients",
+    };
+    let field = redirecting_field(policy, named).unwrap_or(otherwise);
+    source(policy.domain_key_of(named), field)
+}
+
+/// Returns the field under which the MX listener refuses `named`, which is in a served domain.
+pub(super) fn refusing_field(policy: &PolicySnapshot, named: &Mailbox) -> Source {
+    let redirected = policy.redirected(named);
+    let refused = Some(&*redirected).filter(|last| policy.is_local(last));
+    let refused = refused.unwrap_or(named);
+    let field = redirecting_field(policy, refused).unwrap_or("recipients");
+    source(policy.domain_key_of(refused), field)
+}
+
+/// Returns the field that leads from `named` to other mailboxes.
+pub(super) fn expanding_field(policy: &PolicySnapshot, named: &Mailbox) -> Source {
+    let field = redirecting_field(policy, named).unwrap_or("aliases");
+    source(policy.domain_key_of(named), field)
+}
+
+/// Marks the deliveries whose envelope sender is rewritten. Copies follow the mailboxes in the list,
+/// and keep their sender. So does mail whose sender a Flow rule has chosen.
+pub(super) fn add_srs(
+    policy: &PolicySnapshot,
+    question: &Question,
+    submitter: Option<&str>,
+    taken: &AcceptedRecipient,
+    out: &mut Explanation,
+) {
+    let mut actions = out.flow.iter().flat_map(|step| &step.actions);
+    if actions.any(|action| action.starts_with("rewriteFrom")) {
+        return;
+    }
+    let domain = policy.srs_domain(submitter, &question.from, &taken.named);
+    for (delivery, mailbox) in out.deliveries.iter_mut().zip(&taken.mailboxes) {
+        if !policy.is_local(mailbox) {
+            delivery.srs_domain = domain.as_ref().map(ToString::to_string);
+        }
+    }
+}
