@@ -47,6 +47,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         // These messages contain secrets. `src/lib.rs` implements `Debug` without them.
         .skip_debug([
             ".sealane.v1.RouteLogin",
+            ".sealane.v1.OauthClient",
             ".sealane.v1.SmimeKey",
             ".sealane.v1.OpenpgpKey",
             ".sealane.v1.DkimKey",

@@ -14,8 +14,8 @@
 //!
 //! Invariants:
 //!
-//! - before TLS, a server receives only EHLO, STARTTLS and QUIT, and there is no plaintext
-//!   fallback;
+//! - before TLS, a server receives only EHLO or LHLO, STARTTLS and QUIT, and there is no
+//!   plaintext fallback. Only a Unix socket does without TLS;
 //! - the final dot is sent only while the lease is valid by the monotonic clock;
 //! - every recipient of a lease gets exactly one outcome, unless the lease is lost or returned
 //!   unused;
@@ -42,6 +42,7 @@ mod ledger;
 mod line_ends;
 mod login;
 mod metrics;
+mod oauth;
 mod options;
 mod outgoing;
 mod pieces;

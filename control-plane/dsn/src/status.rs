@@ -171,8 +171,11 @@ fn format_reply(reply: &v1::Reply) -> String {
 }
 
 /// Returns the remote host for the Remote-MTA field. An IP address is written as an address literal
-/// (RFC 3461 section 9.3).
+/// (RFC 3461 section 9.3). A Unix socket has no name in DNS.
 fn host(reply: &v1::Reply) -> Option<String> {
+    if reply.is_from_unix_socket() {
+        return None;
+    }
     let host = reply.remote.split(' ').next().filter(|h| !h.is_empty())?;
     Some(match host.parse::<IpAddr>() {
         Ok(IpAddr::V4(ip)) => format!("[{ip}]"),

@@ -151,6 +151,18 @@ fn the_status_is_the_last_real_one() {
 }
 
 #[test]
+fn a_unix_socket_is_not_named_as_a_host_in_dns() {
+    let bob = recipient("bob@far.example");
+    let last = v1::Reply {
+        remote: "unix:/run/lmtp".into(),
+        ..reply(552, "5.2.2", "full", Origin::Host)
+    };
+    let text = report(&[outcome(&bob, Some(&last), Disposition::Refused)], HEADER);
+    assert!(text.contains("unix:/run/lmtp said: 552 5.2.2"), "{text}");
+    assert!(!text.contains("Remote-MTA"), "{text}");
+}
+
+#[test]
 fn only_a_remote_reply_is_attributed_to_the_host() {
     let bob = recipient("bob@far.example");
     let remote = "mx.far.example [192.0.2.7]:25";

@@ -3,6 +3,7 @@ mod certificates;
 mod cluster;
 mod dns;
 mod held;
+mod next_hops;
 mod processes;
 mod revoked;
 mod routes;
@@ -115,6 +116,11 @@ pub(crate) async fn run(
     let ends = policy.iter().flat_map(|p| expiring(&p.documents));
     let renew = "renew it: sealane policy apply";
     all.extend(ends.map(|what| warn("policy", what, renew)));
+    all.extend(
+        policy
+            .iter()
+            .flat_map(|p| next_hops::check(p, relay.is_some())),
+    );
     let hostname = relay.as_ref().map(|r| r.hostname.as_str());
     if !args.no_dns {
         all.extend(dns::check(hostname, policy.as_ref()).await);

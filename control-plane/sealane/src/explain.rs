@@ -20,7 +20,7 @@ use sealane_types::{DomainName, Mailbox};
 use sealane_wire::v1::{
     self, policy_client::PolicyClient, sts_policy_record, transport_client::TransportClient,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
 #[derive(Subcommand, Debug)]
@@ -231,15 +231,34 @@ pub(crate) async fn run(
     let all = policy_in_force(connection).await?;
     let policy = all.destination(domain.as_str());
     let from = egress::explain(connection, &all, domain.as_str()).await?;
-    let route = policy.route.as_ref().map(|r| StaticRoute {
-        host: r.host.clone(),
-        port: u16::try_from(r.port).unwrap_or(0),
-        implicit_tls: r.implicit_tls,
-        smtps_relay: r.smtps_relay,
-        login: None,
-    });
     let resolver = resolver(&args, connection)?;
-    let resolved = match resolver.resolve(&domain, route.as_ref()).await {
+    let (mut value, mut text) = entry(&resolver, &domain, &policy, from.as_deref()).await;
+    let mut fallbacks = Vec::new();
+    for fallback in &policy.fallbacks {
+        let (value, more) = entry(&resolver, &domain, fallback, None).await;
+        fallbacks.push(value);
+        text = format!("{text}\n\nIf that fails, the next entry of the route is tried:\n{more}");
+    }
+    value["fallbacks"] = fallbacks.into();
+    print(output, &value, || text);
+    Ok(())
+}
+
+/// Describes one entry of the domain's route, as JSON and as text. `from` describes the egress.
+async fn entry(
+    resolver: &Resolver,
+    domain: &DomainName,
+    policy: &Destination,
+    from: Option<&str>,
+) -> (Value, String) {
+    if let Some(path) = policy.socket() {
+        let by = format!("the Unix socket {path} of each relay node");
+        let text = format!("Mail for {domain} goes by {by}, with LMTP and without TLS.");
+        let value = json!({ "domain": domain.as_str(), "by": by, "mtaSts": sts(None), "hosts": [], "from": null });
+        return (value, text);
+    }
+    let route = policy.route.as_ref().map(StaticRoute::of);
+    let resolved = match resolver.resolve(domain, route.as_ref()).await {
         Ok(resolved) => resolved,
         Err(error) => {
             let (class, subject, detail) = error.status();
@@ -252,15 +271,16 @@ pub(crate) async fn run(
             let row = error.row().map(|r| format!("{r:?}")).unwrap_or_default();
             let error_text = error.to_string();
             let value = json!({ "domain": domain.as_str(), "status": status, "row": row, "error": error_text });
-            print(output, &value, || {
-                format!("Mail for {domain} {end} ({status}): {error_text}")
-            });
-            return Ok(());
+            return (
+                value,
+                format!("Mail for {domain} {end} ({status}): {error_text}"),
+            );
         }
     };
     let by = match &route {
         Some(route) => format!(
-            "the route {}:{} of the policy",
+            "the {}route {}:{} of the policy",
+            if route.lmtp { "LMTP " } else { "" },
             route.host,
             route.effective_port()
         ),
@@ -270,7 +290,7 @@ pub(crate) async fn run(
             Some(why) => format!("MX records; {why}"),
         },
     };
-    let rows = rows(&resolved, &policy);
+    let rows = rows(&resolved, policy);
     let hosts = rows.iter().map(|r| {
         json!({
             "host": r.host, "address": r.address, "dnssec": r.dnssec, "tlsa": r.tlsa.lines().collect::<Vec<_>>(),
@@ -281,21 +301,21 @@ pub(crate) async fn run(
         "domain": domain.as_str(), "by": by, "mtaSts": sts(resolved.sts.as_deref()), "hosts": hosts.collect::<Vec<_>>(),
         "from": from,
     });
-    print(output, &value, || {
-        let mut t = table(&["HOST", "ADDRESS", "DNSSEC", "TLSA", "RULE", "WHAT FOLLOWS"]);
-        for r in &rows {
-            t.add_row([
-                r.host.clone(),
-                r.address.clone(),
-                r.dnssec.to_owned(),
-                r.tlsa.clone(),
-                r.decision.decided_by().name(),
-                meaning(r.decision),
-            ]);
-        }
-        let sts = sts(resolved.sts.as_deref());
-        let from = from.map(|f| format!("\n{f}")).unwrap_or_default();
-        format!("Mail for {domain} goes by {by}.{from}\nMTA-STS: {sts}\n{t}")
-    });
-    Ok(())
+    let mut t = table(&["HOST", "ADDRESS", "DNSSEC", "TLSA", "RULE", "WHAT FOLLOWS"]);
+    for r in &rows {
+        t.add_row([
+            r.host.clone(),
+            r.address.clone(),
+            r.dnssec.to_owned(),
+            r.tlsa.clone(),
+            r.decision.decided_by().name(),
+            meaning(r.decision),
+        ]);
+    }
+    let sts = sts(resolved.sts.as_deref());
+    let from = from.map(|f| format!("\n{f}")).unwrap_or_default();
+    (
+        value,
+        format!("Mail for {domain} goes by {by}.{from}\nMTA-STS: {sts}\n{t}"),
+    )
 }

@@ -207,7 +207,10 @@ fn mailbox(m: &v1::MessageHistory, n: u32) -> &str {
 fn tls_text(tls: Option<&v1::TlsFacts>, reply: Option<&v1::Reply>) -> String {
     let row = reply.map_or("", |r| r.tls_row.as_str());
     let (version, verification) = tls.map_or(("", ""), |t| (&t.version, &t.verification));
-    let tls = crate::tls_text::session(version, row, verification);
+    let tls = match reply.is_some_and(v1::Reply::is_from_unix_socket) {
+        true => "none (Unix socket)".to_owned(),
+        false => crate::tls_text::session(version, row, verification),
+    };
     match reply.map_or("", |r| r.protection.as_str()) {
         "" => tls,
         protection => format!("{tls}; {protection}"),

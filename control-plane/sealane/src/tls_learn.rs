@@ -148,7 +148,7 @@ pub(crate) async fn run(
         let messages: u64 = delivered.iter().map(|d| d.messages).sum();
         let current = policy.destination(&domain);
         let lax = matches!(current.tls.level(), Level::Unspecified | Level::Encrypt);
-        if messages < args.least.max(1) || !lax || current.route.is_some() {
+        if messages < args.least.max(1) || !lax || !current.is_mx_only() {
             continue;
         }
         let Some(p) = propose(&delivered) else {

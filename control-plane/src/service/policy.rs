@@ -329,6 +329,7 @@ mod tests {
                         login: Some(v1::RouteLogin {
                             username: "us".into(),
                             password: password.into(),
+                            oauth: None,
                         }),
                         ..Default::default()
                     }),

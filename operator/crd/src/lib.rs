@@ -37,8 +37,8 @@ pub use ip_family::IpFamily;
 pub use names::{SecretKey, SecretName, condition, reason};
 pub use pod_template::{KubernetesObject, PodTemplate, RunAs};
 pub use policy::{
-    ClusterRef, DocumentKind, PolicyDocument, PolicyLogin, PolicyOwnership, PolicyRoute,
-    RelayPolicy, RelayPolicySpec, RelayPolicyStatus,
+    ClusterRef, DocumentKind, PolicyDocument, PolicyLogin, PolicyOauth, PolicyOwnership,
+    PolicyRoute, PolicyRouteEntry, RelayPolicy, RelayPolicySpec, RelayPolicyStatus,
 };
 pub use relay::{
     Autoscaling, ClientAddress, Expose, ExposeType, Listeners, NodePorts, PublicCertificate, Relay,

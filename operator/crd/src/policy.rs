@@ -138,7 +138,8 @@ pub struct PolicyDocument {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1000), inner(length(min = 1, max = 64)))]
     pub networks: Option<Vec<String>>,
-    /// Domain, Destination: the next hop, {host, port, implicitTls, login}.
+    /// Domain, Destination: the next hop: {host, port, implicitTls, lmtp, login}, {socket},
+    /// {mx: true}, or {list} with several of these.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<PolicyRoute>,
     /// All other fields of the document.
@@ -151,10 +152,26 @@ pub struct PolicyDocument {
 #[serde(rename_all = "camelCase")]
 pub struct PolicyRoute {
     /// The credentials with which the relay authenticates to the next hop: {username,
-    /// passwordSecretRef}.
+    /// passwordSecretRef} or {username, oauth}.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<PolicyLogin>,
+    /// Several next hops, which are tried in order. A route with a list has no other field.
+    // The list is a field, because the API server applies no rules below a value of several types.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 10))]
+    pub list: Option<Vec<PolicyRouteEntry>>,
     /// All other fields of the route.
+    #[serde(flatten)]
+    pub rest: BTreeMap<String, Value>,
+}
+
+/// One next hop in a list: {host, port, implicitTls, lmtp, login}, {socket} or {mx: true}.
+#[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct PolicyRouteEntry {
+    /// The credentials with which the relay authenticates to this next hop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<PolicyLogin>,
+    /// All other fields of the entry.
     #[serde(flatten)]
     pub rest: BTreeMap<String, Value>,
 }
@@ -166,7 +183,7 @@ pub struct PolicyRoute {
         .message("password: a RelayPolicy takes no password: everybody who may read it, and every backup of Kubernetes, would have it. Put it in a Secret and name that with passwordSecretRef")
         .reason(Reason::FieldValueForbidden)
         .field_path(".password"),
-    validation = Rule::new("has(self.password) || has(self.passwordSecretRef)")
+    validation = Rule::new("has(self.password) || has(self.passwordSecretRef) || has(self.oauth)")
         .message("passwordSecretRef: a login needs a Secret that has its password")
 )]
 #[serde(rename_all = "camelCase")]
@@ -178,7 +195,37 @@ pub struct PolicyLogin {
     /// The Secret in this namespace that holds the password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_secret_ref: Option<SecretKey>,
+    /// The OAuth 2 client whose access tokens take the place of a password: {tokenUrl, clientId,
+    /// clientSecretSecretRef, scope, refreshTokenSecretRef}.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oauth: Option<PolicyOauth>,
     /// All other fields of the login.
+    #[serde(flatten)]
+    pub rest: BTreeMap<String, Value>,
+}
+
+/// The relay's OAuth 2 client for a next hop.
+#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[x_kube(
+    validation = Rule::new("!has(self.clientSecret) && !has(self.refreshToken)")
+        .message("clientSecret, refreshToken: a RelayPolicy takes no secret: everybody who may read it would have it. Put it in a Secret and name that with clientSecretSecretRef or refreshTokenSecretRef")
+        .reason(Reason::FieldValueForbidden)
+)]
+#[serde(rename_all = "camelCase")]
+pub struct PolicyOauth {
+    /// Not allowed. Use clientSecretSecretRef.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_secret: Option<String>,
+    /// The Secret in this namespace that holds the client secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_secret_secret_ref: Option<SecretKey>,
+    /// Not allowed. Use refreshTokenSecretRef.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refresh_token: Option<String>,
+    /// The Secret in this namespace that holds the refresh token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refresh_token_secret_ref: Option<SecretKey>,
+    /// All other fields of the client.
     #[serde(flatten)]
     pub rest: BTreeMap<String, Value>,
 }

@@ -7,13 +7,15 @@
 mod flow;
 pub mod owners;
 mod redaction;
+mod route;
 mod secrets;
 #[cfg(test)]
 mod tests;
 
 pub use redaction::redacted_refusal;
 
-use sealane_crd::{PolicyDocument, PolicyRoute, RelayPolicySpec, SecretKey};
+use route::route;
+use sealane_crd::{PolicyDocument, RelayPolicySpec, SecretKey};
 use sealane_policy::{document_key, parse_yaml, stored_key};
 use sealane_records::v1::{self, document::Kind};
 use serde_json::{Map, Value, json};
@@ -123,15 +125,9 @@ pub fn wanted_secrets<'a>(
 ) -> BTreeSet<(String, String)> {
     let mut all = Vec::new();
     for d in policies.into_iter().flat_map(|p| &p.spec.documents) {
-        let login = d.route.as_ref().and_then(|r| r.login.as_ref());
-        let password = login.and_then(|l| l.password_secret_ref.as_ref());
-        let texts = [d.password_verifier_secret_ref.as_ref(), password];
-        all.extend(
-            texts
-                .into_iter()
-                .flatten()
-                .map(|r| (r.name.clone(), r.key.clone())),
-        );
+        let verifier = d.password_verifier_secret_ref.iter();
+        all.extend(verifier.map(|r| (r.name.clone(), r.key.clone())));
+        secrets::named(&json!(d.route), &mut all);
         let others = secrets::references_of(d).into_iter();
         all.extend(others.map(|r| (r.name, r.key)));
     }
@@ -220,31 +216,6 @@ fn secret<'a>(
     }
 }
 
-/// Converts a route to JSON, filling in the login's password from its Secret.
-fn route(label: &str, r: &PolicyRoute, values: &Verifiers) -> Result<Value, String> {
-    let mut fields: Map<String, Value> = r.rest.clone().into_iter().collect();
-    if let Some(login) = &r.login {
-        if login.password.is_some() {
-            return Err(format!(
-                "{label}: route.login.password: a RelayPolicy takes no password: everybody who may read it would have it. Name a Secret with passwordSecretRef"
-            ));
-        }
-        let mut who: Map<String, Value> = login.rest.clone().into_iter().collect();
-        if let Some(r) = &login.password_secret_ref {
-            let field = "route.login.passwordSecretRef";
-            // A Secret created from a file usually ends with a newline, which is not part of the
-            // password.
-            let password = secret(label, field, r, values)?.trim_end_matches(['\r', '\n']);
-            if password.is_empty() {
-                return Err(format!("{label}: {field}: the Secret has no password"));
-            }
-            who.insert("password".to_owned(), json!(password));
-        }
-        fields.insert("login".to_owned(), Value::Object(who));
-    }
-    Ok(Value::Object(fields))
-}
-
 /// Converts a document to its wire form, and validates it with the same parser as `sealane policy
 /// apply`. The error may quote a Secret, and must pass through [`redaction`].
 fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, String> {
@@ -331,20 +302,16 @@ fn without_secrets(d: &v1::Document) -> (v1::Document, bool) {
     if sealane_policy::hide_key(&mut d) {
         return (d, true);
     }
-    if matches!(d.kind, Some(Kind::Flow(_))) {
-        let given = d.clone();
-        sealane_policy::hide_passwords(std::slice::from_mut(&mut d));
-        let had_password = d != given;
-        return (d, had_password);
+    if !matches!(
+        d.kind,
+        Some(Kind::Domain(_) | Kind::Destination(_) | Kind::Flow(_))
+    ) {
+        return (d, false);
     }
-    let route = match &mut d.kind {
-        Some(Kind::Domain(x)) => x.route.as_mut(),
-        Some(Kind::Destination(x)) => x.route.as_mut(),
-        _ => None,
-    };
-    let login = route.and_then(|r| r.login.as_mut());
-    let password = login.map(|l| std::mem::take(&mut l.password));
-    (d, password.is_some_and(|p| !p.is_empty()))
+    let given = d.clone();
+    sealane_policy::hide_passwords(std::slice::from_mut(&mut d));
+    let had_secret = d != given;
+    (d, had_secret)
 }
 
 /// Compares the live policy with the desired one. Returns `None` if they are known to be equal.

@@ -103,9 +103,13 @@ impl Statement {
             &[&code.unwrap_or_default(), &reply.enhanced, reply_text],
             "",
         );
+        let over = match reply.is_from_unix_socket() {
+            true => "unix-socket".to_owned(),
+            false => record::tls(part.tls.as_ref(), " "),
+        };
         for (name, value) in [
             ("taken-by", reply.remote),
-            ("over", record::tls(part.tls.as_ref(), " ")),
+            ("over", over),
             ("verification", tls.verification),
             ("certificate-sha256", hex(&tls.peer_certificate_sha256)),
             ("tls-decision", reply.tls_row),
@@ -218,6 +222,20 @@ mod tests {
         );
         let only = delivery("0abc", "mail.example", "", "Eve@e.example", &m);
         assert!(only.ends_with("size: 7\nto: eve@e.example\nstate: failed\n"));
+    }
+
+    #[test]
+    fn a_delivery_to_a_unix_socket_claims_no_tls() {
+        let mut m = delivered(&["bob@b.example"]);
+        m.recipients[0].tls = None;
+        m.recipients[0].reply = Some(v1::Reply {
+            code: 250,
+            remote: "unix:/run/lmtp".into(),
+            ..Default::default()
+        });
+        let text = delivery("0abc", "mail.example", "", "", &m);
+        let expected = "\ntaken-by: unix:/run/lmtp\nover: unix-socket\nreply: 250\n";
+        assert!(text.contains(expected), "{text}");
     }
 
     /// Returns the history of a message that was delivered to each mailbox at the second attempt.

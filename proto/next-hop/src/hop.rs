@@ -1,9 +1,39 @@
 //! Next hops and static routes.
-use sealane_smtp::client::{Login, PeerKind};
+use sealane_records::v1::{self, RouteLogin};
+use sealane_smtp::client::PeerKind;
 use std::{
+    fmt,
     net::{IpAddr, SocketAddr},
     sync::Arc,
 };
+
+/// What a connection to a hop is opened to.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Endpoint {
+    /// An IP address and a port.
+    Tcp(SocketAddr),
+    /// The absolute path of a Unix socket. Only a route of the policy can name one.
+    Unix(Arc<str>),
+}
+
+impl Endpoint {
+    /// Returns the IP address and port, unless this is a Unix socket.
+    pub fn tcp(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Tcp(address) => Some(*address),
+            Self::Unix(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address) => address.fmt(f),
+            Self::Unix(path) => write!(f, "unix:{path}"),
+        }
+    }
+}
 
 /// One address of one host of a destination.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -11,8 +41,10 @@ pub struct Hop {
     /// Lower-case host name, or the address as text where there is no name. The identity that a
     /// certificate is compared with.
     pub host: String,
-    /// The IP address and port to connect to.
-    pub address: SocketAddr,
+    /// What to connect to.
+    pub address: Endpoint,
+    /// Whether the server speaks LMTP instead of SMTP.
+    pub lmtp: bool,
     /// Whether to use implicit TLS instead of STARTTLS (RFC 8314 section 3.3).
     pub implicit_tls: bool,
     /// Whether this is a dedicated implicit-TLS port for relays (`smtpsRelay`).
@@ -21,10 +53,13 @@ pub struct Hop {
     pub source: HopSource,
     /// The credentials for AUTH. They are part of the connection's key, so that a connection is
     /// never reused for mail with another login.
-    pub login: Option<Arc<Login>>,
+    pub login: Option<Arc<RouteLogin>>,
     /// The egress settings, or `None` for the defaults. The resolver leaves this for its caller to
     /// set.
     pub egress: Option<Arc<Egress>>,
+    /// The position of the hop's entry in a route that is a list. The resolver leaves this at 0 for
+    /// its caller to set.
+    pub entry: usize,
 }
 
 /// The policy's source settings for a connection. Receivers identify us by them, so a connection is
@@ -40,25 +75,61 @@ pub struct Egress {
 }
 
 impl Hop {
-    /// Formats the hop for logs and DSNs, as "mx.example [192.0.2.1]:25".
+    /// Creates a hop that speaks SMTP with STARTTLS, and needs no login.
+    pub fn new(host: String, address: SocketAddr, source: HopSource) -> Self {
+        Self::at(host, Endpoint::Tcp(address), source)
+    }
+
+    /// Creates the hop for an LMTP server's Unix socket.
+    pub(crate) fn unix_socket(path: &str) -> Self {
+        let address = Endpoint::Unix(path.into());
+        Self {
+            lmtp: true,
+            ..Self::at("localhost".to_owned(), address, HopSource::Route)
+        }
+    }
+
+    fn at(host: String, address: Endpoint, source: HopSource) -> Self {
+        Self {
+            host,
+            address,
+            lmtp: false,
+            implicit_tls: false,
+            smtps_relay: false,
+            source,
+            login: None,
+            egress: None,
+            entry: 0,
+        }
+    }
+
+    /// Formats the hop for logs and DSNs, as "mx.example [192.0.2.1]:25" or "unix:/run/lmtp".
     pub fn remote(&self) -> String {
-        let (ip, port) = (self.address.ip(), self.address.port());
-        format!("{} [{ip}]:{port}", self.host)
+        match self.address.tcp() {
+            Some(address) => format!("{} [{}]:{}", self.host, address.ip(), address.port()),
+            None => self.address.to_string(),
+        }
     }
 
     /// Returns the key of this hop's DANE evidence: the host name, plus the port for an announced
     /// relay port, which has its own TLSA records.
     pub fn evidence_key(&self) -> String {
-        if self.smtps_relay && self.source == HopSource::Exchange {
-            return format!("{}:{}", self.host, self.address.port());
+        match self.address.tcp() {
+            Some(address) if self.smtps_relay && self.source == HopSource::Exchange => {
+                format!("{}:{}", self.host, address.port())
+            }
+            _ => self.host.clone(),
         }
-        self.host.clone()
     }
 
-    /// Classifies the peer as a submission server, a smart host or an MX host.
+    /// Classifies the peer as an LMTP server, a submission server, a smart host or an MX host.
     pub fn kind(&self) -> PeerKind {
-        match (self.source, self.address.port()) {
-            (HopSource::Route, 465 | 587) => PeerKind::Submission,
+        match (
+            self.source,
+            self.address.tcp().map(|address| address.port()),
+        ) {
+            _ if self.lmtp => PeerKind::Lmtp,
+            (HopSource::Route, Some(465 | 587)) => PeerKind::Submission,
             (HopSource::Route, _) => PeerKind::Smarthost,
             (HopSource::Literal | HopSource::Exchange, _) => PeerKind::Exchange,
         }
@@ -76,7 +147,7 @@ pub enum HopSource {
     Exchange,
 }
 
-/// A next hop that the operator configured.
+/// A host that the operator configured as a next hop.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct StaticRoute {
     /// Name or address, brackets allowed.
@@ -87,11 +158,25 @@ pub struct StaticRoute {
     pub implicit_tls: bool,
     /// Whether this is a dedicated implicit-TLS port for relays (`smtpsRelay`).
     pub smtps_relay: bool,
+    /// Whether the host speaks LMTP instead of SMTP.
+    pub lmtp: bool,
     /// The credentials for AUTH at the next hop.
-    pub login: Option<Arc<Login>>,
+    pub login: Option<Arc<RouteLogin>>,
 }
 
 impl StaticRoute {
+    /// Converts an entry of a policy's route that names a host.
+    pub fn of(entry: &v1::Route) -> Self {
+        Self {
+            host: entry.host.clone(),
+            port: u16::try_from(entry.effective_port()).unwrap_or(0),
+            implicit_tls: entry.implicit_tls,
+            smtps_relay: entry.smtps_relay,
+            lmtp: entry.lmtp,
+            login: entry.login.clone().map(Arc::new),
+        }
+    }
+
     /// The port with the default filled in.
     pub fn effective_port(&self) -> u16 {
         match (self.port, self.implicit_tls) {
@@ -136,6 +221,7 @@ mod tests {
                 port: 0,
                 implicit_tls: false,
                 smtps_relay: false,
+                lmtp: false,
                 login: None,
             };
             assert_eq!(
@@ -154,6 +240,7 @@ mod tests {
                 port,
                 implicit_tls,
                 smtps_relay: false,
+                lmtp: false,
                 login: None,
             }
             .effective_port()

@@ -33,7 +33,7 @@ pub use address_guard::AddressGuard;
 pub use dns::Missing;
 pub use dnssec::{Dnssec, PRIVATE_ZONES, TrustAnchors, anchors, zone};
 pub use facts::hop_facts;
-pub use hop::{Egress, Hop, HopSource, StaticRoute};
+pub use hop::{Egress, Endpoint, Hop, HopSource, StaticRoute};
 pub use post::{PostError, WebAddress};
 pub use reported::{PolicyKind, ReportedPolicy};
 pub use resolver::{PublishedKeys, Resolved, Resolver, ResolverOptions, SenderDomain};

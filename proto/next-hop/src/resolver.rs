@@ -115,6 +115,11 @@ impl Resolved {
         }
     }
 
+    /// Returns the one hop of a route that names a Unix socket, for which nothing is looked up.
+    pub fn unix_socket(path: &str) -> Self {
+        Self::new(vec![Hop::unix_socket(path)], MxSecurity::Secure)
+    }
+
     /// Returns the DNSSEC status and TLSA records of a host. An unknown host is insecure.
     pub fn evidence(&self, host: &str) -> Arc<HostEvidence> {
         let known = self.hosts.get(host).cloned();
@@ -225,14 +230,15 @@ impl Resolver {
     /// Resolves a static route. The operator chose its host name, so the name counts as secure.
     async fn route(&self, route: &StaticRoute, until: Instant) -> Result<Resolved, ResolveError> {
         let port = route.effective_port();
-        let hop = |host: &str, ip| Hop {
-            host: host.trim_end_matches('.').to_ascii_lowercase(),
-            address: SocketAddr::new(ip, port),
-            implicit_tls: route.implicit_tls,
-            smtps_relay: route.smtps_relay,
-            source: HopSource::Route,
-            login: route.login.clone(),
-            egress: None,
+        let hop = |host: &str, ip| {
+            let host = host.trim_end_matches('.').to_ascii_lowercase();
+            Hop {
+                lmtp: route.lmtp,
+                implicit_tls: route.implicit_tls,
+                smtps_relay: route.smtps_relay,
+                login: route.login.clone(),
+                ..Hop::new(host, SocketAddr::new(ip, port), HopSource::Route)
+            }
         };
         if let Some(ip) = route.address() {
             let hops = vec![hop(&ip.to_string(), ip)];
@@ -267,15 +273,7 @@ impl Resolver {
             ));
         }
         let address = SocketAddr::new(ip, self.options.exchange_port);
-        Ok(vec![Hop {
-            host: ip.to_string(),
-            address,
-            implicit_tls: false,
-            smtps_relay: false,
-            source: HopSource::Literal,
-            login: None,
-            egress: None,
-        }])
+        Ok(vec![Hop::new(ip.to_string(), address, HopSource::Literal)])
     }
 
     async fn exchanges(&self, domain: &str, until: Instant) -> Result<Resolved, ResolveError> {
@@ -327,15 +325,7 @@ impl Resolver {
                     for ip in found {
                         if self.guard.permits(ip, HopSource::Exchange) {
                             let address = SocketAddr::new(ip, self.options.exchange_port);
-                            hops.push(Hop {
-                                host: host.clone(),
-                                address,
-                                implicit_tls: false,
-                                smtps_relay: false,
-                                source: HopSource::Exchange,
-                                login: None,
-                                egress: None,
-                            });
+                            hops.push(Hop::new(host.clone(), address, HopSource::Exchange));
                         } else {
                             refused = true;
                             tracing::info!(domain, host, %ip, "skipped a private address of an MX host");

@@ -126,13 +126,6 @@ fn is_secret(path: &str) -> bool {
     name.contains("password") || name.contains("secret") || name.ends_with("key")
 }
 
-/// Returns the route's login password, which the YAML form omits. It is empty if it was hidden from
-/// the reader or erased from the history.
-fn login_password(document: &v1::Document) -> Option<&str> {
-    let login = logins::route(document)?.login.as_ref()?;
-    Some(&login.password)
-}
-
 fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange> {
     let document = document_key(new);
     let change = |field: &str, old: Option<String>, new: Option<String>| v1::PolicyFieldChange {
@@ -176,14 +169,12 @@ fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange>
             _ => change(name, old.map(|t| shortened(&t)), new.map(|t| shortened(&t))),
         });
     }
-    let (a, b) = (login_password(old), login_password(new));
-    if a != b {
-        let change = change(
-            "route.login.password",
-            hidden(a.is_some()),
-            hidden(b.is_some()),
-        );
-        out.push(change);
+    // The YAML form omits the secrets of routes.
+    let (before, after) = (logins::route_secrets(old), logins::route_secrets(new));
+    for ((field, a), (_, b)) in before.iter().zip(&after) {
+        if a != b {
+            out.push(change(field, hidden(!a.is_empty()), hidden(!b.is_empty())));
+        }
     }
     if out.is_empty() {
         out.push(change("", hidden(true), hidden(true)));

@@ -1,5 +1,6 @@
 //! Delivery settings for a destination domain, and their defaults.
-use sealane_records::v1;
+use sealane_records::v1::{self, tls_requirement::Level};
+use std::iter::once;
 
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
@@ -81,7 +82,7 @@ impl Default for Limits {
 /// The effective delivery settings for one domain, with defaults filled in.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Destination {
-    /// Static next hop; `None`: the domain's MX records.
+    /// The host or socket that is tried first; `None`: the domain's MX records.
     pub route: Option<v1::Route>,
     /// The required TLS level and its parameters.
     pub tls: v1::TlsRequirement,
@@ -89,4 +90,59 @@ pub struct Destination {
     pub retry: RetrySchedule,
     /// The connection and rate limits.
     pub limits: Limits,
+    /// The settings for each further entry of the route, if that is a list.
+    pub fallbacks: Vec<Destination>,
+}
+
+impl Destination {
+    /// Combines the sections of the policy that apply to a domain.
+    pub fn new(
+        route: Option<&v1::Route>,
+        tls: Option<&v1::TlsRequirement>,
+        retry: RetrySchedule,
+        limits: Limits,
+    ) -> Self {
+        let fallbacks = route.iter().flat_map(|route| &route.fallbacks);
+        let fallbacks = fallbacks.map(|entry| Self::new(Some(entry), tls, retry.clone(), limits));
+        Self {
+            fallbacks: fallbacks.collect(),
+            route: route.filter(|route| !route.mx).map(|route| v1::Route {
+                fallbacks: Vec::new(),
+                ..route.clone()
+            }),
+            tls: tls.cloned().unwrap_or_else(|| default_tls(route)),
+            retry,
+            limits,
+        }
+    }
+
+    /// Returns the settings for each entry of the route, in the order in which they are tried.
+    pub fn entries(&self) -> impl Iterator<Item = &Self> {
+        once(self).chain(&self.fallbacks)
+    }
+
+    /// Whether mail goes by MX records alone, and never to a host or socket of the policy.
+    pub fn is_mx_only(&self) -> bool {
+        self.entries().all(|entry| entry.route.is_none())
+    }
+
+    /// Returns the path of the Unix socket that is tried first, if the route begins with one.
+    pub fn socket(&self) -> Option<&str> {
+        let path = self.route.as_ref()?.socket.as_str();
+        (!path.is_empty()).then_some(path)
+    }
+}
+
+/// Returns the TLS requirement for an entry of a route if no document sets one. Logins and
+/// `smtpsRelay` default to `secure`: with the usual `encrypt`, an impostor would get the password,
+/// or be taken for the partner.
+fn default_tls(entry: Option<&v1::Route>) -> v1::TlsRequirement {
+    let level = match entry.is_some_and(|r| r.login.is_some() || r.smtps_relay) {
+        true => Level::Secure,
+        false => Level::Unspecified,
+    };
+    v1::TlsRequirement {
+        level: level.into(),
+        ..Default::default()
+    }
 }

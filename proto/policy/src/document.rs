@@ -24,9 +24,6 @@ pub struct FieldError {
 const MAX_LIMIT: u32 = 1_000_000;
 /// The shortest allowed time until a delay notification, in milliseconds.
 const MIN_DELAY_NOTICE_MS: u64 = 600_000;
-/// Maximum bytes of a route's user name or password, so that both fit in one AUTH line (RFC 4954
-/// section 4).
-const MAX_LOGIN_BYTES: usize = 1024;
 /// The allowed recipient delimiters: a subset of the symbols in an atom (RFC 5322 section 3.2.3).
 const DELIMITERS: &str = "#$&*+-/=?^_`{|}~";
 
@@ -140,7 +137,7 @@ fn domain(x: &v1::DomainDocument) -> Result<(), FieldError> {
     for sealer in &x.trusted_sealers {
         name_is_domain("trustedSealers", sealer)?;
     }
-    x.route.as_ref().map_or(Ok(()), route)
+    x.route.as_ref().map_or(Ok(()), crate::route::check)
 }
 
 fn local_part(field: &str, text: &str) -> Result<(), FieldError> {
@@ -149,70 +146,6 @@ fn local_part(field: &str, text: &str) -> Result<(), FieldError> {
             field,
             format!("{text:?} is no local part: write what stands before the @"),
         );
-    }
-    Ok(())
-}
-
-pub(crate) fn route(r: &v1::Route) -> Result<(), FieldError> {
-    let literal = r.host.parse::<std::net::IpAddr>().is_ok();
-    if !literal && DomainName::parse(&r.host).is_err() {
-        return err(
-            "route.host",
-            format!(
-                "{:?} is neither a host name nor an address{}",
-                r.host,
-                if r.host.contains(':') {
-                    ": write host and port apart"
-                } else {
-                    ""
-                }
-            ),
-        );
-    }
-    if r.port > u32::from(u16::MAX) {
-        return err("route.port", format!("{} is above 65535", r.port));
-    }
-    if r.smtps_relay {
-        relays(r)?;
-    }
-    r.login.as_ref().map_or(Ok(()), login)
-}
-
-/// Validates a route with `smtpsRelay`, which uses a partner's dedicated implicit-TLS port.
-fn relays(r: &v1::Route) -> Result<(), FieldError> {
-    if r.port == 0 {
-        return err(
-            "route.port",
-            "is missing: no port is registered for smtpsRelay, so ask the partner for it",
-        );
-    }
-    if !r.implicit_tls {
-        return err("route.implicitTls", "has to be true with smtpsRelay");
-    }
-    if r.login.is_some() {
-        return err(
-            "route.login",
-            "does not go with smtpsRelay: the certificate says who we are",
-        );
-    }
-    Ok(())
-}
-
-/// Validates a route's login. An empty password means "keep the stored one". Errors never quote it.
-fn login(l: &v1::RouteLogin) -> Result<(), FieldError> {
-    if l.username.is_empty() {
-        return err("route.login.username", "is missing");
-    }
-    for (field, text) in [
-        ("route.login.username", &l.username),
-        ("route.login.password", &l.password),
-    ] {
-        if text.chars().any(char::is_control) {
-            return err(field, "has a control character in it, such as a line end");
-        }
-        if text.len() > MAX_LOGIN_BYTES {
-            return err(field, format!("is longer than {MAX_LOGIN_BYTES} bytes"));
-        }
     }
     Ok(())
 }
@@ -306,7 +239,7 @@ fn destination(x: &v1::DestinationDocument) -> Result<(), FieldError> {
         name_is_domain("name", x.name.strip_prefix('.').unwrap_or(&x.name))?;
     }
     if let Some(r) = &x.route {
-        route(r)?;
+        crate::route::check(r)?;
     }
     if let Some(t) = &x.tls {
         tls(t)?;

@@ -2,12 +2,14 @@
 //! decision.
 mod access;
 mod flow;
+mod next_hop;
 mod words;
 
 pub use flow::FlowStep;
+pub use next_hop::NextHop;
 
 use crate::{Decision, ListenerRole, PolicySnapshot, ReceivedMessage, yaml};
-use sealane_records::v1::{self, tls_requirement::Level};
+use sealane_records::v1;
 use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
 use serde::Serialize;
 use std::{borrow::Cow, fmt, net::IpAddr};
@@ -89,7 +91,7 @@ pub struct Delivery {
     pub alias: Option<Source>,
     /// The Flow rule that sends the mailbox a copy, if it is not a recipient.
     pub copy: Option<Source>,
-    /// The static next hop as `host:port`. `None` if MX records or an address literal decide.
+    /// The first next hop, as in [`NextHop::address`].
     pub next_hop: Option<String>,
     /// Whether the route uses implicit TLS instead of STARTTLS.
     pub implicit_tls: bool,
@@ -97,6 +99,8 @@ pub struct Delivery {
     pub smtps_relay: bool,
     /// The user name for logging in to the next hop.
     pub login: Option<String>,
+    /// All entries of the route, in order. The fields above and `tls_level` repeat the first.
+    pub next_hops: Vec<NextHop>,
     /// Where the route is configured.
     pub route: Source,
     /// The required TLS level, as spelt in `tls.level`.
@@ -281,23 +285,18 @@ impl PolicySnapshot {
         let way = self.destination_via(domain, flow);
         let from = |document: Option<String>, field| source(document.unwrap_or_default(), field);
         let (retry, limits) = (&way.retry, &way.limits);
-        let level = match way.tls.level() {
-            Level::Unspecified => Level::Encrypt,
-            level => level,
-        };
-        let route = way.route.as_ref();
+        let first = NextHop::of(&way);
         Delivery {
             mailbox: mailbox.to_string(),
             alias,
             copy: None,
-            next_hop: route.map(address),
-            implicit_tls: route.is_some_and(|r| r.implicit_tls),
-            smtps_relay: route.is_some_and(|r| r.smtps_relay),
-            login: route
-                .and_then(|r| r.login.as_ref())
-                .map(|l| l.username.clone()),
+            next_hop: first.address,
+            implicit_tls: first.implicit_tls,
+            smtps_relay: first.smtps_relay,
+            login: first.login,
+            next_hops: way.entries().map(NextHop::of).collect(),
             route: from(self.route_document(domain), "route"),
-            tls_level: yaml::level_name(level),
+            tls_level: first.tls_level,
             tls_names: way.tls.names.clone(),
             tls: from(
                 self.destination_key_with(domain, |d| d.tls.is_some()),
@@ -319,18 +318,6 @@ impl PolicySnapshot {
                 "limits",
             ),
         }
-    }
-}
-
-fn address(route: &v1::Route) -> String {
-    let port = match (route.port, route.implicit_tls) {
-        (0, false) => 25,
-        (0, true) => 465,
-        (port, _) => port,
-    };
-    match route.host.contains(':') {
-        true => format!("[{}]:{port}", route.host),
-        false => format!("{}:{port}", route.host),
     }
 }
 

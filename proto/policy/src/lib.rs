@@ -53,7 +53,9 @@ pub use destination::{DelayNotice, Destination, Limits, RetrySchedule};
 pub use dkim::in_use;
 pub use dmarc::DmarcRule;
 pub use document::{Document, FieldError, document_key};
-pub use explain::{Delivery, Explanation, FlowStep, Question, Source, explain, explain_message};
+pub use explain::{
+    Delivery, Explanation, FlowStep, NextHop, Question, Source, explain, explain_message,
+};
 pub use flow::{
     Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided,
 };

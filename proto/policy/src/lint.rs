@@ -63,7 +63,7 @@ fn about(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
         }
         _ => None,
     };
-    let has_login = route(document).is_some_and(|r| r.login.is_some());
+    let has_login = route(document).is_some_and(|r| r.logins().next().is_some());
     if has_login
         && let Some(name) = name
         && policy.destination(name).tls.level() == Level::Encrypt

@@ -7,7 +7,7 @@ use crate::{
     flow,
     protection::{hide_key, keep_key},
 };
-use sealane_records::v1::{self, document::Kind};
+use sealane_records::v1::{self, document::Kind, oauth_client::Grant};
 
 pub(crate) fn route(document: &v1::Document) -> Option<&v1::Route> {
     match document.kind.as_ref()? {
@@ -41,7 +41,7 @@ pub fn hide_private_keys(document: &mut v1::Document) {
     hide_key(document);
 }
 
-/// Removes route passwords, and SCRAM verifiers, which allow faster guessing than argon2id.
+/// Removes the secrets of routes, and SCRAM verifiers, which allow faster guessing than argon2id.
 pub fn hide_passwords(documents: &mut [v1::Document]) {
     for document in documents.iter_mut() {
         flow::hide_passwords(document);
@@ -50,13 +50,17 @@ pub fn hide_passwords(documents: &mut [v1::Document]) {
         }
     }
     for route in documents.iter_mut().filter_map(route_mut) {
-        if let Some(login) = &mut route.login {
+        for login in route.logins_mut() {
             login.password.clear();
+            if let Some(client) = &mut login.oauth {
+                client.client_secret = None;
+                client.refresh_token.clear();
+            }
         }
     }
 }
 
-/// Fills in omitted route passwords from the `stored` document of the same name, if user name and
+/// Fills in omitted secrets of routes from the `stored` document of the same name, if user name and
 /// host are unchanged. Does the same for omitted Protection keys. Returns whether it filled any.
 pub fn keep_passwords(
     documents: &mut [v1::Document],
@@ -70,28 +74,110 @@ pub fn keep_passwords(
         let Some(route) = route_mut(document) else {
             continue;
         };
-        let Some(login) = route.login.as_mut().filter(|l| l.password.is_empty()) else {
+        if route.logins().next().is_none() {
             continue;
-        };
+        }
         let old = stored.iter().find(|d| document_key(d) == key);
-        let old = old
-            .and_then(self::route)
-            .filter(|old| old.host.eq_ignore_ascii_case(&route.host))
-            .and_then(|old| old.login.as_ref())
-            .filter(|old| old.username == login.username && !old.password.is_empty());
-        let Some(old) = old else {
-            return Err(FieldError {
-                field: format!("{key}: route.login.password"),
-                reason: format!(
-                    "is missing, and none is stored there for {:?} at {}",
-                    login.username, route.host
-                ),
-            });
-        };
-        login.password.clone_from(&old.password);
-        kept = true;
+        let old = old.and_then(self::route);
+        kept |= keep_secrets(&key, route, old)?;
+        for entry in &mut route.fallbacks {
+            kept |= keep_secrets(&key, entry, old)?;
+        }
     }
     Ok(kept)
+}
+
+/// Fills in the omitted secrets of one entry of a route in the document `key`. They come only from
+/// a stored entry that sends them to the same servers, wherever that stands in the list.
+fn keep_secrets(
+    key: &str,
+    entry: &mut v1::Route,
+    stored: Option<&v1::Route>,
+) -> Result<bool, FieldError> {
+    let Some(login) = &mut entry.login else {
+        return Ok(false);
+    };
+    let old = stored.into_iter().flat_map(v1::Route::entries);
+    let old = old
+        .filter(|old| old.host.eq_ignore_ascii_case(&entry.host))
+        .filter_map(|old| Some((old.port, old.login.as_ref()?)))
+        .filter(|(_, old)| account(old) == account(login))
+        .min_by_key(|(port, _)| *port != entry.port)
+        .map(|(_, old)| old);
+    let given = login.clone();
+    if let Some(old) = old {
+        fill(login, old);
+    }
+    match missing_secret(login) {
+        None => Ok(*login != given),
+        Some(field) => Err(FieldError {
+            field: format!("{key}: route.login.{field}"),
+            reason: format!(
+                "is missing, and none is stored there for {:?} at {}",
+                login.username, entry.host
+            ),
+        }),
+    }
+}
+
+/// Returns what identifies a login at its host: the user name, and the OAuth client if it has one.
+fn account(login: &v1::RouteLogin) -> (&str, Option<(&String, &String)>) {
+    let client = login.oauth.as_ref();
+    (
+        &login.username,
+        client.map(|c| (&c.token_url, &c.client_id)),
+    )
+}
+
+fn fill(login: &mut v1::RouteLogin, old: &v1::RouteLogin) {
+    if login.password.is_empty() {
+        login.password.clone_from(&old.password);
+    }
+    if let (Some(client), Some(old)) = (&mut login.oauth, &old.oauth) {
+        if client.client_secret().is_empty() {
+            client.client_secret.clone_from(&old.client_secret);
+        }
+        if client.grant() == Grant::RefreshToken && client.refresh_token.is_empty() {
+            client.refresh_token.clone_from(&old.refresh_token);
+        }
+    }
+}
+
+/// Names the secret without which a login cannot work, if that is empty. A public client has a
+/// refresh token and no client secret (RFC 6749 section 2.1).
+fn missing_secret(login: &v1::RouteLogin) -> Option<&'static str> {
+    let (field, secret) = match &login.oauth {
+        None => ("password", login.password.as_str()),
+        Some(client) => match client.grant() {
+            Grant::ClientCredentials => ("oauth.clientSecret", client.client_secret()),
+            Grant::RefreshToken => ("oauth.refreshToken", client.refresh_token.as_str()),
+        },
+    };
+    secret.is_empty().then_some(field)
+}
+
+/// Returns the values of each secret field in the route of a Domain or Destination, sorted. A value
+/// is empty if it was hidden from the reader or erased from the history.
+pub(crate) fn route_secrets(document: &v1::Document) -> [(&'static str, Vec<&str>); 3] {
+    let (mut passwords, mut client_secrets, mut refresh_tokens) = (vec![], vec![], vec![]);
+    for login in route(document).into_iter().flat_map(v1::Route::logins) {
+        let Some(client) = &login.oauth else {
+            passwords.push(login.password.as_str());
+            continue;
+        };
+        client_secrets.push(client.client_secret());
+        if client.grant() == Grant::RefreshToken {
+            refresh_tokens.push(client.refresh_token.as_str());
+        }
+    }
+    let mut all = [
+        ("route.login.password", passwords),
+        ("route.login.oauth.clientSecret", client_secrets),
+        ("route.login.oauth.refreshToken", refresh_tokens),
+    ];
+    all.iter_mut()
+        .for_each(|(_, values)| values.sort_unstable());
+    all
 }
 
 #[cfg(test)]
@@ -141,12 +227,12 @@ mod tests {
         Some(v1::Route {
             host: host.into(),
             port: 587,
-            implicit_tls: false,
-            smtps_relay: false,
             login: Some(v1::RouteLogin {
                 username: username.into(),
                 password: password.into(),
+                oauth: None,
             }),
+            ..Default::default()
         })
     }
 

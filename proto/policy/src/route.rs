@@ -1,44 +1,59 @@
-//! The YAML form of a static route: a map of fields, or just `host` or `host:port`.
+//! The YAML form of a route: `host`, `host:port`, `mx`, a map of fields, or a list of these.
+mod check;
+mod login;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
+
+pub(crate) use check::check;
+
 use crate::{
     names::stored_domain,
     yaml::{ConversionError, wrong},
 };
+use login::Login;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use sealane_records::v1;
 use serde::{
-    Deserialize, Deserializer, Serialize,
-    de::{Error, MapAccess, Visitor, value::MapAccessDeserializer},
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{Error, MapAccess, SeqAccess, Visitor, value::MapAccessDeserializer},
 };
-use std::{borrow::Cow, fmt, net::IpAddr};
+use std::{borrow::Cow, fmt, net::IpAddr, ops::Not};
 
+/// The word that stands for the MX records. A host with this name is written `{ host: mx }`.
+const MX: &str = "mx";
 /// The registered port for submission with implicit TLS (RFC 8314 section 7.3).
 const SUBMISSIONS: u16 = 465;
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-pub(crate) struct YamlRoute(Fields);
+/// The entries of a route, in order.
+#[derive(Debug)]
+pub(crate) struct YamlRoute(Vec<Entry>);
+
+#[derive(Debug)]
+enum Entry {
+    Mx,
+    Fields(Box<Fields>),
+}
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Fields {
-    host: String,
-    #[serde(default)]
-    port: u32,
-    #[serde(default)]
-    implicit_tls: bool,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    host: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    port: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    implicit_tls: Option<bool>,
+    #[serde(default, skip_serializing_if = "Not::not")]
     smtps_relay: bool,
+    /// Whether the host speaks LMTP instead of SMTP.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    lmtp: bool,
+    /// The path of an LMTP server's Unix socket, in place of a host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    socket: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     login: Option<Login>,
-}
-
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Login {
-    username: String,
-    /// The password for the next hop. It is never shown again. If omitted, the stored one is kept.
-    #[serde(default, skip_serializing)]
-    password: Option<String>,
 }
 
 /// Parses the short form of a route: `smtp.example`, `smtp.example:587`, `192.0.2.1:25`,
@@ -53,11 +68,10 @@ fn short(text: &str) -> Option<Fields> {
     };
     let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
     Some(Fields {
-        host: bare.unwrap_or(host).to_owned(),
-        port: port.into(),
-        implicit_tls: port == SUBMISSIONS,
-        smtps_relay: false,
-        login: None,
+        host: Some(bare.unwrap_or(host).to_owned()),
+        port: Some(port.into()),
+        implicit_tls: Some(port == SUBMISSIONS),
+        ..Fields::default()
     })
 }
 
@@ -67,129 +81,138 @@ impl JsonSchema for YamlRoute {
     }
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
         let fields = generator.subschema_for::<Fields>();
-        json_schema!({ "anyOf": [{ "type": "string" }, fields] })
+        let items = json_schema!({ "anyOf": [{ "type": "string" }, fields] });
+        let list = json_schema!({
+            "type": "array", "items": items, "minItems": 1, "maxItems": check::MAX_ENTRIES,
+        });
+        json_schema!({ "anyOf": [{ "type": "string" }, fields, list] })
+    }
+}
+
+struct EntryVisitor;
+
+impl<'de> Visitor<'de> for EntryVisitor {
+    type Value = Entry;
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("host, host:port, mx or { host: smtp.example, port: 587 }")
+    }
+    fn visit_str<E: Error>(self, text: &str) -> Result<Entry, E> {
+        if text.eq_ignore_ascii_case(MX) {
+            return Ok(Entry::Mx);
+        }
+        let fields = short(text)
+            .ok_or_else(|| E::custom(format_args!("{text:?}: write host, host:port or fields")))?;
+        Ok(Entry::Fields(Box::new(fields)))
+    }
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Entry, A::Error> {
+        Deserialize::deserialize(MapAccessDeserializer::new(map)).map(Entry::Fields)
+    }
+}
+
+impl<'de> Deserialize<'de> for Entry {
+    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
+        d.deserialize_any(EntryVisitor)
     }
 }
 
 impl<'de> Deserialize<'de> for YamlRoute {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-        struct Either;
-        impl<'de> Visitor<'de> for Either {
-            type Value = YamlRoute;
+        struct OneOrList;
+        impl<'de> Visitor<'de> for OneOrList {
+            type Value = Vec<Entry>;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("host, host:port or { host: smtp.example, port: 587 }")
+                EntryVisitor.expecting(f)?;
+                f.write_str(", or a list of these")
             }
-            fn visit_str<E: Error>(self, text: &str) -> Result<YamlRoute, E> {
-                let fields = short(text).ok_or_else(|| {
-                    E::custom(format_args!("{text:?}: write host, host:port or fields"))
-                })?;
-                Ok(YamlRoute(fields))
+            fn visit_str<E: Error>(self, text: &str) -> Result<Vec<Entry>, E> {
+                Ok(vec![EntryVisitor.visit_str(text)?])
             }
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<YamlRoute, A::Error> {
-                Fields::deserialize(MapAccessDeserializer::new(map)).map(YamlRoute)
+            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Vec<Entry>, A::Error> {
+                Ok(vec![EntryVisitor.visit_map(map)?])
+            }
+            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Vec<Entry>, A::Error> {
+                std::iter::from_fn(|| list.next_element().transpose()).collect()
             }
         }
-        d.deserialize_any(Either)
+        d.deserialize_any(OneOrList).map(Self)
+    }
+}
+
+impl Serialize for Entry {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Mx => s.serialize_str(MX),
+            Self::Fields(fields) => fields.serialize(s),
+        }
+    }
+}
+
+impl Serialize for YamlRoute {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        match self.0.as_slice() {
+            [only] => only.serialize(s),
+            list => list.serialize(s),
+        }
     }
 }
 
 impl YamlRoute {
     pub(crate) fn into_wire(self) -> Result<v1::Route, ConversionError> {
-        let Self(fields) = self;
+        let mut entries = self.0.into_iter().map(Entry::into_wire);
+        let Some(first) = entries.next().transpose()? else {
+            return wrong("route", "is an empty list: name a host, or write mx");
+        };
         Ok(v1::Route {
-            host: stored_domain(&fields.host).or_else(|e| wrong("route.host", e))?,
-            port: fields.port,
-            implicit_tls: fields.implicit_tls || fields.smtps_relay,
-            smtps_relay: fields.smtps_relay,
-            login: fields.login.map(Login::into_wire).transpose()?,
+            fallbacks: entries.collect::<Result<_, _>>()?,
+            ..first
         })
     }
 
-    /// Converts a route to its YAML form, without the password.
+    /// Converts a route to its YAML form, without its secrets.
     pub(crate) fn readable(route: &v1::Route) -> Self {
-        Self(Fields {
-            host: route.host.clone(),
-            port: route.port,
-            implicit_tls: route.implicit_tls,
-            smtps_relay: route.smtps_relay,
-            login: route.login.as_ref().map(|l| Login {
-                username: l.username.clone(),
-                password: None,
-            }),
-        })
+        Self(route.entries().map(Entry::readable).collect())
     }
 }
 
-impl Login {
-    fn into_wire(self) -> Result<v1::RouteLogin, ConversionError> {
-        if self.password.as_ref().is_some_and(String::is_empty) {
-            return wrong(
-                "route.login.password",
-                "is empty: leave the line out to keep the stored one",
-            );
+impl Entry {
+    fn into_wire(self) -> Result<v1::Route, ConversionError> {
+        let Self::Fields(fields) = self else {
+            return Ok(v1::Route {
+                mx: true,
+                ..Default::default()
+            });
+        };
+        if fields.host.is_none() && fields.socket.is_none() {
+            return wrong("route.host", "is missing");
         }
-        Ok(v1::RouteLogin {
-            username: self.username,
-            password: self.password.unwrap_or_default(),
+        let host = fields.host.unwrap_or_default();
+        Ok(v1::Route {
+            host: stored_domain(&host).or_else(|e| wrong("route.host", e))?,
+            port: fields.port.unwrap_or(0),
+            implicit_tls: fields.implicit_tls.unwrap_or(false) || fields.smtps_relay,
+            smtps_relay: fields.smtps_relay,
+            // A socket always speaks LMTP, so the field is allowed there and adds nothing.
+            lmtp: fields.lmtp && fields.socket.is_none(),
+            socket: fields.socket.unwrap_or_default(),
+            login: fields.login.map(Login::into_wire).transpose()?,
+            ..Default::default()
         })
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_host_may_stand_alone_or_with_its_port() {
-        for (text, host, port, implicit_tls) in [
-            ("smtp.example", "smtp.example", 0, false),
-            ("smtp.example:587", "smtp.example", 587, false),
-            ("smtp.example:465", "smtp.example", 465, true),
-            ("192.0.2.1:25", "192.0.2.1", 25, false),
-            ("2001:db8::1", "2001:db8::1", 0, false),
-            ("[2001:db8::1]", "2001:db8::1", 0, false),
-            ("[2001:db8::1]:25", "2001:db8::1", 25, false),
-        ] {
-            let read = short(text).map(|f| (f.host, f.port, f.implicit_tls));
-            assert_eq!(read, Some((host.to_owned(), port, implicit_tls)), "{text}");
+    /// Converts one entry. A host always gets the long form, so that one called `mx` stays a host.
+    fn readable(entry: &v1::Route) -> Self {
+        if entry.mx {
+            return Self::Mx;
         }
-        for text in [
-            "smtp.example:",
-            "smtp.example:smtp",
-            "smtp.example:0",
-            "a:99999",
-        ] {
-            assert!(short(text).is_none(), "{text}");
-        }
-    }
-
-    #[test]
-    fn a_port_for_relays_is_written_out_and_its_host_proves_its_name() {
-        let read = |route: &str| {
-            let yaml = format!("kind: Destination\nname: a.example\nroute: {route}\n");
-            crate::parse_yaml(yaml, "t", &mut || [9; 16]).map_err(|e| e.to_string())
-        };
-        let good = read("{ host: b.example, port: 2465, smtpsRelay: true }").expect("a route");
-        let document = good[0].wire().clone();
-        let written = crate::to_yaml(std::slice::from_ref(&document));
-        assert!(written.contains("smtpsRelay: true"), "{written}");
-        let set = v1::PolicySet {
-            revision: 1,
-            documents: vec![document],
-        };
-        let policy = crate::PolicySnapshot::from_wire(&set).expect("a policy");
-        let way = policy.destination("a.example");
-        assert!(way.route.is_some_and(|r| r.implicit_tls && r.smtps_relay));
-        assert_eq!(way.tls.level(), v1::tls_requirement::Level::Secure);
-        for (route, field) in [
-            ("{ host: b.example, smtpsRelay: true }", "route.port: "),
-            (
-                "{ host: b.example, port: 2465, smtpsRelay: true, login: { username: a, password: b } }",
-                "route.login: ",
-            ),
-        ] {
-            let error = read(route).err().unwrap_or_default();
-            assert!(error.contains(field), "{error}");
-        }
+        let is_host = entry.socket.is_empty();
+        Self::Fields(Box::new(Fields {
+            host: is_host.then(|| entry.host.clone()),
+            port: is_host.then_some(entry.port),
+            implicit_tls: is_host.then_some(entry.implicit_tls),
+            smtps_relay: entry.smtps_relay,
+            lmtp: entry.lmtp,
+            socket: (!is_host).then(|| entry.socket.clone()),
+            login: entry.login.as_ref().map(Login::readable),
+        }))
     }
 }

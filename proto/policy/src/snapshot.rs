@@ -15,7 +15,7 @@ use crate::{
     served::{RecipientRefusal, ServedDomain, local_part},
     trusted_networks::TrustedNetworks,
 };
-use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
+use sealane_records::v1::{self, document::Kind};
 use sealane_types::{DomainName, Mailbox};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -329,8 +329,8 @@ impl PolicySnapshot {
         self.dkim_keys.get(&domain).or(above)
     }
 
-    /// Returns the document that sets the route for `domain`, as "Kind/name". `None` means that MX
-    /// records are used.
+    /// Returns the document that sets the route for `domain`, as "Kind/name". `None` means that no
+    /// document does, so that MX records are used.
     pub fn route_document(&self, domain: &str) -> Option<String> {
         let domain = domain.to_ascii_lowercase();
         if self.domains.get(&domain).is_some_and(|d| d.route.is_some()) {
@@ -469,24 +469,7 @@ impl PolicySnapshot {
         let tls = self
             .matching_destinations(&domain)
             .find_map(|d| d.tls.as_ref());
-        // Logins and `smtpsRelay` default to `secure`. With the usual `encrypt`, an impostor would
-        // get the password, or be taken for the partner.
-        let default = || {
-            let level = match route.is_some_and(|r| r.login.is_some() || r.smtps_relay) {
-                true => Level::Secure,
-                false => Level::Unspecified,
-            };
-            v1::TlsRequirement {
-                level: level.into(),
-                ..Default::default()
-            }
-        };
-        Destination {
-            route: route.cloned(),
-            tls: tls.cloned().unwrap_or_else(default),
-            retry: self.retry(&domain),
-            limits: self.limits(&domain),
-        }
+        Destination::new(route, tls, self.retry(&domain), self.limits(&domain))
     }
 }
 
@@ -495,6 +478,7 @@ impl PolicySnapshot {
 mod tests {
     use super::*;
     use crate::parse_yaml;
+    use sealane_records::v1::tls_requirement::Level;
     use sealane_types::ReversePath;
 
     fn snapshot(yaml: &str) -> PolicySnapshot {

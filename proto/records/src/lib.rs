@@ -141,6 +141,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
 mod convert;
 mod flow;
 mod revocations;
+mod route;
 mod timing;
 pub use convert::{FieldError, domain_of, message_id};
 

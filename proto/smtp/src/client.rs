@@ -14,7 +14,7 @@ mod transaction;
 pub use capabilities::Capabilities;
 pub use failure::{Failure, RecipientOutcome};
 pub use limits::Limits;
-pub use login::Login;
+pub use login::{Login, Secret};
 pub use session::{Action, Awaited, ClientConfig, ClientSession, PeerKind};
 pub use stuffing::DotStuffer;
 pub use transaction::{Needs, Recipient, Transaction};

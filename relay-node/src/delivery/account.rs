@@ -29,9 +29,10 @@ pub(crate) fn span(lease: &Lease) -> Span {
 }
 
 /// Records the remote host and the TLS parameters in the current attempt's span.
-pub(crate) fn record_session(remote: &str, tls: &TlsFacts) {
+pub(crate) fn record_session(remote: &str, tls: Option<&TlsFacts>) {
     let span = Span::current();
     span.record("remote", remote);
+    let Some(tls) = tls else { return };
     span.record("tls.version", tls.version.as_str());
     span.record("tls.cipher", tls.cipher.as_str());
     span.record("tls.group", tls.group.as_str());

@@ -1,8 +1,8 @@
 //! The connect stage of delivery: opens TCP, establishes TLS, and checks the result against the TLS
-//! requirement.
+//! requirement. A Unix socket is only opened.
 use super::{
     DeliveryOptions, Lease,
-    connection::Connection,
+    connection::{Connection, Stream},
     driver::{Driver, DriverEvent},
     egress, facts,
     outgoing::WRITE_BYTES,
@@ -10,18 +10,21 @@ use super::{
     slots::Slot,
 };
 use crate::{
-    resolve::{AddressGuard, Hop, ReportedPolicy, Resolved, hop_facts},
+    resolve::{AddressGuard, Endpoint, Hop, ReportedPolicy, Resolved, hop_facts},
     tls::{CertificateRequirement, TlsConnector, failed_with_host},
 };
-use sealane_smtp::client::{Action, Awaited, ClientConfig, ClientSession, Failure};
+use sealane_smtp::client::{Action, Awaited, ClientConfig, ClientSession, Failure, Login};
 use sealane_tls_policy::{
     Checks, HopRequirement, Judgement, Row, SessionFacts, TlsSession, decide, judge,
 };
 use sealane_types::TlsFacts;
 use sealane_wire::v1::TlsRequirement;
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
-use tokio::{net::TcpStream, time::timeout};
+use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
+use tokio::{
+    net::{TcpStream, UnixStream},
+    time::timeout,
+};
 use tokio_rustls::client::TlsStream;
 
 /// What a connection must prove before it carries mail.
@@ -36,9 +39,10 @@ pub(crate) struct Requirement {
     pub(crate) key: [u8; 32],
 }
 
-/// The TLS requirement for each host of a destination.
-#[derive(Debug)]
-pub(crate) struct Requirements(BTreeMap<String, Requirement>);
+/// The TLS requirement for each host of a destination, by the position of its entry in the route
+/// and its evidence key. Two entries may require different things of one host.
+#[derive(Debug, Default)]
+pub(crate) struct Requirements(BTreeMap<(usize, String), Requirement>);
 
 impl Requirements {
     /// Combines the policy, DANE and MTA-STS into a requirement for each host. `name` is the
@@ -54,8 +58,8 @@ impl Requirements {
             .map_err(|e| HopFailure::own((4, 7, 5), e.to_string()).tls_caused())?;
         let mut all = BTreeMap::new();
         for hop in &resolved.hops {
-            let evidence_key = hop.evidence_key();
-            if all.contains_key(&evidence_key) {
+            let host = (hop.entry, hop.evidence_key());
+            if all.contains_key(&host) {
                 continue;
             }
             // A DSN (null sender) is exempt from REQUIRETLS, so that it is not lost (RFC 8689
@@ -92,17 +96,22 @@ impl Requirements {
             let requirement = Requirement {
                 decision,
                 certificate,
-                reported: resolved.reported(&evidence_key),
+                reported: resolved.reported(&host.1),
                 key: key.finalize().into(),
             };
-            all.insert(evidence_key, requirement);
+            all.insert(host, requirement);
         }
         Ok(Self(all))
     }
 
-    /// Returns the requirement for `hop`. There is one for every hop that was resolved.
+    /// Adds the requirements for the hosts of another entry of the route.
+    pub(crate) fn add(&mut self, mut other: Self) {
+        self.0.append(&mut other.0);
+    }
+
+    /// Returns the requirement for `hop`. There is one for every resolved hop but a Unix socket.
     pub(crate) fn of(&self, hop: &Hop) -> Option<&Requirement> {
-        self.0.get(&hop.evidence_key())
+        self.0.get(&(hop.entry, hop.evidence_key()))
     }
 
     /// Returns the failure for a host that the TLS decision rules out before connecting, or `None`
@@ -146,40 +155,72 @@ impl Connector {
     }
 
     /// Opens a connection that is ready for MAIL: connects, negotiates and verifies TLS, sends EHLO
-    /// again, and authenticates if the hop has credentials.
+    /// again, and authenticates with `login`. Only a Unix socket is opened without a `requirement`.
     ///
     /// # Cancel safety
     /// Cancelling drops the connection and frees its connection slot.
     pub(crate) async fn open(
         &self,
         hop: &Hop,
-        requirement: &Requirement,
+        requirement: Option<&Requirement>,
+        login: Option<Arc<Login>>,
         slot: Slot,
     ) -> Result<Connection, HopFailure> {
         let remote = hop.remote();
-        match self.open_to(hop, requirement, &remote, slot).await {
-            Ok(connection) => Ok(connection),
-            Err(failure) => {
-                tracing::debug!(remote, reply = %failure.reply, "hop not usable");
-                Err(failure.at(&remote))
+        let work = async {
+            let (driver, tls) = match (&hop.address, requirement) {
+                (Endpoint::Unix(path), _) => (self.unix_socket(path).await?, None),
+                (Endpoint::Tcp(address), Some(requirement)) => {
+                    let (driver, tls) = self.secured(hop, *address, requirement, login).await?;
+                    (driver, Some(tls))
+                }
+                (Endpoint::Tcp(_), None) => {
+                    return Err(HopFailure::own((4, 4, 1), "the host is not known any more"));
+                }
+            };
+            let mut connection = Connection {
+                driver,
+                remote: remote.clone(),
+                tls,
+                transactions: 0,
+                slot,
+            };
+            match self.until_ready(&mut connection.driver).await {
+                Ok(()) => Ok(connection),
+                Err(failure) => Err(connection.with_session(failure)),
             }
-        }
+        };
+        work.await.map_err(|failure| {
+            tracing::debug!(remote, reply = %failure.reply, "hop not usable");
+            failure.at(&remote)
+        })
     }
 
-    async fn open_to(
+    /// Connects to an LMTP server's Unix socket.
+    async fn unix_socket(&self, path: &str) -> Result<Box<Driver<Stream>>, HopFailure> {
+        let failed = |e: io::Error| HopFailure::own((4, 4, 1), describe_socket_error(&e));
+        // This does not wait: if the server's backlog is full, it fails at once.
+        let stream = UnixStream::connect(path).await.map_err(failed)?;
+        let peer = stream.peer_addr().map_err(failed)?.into();
+        let session = ClientSession::on_unix_socket(self.hostname.clone(), &peer);
+        Ok(Box::new(Driver::new(Stream::Right(stream), session)))
+    }
+
+    /// Connects to `address`, and establishes TLS that meets the requirement.
+    async fn secured(
         &self,
         hop: &Hop,
+        address: SocketAddr,
         requirement: &Requirement,
-        remote: &str,
-        slot: Slot,
-    ) -> Result<Connection, HopFailure> {
-        let stream = self.tcp(hop).await?;
+        login: Option<Arc<Login>>,
+    ) -> Result<(Box<Driver<Stream>>, TlsFacts), HopFailure> {
+        let stream = self.tcp(hop, address).await?;
         let own = hop.egress.as_ref().and_then(|e| e.hostname.as_ref());
         let config = ClientConfig {
             hostname: own.unwrap_or(&self.hostname).clone(),
             implicit_tls: hop.implicit_tls,
             peer: hop.kind(),
-            login: hop.login.clone(),
+            login,
         };
         let mut clear = Driver::new(stream, ClientSession::new(config));
         if !hop.implicit_tls {
@@ -192,27 +233,18 @@ impl Connector {
         } = clear;
         let (stream, tls) = self.handshake(stream, hop, requirement).await?;
         session.tls_established();
-        let mut connection = Connection {
-            driver: Box::new(Driver::new(stream, session)),
-            remote: remote.to_owned(),
-            tls,
-            transactions: 0,
-            slot,
-        };
-        match self.until_ready(&mut connection.driver).await {
-            Ok(()) => Ok(connection),
-            Err(failure) => Err(failure.within(&connection.tls)),
-        }
+        Ok((Box::new(Driver::new(Stream::Left(stream), session)), tls))
     }
 
-    async fn tcp(&self, hop: &Hop) -> Result<TcpStream, HopFailure> {
-        if !self.guard.permits(hop.address.ip(), hop.source) {
+    async fn tcp(&self, hop: &Hop, address: SocketAddr) -> Result<TcpStream, HopFailure> {
+        if !self.guard.permits(address.ip(), hop.source) {
             return Err(HopFailure::own(
                 (5, 4, 4),
                 "the address is not routable from here",
             ));
         }
-        let stream = match timeout(self.options.connect_timeout.0, egress::dial(hop)).await {
+        let dial = egress::dial(hop, address);
+        let stream = match timeout(self.options.connect_timeout.0, dial).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(failure)) => return Err(failure),
             Err(_) => return Err(HopFailure::own((4, 4, 1), "connection timed out").timed_out()),
@@ -300,10 +332,7 @@ impl Connector {
         }
     }
 
-    async fn until_ready(
-        &self,
-        driver: &mut Driver<TlsStream<TcpStream>>,
-    ) -> Result<(), HopFailure> {
+    async fn until_ready(&self, driver: &mut Driver<Stream>) -> Result<(), HopFailure> {
         match self.step(driver).await {
             DriverEvent::Action(Action::Ready) => Ok(()),
             DriverEvent::Action(Action::Close(Some(failure))) => {
@@ -361,6 +390,15 @@ fn tls_failure(requirement: &Requirement, tls: TlsSession, text: impl Into<Strin
         }
         // Unreachable in practice: a session without TLS or with failed checks is always refused.
         Judgement::Deliver(_) => HopFailure::own((4, 7, 5), text).tls_caused(),
+    }
+}
+
+fn describe_socket_error(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::NotFound => "the relay node finds no such socket",
+        io::ErrorKind::PermissionDenied => "the relay node's user may not open the socket",
+        io::ErrorKind::WouldBlock => "the server has too many connections waiting",
+        _ => describe_connect_error(error),
     }
 }
 

@@ -1,18 +1,23 @@
-//! An established TLS connection to another server.
-use super::{DeliveryOptions, driver::Driver, slots::Slot};
+//! An established connection to another server: TLS, or a Unix socket.
+use super::{DeliveryOptions, driver::Driver, result::HopFailure, slots::Slot};
 use sealane_smtp::client::Capabilities;
 use sealane_types::TlsFacts;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either;
 
-/// A connection that met its TLS requirement and may carry mail.
+/// The streams that may carry mail. A plain TCP stream is not among them (INV-1).
+pub(super) type Stream = Either<TlsStream<TcpStream>, UnixStream>;
+
+/// A connection that may carry mail, because it met its TLS requirement or stays on this machine.
 #[derive(Debug)]
 pub(crate) struct Connection {
     /// The stream and its SMTP session. They are boxed because they take almost 2 KiB, and a
     /// connection is moved many times per message.
-    pub(super) driver: Box<Driver<TlsStream<TcpStream>>>,
+    pub(super) driver: Box<Driver<Stream>>,
     pub(super) remote: String,
-    pub(super) tls: TlsFacts,
+    /// The parameters of the TLS session, or `None` on a Unix socket.
+    pub(super) tls: Option<TlsFacts>,
     pub(super) transactions: u32,
     /// The connection slot. It is declared after `driver`, so that it is freed only after the
     /// stream is closed.
@@ -40,9 +45,16 @@ impl Connection {
     pub(crate) fn move_to(&mut self, slot: Slot) {
         self.slot = slot;
     }
-    /// Returns the parameters of the TLS session.
-    pub(crate) fn tls(&self) -> &TlsFacts {
-        &self.tls
+    /// Returns the parameters of the TLS session, or `None` on a Unix socket.
+    pub(crate) fn tls(&self) -> Option<&TlsFacts> {
+        self.tls.as_ref()
+    }
+    /// Adds the remote host and the TLS session to a failure that occurred on this connection.
+    pub(super) fn with_session(&self, failure: HopFailure) -> HopFailure {
+        HopFailure {
+            tls: self.tls.clone(),
+            ..failure.at(&self.remote)
+        }
     }
     /// Returns the number of transactions begun on this connection.
     pub(crate) fn transactions(&self) -> u32 {

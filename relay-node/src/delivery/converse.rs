@@ -235,10 +235,6 @@ impl Connection {
         }
     }
 
-    fn with_session(&self, failure: HopFailure) -> HopFailure {
-        failure.at(&self.remote).within(&self.tls)
-    }
-
     fn outcomes<C>(
         &self,
         lease: &Lease,
@@ -260,7 +256,7 @@ impl Connection {
                     }
                     SessionOutcome::Failed(f) => (OutcomeKind::Deferred, f.reply, f.tls_caused),
                 };
-                let (remote, tls) = (self.remote.clone(), Some(self.tls.clone()));
+                let (remote, tls) = (self.remote.clone(), self.tls.clone());
                 RecipientOutcome {
                     number: recipient.number,
                     kind,

@@ -9,11 +9,10 @@
 //! as it is back. Neither does a timeout count if another connection to the address opened
 //! meanwhile: one stalled connection must not defer all mail for a busy host.
 use super::result::HopFailure;
-use crate::resolve::{Egress, Hop};
+use crate::resolve::{Egress, Endpoint, Hop};
 use moka::sync::Cache;
 use std::{
     collections::HashMap,
-    net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -61,7 +60,7 @@ impl Default for DeadHosts {
 /// address, or because a route has the wrong TLS mode.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Key {
-    address: SocketAddr,
+    address: Endpoint,
     implicit_tls: bool,
     egress: Option<Arc<Egress>>,
 }
@@ -69,7 +68,7 @@ struct Key {
 impl Key {
     fn of(hop: &Hop) -> Self {
         Self {
-            address: hop.address,
+            address: hop.address.clone(),
             implicit_tls: hop.implicit_tls,
             egress: hop.egress.clone(),
         }
@@ -174,15 +173,8 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn hop(port: u16) -> Hop {
-        Hop {
-            host: "mx.example".into(),
-            address: SocketAddr::from(([192, 0, 2, 1], port)),
-            implicit_tls: false,
-            smtps_relay: false,
-            source: HopSource::Exchange,
-            login: None,
-            egress: None,
-        }
+        let address = std::net::SocketAddr::from(([192, 0, 2, 1], port));
+        Hop::new("mx.example".into(), address, HopSource::Exchange)
     }
 
     fn timeout() -> HopFailure {

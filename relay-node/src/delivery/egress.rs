@@ -39,11 +39,11 @@ fn here(text: String) -> HopFailure {
     HopFailure::own((4, 3, 5), text)
 }
 
-/// Opens a TCP connection to the hop, from its source address or through its proxy.
+/// Opens a TCP connection to the hop at `to`, from its source address or through its proxy.
 ///
 /// # Cancel safety
 /// Cancelling drops the connection.
-pub(super) async fn dial(hop: &Hop) -> Result<TcpStream, HopFailure> {
+pub(super) async fn dial(hop: &Hop, to: SocketAddr) -> Result<TcpStream, HopFailure> {
     let failed = |e: io::Error| HopFailure {
         timed_out: e.kind() == io::ErrorKind::TimedOut,
         ..HopFailure::own((4, 4, 1), describe_connect_error(&e))
@@ -54,19 +54,19 @@ pub(super) async fn dial(hop: &Hop) -> Result<TcpStream, HopFailure> {
             let why = describe_connect_error(&e);
             here(format!("the proxy {proxy} cannot be reached: {why}"))
         })?;
-        return through(stream, proxy, hop.address).await;
+        return through(stream, proxy, to).await;
     }
     let Some(address) = egress.and_then(|e| e.address) else {
-        return TcpStream::connect(hop.address).await.map_err(failed);
+        return TcpStream::connect(to).await.map_err(failed);
     };
-    if address.is_ipv4() != hop.address.is_ipv4() {
+    if address.is_ipv4() != to.is_ipv4() {
         let text = format!("{address}, where this mail has to come from, cannot reach it");
         return Err(HopFailure::own((4, 4, 4), text));
     }
     let without = |_| here(format!("relay node without the address {address}"));
     socket(address)
         .map_err(without)?
-        .connect(hop.address)
+        .connect(to)
         .await
         .map_err(failed)
 }

@@ -2,6 +2,7 @@
 //! take a connection slot → connect → converse → report.
 mod acceptance;
 mod counts;
+mod entries;
 mod form;
 mod opening;
 mod parts;
@@ -18,7 +19,7 @@ use super::{
     extensions, flow,
     ledger::Ledger,
     login::{self, RefusedLogins},
-    metrics::OutcomeKind,
+    oauth::AccessTokens,
     options::STALL_THRESHOLD,
     pool::{Pool, PoolKey},
     result::{HopFailure, RecipientOutcome},
@@ -30,13 +31,14 @@ use super::{
 use crate::{
     certified::Certifier,
     protection::Protector,
-    resolve::{Hop, HopSource, ResolveError, Resolved, Resolver, StaticRoute, sts::Mode},
+    resolve::{Hop, ResolveError, Resolver},
     tls::TlsConnector,
     tls_reports::Sessions,
 };
+use entries::{ResolvedEntry, StsState};
 use form::Form;
 use progress::Progress;
-use sealane_policy::{Destination, PolicySnapshot};
+use sealane_policy::PolicySnapshot;
 use sealane_runtime::{
     panics::{Scope, contain},
     telemetry,
@@ -88,6 +90,7 @@ pub struct DeliveryEngine<C> {
     pub(crate) failover_timeout: Duration,
     pub(crate) dead_hosts: DeadHosts,
     pub(crate) logins: RefusedLogins,
+    pub(crate) tokens: AccessTokens,
     pub(crate) warm_ups: WarmUps,
     pub(crate) signing: Signing,
     pub(crate) protector: Arc<Protector>,
@@ -122,6 +125,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         metrics: DeliveryMetrics,
     ) -> Self {
         let protector = Protector::without_key_discovery(&hostname);
+        let tokens = AccessTokens::new(tls.roots().clone());
         let connector = Connector::new(hostname, tls, resolver.guard(), options.clone());
         let pool = Arc::new(Pool::new(options.idle.0));
         let slots = SlotTable::new(metrics.clone());
@@ -146,6 +150,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             failover_timeout,
             dead_hosts: DeadHosts::default(),
             logins: RefusedLogins::default(),
+            tokens,
             warm_ups: WarmUps::default(),
             signing: Signing::default(),
             protector: Arc::new(protector),
@@ -339,25 +344,14 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             turn = timeout_at(until, turn) => turn.map_err(|_| Ended::NotStarted)?,
         };
         let resolving = Instant::now();
-        let mut resolved = match self.resolve(lease, &destination).await {
-            Ok(resolved) => resolved,
-            Err(error) => return Ok(resolve_failure(&error).for_all(lease)),
+        let first = match self.resolve_entry(lease, &destination, 0).await {
+            Err(failure) if destination.fallbacks.is_empty() => return Ok(failure.for_all(lease)),
+            first => first,
         };
-        let egress = self.egress(lease, &policy).await;
-        let egress = egress.map_err(Ended::Elsewhere)?;
-        for hop in &mut resolved.hops {
-            hop.egress.clone_from(&egress);
-        }
-        // Without a static route, the certificate must match the recipient domain. An MX host name
-        // comes from DNS and proves nothing about the destination.
-        let name = match resolved.hops.first() {
-            Some(hop) if hop.source != HopSource::Exchange => hop.host.as_str(),
-            _ => lease.destination.as_str(),
-        };
-        let requirements = Requirements::new(&destination.tls, lease, &resolved, name);
-        let requirements = match requirements {
-            Ok(requirements) => requirements,
-            Err(failure) => return Ok(failure.for_all(lease)),
+        // A Unix socket has no source address, and does not count against a warm-up limit.
+        let egress = match destination.entries().all(|entry| entry.socket().is_some()) {
+            true => None,
+            false => (self.egress(lease, &policy).await).map_err(Ended::Elsewhere)?,
         };
         let mut cx = AttemptContext {
             turn: &turn,
@@ -367,7 +361,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             until: until + resolving.elapsed(),
             uses_failover_timeout: false,
             mailboxes: policy.serves(&lease.destination),
-            requirements,
+            requirements: Requirements::default(),
+            egress,
         };
         let making = Instant::now();
         let made = match Box::pin(self.rewrite(lease, clock, &policy)).await {
@@ -378,44 +373,32 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         };
         cx.until += making.elapsed();
         let lease = made.as_ref().unwrap_or(lease);
-        let mut outcomes = self.try_hops(lease, clock, cx, resolved).await?;
+        let mut outcomes = self.try_hops(lease, clock, cx, first).await?;
         rewrite::note(lease, &mut outcomes);
         Ok(outcomes)
     }
 
     /// Tries the hosts in turn until every recipient has an outcome. Hosts with an idle connection
     /// come first, so an unresponsive host delays mail only when a new connection is needed.
+    /// If the route is a list, an entry is resolved only when those before it are used up.
     async fn try_hops(
         &self,
         lease: &Lease,
         clock: &LeaseClock,
         mut cx: AttemptContext<'_>,
-        resolved: Resolved,
+        first: Result<ResolvedEntry, Box<HopFailure>>,
     ) -> Result<Vec<RecipientOutcome>, Ended> {
-        self.count_unused(lease, &cx, &resolved);
-        let better_mx_failure = resolved.better_mx_failure.as_ref().map(resolve_failure);
-        let worse_mx_failure = resolved.worse_mx_failure.as_ref().map(resolve_failure);
-        let enforced = resolved.sts.is_some_and(|sts| sts.mode == Mode::Enforce);
-        let refused = resolved.hops.iter();
-        let refused = refused.filter_map(|h| Some((h.clone(), cx.requirements.refusal(h)?)));
-        let refused: Vec<_> = refused.collect();
-        // If an MX host could not be resolved, it might have accepted the message. Its DNS failure
-        // then replaces a permanent failure of the hosts below.
-        let other = better_mx_failure
-            .clone()
-            .or_else(|| worse_mx_failure.clone());
-        let mut progress = Progress::new(lease, resolved.hops, better_mx_failure, worse_mx_failure);
-        let mut doubted = enforced && !refused.is_empty();
-        for (hop, failure) in refused {
-            let failure = match &other {
-                Some(other) if failure.kind == OutcomeKind::Failed => other.clone(),
-                _ => failure,
-            };
-            progress.failed(&hop, failure);
-        }
+        let destination = cx.destination;
+        let mut progress = Progress::new(lease, destination.entries().count());
+        let mut sts = self.begin_entry(&mut cx, &mut progress, first);
         let mut pooled = true;
         let mut form = Form::new(lease);
         for step in 0..MAX_STEPS {
+            while let Some(position) = progress.next_entry() {
+                let entry = Box::pin(self.resolve_entry(lease, destination, position)).await;
+                sts = sts.max(self.begin_entry(&mut cx, &mut progress, entry));
+                cx.until = Instant::now() + resource_timeout(lease);
+            }
             if let Err(ending) = self.settle(&mut form, &mut progress, clock).await {
                 return match ending {
                     Ending::Refused(failure) => Ok(failure.for_all(progress.lease())),
@@ -438,22 +421,23 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 return progress.outcomes().ok_or(Ended::LeaseLost);
             }
             let warm = if pooled { progress.hops() } else { &[] };
-            let key = |hop: &Hop| Some(pool_key(hop, cx.requirements.of(hop)?));
+            let key = |hop: &Hop| pool_key(hop, cx.requirements.of(hop));
             let idle = self.pool.take_any(warm, key, cx.turn.destination());
             let (n, idle) = idle.unzip();
             let Some(hop) = progress.hops().get(n.unwrap_or(0)).cloned() else {
                 break;
             };
-            let Some(requirement) = cx.requirements.of(&hop) else {
-                break;
-            };
-            let row = requirement.decision.decided_by();
-            Span::current().record("decision", display(row));
+            let row = cx.requirements.of(&hop).map(|r| r.decision.decided_by());
+            Span::current().record("decision", row.map(display));
             let mut ended = self
                 .hop(progress.lease(), clock, &cx, &hop, idle, &form)
                 .await;
-            note_row(&mut ended, row);
-            doubted |= enforced && matches!(&ended, Err(HopEnd::Next(f)) if f.tls_caused);
+            if let Some(row) = row {
+                note_row(&mut ended, row);
+            }
+            if matches!(&ended, Err(HopEnd::Next(f)) if f.tls_caused) {
+                sts = sts.after_tls_failure(&hop);
+            }
             // If one idle connection was dead, others probably are too, so open a new one next.
             pooled = !matches!(ended, Err(HopEnd::Stale));
             let mut settled = Vec::new();
@@ -465,6 +449,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 Err(HopEnd::Late(failure)) => progress.was_late(&hop, failure),
                 Err(HopEnd::SevenBit(failure)) => progress.seven_bit(&hop, failure),
                 Err(HopEnd::Own(failure)) => progress.looped(&hop, failure),
+                Err(HopEnd::Login(failure)) => progress.entry_failed(&hop, failure),
                 Err(HopEnd::Final(failure)) => return Ok(failure.for_all(progress.lease())),
                 // Replies from earlier hosts are still worth reporting.
                 Err(HopEnd::Lost) => return progress.outcomes().ok_or(Ended::LeaseLost),
@@ -474,31 +459,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 self.report_outcomes(lease, settled, cx.ledger).await;
             }
         }
-        if doubted {
+        if sts == StsState::Doubted {
             self.resolver.mark_policy_stale(&lease.destination).await;
         }
         let nobody = || HopFailure::own((4, 4, 1), "no host to connect to").for_all(lease);
         Ok(progress.end().unwrap_or_else(nobody))
-    }
-
-    async fn resolve(
-        &self,
-        lease: &Lease,
-        destination: &Destination,
-    ) -> Result<Resolved, ResolveError> {
-        let route = destination.route.as_ref().map(|r| StaticRoute {
-            host: r.host.clone(),
-            port: u16::try_from(r.port).unwrap_or(0),
-            implicit_tls: r.implicit_tls,
-            smtps_relay: r.smtps_relay,
-            login: r.login.as_ref().map(login::of_route),
-        });
-        // The future is boxed, so that DNS state does not enlarge the future of every attempt.
-        let found = Box::pin(self.resolver.resolve(&lease.destination, route.as_ref())).await;
-        if route.is_none() {
-            self.count_look_up(lease, &found);
-        }
-        found
     }
 
     /// Returns a connection to the pool if it may carry another message and is within our
@@ -523,10 +488,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         idle: Option<Connection>,
         form: &Form,
     ) -> Result<Vec<RecipientOutcome>, HopEnd> {
-        let Some(requirement) = cx.requirements.of(hop) else {
-            let failure = HopFailure::own((4, 4, 1), "the host is not known any more");
-            return Err(HopEnd::Next(failure));
-        };
+        let requirement = cx.requirements.of(hop);
         let key = pool_key(hop, requirement);
         let reused = idle.is_some();
         if !reused && let Some(end) = self.reason_to_skip(cx, hop) {
@@ -537,10 +499,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             None => self
                 .open(lease, cx, hop, requirement)
                 .await
-                .inspect(|_| self.count(lease, hop, &requirement.reported, None))
+                .inspect(|_| self.count(lease, hop, requirement, None))
                 .inspect_err(|end| match end {
                     HopEnd::Next(failure) if failure.tls_caused => {
-                        self.count(lease, hop, &requirement.reported, Some(failure));
+                        self.count(lease, hop, requirement, Some(failure));
                     }
                     _ => {}
                 })?,
@@ -553,7 +515,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             plan: form.plan(),
             trace: form.trace(),
             fields: &fields,
-            mailboxes: cx.mailboxes,
+            mailboxes: cx.mailboxes || hop.lmtp,
         };
         if let Some(obstacle) = obstacle(lease, &content, &connection) {
             self.keep_or_retire(cx, key, connection);
@@ -603,6 +565,8 @@ enum HopEnd {
     Stale,
     /// The server is this cluster itself: a mail loop.
     Own(HopFailure),
+    /// The login failed, as it would at the host's other addresses. Try the route's next entry.
+    Login(HopFailure),
     /// The failure applies to the whole destination, so no other host is tried.
     Final(HopFailure),
     /// The lease expired or was lost.
@@ -616,8 +580,7 @@ enum HopEnd {
 fn obstacle<C>(lease: &Lease, content: &Content<'_, C>, connection: &Connection) -> Option<HopEnd> {
     let why = needs(lease, content).obstacle(connection.capabilities())?;
     let status = why.reply.enhanced.map(|e| (e.0, e.1, e.2))?;
-    let failure = HopFailure::own(status, why.reply.text);
-    let failure = failure.at(connection.remote()).within(connection.tls());
+    let failure = connection.with_session(HopFailure::own(status, why.reply.text));
     match status {
         // The server lacks 8BITMIME or BINARYMIME, but the content may be convertible to 7 bits.
         (5, 6, 3) if !lease.smtputf8 => Some(HopEnd::SevenBit(failure)),
@@ -632,10 +595,10 @@ fn obstacle<C>(lease: &Lease, content: &Content<'_, C>, connection: &Connection)
     }
 }
 
-fn pool_key(hop: &Hop, requirement: &Requirement) -> PoolKey {
+fn pool_key(hop: &Hop, requirement: Option<&Requirement>) -> PoolKey {
     PoolKey {
         hop: hop.clone(),
-        requirement: requirement.key,
+        requirement: requirement.map(|r| r.key),
     }
 }
 
@@ -651,6 +614,7 @@ fn note_row(ended: &mut Result<Vec<RecipientOutcome>, HopEnd>, row: DecidedBy) {
             | HopEnd::Late(failure)
             | HopEnd::SevenBit(failure)
             | HopEnd::Own(failure)
+            | HopEnd::Login(failure)
             | HopEnd::Final(failure),
         ) => failure.tls_row = Some(row),
         Err(HopEnd::Stale | HopEnd::Lost | HopEnd::NoSlot) => {}

@@ -6,7 +6,6 @@ use super::{
 };
 use crate::resolve::Hop;
 use sealane_policy::PolicySnapshot;
-use sealane_smtp::client::Login;
 use sealane_types::Reply;
 use sealane_wire::v1;
 use std::{
@@ -20,19 +19,11 @@ use tokio::time::Instant;
 /// would try them, and many hosts lock an account after a few wrong passwords.
 const LOGIN_BACKOFF: Duration = Duration::from_secs(60);
 
-/// Converts a route's credentials from the policy to the form that the SMTP client uses.
-pub(super) fn of_route(login: &v1::RouteLogin) -> Arc<Login> {
-    Arc::new(Login {
-        username: login.username.clone(),
-        password: login.password.clone(),
-    })
-}
-
 /// The recently rejected credentials per host, each with the time of its last try and the failure.
 #[derive(Debug, Default)]
 pub(crate) struct RefusedLogins(Mutex<HashMap<Account, (Instant, HopFailure)>>);
 
-type Account = (String, Arc<Login>);
+type Account = (String, Arc<v1::RouteLogin>);
 
 fn account(hop: &Hop) -> Option<Account> {
     Some((hop.host.clone(), hop.login.clone()?))
@@ -59,6 +50,8 @@ impl RefusedLogins {
     /// Records that the hop rejected our credentials.
     pub(crate) fn refused(&self, hop: &Hop, why: &HopFailure) {
         let Some(account) = account(hop) else { return };
+        // If another entry of the route delivers the mail, nothing else shows this.
+        tracing::warn!(remote = why.remote, reply = %why.reply, "login at the next hop failed");
         let mut refused = self.lock();
         // Drop stale entries, for credentials that are no longer being tried.
         refused.retain(|_, (tried, _)| tried.elapsed() < 2 * LOGIN_BACKOFF);
@@ -92,16 +85,19 @@ pub(super) fn explain(outcomes: &mut [RecipientOutcome], policy: &PolicySnapshot
     let Some(document) = document else {
         return;
     };
-    let route = destination.route;
-    let known = route.is_some_and(|route| route.login.is_some());
+    let has_login = |host: &str| {
+        let mut routes = destination.entries().flat_map(|entry| &entry.route);
+        let is_at = |r: &v1::Route| r.host.trim_end_matches('.').eq_ignore_ascii_case(host);
+        routes.any(|r| r.login.is_some() && (destination.fallbacks.is_empty() || is_at(r)))
+    };
     for outcome in of_login {
         let host = outcome.remote.split(' ').next().unwrap_or_default();
         let reply = &outcome.reply;
         let text = if reply.code == 0 {
-            // There was no common mechanism, so the host never saw the credentials and they are not
-            // at fault.
+            // There was no common mechanism or no access token, so the host never saw any
+            // credentials.
             format!("cannot log in at {host}: {}", reply.text)
-        } else if known {
+        } else if has_login(host) {
             format!(
                 "{host} does not take our login: correct route.login in {document}; it said: {reply}"
             )

@@ -12,6 +12,7 @@ pub struct DeliveryMetrics {
     recipients: Family<OutcomeLabel, Counter>,
     connections: Family<ConnectionLabel, Counter>,
     tls_sessions: Family<TlsLabel, Counter>,
+    socket_sessions: Counter,
     leases_lost: Counter,
     body_bytes: Gauge,
     slots: Gauge,
@@ -125,6 +126,11 @@ impl DeliveryMetrics {
             m.tls_sessions.clone(),
         );
         registry.register(
+            "sealane_delivery_unix_socket_sessions",
+            "LMTP sessions on Unix sockets, which have no TLS",
+            m.socket_sessions.clone(),
+        );
+        registry.register(
             "sealane_delivery_leases_lost",
             "Leases lost before the content was sent",
             m.leases_lost.clone(),
@@ -199,6 +205,10 @@ impl DeliveryMetrics {
             _ => TlsVersion::Other,
         };
         self.tls_sessions.get_or_create(&TlsLabel { version }).inc();
+    }
+    /// Counts an LMTP session on a Unix socket.
+    pub(crate) fn unix_socket_session(&self) {
+        self.socket_sessions.inc();
     }
     /// Sets the gauge of the connection slots that this relay holds, over all destinations.
     pub(crate) fn slots(&self, held: u32) {

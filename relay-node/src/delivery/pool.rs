@@ -13,8 +13,8 @@ use tokio::{sync::Notify, time::Instant};
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct PoolKey {
     pub(crate) hop: Hop,
-    /// The `key` of the `connect::Requirement` that the connection met.
-    pub(crate) requirement: [u8; 32],
+    /// The `key` of the `connect::Requirement` that the connection met. A Unix socket has none.
+    pub(crate) requirement: Option<[u8; 32]>,
 }
 
 /// The idle connections. Their number is bounded by the leases that ran within the last `hold`, and
@@ -46,11 +46,11 @@ impl Pool {
     pub(crate) fn take_any(
         &self,
         hops: &[Hop],
-        key: impl Fn(&Hop) -> Option<PoolKey>,
+        key: impl Fn(&Hop) -> PoolKey,
         destination: &str,
     ) -> Option<(usize, Connection)> {
         hops.iter().enumerate().find_map(|(n, hop)| {
-            let connection = self.take(&key(hop)?, destination)?;
+            let connection = self.take(&key(hop), destination)?;
             Some((n, connection))
         })
     }

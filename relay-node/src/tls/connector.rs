@@ -37,6 +37,7 @@ pub(crate) const SMTPS_RELAY: &[u8] = b"x-smtps-relay/1";
 pub struct TlsConnector {
     config: Arc<ClientConfig>,
     verifiers: CertificateVerifiers,
+    roots: Arc<RootCertStore>,
     /// Our client certificate, for servers that request one.
     own: Option<ClientCertificate>,
     /// Whether this connector is for `smtpsRelay` ports.
@@ -58,6 +59,7 @@ impl TlsConnector {
         let provider = Arc::new(aws_lc_rs::default_provider());
         Self {
             config: Arc::new(config(&provider, &[&version::TLS13, &version::TLS12])),
+            roots: Arc::new(roots.clone()),
             verifiers: CertificateVerifiers::new(provider, roots),
             own: None,
             for_relays: false,
@@ -81,6 +83,11 @@ impl TlsConnector {
     pub fn presenting(mut self, own: ClientCertificate) -> Self {
         self.own = Some(own);
         self
+    }
+
+    /// Returns the roots for WebPKI validation.
+    pub(crate) fn roots(&self) -> &RootCertStore {
+        &self.roots
     }
 
     /// Returns the rustls crypto provider.

@@ -84,11 +84,12 @@ impl Sessions {
             policy.successful += 1;
             return;
         };
+        let address = hop.and_then(|h| h.address.tcp());
         let new = v1::TlsFailures {
             result: result.to_owned(),
             sending_ip: String::new(),
             mx_host: hop.map(|h| h.host.clone()).unwrap_or_default(),
-            receiving_ip: hop.map(|h| h.address.ip().to_string()).unwrap_or_default(),
+            receiving_ip: address.map(|a| a.ip().to_string()).unwrap_or_default(),
             sessions: 1,
         };
         let same = |f: &v1::TlsFailures| {
@@ -152,15 +153,11 @@ mod tests {
     use super::*;
 
     fn hop(source: HopSource) -> Hop {
-        Hop {
-            egress: None,
-            host: "mx.a.example".into(),
-            address: "127.0.0.1:25".parse().unwrap(),
-            implicit_tls: false,
-            smtps_relay: false,
+        Hop::new(
+            "mx.a.example".into(),
+            "127.0.0.1:25".parse().unwrap(),
             source,
-            login: None,
-        }
+        )
     }
 
     #[tokio::test]

@@ -176,7 +176,7 @@ impl Client {
     fn new(logs_in: bool, content: Vec<u8>) -> Self {
         let login = client::Login {
             username: "app".into(),
-            password: "correct horse".into(),
+            secret: client::Secret::Password("correct horse".into()),
         };
         let config = ClientConfig {
             hostname: "us.example".into(),

@@ -68,16 +68,22 @@ pub(super) async fn check(hostname: Option<&str>, policy: Option<&v1::PolicySet>
 /// Returns the domains that the policy serves, noting whether each has a route.
 fn served(policy: &v1::PolicySet) -> Vec<Domain> {
     let kinds = || policy.documents.iter().filter_map(|d| d.kind.as_ref());
+    let names_a_server = |route: &v1::Route| route.entries().any(|entry| !entry.mx);
     let routed = |name: &str| {
         kinds().any(|k| match k {
-            Kind::Destination(d) => d.route.is_some() && (d.name == "*" || d.name == name),
+            Kind::Destination(d) => {
+                d.route.as_ref().is_some_and(names_a_server) && (d.name == "*" || d.name == name)
+            }
             _ => false,
         })
     };
     let domain = |kind: &Kind| match kind {
         Kind::Domain(d) => Some(Domain {
             name: d.name.clone(),
-            has_route: d.route.is_some() || routed(&d.name),
+            has_route: d
+                .route
+                .as_ref()
+                .map_or_else(|| routed(&d.name), names_a_server),
             ..Domain::default()
         }),
         _ => None,

@@ -389,7 +389,9 @@ fn destination_outcome(report: &v1::Report) -> Option<sealane_scheduler::Outcome
     // These deferrals concern the whole destination: a 421, a refusal before TLS (when no message
     // has been named yet), rate limiting, and failure to reach any host with acceptable TLS.
     let refused = |r: &v1::RecipientReport| {
-        let outside_tls = r.tls.is_none();
+        // A Unix socket never has TLS, so there its absence does not show how far the session got.
+        let is_local = r.reply.as_ref().is_some_and(v1::Reply::is_from_unix_socket);
+        let outside_tls = r.tls.is_none() && !is_local;
         r.outcome() == Outcome::Deferred
             && r.reply
                 .as_ref()
@@ -461,6 +463,10 @@ mod tests {
             let host_reply = destination_outcome(&report(code, origin, tls));
             assert_eq!(host_reply, Some(expected), "{code} {origin:?} {tls}");
         }
+        // One full mailbox behind a Unix socket does not pause its domain.
+        let mut full = report(452, Origin::Host, false);
+        full.recipients[0].reply.get_or_insert_default().remote = "unix:/run/lmtp".into();
+        assert_eq!(destination_outcome(&full), Some(Of::Answered));
     }
 
     #[test]

@@ -72,11 +72,11 @@ impl Routes {
     /// Adds a destination, unless it is somebody else's domain that is reached by its MX records.
     fn add(&mut self, policy: &PolicySnapshot, name: String, waiting: u64, failure: Failure) {
         let served = DomainName::parse(&name).is_ok_and(|domain| policy.serves(&domain));
-        let document = match policy.route_document(&name) {
-            Some(document) => document,
-            None if served => format!("Domain/{name}"),
-            None => return,
-        };
+        if !served && policy.destination(&name).is_mx_only() {
+            return;
+        }
+        let document = policy.route_document(&name);
+        let document = document.unwrap_or_else(|| format!("Domain/{name}"));
         let entry = self.0.entry((document, served, failure.cause));
         let route = entry.or_insert_with_key(|(document, served, cause)| v1::FailingRoute {
             document: document.clone(),

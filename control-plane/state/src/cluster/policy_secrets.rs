@@ -1,4 +1,4 @@
-//! The secrets in the policy history: private keys and the passwords of routes.
+//! The secrets in the policy history: private keys and the logins of routes.
 //!
 //! A secret that has left the policy is erased by emptying its field in the history. The rest of
 //! the document stays, so that old revisions can still be shown and compared. Neither a placeholder
@@ -31,10 +31,10 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
         Some(
             Kind::Domain(v1::DomainDocument { route, .. })
             | Kind::Destination(v1::DestinationDocument { route, .. }),
-        ) => passwords("route.login.password", route.iter_mut()),
+        ) => logins(ROUTE_FIELDS, route.iter_mut()),
         Some(Kind::Flow(flow)) => {
             let routes = flow.rules.iter_mut().flat_map(|rule| &mut rule.route);
-            passwords("rules.route.login.password", routes)
+            logins(FLOW_ROUTE_FIELDS, routes)
         }
         Some(Kind::DkimKey(dkim)) => {
             let keys = dkim.keys.iter_mut().map(|key| Secret {
@@ -63,17 +63,40 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
     }
 }
 
-fn passwords<'a>(
-    field: &'static str,
+/// The paths of a login's password, client secret and refresh token.
+const ROUTE_FIELDS: [&str; 3] = [
+    "route.login.password",
+    "route.login.oauth.clientSecret",
+    "route.login.oauth.refreshToken",
+];
+const FLOW_ROUTE_FIELDS: [&str; 3] = [
+    "rules.route.login.password",
+    "rules.route.login.oauth.clientSecret",
+    "rules.route.login.oauth.refreshToken",
+];
+
+/// Returns the secrets that the logins of `routes` use.
+fn logins<'a>(
+    [password, client_secret, refresh_token]: [&'static str; 3],
     routes: impl Iterator<Item = &'a mut v1::Route>,
 ) -> Vec<Secret<'a>> {
-    let logins = routes.flat_map(|route| &mut route.login);
-    let passwords = logins.map(|login| Secret {
+    let mut all = Vec::new();
+    for login in routes.flat_map(v1::Route::logins_mut) {
+        let Some(client) = &mut login.oauth else {
+            all.push((password, &mut login.password));
+            continue;
+        };
+        if client.grant() == v1::oauth_client::Grant::RefreshToken {
+            all.push((refresh_token, &mut client.refresh_token));
+        }
+        all.extend(client.client_secret.iter_mut().map(|s| (client_secret, s)));
+    }
+    let secret = |(field, value)| Secret {
         field,
         public: &[],
-        value: &mut login.password,
-    });
-    passwords.collect()
+        value,
+    };
+    all.into_iter().map(secret).collect()
 }
 
 /// Returns the secrets in the documents that the revisions up to `through` replaced, except those

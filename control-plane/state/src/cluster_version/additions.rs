@@ -7,6 +7,8 @@ struct Addition {
     version: u32,
     /// The field numbers that lead to it, beginning in `Command`.
     path: &'static [u32],
+    /// The paths that continue `path` to each of several added fields, or one empty path.
+    inner: &'static [&'static [u32]],
     /// Whether a command that has it is refused for an older node. Otherwise the field is removed.
     is_required: bool,
 }
@@ -15,6 +17,7 @@ const fn optional(version: u32, path: &'static [u32]) -> Addition {
     Addition {
         version,
         path,
+        inner: &[&[]],
         is_required: false,
     }
 }
@@ -23,7 +26,17 @@ const fn required(version: u32, path: &'static [u32]) -> Addition {
     Addition {
         version,
         path,
+        inner: &[&[]],
         is_required: true,
+    }
+}
+
+/// The fields that version 6 added to the `Route` at `path`: fallbacks, mx, lmtp, socket and
+/// login.oauth.
+const fn route(path: &'static [u32]) -> Addition {
+    Addition {
+        inner: &[&[170], &[171], &[172], &[173], &[4, 170]],
+        ..required(6, path)
     }
 }
 
@@ -38,6 +51,19 @@ const ADDITIONS: &[Addition] = &[
     optional(5, &[41, 115]),      // allocate_node.zone
     optional(4, &[17, 91]),       // sweep.last_logged_batch
     optional(4, &[59, 5]),        // log_trace_batch.padded_root
+    // Lists, `mx`, LMTP and OAuth, wherever a route stands.
+    route(&[42, 1, 1, 3]),            // apply_policy.documents.domain.route
+    route(&[47, 5, 1, 3]),            // restore_cluster.documents.domain.route
+    route(&[42, 1, 3, 2]),            // apply_policy.documents.destination.route
+    route(&[47, 5, 3, 2]),            // restore_cluster.documents.destination.route
+    route(&[42, 1, 120, 3, 16]),      // apply_policy.documents.flow.rules.route
+    route(&[47, 5, 120, 3, 16]),      // restore_cluster.documents.flow.rules.route
+    route(&[10, 2, 120, 2, 3]),       // enqueue.envelope.flow.routes.route
+    route(&[15, 4, 2, 120, 2, 3]),    // results.dsn.envelope.flow.routes.route
+    route(&[18, 1, 4, 2, 120, 2, 3]), // results_batch.items.dsn.envelope.flow.routes.route
+    route(&[21, 4, 3, 1, 120, 2, 3]), // restore.message.record.envelope.flow.routes.route
+    route(&[24, 1, 4, 2, 120, 2, 3]), // return_recipients.results.dsn.envelope.flow.routes.route
+    route(&[57, 3, 2, 120, 2, 3]),    // notice.report.envelope.flow.routes.route
     // Flow documents, and what their rules record with a message.
     required(5, &[42, 1, 120]),       // apply_policy.documents.flow
     required(5, &[47, 5, 120]),       // restore_cluster.documents.flow
@@ -57,11 +83,17 @@ const ADDITIONS: &[Addition] = &[
 
 #[cfg(test)]
 pub(super) fn is_listed(path: &[u32]) -> bool {
-    ADDITIONS.iter().any(|addition| addition.path == path)
+    let is_at = |a: &Addition| {
+        path.strip_prefix(a.path)
+            .is_some_and(|p| a.inner.contains(&p))
+    };
+    ADDITIONS.iter().any(is_at)
 }
 
 fn used_by(command: &[u8]) -> impl Iterator<Item = &'static Addition> {
-    ADDITIONS.iter().filter(|a| contains(command, a.path))
+    ADDITIONS
+        .iter()
+        .filter(|a| contains(command, a.path, a.inner))
 }
 
 /// Returns the highest cluster version among the additions that an encoded `Command` uses.
@@ -82,11 +114,14 @@ pub(super) fn remove_above(version: u32, command: &[u8]) -> Result<Option<Vec<u8
     Ok(reduced)
 }
 
-fn contains(message: &[u8], path: &[u32]) -> bool {
+/// Whether `message` has a field at `path` followed by one of the paths in `inner`.
+fn contains(message: &[u8], path: &[u32], inner: &[&[u32]]) -> bool {
     let Some((number, rest)) = path.split_first() else {
-        return true;
+        let is_set = |path: &&[u32]| path.is_empty() || contains(message, path, &[&[]]);
+        return inner.iter().any(is_set);
     };
-    fields(message).any(|f| f.number == *number && contains(f.content.unwrap_or_default(), rest))
+    let mut found = fields(message).filter(|f| f.number == *number);
+    found.any(|f| contains(f.content.unwrap_or_default(), rest, inner))
 }
 
 fn without(message: &[u8], path: &[u32]) -> Vec<u8> {

@@ -234,6 +234,58 @@ fn flow_documents_and_their_routes_are_refused_below_version_5() {
 }
 
 #[test]
+fn route_lists_mx_lmtp_and_oauth_are_refused_below_version_6_wherever_they_stand() {
+    let places = |route: v1::Route| {
+        let route = Some(route);
+        let Op::Enqueue(mut routed) = enqueue(1, 1, 5, 0) else {
+            panic!()
+        };
+        routed.envelope.as_mut().unwrap().flow = Some(Box::new(v1::FlowDelivery {
+            routes: vec![v1::FlowRoute {
+                route: route.clone(),
+                ..Default::default()
+            }],
+            ..Default::default()
+        }));
+        let domain = v1::DomainDocument {
+            route: route.clone(),
+            ..Default::default()
+        };
+        let flow = v1::FlowDocument {
+            rules: vec![v1::FlowRule {
+                route,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let [domain, flow] = [Kind::Domain(domain), Kind::Flow(flow)].map(apply_policy);
+        [domain, flow, Op::Enqueue(routed)]
+    };
+    let old = v1::Route {
+        login: Some(v1::RouteLogin::default()),
+        ..Default::default()
+    };
+    let changes: [fn(&mut v1::Route); 5] = [
+        |r| r.fallbacks.push(v1::Route::default()),
+        |r| r.mx = true,
+        |r| r.lmtp = true,
+        |r| r.socket = "/run/lmtp".into(),
+        |r| r.login.as_mut().unwrap().oauth = Some(v1::OauthClient::default()),
+    ];
+    for change in changes {
+        let mut new = old.clone();
+        change(&mut new);
+        for op in places(new) {
+            assert_eq!(cut_for(5, op.clone()), Err(NeedsUpgrade));
+            assert_eq!(cut_for(6, op.clone()), Ok(op));
+        }
+    }
+    for op in places(old) {
+        assert_eq!(cut_for(5, op.clone()), Ok(op));
+    }
+}
+
+#[test]
 fn from_strict_is_refused_below_version_3() {
     let strict = Kind::Submitter(v1::SubmitterDocument {
         author_check: v1::submitter_document::AuthorCheck::Strict.into(),

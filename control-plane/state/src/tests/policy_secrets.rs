@@ -19,6 +19,7 @@ fn route(password: &str) -> Option<v1::Route> {
         login: Some(v1::RouteLogin {
             username: "us".into(),
             password: password.into(),
+            oauth: None,
         }),
         ..Default::default()
     })
@@ -156,6 +157,38 @@ fn the_password_of_a_flow_route_is_erased() {
     assert!(is_stored(&log, "old secret"));
     assert_eq!(erase(&mut log, 2), 1);
     assert!(!is_stored(&log, "old secret"));
+}
+
+#[test]
+fn the_secrets_of_every_entry_of_a_route_are_erased_and_then_missed_by_a_rollback() {
+    let with = |client_secret: Option<&str>, refresh_token: &str| {
+        let mut entry = route("").unwrap();
+        entry.login.as_mut().unwrap().oauth = Some(v1::OauthClient {
+            client_secret: client_secret.map(str::to_owned),
+            grant: v1::oauth_client::Grant::RefreshToken.into(),
+            refresh_token: refresh_token.into(),
+            ..Default::default()
+        });
+        document(Kind::Domain(v1::DomainDocument {
+            name: "a".into(),
+            route: Some(v1::Route {
+                fallbacks: vec![entry],
+                ..Default::default()
+            }),
+            ..Default::default()
+        }))
+    };
+    let mut log = Log::default();
+    let old = with(Some("old secret 1"), "old secret 2");
+    change(&mut log, vec![old], &[], true);
+    change(&mut log, vec![], &["Domain/a"], true);
+    assert_eq!(erase(&mut log, 2), 2);
+    assert_eq!(documents_at(&log, 1), [with(Some(""), "")]);
+
+    let missing = |mut old| complete(&mut old, v1::Document::default()).map_err(|e| e.field);
+    let field = "route.login.oauth.clientSecret";
+    assert_eq!(missing(with(Some(""), "token")), Err(field));
+    assert_eq!(missing(with(None, "token")), Ok(()), "a public client");
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn reference<'a>(field: &'a str, value: &Value) -> Option<(&'a str, SecretKey)> 
 }
 
 /// Collects all (Secret, key) pairs that `value` refers to, at any depth.
-fn named(value: &Value, all: &mut Vec<(String, String)>) {
+pub(super) fn named(value: &Value, all: &mut Vec<(String, String)>) {
     match value {
         Value::Object(fields) => {
             for (field, value) in fields {

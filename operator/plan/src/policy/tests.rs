@@ -272,10 +272,12 @@ fn with_login() -> (PolicyDocument, (String, String)) {
             name: "provider".to_owned(),
             key: "password".to_owned(),
         }),
+        oauth: None,
         rest: BTreeMap::from([("username".to_owned(), json!("relay"))]),
     };
     let route = PolicyRoute {
         login: Some(login),
+        list: None,
         rest: BTreeMap::from([("host".to_owned(), json!("smtp.example"))]),
     };
     let d = PolicyDocument {

@@ -46,13 +46,13 @@ impl Resolver {
             let addresses = found.value.all.into_iter();
             let addresses = addresses.filter(|ip| self.guard.permits(*ip, HopSource::Exchange));
             let hops = addresses.map(|ip| Hop {
-                host: one.host.clone(),
-                address: SocketAddr::new(ip, one.port),
                 implicit_tls: true,
                 smtps_relay: true,
-                source: HopSource::Exchange,
-                login: None,
-                egress: None,
+                ..Hop::new(
+                    one.host.clone(),
+                    SocketAddr::new(ip, one.port),
+                    HopSource::Exchange,
+                )
             });
             Some((hops.collect::<Vec<Hop>>(), evidence)).filter(|(hops, _)| !hops.is_empty())
         });

@@ -223,6 +223,7 @@ async fn names_may_have_underscores() {
         port: 587,
         implicit_tls: false,
         smtps_relay: false,
+        lmtp: false,
         login: None,
     };
     let domain = DomainName::parse("two.example").unwrap();
@@ -300,6 +301,7 @@ async fn a_route_may_name_private_addresses_and_fails_only_temporarily() {
         port: 2600,
         implicit_tls: true,
         smtps_relay: false,
+        lmtp: false,
         login: None,
     };
     let found = r.resolve(&domain, Some(&route("127.0.0.1"))).await;

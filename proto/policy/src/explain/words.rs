@@ -1,5 +1,5 @@
 //! The human-readable output of `policy explain`.
-use super::{Delivery, Explanation};
+use super::{Delivery, Explanation, NextHop};
 use std::fmt;
 
 impl fmt::Display for Explanation {
@@ -53,24 +53,21 @@ impl fmt::Display for Delivery {
             write!(f, ", as a copy ({rule})")?;
         }
         let domain = self.mailbox.rsplit('@').next().unwrap_or_default();
-        match &self.next_hop {
-            Some(hop) => write!(f, "\nnext hop   {hop}")?,
-            None if domain.starts_with('[') => write!(f, "\nnext hop   {domain}")?,
-            None => write!(f, "\nnext hop   MX records of {domain}")?,
+        for (n, hop) in self.next_hops.iter().enumerate() {
+            match n {
+                0 => write!(f, "\nnext hop   {} ({})", hop.describe(domain), self.route)?,
+                _ => write!(f, "\nthen       {}", hop.describe(domain))?,
+            }
+            if hop.tls_level == NextHop::UNIX_SOCKET {
+                write!(f, "\nTLS        not used on a Unix socket")?;
+                continue;
+            }
+            write!(f, "\nTLS        {}", hop.tls_level)?;
+            if !self.tls_names.is_empty() {
+                write!(f, " for {}", self.tls_names.join(", "))?;
+            }
+            write!(f, " ({})", self.tls)?;
         }
-        if self.smtps_relay {
-            write!(f, ", port for relays")?;
-        } else if self.implicit_tls {
-            write!(f, ", TLS from the first byte")?;
-        }
-        if let Some(login) = &self.login {
-            write!(f, ", login as {login}")?;
-        }
-        write!(f, " ({})\nTLS        {}", self.route, self.tls_level)?;
-        if !self.tls_names.is_empty() {
-            write!(f, " for {}", self.tls_names.join(", "))?;
-        }
-        write!(f, " ({})", self.tls)?;
         write!(
             f,
             "\nretries    after {}; returned after {}, or after {} if TLS fails ({})",

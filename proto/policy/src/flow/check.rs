@@ -2,7 +2,7 @@
 use super::{Action, name_of};
 use crate::{
     access::{Selector, check_rules, is_field_name},
-    document::{self, FieldError, err},
+    document::{FieldError, err},
 };
 use sealane_records::v1::{self, access_rule::Listener};
 use sealane_types::Mailbox;
@@ -80,7 +80,7 @@ fn action(action: Action<'_>) -> Result<(), FieldError> {
         Action::RewriteFrom(address) => mailbox(address),
         Action::CopyTo(addresses) => each(addresses, |address| mailbox(address)),
         Action::Hold(reason) => one_line(reason, MAX_REASON_BYTES),
-        Action::Route(route) => return document::route(route),
+        Action::Route(route) => return crate::route::check(route),
     };
     checked.or_else(|why| err(action.name(), why))
 }

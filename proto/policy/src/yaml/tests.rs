@@ -260,7 +260,7 @@ fn a_route_may_be_a_host() {
             "p:3: Domain \"a.example\": route: \"b.example:smtp\": write host, host:port",
         ),
         (
-            "[b.example]",
+            "[[b.example]]",
             "route: invalid type: sequence, expected host, host:port",
         ),
         ("{ host: 'b.example:25' }", "write host and port apart"),

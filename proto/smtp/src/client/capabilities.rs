@@ -4,6 +4,8 @@ use super::{Limits, login::Mechanisms};
 /// The advertised extensions that this client uses.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Capabilities {
+    /// Whether the reply was to LHLO. An LMTP server delivers into mailboxes, and does not relay.
+    pub(super) lmtp: bool,
     pub(super) starttls: bool,
     pub(super) pipelining: bool,
     /// SIZE (RFC 1870): the maximum message size in bytes, or 0 if the server names no limit.

@@ -1,7 +1,9 @@
 //! The state machine of one outbound connection.
 //!
-//! Before TLS is established it sends only EHLO, STARTTLS and QUIT, whatever the server offers or
-//! demands.
+//! Before TLS is established it sends only EHLO or LHLO, STARTTLS and QUIT, whatever the server
+//! offers or demands. Only a session on a Unix socket does without TLS.
+mod lmtp;
+
 use super::{
     capabilities::Capabilities,
     failure::{Failure, RecipientOutcome, concerns_authorization},
@@ -28,7 +30,8 @@ pub struct ClientConfig {
     pub login: Option<Arc<Login>>,
 }
 
-/// The role of the server. It decides which rejections mean that authentication is required.
+/// The role of the server. It decides the protocol, and which rejections mean that authentication
+/// is required.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum PeerKind {
     /// A mail exchanger found in DNS, which accepts mail for its domains without authentication.
@@ -39,6 +42,8 @@ pub enum PeerKind {
     /// A configured smarthost on a submission port, where authentication is expected (RFC 6409
     /// section 4.3, RFC 8314 section 3.3).
     Submission,
+    /// A configured mailbox server that speaks LMTP (RFC 2033).
+    Lmtp,
 }
 
 /// An instruction to the I/O driver. Actions must be carried out in order.
@@ -123,7 +128,8 @@ pub struct ClientSession {
     /// The number of further recipients that were left out of this transaction because of the
     /// server's RCPTMAX (RFC 9422 section 4.2).
     excess_recipients: usize,
-    /// The number of RCPT replies received in this transaction.
+    /// The number of RCPT replies received in this transaction. After the content in LMTP, the
+    /// number of recipients that have been passed in search of the next undecided one.
     answered: usize,
     /// The failure that left the transaction without recipients. It is kept until the replies to
     /// the remaining pipelined commands have arrived.
@@ -284,6 +290,7 @@ impl ClientSession {
     pub fn body_sent(&mut self) {
         if self.state == State::Body {
             self.state = State::FinalDot;
+            self.answered = 0;
         }
     }
 
@@ -311,7 +318,8 @@ impl ClientSession {
     }
 
     fn ehlo(&mut self) {
-        let line = format!("EHLO {}", self.config.hostname);
+        let verb = if self.is_lmtp() { "LHLO" } else { "EHLO" };
+        let line = format!("{verb} {}", self.config.hostname);
         self.command(&line);
         self.state = State::Ehlo;
     }
@@ -359,9 +367,12 @@ impl ClientSession {
 
     fn reply(&mut self, r: Reply) {
         let r = match &self.config.login {
-            Some(login) if self.state == State::Auth => login.redact_secrets(r),
+            Some(login) if self.state == State::Auth && r.code >= 300 => login.redact_secrets(r),
             _ => r,
         };
+        if self.is_lmtp() && matches!(self.state, State::Body | State::FinalDot) {
+            return self.lmtp_content_reply(r);
+        }
         if r.code == 421 && self.state != State::Quit {
             return self.fail(Failure::from_reply(r));
         }
@@ -424,7 +435,10 @@ impl ClientSession {
     }
 
     fn ehlo_reply(&mut self, r: &Reply) {
-        let c = Capabilities::read(&r.text);
+        let c = Capabilities {
+            lmtp: self.is_lmtp(),
+            ..Capabilities::read(&r.text)
+        };
         self.capabilities = c;
         let name = r.text.split([' ', '\n']).next();
         self.peer = name.unwrap_or_default().to_owned();
@@ -448,13 +462,12 @@ impl ClientSession {
         };
         let offered = self.capabilities.auth.unwrap_or_default();
         match login.exchange(offered) {
-            Some(exchange) => {
+            Ok(exchange) => {
                 self.exchange = exchange;
                 self.state = State::Auth;
                 self.send_auth_line();
             }
-            None => {
-                let text = "it offers neither AUTH PLAIN nor AUTH LOGIN";
+            Err(text) => {
                 self.quit_with_failure(Failure::authentication(Reply::new(0, (4, 7, 0), text)));
             }
         }
@@ -486,7 +499,7 @@ impl ClientSession {
             PeerKind::Exchange => false,
             _ if r.code == 530 => true,
             PeerKind::Submission => offered && r.is_permanent() && concerns_authorization(r),
-            PeerKind::Smarthost => false,
+            PeerKind::Smarthost | PeerKind::Lmtp => false,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Tests of the client session against well-behaved and misbehaving servers.
 mod extensions;
+mod lmtp;
 
 use super::*;
 use proptest::prelude::*;
@@ -21,7 +22,7 @@ fn session_with(peer: PeerKind, login: Option<Login>) -> ClientSession {
 fn login() -> Login {
     Login {
         username: "app".into(),
-        password: "correct horse".into(),
+        secret: Secret::Password("correct horse".into()),
     }
 }
 

@@ -67,7 +67,9 @@ impl Needs {
     pub fn obstacle(self, offers: Capabilities) -> Option<Failure> {
         let too_large = offers.size.is_some_and(|max| max > 0 && self.size > max);
         let min_seconds = offers.deliver_by.or(self.mailboxes.then_some(0));
-        let (status, text) = if self.require_tls && !offers.require_tls && !self.report {
+        // The extension is a promise about later hops, of which an LMTP server has none.
+        let keeps_tls = offers.require_tls || offers.lmtp;
+        let (status, text) = if self.require_tls && !keeps_tls && !self.report {
             ((5, 7, 30), "REQUIRETLS support required")
         } else if self.smtputf8 && !offers.smtputf8 {
             (

@@ -2,7 +2,7 @@
 //! generated itself, such as those reports, are not counted (RFC 8460 section 5.3).
 use super::{DeliveryEngine, waits::AttemptContext};
 use crate::{
-    delivery::{ControlPlane, HopFailure, Lease},
+    delivery::{ControlPlane, HopFailure, Lease, connect::Requirement},
     resolve::{
         Hop, ReportedPolicy, ResolveError, Resolved,
         sts::{FetchFailure, Mode},
@@ -17,10 +17,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         &self,
         lease: &Lease,
         hop: &Hop,
-        reported: &ReportedPolicy,
+        requirement: Option<&Requirement>,
         failure: Option<&HopFailure>,
     ) {
-        if !lease.own {
+        if let Some(Requirement { reported, .. }) = requirement.filter(|_| !lease.own) {
             let domain = lease.destination.as_str();
             self.sessions.note(domain, hop, reported, failure);
         }

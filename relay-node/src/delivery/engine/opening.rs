@@ -8,7 +8,9 @@ use crate::{
     resolve::{Hop, HopSource, ResolveError},
 };
 use sealane_shares::TokenKind;
+use sealane_smtp::client::{Login, Secret};
 use sealane_wire::v1;
+use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 
 impl<C: ControlPlane> DeliveryEngine<C> {
@@ -65,18 +67,72 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         Ok(connection)
     }
 
-    /// Opens a new connection to `hop`, and records the result in the tables of dead hosts and
-    /// refused logins.
+    /// Opens a new connection to `hop` and logs in, unless its credentials were refused recently.
+    /// An access token may have been revoked since it was cached, so one that the host refuses is
+    /// replaced once before that counts as a refusal.
     pub(super) async fn open(
         &self,
         lease: &Lease,
         cx: &AttemptContext<'_>,
         hop: &Hop,
-        requirement: &Requirement,
+        requirement: Option<&Requirement>,
     ) -> Result<Connection, HopEnd> {
-        if let Some(refusal) = self.logins.refusal(hop) {
-            return Err(HopEnd::Final(refusal));
+        let client = hop.login.as_ref().and_then(|login| login.oauth.as_ref());
+        let mut may_replace_token = true;
+        loop {
+            if let Some(refusal) = self.logins.refusal(hop) {
+                return Err(HopEnd::Login(refusal));
+            }
+            let login = self.login(hop).await?;
+            let failure = match self.dial(lease, cx, hop, requirement, login.clone()).await {
+                Err(HopEnd::Login(failure)) => failure,
+                other => return other,
+            };
+            // Without a reply code there was no common mechanism, and the token was not sent.
+            if let Some((client, login)) = client.zip(login).filter(|_| failure.reply.code != 0)
+                && let Secret::BearerToken(token) = &login.secret
+            {
+                Box::pin(self.tokens.forget(client, token)).await;
+                if std::mem::take(&mut may_replace_token) {
+                    continue;
+                }
+            }
+            self.logins.refused(hop, &failure);
+            return Err(HopEnd::Login(failure));
         }
+    }
+
+    /// Returns the credentials for `hop`. An access token is obtained before a connection slot is
+    /// taken, so that a slow token endpoint keeps no connection waiting.
+    async fn login(&self, hop: &Hop) -> Result<Option<Arc<Login>>, HopEnd> {
+        let Some(login) = &hop.login else {
+            return Ok(None);
+        };
+        let secret = match &login.oauth {
+            None => Secret::Password(login.password.clone()),
+            Some(client) => match Box::pin(self.tokens.get(client)).await {
+                Ok(token) => Secret::BearerToken(token),
+                Err(why) => {
+                    return Err(HopEnd::Login(HopFailure {
+                        login_caused: true,
+                        ..HopFailure::own((4, 7, 0), why).at(&hop.remote())
+                    }));
+                }
+            },
+        };
+        let username = login.username.clone();
+        Ok(Some(Arc::new(Login { username, secret })))
+    }
+
+    /// Makes one connection to `hop`, and records the result in the table of dead hosts.
+    async fn dial(
+        &self,
+        lease: &Lease,
+        cx: &AttemptContext<'_>,
+        hop: &Hop,
+        requirement: Option<&Requirement>,
+        login: Option<Arc<Login>>,
+    ) -> Result<Connection, HopEnd> {
         let slot = self.slot(cx).await.ok_or(HopEnd::NoSlot)?;
         let opening = self
             .run(cx, TokenKind::Connection)
@@ -84,7 +140,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             .ok_or(HopEnd::NoSlot)?;
         // The future is boxed, so that handshake state does not enlarge attempts that reuse a
         // connection.
-        let mut work = Box::pin(self.connector.open(hop, requirement, slot));
+        let mut work = Box::pin(self.connector.open(hop, requirement, login, slot));
         let work = async {
             if let Ok(opened) = timeout(self.slow_opening, work.as_mut()).await {
                 return opened;
@@ -121,20 +177,22 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Ok(connection) => {
                 self.logins.taken(hop);
                 self.metrics.connection(ConnectionKind::Opened);
-                self.metrics.tls_session(&connection.tls().version);
+                match connection.tls() {
+                    Some(tls) => self.metrics.tls_session(&tls.version),
+                    None => self.metrics.unix_socket_session(),
+                }
                 // An MX host that greets with our own name is a mail loop. A static route is
                 // exempt, because it may lead to another cluster with the same name.
                 if hop.source == HopSource::Exchange && self.resolver.is_own(connection.peer()) {
-                    let failure = resolve_failure(&ResolveError::Loop).at(connection.remote());
-                    return Err(HopEnd::Own(failure.within(connection.tls())));
+                    let failure = resolve_failure(&ResolveError::Loop);
+                    return Err(HopEnd::Own(connection.with_session(failure)));
                 }
                 Ok(connection)
             }
             Err(failure) => {
                 self.metrics.connection(ConnectionKind::Failed);
                 if failure.login_caused {
-                    self.logins.refused(hop, &failure);
-                    return Err(HopEnd::Final(failure));
+                    return Err(HopEnd::Login(failure));
                 }
                 if !failure.timed_out {
                     return Err(HopEnd::Next(failure));

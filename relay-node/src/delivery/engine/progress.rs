@@ -2,12 +2,13 @@
 //! so far. It does no I/O.
 use crate::{
     delivery::{Lease, OutcomeKind, RecipientOutcome, result::HopFailure},
-    resolve::Hop,
+    resolve::{Hop, HopSource},
 };
 use sealane_seven_bit::ConversionError;
-use std::{borrow::Cow, collections::BTreeSet, mem::take};
+use std::{borrow::Cow, collections::BTreeSet, mem::take, ops::Range};
 
-/// The maximum number of hosts that may defer a message within one attempt.
+/// The maximum number of hosts that may defer a message within one attempt. Each entry of a route
+/// is counted by itself.
 const MAX_DEFERRING_HOSTS: usize = 3;
 /// Addresses of one host that may defer a message within one attempt. This is the default of
 /// Postfix's `smtp_mx_session_limit`.
@@ -23,6 +24,8 @@ const MAX_DISCONNECTS: usize = 3;
 pub(super) struct Progress<'a> {
     /// The lease, reduced to the recipients that remain to be delivered to.
     lease: Cow<'a, Lease>,
+    /// The positions of the route's entries that have not been begun.
+    entries: Range<usize>,
     /// The remaining hops, in the order in which to try them.
     hops: Vec<Hop>,
     /// The hops that missed the shortened timeout. They are retried with the full timeouts when no
@@ -35,7 +38,7 @@ pub(super) struct Progress<'a> {
     /// The failure from the first of the `seven_bit` hops. It is reported if the content cannot be
     /// converted.
     not_taken: Option<HopFailure>,
-    /// The name of the most preferred host that was resolved.
+    /// The name of the most preferred MX host that was resolved.
     best: String,
     /// The DNS failure for an unresolved MX host that is preferred over `best`.
     unknown: Option<HopFailure>,
@@ -50,21 +53,20 @@ pub(super) struct Progress<'a> {
     /// The most relevant failure among the hops that completed no transaction. It is reported if
     /// `latest` is empty.
     worst: Option<HopFailure>,
+    /// The same for the entries before the one that was begun last.
+    earlier: Option<HopFailure>,
 }
 
 impl<'a> Progress<'a> {
-    pub(super) fn new(
-        lease: &'a Lease,
-        hops: Vec<Hop>,
-        unknown: Option<HopFailure>,
-        hidden: Option<HopFailure>,
-    ) -> Self {
+    /// Creates the state for a route with this number of entries, none of which has been begun.
+    pub(super) fn new(lease: &'a Lease, entries: usize) -> Self {
         Self {
             lease: Cow::Borrowed(lease),
-            best: hops.first().map(|hop| hop.host.clone()).unwrap_or_default(),
-            unknown,
-            hidden,
-            hops,
+            entries: 0..entries,
+            best: String::new(),
+            unknown: None,
+            hidden: None,
+            hops: Vec::new(),
             late: Vec::new(),
             retrying_slow_hops: false,
             seven_bit: Vec::new(),
@@ -73,6 +75,54 @@ impl<'a> Progress<'a> {
             hang_ups: 0,
             latest: Vec::new(),
             worst: None,
+            earlier: None,
+        }
+    }
+
+    /// Returns the position of the route's next entry, if there is one and no hop is left before
+    /// it. Slow hops, and those that need 7-bit content, come after all entries.
+    pub(super) fn next_entry(&self) -> Option<usize> {
+        self.entries.clone().next().filter(|_| self.hops.is_empty())
+    }
+
+    /// Begins the next entry, with its hops and the DNS failures of its other MX hosts.
+    pub(super) fn begin_entry(
+        &mut self,
+        hops: Vec<Hop>,
+        unknown: Option<HopFailure>,
+        hidden: Option<HopFailure>,
+    ) {
+        self.entries.next();
+        self.earlier = self.take_failure();
+        if let Some(best) = hops.first().filter(|hop| hop.source == HopSource::Exchange) {
+            (self.best, self.unknown, self.hidden) = (best.host.clone(), unknown, hidden);
+        }
+        self.hops = hops;
+    }
+
+    /// Passes over the next entry, which has no usable host.
+    pub(super) fn skip_entry(&mut self, failure: HopFailure) {
+        self.begin_entry(Vec::new(), None, None);
+        self.worst = Some(failure);
+    }
+
+    /// Records a failure that applies to all hops of `hop`'s entry, and drops them.
+    pub(super) fn entry_failed(&mut self, hop: &Hop, failure: HopFailure) {
+        for hops in [&mut self.hops, &mut self.late, &mut self.seven_bit] {
+            hops.retain(|other| other.entry != hop.entry);
+        }
+        // A slow hop is retried after later entries, whose failure must not be forgotten.
+        if hop.entry + 1 < self.entries.start {
+            self.earlier = self.take_failure();
+        }
+        self.worst = Some(failure);
+    }
+
+    /// Removes and returns the most relevant failure of all entries so far.
+    fn take_failure(&mut self) -> Option<HopFailure> {
+        match (self.earlier.take(), self.worst.take()) {
+            (earlier, Some(worst)) => Some(more_relevant(earlier, worst)),
+            (earlier, None) => earlier,
         }
     }
 
@@ -97,12 +147,13 @@ impl<'a> Progress<'a> {
     /// Returns whether to use the shortened connection timeout, because there are other hops to
     /// try.
     pub(super) fn uses_failover_timeout(&self) -> bool {
-        !self.retrying_slow_hops && self.hops.len() + self.late.len() > 1
+        !self.retrying_slow_hops && self.hops.len() + self.late.len() + self.entries.len() > 1
     }
 
     /// Records that `hop` missed the shortened timeout.
     pub(super) fn was_late(&mut self, hop: &Hop, failure: HopFailure) {
-        if self.late.len() < MAX_DEFERRING_HOSTS {
+        let of_entry = self.late.iter().filter(|other| other.entry == hop.entry);
+        if of_entry.count() < MAX_DEFERRING_HOSTS {
             self.late.push(hop.clone());
         }
         self.failed(hop, failure);
@@ -110,6 +161,7 @@ impl<'a> Progress<'a> {
 
     /// Drops all remaining hops, which ends the attempt.
     fn stop(&mut self) {
+        self.entries.end = self.entries.start;
         self.hops.clear();
         self.late.clear();
         self.seven_bit.clear();
@@ -133,7 +185,7 @@ impl<'a> Progress<'a> {
         self.latest = if self.deferring.is_empty() {
             outcomes
         } else {
-            let same_host = self.deferring.iter().all(|other| other.host == hop.host);
+            let same_host = self.deferring.iter().all(|other| same_host(other, hop));
             merge_outcomes(before, outcomes, same_host)
         };
         let is_good = |o: &RecipientOutcome| o.kind == OutcomeKind::Delivered || exceeds_rcptmax(o);
@@ -146,7 +198,8 @@ impl<'a> Progress<'a> {
         } else {
             self.stop();
         }
-        if self.hops.is_empty() && self.late.is_empty() && self.seven_bit.is_empty() {
+        let is_last = self.hops.is_empty() && self.entries.is_empty();
+        if is_last && self.late.is_empty() && self.seven_bit.is_empty() {
             return Vec::new();
         }
         self.continue_with(is_open)
@@ -159,7 +212,7 @@ impl<'a> Progress<'a> {
         for hops in [&mut self.hops, &mut self.late, &mut self.seven_bit] {
             hops.retain(|other| may_follow(&self.deferring, other));
         }
-        let is_twin = |other: &Hop| other.host == hop.host && !same_family(other, hop);
+        let is_twin = |other: &Hop| same_host(other, hop) && !same_family(other, hop);
         self.hops.sort_by_key(|other| !is_twin(other));
     }
 
@@ -258,10 +311,10 @@ impl<'a> Progress<'a> {
     /// relay the mail back to us (RFC 5321 section 5.1). If we are the most preferred host,
     /// delivery fails as a loop, or is deferred if a better MX host could not be resolved.
     pub(super) fn looped(&mut self, hop: &Hop, failure: HopFailure) {
-        self.hops.clear();
+        self.hops.retain(|other| other.entry != hop.entry);
         if hop.host == self.best {
-            self.stop();
-            self.worst = Some(self.unknown.take().unwrap_or(failure));
+            let failure = self.unknown.take().unwrap_or(failure);
+            self.entry_failed(hop, failure);
         }
     }
 
@@ -272,25 +325,33 @@ impl<'a> Progress<'a> {
 
     /// Returns the outcomes to report at the end of the attempt, or `None` if no hop was tried.
     pub(super) fn end(mut self) -> Option<Vec<RecipientOutcome>> {
-        let failure = self.worst.take().map(|f| f.for_all(&self.lease));
+        let failure = self.take_failure().map(|f| f.for_all(&self.lease));
         self.outcomes().or(failure)
     }
 }
 
+/// Whether two hops are addresses of one server. Two entries of a route never are, even if they
+/// differ only in their port.
+fn same_host(a: &Hop, b: &Hop) -> bool {
+    a.entry == b.entry && a.host == b.host
+}
+
 fn same_family(a: &Hop, b: &Hop) -> bool {
-    a.address.is_ipv4() == b.address.is_ipv4()
+    let is_ipv4 = |hop: &Hop| hop.address.tcp().map(|address| address.is_ipv4());
+    is_ipv4(a) == is_ipv4(b)
 }
 
 /// Whether `hop` is still worth a try after the `deferring` addresses. An address family that has
 /// not deferred the message always is.
 fn may_follow(deferring: &[Hop], hop: &Hop) -> bool {
+    let deferring: Vec<&Hop> = deferring.iter().filter(|d| d.entry == hop.entry).collect();
     if !deferring.iter().any(|other| same_family(other, hop)) {
         return true;
     }
     let hosts: BTreeSet<&str> = deferring.iter().map(|other| other.host.as_str()).collect();
     match deferring.iter().filter(|d| d.host == hop.host).count() {
         0 => hosts.len() < MAX_DEFERRING_HOSTS,
-        tried => tried < MAX_ADDRESSES_PER_HOST && !deferring.contains(hop),
+        tried => tried < MAX_ADDRESSES_PER_HOST && !deferring.contains(&hop),
     }
 }
 

@@ -7,10 +7,11 @@ use crate::delivery::{
     ledger::Ledger,
     slots::{Slot, Turn},
 };
+use crate::resolve::Egress;
 use futures_util::FutureExt;
 use sealane_policy::Destination;
 use sealane_shares::TokenKind;
-use std::{pin::Pin, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 use tokio::{
     sync::SemaphorePermit,
     time::{Instant, timeout, timeout_at},
@@ -55,6 +56,8 @@ pub(super) struct AttemptContext<'a> {
     pub(super) mailboxes: bool,
     /// The TLS requirement for each host.
     pub(super) requirements: Requirements,
+    /// The source of TCP connections, or `None` for the defaults.
+    pub(super) egress: Option<Arc<Egress>>,
 }
 
 impl AttemptContext<'_> {

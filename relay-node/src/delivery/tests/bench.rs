@@ -165,6 +165,13 @@ impl Setup {
         }
     }
 
+    /// Gives `dest.example` a Destination document with these YAML lines.
+    pub(super) fn with_destination(mut self, lines: &str) -> Self {
+        let yaml = format!("kind: Destination\nname: dest.example\n{lines}\n");
+        self.documents = sealane_policy::parse_with_passwords(&yaml, "t").unwrap().0;
+        self
+    }
+
     /// Returns the policy for this setup, as the control plane would publish it.
     pub(super) fn policy(&self) -> watch::Receiver<Option<Arc<PolicySnapshot>>> {
         let document = v1::DestinationDocument {

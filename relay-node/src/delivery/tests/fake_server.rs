@@ -56,6 +56,14 @@ impl Authority {
         }
     }
 
+    /// Issues a certificate for another program, and returns it and its key as PEM.
+    pub(super) fn issue_pem(&self, name: &str) -> (String, String) {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let params = rcgen::CertificateParams::new([name.to_owned()]).unwrap();
+        let certificate = params.signed_by(&key, &self.issuer).unwrap();
+        (certificate.pem(), key.serialize_pem())
+    }
+
     pub(super) fn issue(&self, names: &[&str]) -> ServerCertificate {
         self.issue_for(names, Arc::new(NoClientAuth))
     }
@@ -456,6 +464,9 @@ impl Session {
         buffer: &mut BytesMut,
         mut dialogue: String,
     ) -> std::io::Result<String> {
+        if let Some(mechanism @ ("XOAUTH2" | "OAUTHBEARER")) = dialogue.strip_prefix("AUTH ") {
+            return self.bearer(stream, buffer, mechanism).await;
+        }
         if dialogue == "AUTH LOGIN" {
             for challenge in ["334 VXNlcm5hbWU6\r\n", "334 UGFzc3dvcmQ6\r\n"] {
                 stream.write_all(challenge.as_bytes()).await?;
@@ -474,6 +485,35 @@ impl Session {
             true => "235 2.7.0 welcome\r\n".to_owned(),
             false => format!("535 5.7.8 not with {dialogue}\r\n"),
         })
+    }
+
+    /// Runs an exchange whose token is too long for the AUTH command. A token is good if it begins
+    /// with the script's password.
+    async fn bearer(
+        &self,
+        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+        buffer: &mut BytesMut,
+        mechanism: &str,
+    ) -> std::io::Result<String> {
+        let (name, token) = self.script.login.unwrap();
+        let (user, dummy) = match mechanism {
+            "XOAUTH2" => (format!("user={name}"), ""),
+            _ => (format!("n,a={name},"), "AQ=="),
+        };
+        stream.write_all(b"334 \r\n").await?;
+        stream.flush().await?;
+        let response = self.line(stream, buffer, false).await?.unwrap();
+        let message = BASE64.decode(response.as_bytes()).unwrap();
+        if message.starts_with(format!("{user}\x01auth=Bearer {token}").as_bytes()) {
+            return Ok("235 2.7.0 welcome\r\n".to_owned());
+        }
+        let error = BASE64.encode(br#"{"status":"invalid_token"}"#);
+        stream
+            .write_all(format!("334 {error}\r\n").as_bytes())
+            .await?;
+        stream.flush().await?;
+        assert_eq!(self.line(stream, buffer, false).await?.unwrap(), dummy);
+        Ok("535 5.7.3 Authentication unsuccessful\r\n".to_owned())
     }
 
     /// A line without CRLF; `None` at the end of the stream.

@@ -14,6 +14,7 @@ fn login(username: &str, password: &str) -> Option<v1::RouteLogin> {
     Some(v1::RouteLogin {
         username: username.to_owned(),
         password: password.to_owned(),
+        oauth: None,
     })
 }
 

@@ -109,15 +109,8 @@ async fn dns() -> SocketAddr {
 async fn sessions_with_domains_that_want_reports_are_counted() {
     let relay = Relay::start(Kind::Durable).await;
     let context = context(&relay, dns().await);
-    let hop = Hop {
-        egress: None,
-        host: "mx.a.example".into(),
-        address: "127.0.0.1:25".parse().unwrap(),
-        implicit_tls: false,
-        smtps_relay: false,
-        source: HopSource::Exchange,
-        login: None,
-    };
+    let address = "127.0.0.1:25".parse().unwrap();
+    let hop = Hop::new("mx.a.example".into(), address, HopSource::Exchange);
     let failure = HopFailure::own((4, 7, 4), "no STARTTLS").tls_caused();
     for domain in ["a.example", "b.example"] {
         let sessions = &context.sessions;

@@ -65,3 +65,50 @@ async fn a_held_message_keeps_its_edit_its_copy_and_its_route() -> Result<()> {
     }
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_route_does_not_pause_the_domain_and_its_correction_reaches_queued_mail()
+-> Result<()> {
+    let builder = Cluster::builder().control_planes(1).relays(1);
+    let cluster = builder.start().await?;
+    let (ann, dead) = (format!("ann@{SERVED}"), sealane_tests::ports::free()?);
+    let file = cluster.layout.root.join("flow.yaml");
+    let apply = [
+        "policy",
+        "apply",
+        "--wait",
+        "-f",
+        file.to_str().context("a path")?,
+    ];
+    let policy = |route: &str| {
+        format!(
+            "kind: Flow\nname: office\nrules: [{{ name: moved, to: {ann}, route: {route} }}]\n---\n\
+             kind: Destination\nname: {SERVED}\nretry: {{ delays: [100ms] }}\n"
+        )
+    };
+    std::fs::write(&file, policy(&format!("'{dead}'")))?;
+    cluster.admin_json(&apply).await?;
+
+    let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
+    let (to, content) = ([ann.clone()], b"Subject: x\r\n\r\nx\r\n");
+    let reply = client.transaction("a@client.example", &to, content).await?;
+    ensure!(reply.code == 250, "{reply}");
+    let text = reply.to_string();
+    let id = text.split_whitespace().last().context("an id")?;
+    // The pauses of a domain double from one second, so ten attempts would take over six minutes.
+    wait::until("ten attempts", TIMEOUT, || async {
+        let shown = cluster.admin_json(&["message", "show", id]).await?;
+        let attempts = shown["messages"][0]["recipients"][0]["attempts"].as_u64();
+        ensure!(attempts >= Some(10), "{shown}");
+        Ok(())
+    })
+    .await?;
+
+    let list = format!("['{dead}', '{}']", cluster.sink.address());
+    std::fs::write(&file, policy(&list))?;
+    cluster.admin_json(&apply).await?;
+    cluster.drained(TIMEOUT).await?;
+    let received = cluster.sink.store().list()?;
+    ensure!(received.len() == 1 && received[0].envelope.recipients == to);
+    cluster.pass()
+}

@@ -314,6 +314,7 @@ impl Workload {
             let login = v1::RouteLogin {
                 username: "relay".into(),
                 password: self.new_name(),
+                oauth: None,
             };
             let domain = v1::DomainDocument {
                 name: "served.example".into(),

@@ -26,6 +26,7 @@ async fn routed(resolver: &Resolver, host: &str) -> (String, HostSecurity) {
         port: 0,
         implicit_tls: false,
         smtps_relay: false,
+        lmtp: false,
         login: None,
     };
     let domain = DomainName::parse("dest.example").unwrap();

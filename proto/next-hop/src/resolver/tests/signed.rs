@@ -174,7 +174,7 @@ async fn a_relay_port_needs_signed_records_and_blocking_it_causes_no_downgrade()
         let keys: Vec<String> = found.hops.iter().map(Hop::evidence_key).collect();
         assert_eq!(keys, expected, "{domain}");
         for hop in found.hops.iter().filter(|hop| hop.smtps_relay) {
-            assert!(hop.implicit_tls && hop.address.port() == 2465);
+            assert!(hop.implicit_tls && hop.address.tcp().unwrap().port() == 2465);
             let evidence = found.evidence(&hop.evidence_key());
             assert_eq!(evidence.security, HostSecurity::Secure(Tlsa::Usable));
         }
@@ -184,6 +184,7 @@ async fn a_relay_port_needs_signed_records_and_blocking_it_causes_no_downgrade()
         port: 0,
         implicit_tls: false,
         smtps_relay: false,
+        lmtp: false,
         login: None,
     };
     let domain = DomainName::parse("relay.good.example").unwrap();

@@ -1,0 +1,50 @@
+//! The entries of a route, and how delivery to a Unix socket is recorded.
+use crate::v1;
+use std::{fmt, iter::once};
+
+impl v1::Route {
+    /// Returns the next hops in the order in which they are tried: this one, then its fallbacks.
+    pub fn entries(&self) -> impl Iterator<Item = &Self> {
+        once(self).chain(&self.fallbacks)
+    }
+
+    /// Returns the logins of all entries.
+    pub fn logins(&self) -> impl Iterator<Item = &v1::RouteLogin> {
+        self.entries().flat_map(|entry| &entry.login)
+    }
+
+    /// Returns the logins of all entries, for changing them.
+    pub fn logins_mut(&mut self) -> impl Iterator<Item = &mut v1::RouteLogin> {
+        let others = self.fallbacks.iter_mut().flat_map(|entry| &mut entry.login);
+        self.login.iter_mut().chain(others)
+    }
+
+    /// Returns the TCP port of `host`, with the default filled in. No port is registered for LMTP,
+    /// and 24 is customary.
+    pub fn effective_port(&self) -> u32 {
+        match self.port {
+            0 if self.lmtp => 24,
+            0 if self.implicit_tls => 465,
+            0 => 25,
+            port => port,
+        }
+    }
+}
+
+impl v1::Reply {
+    /// Whether the next hop was a Unix socket. Such an attempt has no TLS session, and its `remote`
+    /// is `unix:` followed by the absolute path, which no host name can be mistaken for.
+    pub fn is_from_unix_socket(&self) -> bool {
+        self.remote.starts_with("unix:/")
+    }
+}
+
+impl fmt::Debug for v1::OauthClient {
+    /// Omits the client secret and the refresh token, to keep them out of logs.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OauthClient")
+            .field("token_url", &self.token_url)
+            .field("client_id", &self.client_id)
+            .finish_non_exhaustive()
+    }
+}

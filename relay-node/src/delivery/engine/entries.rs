@@ -1,0 +1,123 @@
+//! The resolve stage of delivery: turns one entry of a route into hops with their TLS requirements.
+//! A route that is not a list has one entry, and so has a domain without a route: its MX records.
+use super::{DeliveryEngine, progress::Progress, resolve_failure, waits::AttemptContext};
+use crate::{
+    delivery::{ControlPlane, HopFailure, Lease, OutcomeKind, connect::Requirements},
+    resolve::{Hop, HopSource, Resolved, StaticRoute, sts::Mode},
+};
+use sealane_policy::Destination;
+
+/// The hops of one entry of a route, and what each has to prove.
+pub(super) struct ResolvedEntry {
+    resolved: Resolved,
+    requirements: Requirements,
+}
+
+/// What an attempt has learnt about the domain's MTA-STS policy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum StsState {
+    NotEnforced,
+    Enforced,
+    /// A host did not meet the policy, which may therefore be out of date.
+    Doubted,
+}
+
+impl StsState {
+    pub(super) fn after_tls_failure(self, hop: &Hop) -> Self {
+        match (self, hop.source) {
+            (Self::Enforced, HopSource::Exchange) => Self::Doubted,
+            _ => self,
+        }
+    }
+}
+
+impl<C: ControlPlane> DeliveryEngine<C> {
+    /// Resolves the entry at `position` of the destination's route. An error applies to all hosts
+    /// of that entry.
+    pub(super) async fn resolve_entry(
+        &self,
+        lease: &Lease,
+        destination: &Destination,
+        position: usize,
+    ) -> Result<ResolvedEntry, Box<HopFailure>> {
+        let entry = destination.entries().nth(position);
+        let entry = entry.expect("an attempt counts the entries of this destination");
+        let mut resolved = match entry.socket() {
+            Some(path) => Resolved::unix_socket(path),
+            None => {
+                let route = entry.route.as_ref().map(StaticRoute::of);
+                // The future is boxed, so that DNS state does not enlarge the future of every
+                // attempt.
+                let found = self.resolver.resolve(&lease.destination, route.as_ref());
+                let found = Box::pin(found).await;
+                if route.is_none() {
+                    self.count_look_up(lease, &found);
+                }
+                found.map_err(|error| resolve_failure(&error))?
+            }
+        };
+        for hop in &mut resolved.hops {
+            hop.entry = position;
+        }
+        // Without a static route, the certificate must match the recipient domain. An MX host name
+        // comes from DNS and proves nothing about the destination.
+        let name = match resolved.hops.first() {
+            Some(hop) if hop.source != HopSource::Exchange => hop.host.as_str(),
+            _ => lease.destination.as_str(),
+        };
+        let requirements = match entry.socket() {
+            Some(_) => Requirements::default(),
+            None => Requirements::new(&entry.tls, lease, &resolved, name)?,
+        };
+        Ok(ResolvedEntry {
+            resolved,
+            requirements,
+        })
+    }
+
+    /// Adds the next entry of the route to an attempt, without the hosts that the TLS decision
+    /// rules out before connecting.
+    pub(super) fn begin_entry(
+        &self,
+        cx: &mut AttemptContext<'_>,
+        progress: &mut Progress<'_>,
+        entry: Result<ResolvedEntry, Box<HopFailure>>,
+    ) -> StsState {
+        let (mut resolved, requirements) = match entry {
+            Ok(entry) => (entry.resolved, entry.requirements),
+            Err(failure) => {
+                progress.skip_entry(*failure);
+                return StsState::NotEnforced;
+            }
+        };
+        cx.requirements.add(requirements);
+        for hop in &mut resolved.hops {
+            hop.egress = hop.address.tcp().and(cx.egress.clone());
+        }
+        self.count_unused(progress.lease(), cx, &resolved);
+        let better_mx_failure = resolved.better_mx_failure.as_ref().map(resolve_failure);
+        let worse_mx_failure = resolved.worse_mx_failure.as_ref().map(resolve_failure);
+        let refused = resolved.hops.iter();
+        let refused = refused.filter_map(|h| Some((h.clone(), cx.requirements.refusal(h)?)));
+        let refused: Vec<_> = refused.collect();
+        let sts = match resolved.sts.is_some_and(|sts| sts.mode == Mode::Enforce) {
+            false => StsState::NotEnforced,
+            true if refused.is_empty() => StsState::Enforced,
+            true => StsState::Doubted,
+        };
+        // If an MX host could not be resolved, it might have accepted the message. Its DNS failure
+        // then replaces a permanent failure of the hosts below.
+        let other = better_mx_failure
+            .clone()
+            .or_else(|| worse_mx_failure.clone());
+        progress.begin_entry(resolved.hops, better_mx_failure, worse_mx_failure);
+        for (hop, failure) in refused {
+            let failure = match &other {
+                Some(other) if failure.kind == OutcomeKind::Failed => other.clone(),
+                _ => failure,
+            };
+            progress.failed(&hop, failure);
+        }
+        sts
+    }
+}
