@@ -69,16 +69,22 @@ pub(super) async fn check(hostname: Option<&str>, policy: Option<&v1::PolicySet>
 /// none, and a document for subdomains has no name to look up.
 fn served(policy: &v1::PolicySet) -> Vec<Domain> {
     let kinds = || policy.documents.iter().filter_map(|d| d.kind.as_ref());
+    let names_a_server = |route: &v1::Route| route.entries().any(|entry| !entry.mx);
     let routed = |name: &str| {
         kinds().any(|k| match k {
-            Kind::Destination(d) => d.route.is_some() && (d.name == "*" || d.name == name),
+            Kind::Destination(d) => {
+                d.route.as_ref().is_some_and(names_a_server) && (d.name == "*" || d.name == name)
+            }
             _ => false,
         })
     };
     let domain = |kind: &Kind| match kind {
         Kind::Domain(d) if !d.name.starts_with('.') => Some(Domain {
             name: d.name.clone(),
-            has_route: d.route.is_some() || !d.alias_of.is_empty() || routed(&d.name),
+            has_route: !d.alias_of.is_empty()
+                || d.route
+                    .as_ref()
+                    .map_or_else(|| routed(&d.name), names_a_server),
             ..Domain::default()
         }),
         _ => None,
