@@ -5,6 +5,7 @@
 //! lets them relay, and it is printed as a comment if a restriction on the way has no translation.
 mod logins;
 mod mynetworks;
+mod pass;
 mod restrictions;
 mod rules;
 mod transports;

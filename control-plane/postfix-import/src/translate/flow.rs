@@ -19,6 +19,8 @@ use crate::{
 };
 
 const ALL_MAIL: &[&str] = &[MX, SUBMISSION];
+/// Maximum number of rules for one table of copies. Each is compared with all before it.
+const MAX_COPY_RULES: usize = 2000;
 const RULE: &str = "A Flow rule.";
 
 struct Flow<'a> {
@@ -95,6 +97,13 @@ fn copies(site: &Site<'_>, flow: &mut Flow<'_>) {
         lines("recipient_bcc_maps", through_aliases, Field::To),
     ] {
         for (at, line) in lines.iter().enumerate() {
+            if at >= MAX_COPY_RULES {
+                flow.not_possible(
+                    &line.origins,
+                    "The table has too many different copies. Use aliases.",
+                );
+                continue;
+            }
             let Some(address) = fixed_address(site, flow, line) else {
                 continue;
             };

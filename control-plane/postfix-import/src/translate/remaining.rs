@@ -27,7 +27,7 @@ pub(super) fn report(main: Scope<'_>) {
     for (name, setting) in &main.postfix.settings {
         report_setting(main, name, setting);
     }
-    // What is left is not a parameter of Postfix that the importer knows.
+    // What is left is a variable, or a parameter that the importer does not know.
     let overrides = main
         .postfix
         .services
@@ -79,6 +79,9 @@ fn report_setting(scope: Scope<'_>, name: &str, setting: &Setting) {
     let Some((outcome, note)) = advice::find(name, value.trim()) else {
         return;
     };
+    if outcome == Outcome::NotNeeded && scope.postfix.is_variable(origin) {
+        return;
+    }
     report.record(origin, outcome, note);
     if outcome == Outcome::NotPossible && (name.ends_with("_maps") || name.ends_with("_checks")) {
         for entry in Tables::open_quietly(scope.postfix, origin, &words(&value)).entries() {

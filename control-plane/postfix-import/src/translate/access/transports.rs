@@ -4,8 +4,8 @@ use super::{
     vocabulary::reply_text,
 };
 use crate::translate::{
-    matching::{Condition, Field, Lookup, merged, select},
-    routing::{Class, Delivery, Domains, Hop, Router},
+    matching::{Condition, Field},
+    routing::{Class, Delivery, Domains, Hop, Router, mailbox_hops},
     site::Site,
 };
 use std::cmp::Reverse;
@@ -35,13 +35,8 @@ pub(super) fn rules(site: &Site<'_>, domains: &Domains, router: &Router<'_>) -> 
         }
     };
     let mut rules = Vec::new();
-    for line in merged(select(site, &router.transports, Lookup::Recipient)) {
-        let hop = router.class_hop(Class::Default, "*");
-        rules.push(rule(
-            hop.redirect(&line.value, &line.origins),
-            Class::Default,
-            line.when,
-        ));
+    for (line, hop) in mailbox_hops(site, domains, router) {
+        rules.push(rule(hop, Class::Default, line.when));
     }
     let mut names = router.names();
     names.extend(domains.names().cloned());

@@ -47,8 +47,8 @@ pub(super) fn add(site: &Site<'_>, listeners: &Listeners<'_>, flow: &mut Flow<'_
 }
 
 fn add_table(site: &Site<'_>, tables: &Tables, listeners: &[&str], flow: &mut Flow<'_>) {
-    // For each field, the earlier lines and their actions. `None` matches every value.
-    let mut earlier: HashMap<String, Vec<(Option<String>, &str)>> = HashMap::new();
+    // For each field, the earlier lines and their effects. `None` matches every value.
+    let mut earlier: HashMap<String, Vec<(Option<String>, Effect)>> = HashMap::new();
     for entry in tables.entries() {
         let origins = std::slice::from_ref(&entry.origin);
         let Some(pattern) = pattern(entry) else {
@@ -57,9 +57,10 @@ fn add_table(site: &Site<'_>, tables: &Tables, listeners: &[&str], flow: &mut Fl
             flow.not_possible(origins, note);
             continue;
         };
+        let effect = Effect::of(&entry.value);
         for name in &pattern.names {
             let before = earlier.entry(name.to_ascii_lowercase()).or_default();
-            if before.iter().any(|(test, _)| test.is_none()) {
+            if before.last().is_some_and(|(test, _)| test.is_none()) {
                 flow.report
                     .not_needed(&entry.origin, "An earlier line matches every such field.");
                 continue;
@@ -67,14 +68,14 @@ fn add_table(site: &Site<'_>, tables: &Tables, listeners: &[&str], flow: &mut Fl
             let test = pattern.expression(name);
             let others = before
                 .iter()
-                .filter(|(_, result)| !has_same_effect(result, &entry.value));
+                .filter(|(_, other)| other.conflicts_with(effect));
             let others: Vec<&String> = others
                 .flat_map(|(test, _)| test)
                 .take(MAX_EXCLUDED)
                 .collect();
             match action(site, entry, &pattern, name, flow) {
                 Ok(Some(action)) => {
-                    let is_removal = is_removal(&entry.value) && pattern.matches_any_value();
+                    let is_removal = effect == Effect::Removal && pattern.matches_any_value();
                     let own = if is_removal {
                         Condition::default()
                     } else {
@@ -90,7 +91,7 @@ fn add_table(site: &Site<'_>, tables: &Tables, listeners: &[&str], flow: &mut Fl
                     .translated(&entry.origin, "The later rules for this field exclude it."),
                 Err(why) => flow.not_possible(origins, why),
             }
-            before.push(((!pattern.matches_any_value()).then_some(test), &entry.value));
+            before.push(((!pattern.matches_any_value()).then_some(test), effect));
         }
     }
 }
@@ -117,14 +118,27 @@ fn split(result: &str) -> (String, &str) {
     (word.to_ascii_uppercase(), text.trim())
 }
 
-fn is_removal(result: &str) -> bool {
-    matches!(split(result).0.as_str(), "IGNORE" | "STRIP")
+/// What a line does to a field that it matches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    Removal,
+    Hold,
+    Other,
 }
 
-/// Whether it makes no difference if both of two results act on a message.
-fn has_same_effect(one: &str, other: &str) -> bool {
-    let holds = |result| matches!(split(result).0.as_str(), "HOLD" | "REJECT" | "DISCARD");
-    holds(one) && holds(other) || is_removal(one) && is_removal(other)
+impl Effect {
+    fn of(result: &str) -> Self {
+        match split(result).0.as_str() {
+            "IGNORE" | "STRIP" => Self::Removal,
+            "HOLD" | "REJECT" | "DISCARD" => Self::Hold,
+            _ => Self::Other,
+        }
+    }
+
+    /// Whether it makes a difference if a line with the effect `later` acts on the field too.
+    fn conflicts_with(self, later: Self) -> bool {
+        self != later || self == Self::Other
+    }
 }
 
 /// Returns the actions of the rule for a line, or `None` if the line leaves the field alone.
@@ -149,8 +163,8 @@ fn action(
             "Flow rules do not see the fields of MIME parts. Check attachments with a hook.",
         );
     }
-    let edits_some =
-        !pattern.matches_any_value() && (is_removal(&entry.value) || word == "REPLACE");
+    let edits_some = !pattern.matches_any_value()
+        && (Effect::of(&entry.value) == Effect::Removal || word == "REPLACE");
     if edits_some && name.eq_ignore_ascii_case("Received") {
         return Err(
             "A Flow rule removes all Received fields or none: `removeHeaders: [Received]`.",

@@ -1,11 +1,11 @@
 //! Routes that depend on the sender or on the mailbox, and so do not fit a Domain or Destination.
 use super::{ALL_MAIL, Flow};
 use crate::{
-    config::Key,
+    config::{Entry, Key, Tables},
     names,
     translate::{
         matching::{Condition, Field, Lookup, Selection, merged, select},
-        routing::{Class, Delivery, Domains, Hop, Router, tls_requirement},
+        routing::{Class, Delivery, Domains, Hop, Router, mailbox_hops, tls_requirement},
         site::Site,
     },
     yaml::{Fields, Value},
@@ -29,14 +29,8 @@ pub(super) fn add(site: &Site<'_>, domains: &Domains, router: &Router<'_>, flow:
     };
     routes.by_relayhost();
     routes.by_default_transport();
-    for line in merged(select(site, &router.transports, Lookup::Recipient))
-        .iter()
-        .rev()
-    {
-        let domain = line.key.as_ref().and_then(|key| key.rsplit('@').next());
-        let domain = domain.unwrap_or("*");
-        let hop = router.class_hop(domains.class(domain), domain);
-        routes.add(&hop.redirect(&line.value, &line.origins), line);
+    for (line, hop) in mailbox_hops(site, domains, router).iter().rev() {
+        routes.add(hop, line);
     }
 }
 
@@ -46,40 +40,15 @@ impl Routes<'_, '_> {
         let tables = site
             .main
             .tables("sender_dependent_relayhost_maps", "Flow routes.");
-        let mut lines = select(site, &tables, Lookup::Address(Field::From));
-        // A sender can also have just a login of its own, at the host that it would use anyway.
-        if site
+        let lines = select(site, &tables, Lookup::Address(Field::From));
+        let lines = match site
             .main
             .get("smtp_sender_dependent_authentication")
             .is_yes()
         {
-            let logins = router.logins(site.main);
-            let is_sender = |key: &Key| matches!(key, Key::Exact(key) if key.contains('@'));
-            for entry in logins.entries().filter(|entry| is_sender(&entry.key)) {
-                let Key::Exact(key) = &entry.key else {
-                    continue;
-                };
-                let (user, domain) = key.split_at(key.rfind('@').unwrap_or(0));
-                let address = names::address(key)
-                    .or_else(|| Some(format!("@{}", names::domain(domain.get(1..)?)?)));
-                let Some(when) =
-                    Condition::of(Field::From, address).filter(|_| tables.find(key).is_none())
-                else {
-                    continue;
-                };
-                let line = Selection {
-                    origins: vec![entry.origin.clone()],
-                    when,
-                    value: tables
-                        .find_exact(domain)
-                        .map_or("DUNNO".to_owned(), |e| e.value.clone()),
-                    key: Some(key.clone()),
-                };
-                lines.insert(if user.is_empty() { lines.len() } else { 0 }, line);
-            }
-        } else {
-            lines = merged(lines);
-        }
+            true => with_logins(lines, &tables, &router.logins(site.main)),
+            false => merged(lines),
+        };
         let default = router.hop(self.domains, "*");
         if default.is_fixed {
             let note = "default_transport or the transport table takes precedence. If a relay \
@@ -194,4 +163,30 @@ impl Routes<'_, '_> {
             }
         }
     }
+}
+
+/// Adds a line for each sender who has only a login of its own, at the host that it would use anyway.
+fn with_logins(lines: Vec<Selection>, relayhosts: &Tables, logins: &Tables) -> Vec<Selection> {
+    let line = |entry: &Entry| {
+        let Key::Exact(key) = &entry.key else {
+            return None;
+        };
+        let (user, domain) = key
+            .rsplit_once('@')
+            .filter(|_| relayhosts.find(key).is_none())?;
+        let sender = match user {
+            "" => format!("@{}", names::domain(domain)?),
+            _ => names::address(key)?,
+        };
+        let of_domain = relayhosts.find_exact(&format!("@{domain}"));
+        Some(Selection {
+            origins: vec![entry.origin.clone()],
+            when: Condition::of(Field::From, [sender])?,
+            value: of_domain.map_or("DUNNO", |entry| &entry.value).to_owned(),
+            key: Some(key.clone()),
+        })
+    };
+    let is_domain = |line: &Selection| line.key.as_ref().is_some_and(|key| key.starts_with('@'));
+    let (domains, users): (Vec<_>, Vec<_>) = logins.entries().filter_map(line).partition(is_domain);
+    [users, lines, domains].concat()
 }

@@ -21,7 +21,10 @@ pub(super) fn hooks(main: Scope<'_>, listeners: &Listeners<'_>) -> Vec<Fields> {
     let servers = listeners.all().iter();
     let lists = servers.map(|listener| (listener.scope, "smtpd_milters", listener.name == MX));
     for (scope, name, is_mx) in lists.chain([(main, "non_smtpd_milters", false)]) {
-        let list = scope.take(name, "checks.hooks in the relay configuration.");
+        let list = scope.take(
+            name,
+            "checks.hooks in the relay configuration. Submissions pass all of them.",
+        );
         for entry in list.words() {
             let settings = words(unbraced(entry));
             // The milters of local mail are usually the same, and have the paths of the server.

@@ -64,7 +64,8 @@ const NOT_POSSIBLE: &[(&str, &str)] = &[
         "A next hop that asks for a certificate gets the first one of the relay configuration.",
     ),
     (
-        "smtp_tls_per_site smtp_enforce_tls smtp_tls_*_cert_match smtp_tls_trust_anchor_file lmtp_tls_policy_maps",
+        "smtp_tls_per_site smtp_enforce_tls smtp_tls_*_cert_match smtp_tls_trust_anchor_file \
+         lmtp_tls_policy_maps lmtp_tls_security_level",
         "Set tls in a Destination.",
     ),
     (

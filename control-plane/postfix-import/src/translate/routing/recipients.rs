@@ -93,6 +93,8 @@ fn add_listed(site: &Site<'_>, tables: &Tables, class: Class, domains: &mut Doma
         let (user, names) = match &entry.key {
             Key::Exact(key) => match key.rsplit_once('@') {
                 Some((user, name)) => (user, Vec::from_iter(names::domain(name))),
+                // Such a line only declares the domain.
+                None if domains.all.contains_key(key) => ("", Vec::new()),
                 None => (key.as_str(), site.own_domains.clone()),
             },
             Key::Pattern(tests) if tests.is_empty() => {

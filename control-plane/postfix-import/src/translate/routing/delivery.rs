@@ -1,0 +1,187 @@
+//! Turns a transport and a next hop into a `route` with its login.
+use super::{Hop, Router};
+use crate::{
+    Outcome, Passwords,
+    config::{Scope, Tables, words},
+    names,
+    report::Origin,
+    translate::listeners::port,
+    yaml::{Fields, Value},
+};
+use std::net::IpAddr;
+
+pub(super) const ROUTE: &str = "A route.";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Delivery {
+    Mx,
+    Route(Value),
+    /// The transport is error(8), so Postfix refuses the recipient.
+    Refused,
+    /// Sealane has no such transport. That is already reported.
+    Impossible,
+}
+
+impl Router<'_> {
+    /// Translates a hop, and reports the outcome for what chose it. `sender` selects the login.
+    pub(crate) fn delivery(&self, hop: &Hop, sender: Option<&str>) -> Delivery {
+        let delivery = match self.command(hop) {
+            "smtp" => self.smtp(hop, sender),
+            "lmtp" => self.lmtp(hop),
+            "error" => Ok(Delivery::Refused),
+            "" => Err("The transport is not in master.cf. Give the recipients a route."),
+            "discard" => Err("Sealane discards no mail. Refuse it with an Access rule."),
+            _ => Err(
+                "Sealane delivers only by SMTP and LMTP. Give the recipients a route to a server \
+                 that delivers to mailboxes or commands.",
+            ),
+        };
+        let delivery = delivery.and_then(checked);
+        let (outcome, note) = match delivery {
+            Ok(Delivery::Refused) => (Outcome::Translated, "An Access rule."),
+            Ok(_) => (Outcome::Translated, ROUTE),
+            Err(why) => (Outcome::NotPossible, why),
+        };
+        let service = self.main.postfix.service(&hop.transport);
+        let chosen = hop.origins.iter().filter(|origin| !origin.is_default());
+        for origin in chosen.chain(service.map(|service| &service.origin)) {
+            self.main.report.record(origin, outcome, note);
+        }
+        delivery.unwrap_or(Delivery::Impossible)
+    }
+
+    fn smtp(&self, hop: &Hop, sender: Option<&str>) -> Result<Delivery, &'static str> {
+        let scope = self.scope(hop);
+        let fallback = scope.take("smtp_fallback_relay", "Further hosts of each route.");
+        let wrapper = scope.take("smtp_tls_wrappermode", "implicitTls of a route.");
+        let mut nexthops = words(&hop.nexthop);
+        let is_mx = nexthops.is_empty() || hop.nexthop.eq_ignore_ascii_case(&hop.domain);
+        let mut hosts: Vec<Value> = Vec::new();
+        if is_mx {
+            nexthops.clear();
+            hosts.push("mx".into());
+        }
+        for nexthop in nexthops.into_iter().chain(fallback.words()) {
+            let (host, port) = host_and_port(nexthop, 25)?;
+            if !nexthop.starts_with('[') {
+                let note = format!("Mail goes to the host {host} itself, not to its MX hosts.");
+                hop.origins
+                    .iter()
+                    .for_each(|o| self.main.report.translated(o, &note));
+            }
+            let login = self.login(scope, sender, &host, nexthop);
+            let route = Fields::default().with("host", host).with("port", port);
+            let route = route.with_some("implicitTls", wrapper.is_yes().then_some(true));
+            hosts.push(route.with_some("login", login).into());
+        }
+        Ok(match hosts.as_slice() {
+            [_] if is_mx => Delivery::Mx,
+            [only] => Delivery::Route(only.clone()),
+            _ => Delivery::Route(Value::List(hosts)),
+        })
+    }
+
+    fn lmtp(&self, hop: &Hop) -> Result<Delivery, &'static str> {
+        let (route, note) = match hop.nexthop.strip_prefix("unix:") {
+            Some(path) => (
+                Fields::default().with("socket", in_queue_directory(self.main, path)),
+                "The account sealane-relay must be able to open the socket.",
+            ),
+            None => {
+                let (host, port) = host_and_port(hop.nexthop.trim_start_matches("inet:"), 24)?;
+                let route = Fields::default().with("host", host).with("port", port);
+                (
+                    route.with("lmtp", true),
+                    "The LMTP server must offer STARTTLS.",
+                )
+            }
+        };
+        hop.origins
+            .iter()
+            .for_each(|o| self.main.report.translated(o, note));
+        Ok(Delivery::Route(route.into()))
+    }
+
+    /// Returns the table of logins, if the delivery agent logs in at all.
+    pub(crate) fn logins(&self, scope: Scope<'_>) -> Tables {
+        let note = "login of a route.";
+        match scope.take("smtp_sasl_auth_enable", note).is_yes() {
+            true => scope.tables("smtp_sasl_password_maps", note),
+            false => Tables::default(),
+        }
+    }
+
+    fn login(
+        &self,
+        scope: Scope<'_>,
+        sender: Option<&str>,
+        host: &str,
+        nexthop: &str,
+    ) -> Option<Fields> {
+        let logins = self.logins(scope);
+        let by_sender = scope.take("smtp_sender_dependent_authentication", "Flow routes.");
+        let of_sender = sender.filter(|_| by_sender.is_yes()).and_then(|sender| {
+            let domain = || logins.find_exact(sender.get(sender.rfind('@')?..)?);
+            logins.find(sender).or_else(domain)
+        });
+        let entry = of_sender.or_else(|| logins.find(host).or_else(|| logins.find(nexthop)))?;
+        let is_usable =
+            |text: &str| (1..=1024).contains(&text.len()) && !text.contains(char::is_control);
+        let parts = entry.value.split_once(':');
+        let Some((username, password)) = parts.filter(|(u, p)| is_usable(u) && is_usable(p)) else {
+            let note = "The value is not of the form username:password. Correct it.";
+            self.main.report.not_possible(&entry.origin, note);
+            return None;
+        };
+        let login = Fields::default().with("username", username);
+        let note = "login of a route. The host must have a valid certificate.";
+        self.main.report.translated(&entry.origin, note);
+        Some(self.with_password(login, password, &entry.origin))
+    }
+
+    /// Adds the field `password` if the user asked for passwords.
+    pub(super) fn with_password(&self, login: Fields, password: &str, origin: &Origin) -> Fields {
+        if self.passwords == Passwords::Include {
+            return login.with("password", password);
+        }
+        let note = "The password is left out: add it, or import with --with-passwords.";
+        self.main.report.translated(origin, note);
+        login
+    }
+}
+
+fn checked(delivery: Delivery) -> Result<Delivery, &'static str> {
+    if let Delivery::Route(route) = &delivery {
+        let document = Fields::document("Destination", "*").with("route", route.clone());
+        let refused = |_| "The policy would refuse this socket, port or number of hosts. Write the route by hand.";
+        document.check().map_err(refused)?;
+    }
+    Ok(delivery)
+}
+
+/// Returns the absolute path of a socket that a setting may name relative to the queue.
+pub(crate) fn in_queue_directory(main: Scope<'_>, path: &str) -> String {
+    match path.starts_with('/') {
+        true => path.to_owned(),
+        false => format!("{}/{path}", main.get("queue_directory").value),
+    }
+}
+
+/// Parses `host`, `[host]`, `host:port` or `[host]:port`.
+fn host_and_port(nexthop: &str, default_port: u16) -> Result<(String, u64), &'static str> {
+    let (host, service) = match nexthop.strip_prefix('[').and_then(|n| n.split_once(']')) {
+        Some((host, rest)) => (host, rest.trim_start_matches(':')),
+        None => nexthop.split_once(':').unwrap_or((nexthop, "")),
+    };
+    let lowered = host.to_ascii_lowercase();
+    let address = lowered.trim_start_matches("ipv6:").parse::<IpAddr>().ok();
+    let host = address
+        .map(|a| a.to_string())
+        .or_else(|| names::domain(host));
+    let port = match service {
+        "" => Some(default_port),
+        service => port(service),
+    };
+    let hop = host.zip(port.map(u64::from));
+    hop.ok_or("The next hop is not a fixed host and port. Write the route by hand.")
+}
