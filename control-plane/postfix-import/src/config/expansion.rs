@@ -4,7 +4,9 @@ use std::cmp::Ordering;
 
 /// Maximum nesting of references, as in Postfix.
 const MAX_DEPTH: usize = 100;
-/// Maximum bytes that are scanned for one value. It stops references that multiply at each level.
+/// Maximum number of references that are followed for one value. They can multiply at each level.
+const MAX_REFERENCES: usize = 1000;
+/// Maximum bytes that are scanned for one value.
 const MAX_SCANNED_BYTES: usize = 8 << 20;
 
 const MALFORMED: &str = "has a malformed ${…} expression";
@@ -14,19 +16,26 @@ pub(super) fn expand<'a>(
     text: &str,
     lookup: &dyn Fn(&str) -> &'a str,
 ) -> Result<String, &'static str> {
-    let mut expansion = Expansion { lookup, scanned: 0 };
+    let mut expansion = Expansion {
+        lookup,
+        references: 0,
+        scanned: 0,
+    };
     expansion.text(text, 0)
 }
 
 struct Expansion<'l, 'a> {
     lookup: &'l dyn Fn(&str) -> &'a str,
+    references: usize,
     scanned: usize,
 }
 
 impl Expansion<'_, '_> {
     fn text(&mut self, mut text: &str, depth: usize) -> Result<String, &'static str> {
-        self.scanned += text.len() + 1;
-        if depth > MAX_DEPTH || self.scanned > MAX_SCANNED_BYTES {
+        self.scanned += text.len();
+        self.references += 1;
+        if depth > MAX_DEPTH || self.references > MAX_REFERENCES || self.scanned > MAX_SCANNED_BYTES
+        {
             return Err("refers to itself, or expands to too much text");
         }
         let mut result = String::new();
