@@ -323,9 +323,14 @@ impl<'a> Progress<'a> {
         (!self.latest.is_empty()).then_some(self.latest)
     }
 
-    /// Returns the outcomes to report at the end of the attempt, or `None` if no hop was tried.
+    /// Returns the outcomes to report at the end of the attempt, or `None` if no hop was tried. An
+    /// attempt that is cut short reports no permanent failure, because a remaining hop might have
+    /// accepted the message.
     pub(super) fn end(mut self) -> Option<Vec<RecipientOutcome>> {
-        let failure = self.take_failure().map(|f| f.for_all(&self.lease));
+        let is_complete = self.hops.is_empty() && self.entries.is_empty();
+        let failure = self.take_failure();
+        let failure = failure.filter(|f| is_complete || f.kind == OutcomeKind::Deferred);
+        let failure = failure.map(|f| f.for_all(&self.lease));
         self.outcomes().or(failure)
     }
 }

@@ -200,6 +200,21 @@ async fn mx_uses_the_mx_records_in_spite_of_the_default_route() {
 }
 
 #[tokio::test]
+async fn mail_does_not_bounce_for_its_mx_while_the_next_entry_waits_for_a_connection_slot() {
+    let missing = dns_server(|_, _| Err(ResponseCode::NXDomain)).await;
+    let (_socket, closed) = closed_port();
+    let mut setup = by_dns(missing, closed.port(), &Authority::new());
+    setup.slots = 0;
+    let bench = setup
+        .with_destination(&format!("route: [mx, '{closed}']"))
+        .build();
+    let mut message = lease(&[BOB]);
+    message.length = Duration::from_millis(600);
+    assert_eq!(bench.deliver(message).await, []);
+    assert_eq!(bench.control.given_back.lock().unwrap().len(), 1);
+}
+
+#[tokio::test]
 async fn mail_does_not_bounce_for_its_mx_while_another_entry_is_merely_down() {
     let (authority, certificate) = valid();
     let us = FakeServer::start(Script {
