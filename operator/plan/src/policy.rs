@@ -18,7 +18,7 @@ use route::route;
 use sealane_crd::{PolicyDocument, RelayPolicySpec, SecretKey};
 use sealane_policy::{document_key, parse_yaml, stored_key};
 use sealane_records::v1::{self, document::Kind};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name and spec of one RelayPolicy.

@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 use super::*;
 use proptest::prelude::*;
-use sealane_crd::{ClusterRef, DocumentKind, PolicyLogin, SecretKey};
+use sealane_crd::{ClusterRef, DocumentKind, PolicyLogin, PolicyRoute, SecretKey};
 use sealane_policy::hash_password;
 
 fn document(kind: DocumentKind, name: &str, rest: Value) -> PolicyDocument {
