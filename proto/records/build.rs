@@ -48,6 +48,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .skip_debug([
             ".sealane.v1.RouteLogin",
             ".sealane.v1.SmimeKey",
+            ".sealane.v1.DirectoryBind",
             ".sealane.v1.OpenpgpKey",
             ".sealane.v1.DkimKey",
             ".sealane.v1.TraceKeyRecord",

@@ -6,6 +6,7 @@
 
 pub(crate) mod authenticator;
 pub(crate) mod client_certificates;
+mod directory;
 pub(crate) mod login;
 pub(crate) mod throttle;
 mod tokens;

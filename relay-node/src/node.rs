@@ -23,6 +23,7 @@ use sealane_client::{
     DeliverClient, Members, PolicyWatch, RevokedNodesWatch, ShareClient, SubmitClient,
     ThrottleClient, TraceKeyWatch, TransportClient, mtls,
 };
+use sealane_directory::{Directories, DirectoryMetrics};
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{http, identity::Identity, shutdown, telemetry};
 use sealane_smtp::server::Listener;
@@ -72,6 +73,7 @@ async fn serve(
     let mut registry = Registry::default();
     let metrics = IngressMetrics::register(&mut registry);
     let delivery_metrics = DeliveryMetrics::register(&mut registry);
+    let directory_metrics = DirectoryMetrics::register(&mut registry);
     sealane_runtime::panics::register(&mut registry);
     let figures = identity.figures().clone();
     figures.register(&mut registry);
@@ -106,6 +108,7 @@ async fn serve(
     let shares = ShareClient::new(members.clone());
     let throttle = ThrottleClient::start(members.clone(), &tasks, last.clone());
     let roots = config.roots()?;
+    let directories = Directories::new(roots.clone(), directory_metrics);
     let guard = AddressGuard {
         allow_private: config.allow_private_destinations,
     };
@@ -213,6 +216,7 @@ async fn serve(
     .resolving(resolver)
     .throttling(throttle)
     .calling_out(call_outs)
+    .consulting(directories)
     .inspecting(inspector)
     .protecting(protector);
     let ingress = Arc::new(IngressContext::new(

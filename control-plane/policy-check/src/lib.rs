@@ -25,6 +25,7 @@ pub fn check(document: &v1::Document, stored: &[v1::Document], now: u64) -> Resu
             let roots = destination.tls.as_ref().map_or("", |tls| &tls.roots_pem);
             readable("tls.rootsPem", roots, pem::certificates)
         }
+        Some(Kind::Directory(directory)) => check_directory(directory),
         Some(Kind::Content(content)) => check_trust(content),
         Some(Kind::Protection(protection)) => {
             check_own_keys(protection, now)?;
@@ -52,6 +53,19 @@ pub fn warnings(document: &v1::Document) -> Vec<String> {
         )
     };
     mailboxes.map(warn).collect()
+}
+
+fn check_directory(directory: &v1::DirectoryDocument) -> Result<(), FieldError> {
+    for (field, filter) in [
+        ("filters.recipients", &directory.recipient_filter),
+        ("filters.logins", &directory.login_filter),
+    ] {
+        if !filter.is_empty() && ldap3::parse_filter(filter).is_err() {
+            let why = "is not an LDAP filter (RFC 4515), such as (&(objectClass=person)(ou=staff))";
+            return Err(error(field, why));
+        }
+    }
+    readable("tls.rootsPem", &directory.roots_pem, pem::certificates)
 }
 
 fn check_trust(content: &v1::ContentDocument) -> Result<(), FieldError> {

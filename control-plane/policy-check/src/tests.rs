@@ -112,3 +112,22 @@ fn a_recipient_with_only_a_signing_certificate_gets_a_warning() {
     assert!(warned(&signing).contains("a@b.example has only a certificate for signatures"));
     assert_eq!(warned(&(signing + &certificate("a@b.example", &key))), "");
 }
+
+#[test]
+fn the_filters_and_the_roots_of_a_directory_must_be_readable() {
+    let head = "kind: Directory\nname: a\nurl: ldaps://a.example\nschema: openldap\nbase: dc=a\n";
+    for (more, field) in [
+        ("filters: { logins: '(&(ou=a)(!(cn=b*)))' }", None),
+        ("filters: { logins: '(ou)' }", Some("filters.logins")),
+        (
+            "filters: { recipients: '((ou=a))' }",
+            Some("filters.recipients"),
+        ),
+        ("tls: { rootsPem: /etc/ssl/ca.pem }", Some("tls.rootsPem")),
+    ] {
+        let (documents, _) =
+            sealane_policy::parse_with_passwords(format!("{head}{more}"), "t").unwrap();
+        let error = check(&documents[0], &[], 0).err();
+        assert_eq!(error.map(|e| e.field).as_deref(), field, "{more}");
+    }
+}

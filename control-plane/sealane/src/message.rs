@@ -295,6 +295,7 @@ fn format_text(m: &v1::MessageHistory) -> String {
         fact("came in", from);
     }
     fact("submitter", entry.submitter.clone());
+    fact("user", entry.user.clone());
     let session = format!("{} {} {}", tls.version, tls.cipher, tls.group);
     fact("TLS", session.trim().to_owned());
     let rule = format!("{} (policy revision {})", entry.rule, entry.policy_revision);
@@ -414,6 +415,7 @@ pub(crate) fn to_json(m: &v1::MessageHistory) -> Value {
         "endedBy": m.ended_by.as_ref().map(|a| json!({ "actor": a.actor, "action": a.action })),
         "traceparent": m.trace.as_ref().map(|t| &t.traceparent),
         "entry": { "listener": entry.listener, "peer": entry.peer, "helo": entry.helo, "submitter": entry.submitter,
+            "user": entry.user,
             "rule": entry.rule, "accessRules": entry.access_rules, "policyRevision": entry.policy_revision,
             "flowRules": entry.flow_rules(), "withheld": entry.withheld_actions(), "originalSender": entry.original_sender(),
             "relay": entry.relay,

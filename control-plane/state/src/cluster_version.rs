@@ -34,7 +34,7 @@ use sealane_records::v1;
 use std::iter::from_fn;
 
 /// The cluster version of this build.
-pub const CLUSTER_VERSION: u32 = 5;
+pub const CLUSTER_VERSION: u32 = 6;
 /// The number of the field `record_cluster_version` in `Command`.
 const RECORD_CLUSTER_VERSION: u32 = 83;
 

@@ -93,7 +93,7 @@ pub struct ClusterRef {
     pub name: String,
 }
 
-/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access, Flow: order, rules. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key.
+/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access, Flow: order, rules. Directory: url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem}, filters, attributes, timeout, cache. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.password)")
@@ -111,7 +111,7 @@ pub struct PolicyDocument {
     /// may submit mail. Destination: how mail is delivered to a domain. Content: which mail must be
     /// signed or encrypted. Protection: what the relays sign, encrypt and decrypt for a domain.
     /// Access: which clients are rejected, throttled or admitted. Flow: which mail is copied,
-    /// edited, held or routed.
+    /// edited, held or routed. Directory: an LDAP directory that knows recipients and users.
     pub kind: DocumentKind,
     /// Domain: a domain name. Submitter: the user name. Destination: a domain, ".domain" for its
     /// subdomains, or "*" for the default. Protection: a domain. Other kinds: any name.
@@ -204,6 +204,8 @@ pub enum DocumentKind {
     Access,
     /// Which mail is copied, edited, held or routed.
     Flow,
+    /// An LDAP directory that knows recipients and users.
+    Directory,
 }
 
 impl DocumentKind {
@@ -218,6 +220,7 @@ impl DocumentKind {
             Self::DkimKey => "DkimKey",
             Self::Access => "Access",
             Self::Flow => "Flow",
+            Self::Directory => "Directory",
         }
     }
 }

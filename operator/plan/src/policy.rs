@@ -4,6 +4,7 @@
 //! with the same kind and name are a conflict. A conflict or an invalid document rejects all of
 //! them and leaves the live policy in place, because a partial policy could send mail where it must
 //! not go. The order only affects status messages.
+mod directory;
 mod flow;
 pub mod owners;
 mod redaction;
@@ -255,6 +256,7 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
         ));
     }
     let mut rest = Value::Object(d.rest.clone().into_iter().collect());
+    directory::resolve_bind(&label, &mut rest, verifiers)?;
     flow::resolve_routes(&label, &mut rest, verifiers)?;
     let Value::Object(mut fields) = secrets::resolve_references(&label, "", rest, verifiers)?
     else {
@@ -331,7 +333,7 @@ fn without_secrets(d: &v1::Document) -> (v1::Document, bool) {
     if sealane_policy::hide_key(&mut d) {
         return (d, true);
     }
-    if matches!(d.kind, Some(Kind::Flow(_))) {
+    if matches!(d.kind, Some(Kind::Flow(_) | Kind::Directory(_))) {
         let given = d.clone();
         sealane_policy::hide_passwords(std::slice::from_mut(&mut d));
         let had_password = d != given;

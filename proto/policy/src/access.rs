@@ -31,7 +31,7 @@ pub(crate) use selector::{Pending, Selector};
 pub(crate) use shadow::hints;
 pub(crate) use yaml::{DEFAULT_ORDER, YamlAccess, YamlConditions, YamlList};
 
-use crate::{ListenerRole, PolicySnapshot, PresentedCertificate};
+use crate::{DirectoryPaths, ListenerRole, PolicySnapshot, PresentedCertificate};
 use postponed::PostponedRule;
 use reach::{Exempt, Reach};
 use sealane_types::{Mailbox, Reply, ReversePath};
@@ -55,6 +55,8 @@ pub struct Facts<'a> {
     pub from: &'a ReversePath,
     /// RCPT TO, with its domain.
     pub to: &'a Mailbox,
+    /// The addresses that directories put behind the recipients.
+    pub paths: &'a DirectoryPaths,
     /// The name of the authenticated submitter.
     pub submitter: Option<&'a str>,
     /// Whether to refuse MX mail whose sender domain does not exist, if no rule decides first.
@@ -156,7 +158,7 @@ impl PolicySnapshot {
         // Set if a failed lookup may have kept an accepting rule from matching.
         let mut in_doubt = false;
         let mut exempt = Exempt::default();
-        let addresses = LazyCell::new(|| Addresses::behind(self, facts.from, facts.to));
+        let addresses = LazyCell::new(|| Addresses::behind(self, facts, facts.to));
         for (rule_index, rule) in self.access_rules().iter().enumerate() {
             if !rule.may_match(facts, addresses.from.as_ref()) || rule.exempts(facts) {
                 continue;

@@ -16,7 +16,7 @@ pub struct CanonicalAddress {
 
 impl CanonicalAddress {
     /// Canonicalises an address without splitting off extensions, as if there were no delimiter.
-    pub(crate) fn without_extensions(mailbox: &Mailbox) -> Self {
+    pub fn without_extensions(mailbox: &Mailbox) -> Self {
         Self {
             local_parts: vec![fold(&mailbox.local_part_unquoted())],
             domain: mailbox
@@ -49,7 +49,7 @@ impl CanonicalAddress {
 }
 
 /// Returns a local part in lower case and in Unicode normalization form C (RFC 6532 section 3.1).
-pub(crate) fn fold(local_part: &str) -> String {
+pub fn fold(local_part: &str) -> String {
     let lower = local_part.to_lowercase();
     if lower.is_ascii() {
         return lower;

@@ -1,6 +1,6 @@
 //! Describes the differences between two policies, using the YAML field names. For a secret it
 //! shows only that it changed.
-use crate::{document_key, logins, yaml::readable};
+use crate::{directory, document_key, logins, yaml::readable};
 use sealane_records::v1::{self, document::Kind};
 use serde_json::Value;
 use std::{
@@ -184,6 +184,11 @@ fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange>
             hidden(b.is_some()),
         );
         out.push(change);
+    }
+    let (a, b) = (directory::password(old), directory::password(new));
+    if a != b {
+        let (a, b) = (hidden(a.is_some()), hidden(b.is_some()));
+        out.push(change("bind.password", a, b));
     }
     if out.is_empty() {
         out.push(change("", hidden(true), hidden(true)));

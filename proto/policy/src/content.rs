@@ -1,6 +1,6 @@
 //! Content documents, which require mail to be signed or encrypted.
 use crate::{
-    PolicySnapshot,
+    DirectoryPaths, PolicySnapshot,
     address::{AddressPatterns, CanonicalAddress},
     document::{FieldError, err},
     names::stored_mailbox,
@@ -292,10 +292,20 @@ impl PolicySnapshot {
         from: &ReversePath,
         to: &Mailbox,
     ) -> impl Iterator<Item = &'a ContentRule> + use<'a> {
+        self.content_rules_along(from, to, DirectoryPaths::NONE)
+    }
+
+    /// Like [`Self::content_rules`], and also for the addresses that directories put behind `to`.
+    pub fn content_rules_along<'a>(
+        &'a self,
+        from: &ReversePath,
+        to: &Mailbox,
+        paths: &DirectoryPaths,
+    ) -> impl Iterator<Item = &'a ContentRule> + use<'a> {
         // Most policies have no such rule, and this is asked for every recipient.
         let addresses = (self.contents().len() > 0).then(|| {
             let from = from.mailbox().map(|from| self.canonical(from));
-            (from, self.addresses_behind(to))
+            (from, paths.addresses_behind(self, to))
         });
         let (from, to) = addresses.unwrap_or_default();
         self.contents()

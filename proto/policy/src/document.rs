@@ -1,6 +1,7 @@
 //! Validation of policy documents, shared by the YAML and gRPC paths.
 use crate::{
-    ScramVerifier, access, certificates, content, dkim, egress, flow, networks, protection,
+    ScramVerifier, access, certificates, content, directory, dkim, egress, flow, networks,
+    protection,
 };
 use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
 use sealane_types::{DomainName, Mailbox, ReversePath};
@@ -48,6 +49,7 @@ pub fn document_key(d: &v1::Document) -> String {
         Some(Kind::DkimKey(x)) => format!("DkimKey/{}", x.name),
         Some(Kind::Access(x)) => format!("Access/{}", x.name),
         Some(Kind::Flow(x)) => format!("Flow/{}", x.name),
+        Some(Kind::Directory(x)) => format!("Directory/{}", x.name),
         None => "unknown".to_owned(),
     }
 }
@@ -64,7 +66,7 @@ impl Document {
             None => {
                 return err(
                     "kind",
-                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, Access or Flow",
+                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, Access, Flow or Directory",
                 );
             }
             Some(Kind::Domain(x)) => domain(x)?,
@@ -75,6 +77,7 @@ impl Document {
             Some(Kind::DkimKey(x)) => dkim::check(x)?,
             Some(Kind::Access(x)) => access::check(x)?,
             Some(Kind::Flow(x)) => flow::check(x)?,
+            Some(Kind::Directory(x)) => directory::check(x)?,
         }
         Ok(())
     }
@@ -101,6 +104,7 @@ fn domain(x: &v1::DomainDocument) -> Result<(), FieldError> {
     for r in &x.recipients {
         local_part("recipients", r)?;
     }
+    directory::check_domain(x)?;
     let delimiter = &x.recipient_delimiter;
     if !delimiter.is_empty() && (delimiter.len() != 1 || !DELIMITERS.contains(delimiter.as_str())) {
         return err(
@@ -232,9 +236,11 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
             return err("tokens", "needs 1 to 255 printable characters in each");
         }
     }
-    // A password is optional if networks, certificates or tokens identify the submitter.
+    directory::check_submitter(x)?;
+    // A password is optional if networks, certificates, tokens or a directory identify the submitter.
     let otherwise = [&x.networks, &x.certificates, &x.token_subjects];
-    if !x.password_verifier.is_empty() || otherwise.iter().all(|known| known.is_empty()) {
+    let needs_password = x.directory.is_empty() && otherwise.iter().all(|known| known.is_empty());
+    if !x.password_verifier.is_empty() || needs_password {
         verifier(&x.password_verifier)?;
     }
     if !x.scram_verifier.is_empty() {
@@ -250,7 +256,7 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
     if let Some(e) = &x.egress {
         egress::check(e)?;
     }
-    if x.senders.is_empty() {
+    if x.senders.is_empty() && x.directory.is_empty() {
         return err("senders", "names nobody: this submitter could not send");
     }
     for s in &x.senders {

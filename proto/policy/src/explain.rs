@@ -1,6 +1,7 @@
 //! Predicts how the policy would handle a message, and names the document and field behind each
 //! decision.
 mod access;
+mod directory;
 mod flow;
 mod words;
 
@@ -159,6 +160,8 @@ pub fn explain_message(
         ListenerRole::Mx => None,
         ListenerRole::Submission => question.user.as_deref().or(trusted_submitter),
     };
+    let directory_login = directory::login(policy, question).filter(|_| submitter.is_some());
+    let submitter = directory_login.map(|login| login.submitter).or(submitter);
     let mut out = Explanation {
         listener: match listener_role {
             ListenerRole::Mx => "mx",
@@ -170,7 +173,7 @@ pub fn explain_message(
         decided_by: source("", ""),
         because: None,
         rule: None,
-        not_asked: Vec::new(),
+        not_asked: directory_login.iter().map(ToString::to_string).collect(),
         content_rules: Vec::new(),
         flow: Vec::new(),
         deliveries: Vec::new(),
@@ -188,7 +191,7 @@ pub fn explain_message(
             return refused(out, &reply, source("", "networks"), Some(why));
         };
         let key = format!("Submitter/{name}");
-        if !out.by_network && !policy.can_log_in(name) {
+        if !out.by_network && directory_login.is_none() && !policy.can_log_in(name) {
             let reply = Reply::new(535, (5, 7, 8), "Authentication credentials invalid");
             let why = "there is no such submitter with a password";
             return refused(out, &reply, source(key, "password"), Some(why));
@@ -210,7 +213,8 @@ pub fn explain_message(
             }
             let facts = access::facts(question, listener_role, submitter, &taken.named);
             let (ruling, not_asked) = access::ask(policy, question, &facts);
-            out.not_asked = not_asked;
+            out.not_asked.extend(not_asked);
+            out.not_asked.extend(directory::recipients(policy, &taken));
             if listener_role == ListenerRole::Mx && policy.asks_next_hop(&taken.named) {
                 let by = source(domain_of(&taken.named), "recipients");
                 out.not_asked.push(format!("the next hop, for {by}"));

@@ -14,6 +14,7 @@ mod changes;
 mod chunks;
 mod content;
 mod destination;
+mod directory;
 mod dkim;
 mod dmarc;
 mod document;
@@ -42,7 +43,7 @@ mod yaml;
 pub use access::{
     Access, Decision, Facts, Findings, GreylistKey, Lookup, Postponed, RateCounter, Ruling,
 };
-pub use address::CanonicalAddress;
+pub use address::{CanonicalAddress, fold};
 pub use admission::{AcceptedRecipient, ListenerRole};
 pub use aliases::TooManyMailboxes;
 pub use certificates::PresentedCertificate;
@@ -50,6 +51,10 @@ pub use changes::{HIDDEN, audit_summary, compare, describe, describe_change, hid
 pub use chunks::{PolicyAssembler, pieces};
 pub use content::ContentRule;
 pub use destination::{DelayNotice, Destination, Limits, RetrySchedule};
+pub use directory::{
+    Directory, DirectoryAnswer, DirectoryAnswers, DirectoryPaths, DirectoryQuestion,
+    DirectoryServer, DirectoryUser, Expansion, Listing,
+};
 pub use dkim::in_use;
 pub use dmarc::DmarcRule;
 pub use document::{Document, FieldError, document_key};

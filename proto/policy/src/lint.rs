@@ -1,5 +1,7 @@
 //! Warnings about policy that is valid but probably a mistake.
-use crate::{access, document_key, flow, logins::route, senders, snapshot::PolicySnapshot};
+use crate::{
+    access, directory, document_key, flow, logins::route, senders, snapshot::PolicySnapshot,
+};
 use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
 use sealane_types::Mailbox;
 
@@ -18,7 +20,7 @@ pub fn hints(documents: &[v1::Document]) -> Vec<String> {
 }
 
 fn about(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
-    let mut out = Vec::new();
+    let mut out = directory::hints(document, policy);
     let name = match &document.kind {
         Some(Kind::Domain(d)) => {
             for alias in &d.aliases {

@@ -2,6 +2,7 @@
 //! send them to the next hop. They are therefore hidden from most readers, and an update may omit
 //! them to keep the stored value.
 use crate::{
+    directory,
     dkim::hide_dkim_keys,
     document::{FieldError, document_key},
     flow,
@@ -18,6 +19,7 @@ pub(crate) fn route(document: &v1::Document) -> Option<&v1::Route> {
         | Kind::Content(_)
         | Kind::Protection(_)
         | Kind::Flow(_)
+        | Kind::Directory(_)
         | Kind::Access(_) => None,
     }
 }
@@ -31,6 +33,7 @@ fn route_mut(document: &mut v1::Document) -> Option<&mut v1::Route> {
         | Kind::Content(_)
         | Kind::Protection(_)
         | Kind::Flow(_)
+        | Kind::Directory(_)
         | Kind::Access(_) => None,
     }
 }
@@ -44,6 +47,7 @@ pub fn hide_private_keys(document: &mut v1::Document) {
 /// Removes route passwords, and SCRAM verifiers, which allow faster guessing than argon2id.
 pub fn hide_passwords(documents: &mut [v1::Document]) {
     for document in documents.iter_mut() {
+        directory::hide_password(document);
         flow::hide_passwords(document);
         if let Some(Kind::Submitter(submitter)) = &mut document.kind {
             submitter.scram_verifier.clear();
@@ -66,6 +70,7 @@ pub fn keep_passwords(
     for document in documents {
         kept |= flow::keep_passwords(document, stored)?;
         kept |= keep_key(document, stored)?;
+        kept |= directory::keep_password(document, stored)?;
         let key = document_key(document);
         let Some(route) = route_mut(document) else {
             continue;

@@ -1,6 +1,7 @@
 //! The JSON Schema of a policy document, made from the types that read it.
 use crate::access::YamlAccess;
 use crate::content::YamlContent;
+use crate::directory::YamlDirectory;
 use crate::dkim::YamlDkimKey;
 use crate::flow::YamlFlow;
 use crate::protection::YamlProtection;
@@ -29,6 +30,7 @@ pub fn schema() -> Value {
         of::<YamlProtection>(&mut generator, "Protection"),
         of::<YamlAccess>(&mut generator, "Access"),
         of::<YamlFlow>(&mut generator, "Flow"),
+        of::<YamlDirectory>(&mut generator, "Directory"),
     ];
     let mut definitions = Value::Object(generator.take_definitions(true));
     if let Some(level) = definitions.pointer_mut("/YamlTls/properties/level") {

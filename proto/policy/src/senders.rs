@@ -22,8 +22,14 @@ pub(crate) struct Senders {
 
 impl Senders {
     pub(crate) fn new(document: &SubmitterDocument) -> Self {
+        // Only a submitter with a directory may lack `senders`. The addresses of each of its users
+        // are then the only limit.
+        let patterns = match document.senders.as_slice() {
+            [] => AddressPatterns::new(&["*"]),
+            senders => AddressPatterns::new(senders),
+        };
         Self {
-            patterns: AddressPatterns::new(&document.senders),
+            patterns,
             is_strict: is_strict(document),
         }
     }
@@ -35,16 +41,42 @@ pub(crate) fn is_strict(document: &SubmitterDocument) -> bool {
     document.author_check != i32::from(AuthorCheck::Any)
 }
 
-/// Reads the field `from`.
-pub(crate) fn stored(word: Option<Word>) -> Result<AuthorCheck, ConversionError> {
-    word.map_or(Ok(AuthorCheck::Any), |word| {
+/// Returns the default of `from`. The users of a directory share one submitter, so only `strict`
+/// keeps the relay from signing one user's mail in the name of another.
+fn default_author_check(directory: &str) -> AuthorCheck {
+    match directory {
+        "" => AuthorCheck::Any,
+        _ => AuthorCheck::Strict,
+    }
+}
+
+/// Reads the field `from` of a submitter with this `directory`, which may be empty.
+pub(crate) fn stored(word: Option<Word>, directory: &str) -> Result<AuthorCheck, ConversionError> {
+    word.map_or(Ok(default_author_check(directory)), |word| {
         parse_keyword("from", &word.0, NAMES)
     })
 }
 
 /// Writes the field `from`, unless it has its default.
 pub(crate) fn readable(document: &SubmitterDocument) -> Option<Word> {
-    is_strict(document).then(|| Word(name_of(AuthorCheck::Strict, NAMES)))
+    let check = match is_strict(document) {
+        true => AuthorCheck::Strict,
+        false => AuthorCheck::Any,
+    };
+    (check != default_author_check(&document.directory)).then(|| Word(name_of(check, NAMES)))
+}
+
+/// Returns the reply to a message that names `author` in the header field `field` without the
+/// right to.
+pub(crate) fn author_refusal(field: &str, author: &Mailbox) -> Reply {
+    // Do not quote a non-ASCII address, because the session may lack SMTPUTF8.
+    let author = if author.is_international() {
+        "this address".to_owned()
+    } else {
+        author.to_string()
+    };
+    let text = format!("Not allowed to send as {author} in the {field} field");
+    Reply::new(550, (5, 7, 1), text)
 }
 
 impl PolicySnapshot {
@@ -73,14 +105,7 @@ impl PolicySnapshot {
         if !self.checks_authors(submitter) || self.is_sender_of(submitter, author) {
             return Ok(());
         }
-        // Do not quote a non-ASCII address, because the session may lack SMTPUTF8.
-        let author = if author.is_international() {
-            "this address".to_owned()
-        } else {
-            author.to_string()
-        };
-        let text = format!("Not allowed to send as {author} in the {field} field");
-        Err(Reply::new(550, (5, 7, 1), text))
+        Err(author_refusal(field, author))
     }
 
     fn is_sender_of(&self, submitter: &str, mailbox: &Mailbox) -> bool {

@@ -32,6 +32,8 @@ pub(crate) struct ServedDomain {
     pub(crate) dmarc: DmarcRule,
     pub(crate) accepts_certified: bool,
     asks_next_hop: bool,
+    /// The name of the Directory document that knows the recipients. Empty if there is none.
+    pub(crate) directory: String,
 }
 
 /// Returns the local part unquoted and in lower case, for comparison.
@@ -62,6 +64,7 @@ impl ServedDomain {
             dmarc: DmarcRule::new(&document),
             accepts_certified: document.accepts_certified,
             asks_next_hop: document.asks_next_hop,
+            directory: document.directory.clone(),
             route: document.route,
         }
     }
@@ -82,6 +85,11 @@ impl ServedDomain {
     /// Whether this mailbox must be verified by a callout to the next hop.
     pub(crate) fn asks_next_hop(&self, mailbox: &Mailbox) -> bool {
         self.asks_next_hop && self.entry(&local_part(mailbox)).is_none()
+    }
+
+    /// Whether the document itself makes this mailbox a recipient, as it does `postmaster`.
+    pub(crate) fn lists(&self, mailbox: &Mailbox) -> bool {
+        self.entry(&local_part(mailbox)).is_some()
     }
 
     /// Returns the name and members of the alias that `mailbox` matches, if any.

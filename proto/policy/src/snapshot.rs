@@ -5,6 +5,7 @@ use crate::{
     certificates::{Credentials, PresentedCertificate},
     content::ContentRule,
     destination::{DelayNotice, Destination, Limits, RetrySchedule},
+    directory::Directories,
     dmarc::DmarcRule,
     document::{Document, FieldError},
     flow::FlowRule,
@@ -38,6 +39,7 @@ pub struct PolicySnapshot {
     /// The key for fake SCRAM verifiers. All relays derive the same one from the policy.
     secret: Secret,
     destinations: BTreeMap<String, v1::DestinationDocument>,
+    pub(crate) directories: Directories,
     contents: BTreeMap<String, ContentRule>,
     protections: BTreeMap<String, ProtectionRule>,
     dkim_keys: BTreeMap<String, v1::DkimKeyDocument>,
@@ -87,6 +89,7 @@ impl PolicySnapshot {
                 Some(Kind::DkimKey(x)) => drop(out.dkim_keys.insert(x.name.clone(), x)),
                 Some(Kind::Access(x)) => drop(access.insert((x.order, x.name), x.rules)),
                 Some(Kind::Flow(x)) => drop(flow.insert((x.order, x.name), x.rules)),
+                Some(Kind::Directory(x)) => out.directories.add(x),
                 None => {}
             }
         }
@@ -116,6 +119,7 @@ impl PolicySnapshot {
             let senders = Senders::new(submitter);
             out.senders.insert(submitter.name.clone(), senders);
             out.credentials.add(submitter);
+            out.directories.add_submitter(submitter);
             for network in &submitter.networks {
                 out.trusted_networks.add(network, &submitter.name);
             }
@@ -205,9 +209,9 @@ impl PolicySnapshot {
     }
 
     /// Whether to offer SCRAM, which requires a SCRAM verifier for every password. Clients prefer
-    /// SCRAM, and do not fall back when it fails.
+    /// SCRAM, and do not fall back when it fails. A directory can verify only the password itself.
     pub fn offers_scram(&self) -> bool {
-        self.scram
+        self.scram && self.directory_submitters().next().is_none()
     }
 
     /// Whether any submitter can log in with a client certificate.
@@ -285,10 +289,12 @@ impl PolicySnapshot {
     pub fn may_send_from(&self, name: &str, domain: &str) -> bool {
         let submitter = self.submitters.get(name);
         submitter.is_some_and(|s| {
-            s.senders.iter().any(|sender| {
-                let of = sender.rsplit_once('@').map_or("", |(_, domain)| domain);
-                sender == "*" || of.trim_end_matches('.').eq_ignore_ascii_case(domain)
-            })
+            // Without `senders`, each author was checked against the directory on arrival.
+            s.senders.is_empty()
+                || s.senders.iter().any(|sender| {
+                    let of = sender.rsplit_once('@').map_or("", |(_, domain)| domain);
+                    sender == "*" || of.trim_end_matches('.').eq_ignore_ascii_case(domain)
+                })
         })
     }
 

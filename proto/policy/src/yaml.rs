@@ -3,6 +3,7 @@ use crate::{
     access::YamlAccess,
     certificates,
     content::YamlContent,
+    directory::{YamlDirectory, YamlRecipients},
     dkim::YamlDkimKey,
     dmarc,
     document::{Document, FieldError},
@@ -73,9 +74,10 @@ pub(crate) enum KindName {
     Protection,
     Access,
     Flow,
+    Directory,
 }
 
-const KINDS: [(&str, KindName); 8] = [
+const KINDS: [(&str, KindName); 9] = [
     ("Domain", KindName::Domain),
     ("Submitter", KindName::Submitter),
     ("Destination", KindName::Destination),
@@ -84,6 +86,7 @@ const KINDS: [(&str, KindName); 8] = [
     ("Protection", KindName::Protection),
     ("Access", KindName::Access),
     ("Flow", KindName::Flow),
+    ("Directory", KindName::Directory),
 ];
 
 /// All kinds, as they are spelt.
@@ -137,7 +140,7 @@ pub(crate) struct YamlDomain {
     kind: KindName,
     name: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    recipients: Option<Words>,
+    recipients: Option<YamlRecipients>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recipient_delimiter: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -169,6 +172,10 @@ pub(crate) struct YamlSubmitter {
     certificates: Option<Words>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tokens: Option<Words>,
+    /// The Directory whose users log in as this submitter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    directory: Option<Word>,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
     senders: Words,
     /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -208,6 +215,7 @@ enum Yaml {
     DkimKey(YamlDkimKey),
     Access(YamlAccess),
     Flow(YamlFlow),
+    Directory(YamlDirectory),
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -382,6 +390,7 @@ impl Yaml {
             KindName::DkimKey => Self::DkimKey(document.parse()?),
             KindName::Access => Self::Access(document.parse()?),
             KindName::Flow => Self::Flow(document.parse()?),
+            KindName::Directory => Self::Directory(document.parse()?),
         })
     }
 
@@ -414,8 +423,10 @@ impl Yaml {
                             mailboxes: each("aliases", mailboxes, stored_mailbox)?,
                         })
                     };
+                let (given, directory) = YamlRecipients::split(given)?;
                 Kind::Domain(v1::DomainDocument {
                     name: stored_domain(&name).or_else(|e| wrong("name", e))?,
+                    directory,
                     asks_next_hop: given.as_ref().is_some_and(asks_next_hop),
                     recipients: given
                         .map_or_else(|| Ok(Vec::new()), |all| recipients(all, local_part))?,
@@ -453,6 +464,7 @@ impl Yaml {
                 networks,
                 certificates: shown,
                 tokens,
+                directory,
                 senders,
                 from,
                 egress,
@@ -460,7 +472,8 @@ impl Yaml {
                 let [networks, shown, token_subjects] = [networks, shown, tokens]
                     .map(|known| known.map(Words::into_texts).unwrap_or_default());
                 let known = [&networks, &shown, &token_subjects];
-                let is_known = known.iter().any(|known| !known.is_empty());
+                let directory = directory.map(|name| name.0).unwrap_or_default();
+                let is_known = known.iter().any(|known| !known.is_empty()) || !directory.is_empty();
                 let password_verifier = match (password, password_verifier) {
                     (Some(p), None) if p.is_empty() => return wrong("password", "is empty"),
                     (Some(p), None) => verifier(&name, &p).or_else(|e| wrong("password", e))?,
@@ -480,10 +493,11 @@ impl Yaml {
                     password_verifier,
                     scram_verifier,
                     senders: each("senders", senders, stored_mailbox)?,
-                    author_check: senders::stored(from)?.into(),
+                    author_check: senders::stored(from, &directory)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),
                     token_subjects,
+                    directory,
                     egress: egress.map(|e| e.into_wire()).transpose()?,
                 })
             }
@@ -519,6 +533,7 @@ impl Yaml {
             Yaml::DkimKey(document) => Kind::DkimKey(document.into_wire()?),
             Yaml::Access(document) => Kind::Access(document.into_wire()?),
             Yaml::Flow(document) => Kind::Flow(document.into_wire()?),
+            Yaml::Directory(document) => Kind::Directory(document.into_wire()?),
         };
         Ok(v1::Document { kind: Some(kind) })
     }

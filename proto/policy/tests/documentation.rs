@@ -141,6 +141,7 @@ fn every_policy_document_of_the_manual_is_valid() {
                 "Protection",
                 "Access",
                 "Flow",
+                "Directory",
             ]
             .iter()
             .any(|kind| example.starts_with(&format!("kind: {kind}")));

@@ -39,6 +39,15 @@ impl std::fmt::Debug for v1::SmimeKey {
     }
 }
 
+impl std::fmt::Debug for v1::DirectoryBind {
+    /// Omits the password, to keep it out of logs.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DirectoryBind")
+            .field("dn", &self.dn)
+            .finish_non_exhaustive()
+    }
+}
+
 impl std::fmt::Debug for v1::OpenpgpKey {
     /// Omits the private key, to keep it out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -134,6 +143,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)
             .field("token_subjects", &self.token_subjects)
+            .field("directory", &self.directory)
             .finish_non_exhaustive()
     }
 }

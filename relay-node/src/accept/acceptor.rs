@@ -9,6 +9,7 @@ use crate::{
     metrics::IngressMetrics, protection::Protector, resolve::Resolver,
 };
 use sealane_client::{SubmitClient, ThrottleClient};
+use sealane_directory::Directories;
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub struct Acceptor {
     pub(super) checks_sender_domains: bool,
     pub(super) throttle: Arc<Throttle>,
     pub(super) callouts: RecipientVerifier,
+    /// The directories, which logins share with recipients.
+    pub(crate) directories: Arc<Directories>,
     pub(super) inspector: Inspector,
     pub(super) protector: Arc<Protector>,
     pub(super) trust: Arc<TrustCache>,
@@ -70,6 +73,7 @@ impl Acceptor {
             checks_sender_domains: config.sessions.sender_domains,
             throttle: Arc::default(),
             callouts: RecipientVerifier::default(),
+            directories: Arc::default(),
             inspector: Inspector::default(),
             protector: Arc::new(Protector::without_key_discovery(&config.hostname)),
             trust: Arc::new(TrustCache::new()),
@@ -99,6 +103,15 @@ impl Acceptor {
     pub(crate) fn calling_out(self, call_outs: CalloutClient) -> Self {
         let callouts = RecipientVerifier::new(call_outs);
         Self { callouts, ..self }
+    }
+
+    /// Looks up recipients and users with `directories`.
+    pub(crate) fn consulting(self, directories: Directories) -> Self {
+        let directories = Arc::new(directories);
+        Self {
+            directories,
+            ..self
+        }
     }
 
     /// Verifies SPF, DKIM, DMARC and ARC, and calls hooks, as `inspector` is configured.

@@ -95,6 +95,7 @@ pub(super) fn log(
         peer = %client.address,
         helo = client.helo.as_str(),
         submitter = client.submitter.as_deref().unwrap_or_default(),
+        user = client.user_name(),
         by_network = client.by_network,
         tls_version = client.tls.version,
         tls_cipher = client.tls.cipher,

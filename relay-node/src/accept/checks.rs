@@ -9,6 +9,7 @@ mod callout;
 mod certified;
 mod check;
 mod content;
+mod directory;
 #[cfg(test)]
 mod faulty;
 mod first_line;
@@ -122,6 +123,8 @@ ordered_checks! {
     // The relay check runs first, so that no other rule can turn this server into an open relay
     // (INV-3).
     relay: relay::Relay,
+    // Groups are expanded before any rule runs, because rules also cover their members.
+    directory: directory::DirectoryCheck,
     timing: timing::Timing,
     queue_space: queue_space::QueueSpace,
     access: access::AccessRules,

@@ -1,8 +1,11 @@
 //! The client of a transaction, as its transport knows it.
-use sealane_policy::PresentedCertificate;
+use sealane_policy::{DirectoryUser, PresentedCertificate};
 use sealane_smtp::server::Listener;
 use sealane_types::TlsFacts;
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 /// The client that sends a message, and the listener and TLS session that it uses.
 #[derive(Debug)]
@@ -17,6 +20,8 @@ pub(crate) struct Client {
     pub(crate) certificate: Option<PresentedCertificate>,
     /// The name of the client's Submitter document.
     pub(crate) submitter: Option<String>,
+    /// The user of a directory who has logged in as that submitter.
+    pub(crate) user: Option<Arc<DirectoryUser>>,
     /// Whether the submitter is identified by its trusted network, without AUTH.
     pub(crate) by_network: bool,
 }
@@ -25,6 +30,11 @@ impl Client {
     /// Returns the client's own address, unless a load balancer hides it.
     pub(super) fn ip(&self) -> Option<IpAddr> {
         (!self.is_hidden).then_some(self.address.ip())
+    }
+
+    /// Returns the name of the directory's user, or an empty one if the client is none.
+    pub(crate) fn user_name(&self) -> &str {
+        self.user.as_deref().map_or("", DirectoryUser::name)
     }
 
     /// Whether the client submits new mail, as opposed to relaying it.

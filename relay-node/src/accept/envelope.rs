@@ -1,6 +1,6 @@
 //! The envelope of a transaction, and the records that the queue keeps of it.
 use super::{Client, Refused, RefusingRule, checks::admitting_rule, header::Summary};
-use sealane_policy::{PolicySnapshot, Postponed};
+use sealane_policy::{DirectoryPaths, PolicySnapshot, Postponed};
 use sealane_smtp::{MailParameters, RcptParameters, xtext};
 use sealane_types::{MAX_RECIPIENTS, Mailbox, Returned, ReversePath};
 use sealane_wire::v1;
@@ -20,6 +20,8 @@ pub(super) struct Recipient {
     pub(super) named: Mailbox,
     /// The mailboxes that get the message for it: several, if it is an alias.
     pub(super) mailboxes: Vec<Mailbox>,
+    /// The addresses that directories put behind it.
+    pub(super) paths: DirectoryPaths,
     /// The Access rules that decide when the content has arrived.
     pub(super) postponed: Postponed,
     /// The name of the Access rule that accepted the recipient.
@@ -32,6 +34,7 @@ impl Recipient {
         Self {
             named,
             mailboxes: Vec::new(),
+            paths: DirectoryPaths::default(),
             postponed: Postponed::default(),
             accepting_rule: None,
             refusing_rule: None,
@@ -53,6 +56,8 @@ pub(super) struct Envelope {
     known: HashSet<String>,
     /// The accepted recipients as the client gave them, before aliases are expanded.
     pub(super) original_recipients: Vec<String>,
+    /// The addresses that directories put behind those recipients.
+    pub(super) paths: DirectoryPaths,
     /// The first accepted recipient, as the client named it.
     first: Option<Mailbox>,
     /// Whether the client named a recipient other than `first`.
@@ -79,6 +84,7 @@ impl Envelope {
             recipients: Vec::new(),
             known: HashSet::new(),
             original_recipients: Vec::new(),
+            paths: DirectoryPaths::default(),
             first: None,
             several: false,
             postponed: Postponed::default(),
@@ -96,6 +102,7 @@ impl Envelope {
         let Recipient {
             named,
             mailboxes,
+            paths,
             postponed,
             accepting_rule,
             ..
@@ -103,7 +110,7 @@ impl Envelope {
         let mailboxes = mailboxes.into_iter();
         let mut new: Vec<_> = mailboxes.map(|m| (self.policy.identity(&m), m)).collect();
         new.retain(|(identity, _)| !self.known.contains(identity));
-        if self.recipients.len() + new.len() > MAX_RECIPIENTS {
+        if self.recipients.len() + new.len() > MAX_RECIPIENTS || !self.paths.try_add(paths) {
             return Err(Refused::send_separately(
                 "Too many recipients behind aliases, send to this one separately",
             ));
@@ -220,6 +227,7 @@ impl Envelope {
             helo: client.helo.clone(),
             tls: Some(client.tls.clone().into()),
             submitter: client.submitter.clone().unwrap_or_default(),
+            user: client.user_name().to_owned(),
             rule: rule.unwrap_or_default(),
             policy_revision: self.policy.revision(),
             relay: relay.to_owned(),

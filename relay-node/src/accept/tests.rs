@@ -46,6 +46,7 @@ pub(super) fn mx_client() -> Arc<Client> {
         tls: TlsFacts::default(),
         certificate: None,
         submitter: None,
+        user: None,
         by_network: false,
     })
 }

@@ -9,6 +9,7 @@ use crate::{cache, config::LoginConfig};
 use moka::sync::Cache;
 use rand::Rng;
 use rustls::pki_types::CertificateDer;
+use sealane_directory::Directories;
 use sealane_policy::{PolicySnapshot, PresentedCertificate, hash_password, verify_password};
 use sealane_runtime::{
     identity,
@@ -37,6 +38,7 @@ pub(crate) struct Authenticator {
     key: [u8; 32],
     /// The throttle that delays logins increasingly after failures.
     pub(crate) throttle: Arc<Throttle>,
+    pub(crate) directories: Arc<Directories>,
     client_ca: Option<ClientCaVerifier>,
     pub(crate) tokens: Tokens,
 }
@@ -62,6 +64,7 @@ impl Authenticator {
             verified: cache::lru(MAX_CACHED_CREDENTIALS),
             key,
             throttle: Arc::default(),
+            directories: Arc::default(),
             client_ca: issuers.map(|i| ClientCaVerifier::new(&i)).transpose()?,
             tokens: Tokens::new(&config.issuers)?,
         })

@@ -14,7 +14,7 @@ use crate::{
     metrics::Refusal,
 };
 use bytes::BytesMut;
-use sealane_policy::PresentedCertificate;
+use sealane_policy::{DirectoryUser, PresentedCertificate};
 use sealane_smtp::server::{
     Action, AuthOutcome, Event, Listener, Phase, ServerConfig, ServerSession,
 };
@@ -52,6 +52,8 @@ pub(super) struct Connection {
     transaction: Option<Transaction>,
     refusals: Refusals,
     login: Login,
+    /// The user of a directory who has logged in. A session cannot log in twice.
+    user: Option<Arc<DirectoryUser>>,
     /// The client's certificate, if an Access rule reads it.
     certificate: Option<PresentedCertificate>,
     /// The transfer rate of the current message.
@@ -104,6 +106,7 @@ impl Connection {
             transaction: None,
             refusals: Refusals::default(),
             login: Login::default(),
+            user: None,
             certificate: None,
             pace: Pace::new(),
             progress: Progress {
@@ -283,10 +286,12 @@ impl Connection {
                 let user = name.clone();
                 let policy = self.context.policy();
                 let authenticator = &self.context.authenticator;
-                let outcome = authenticator
-                    .log_in(policy, self.peer.ip(), name, password)
-                    .await;
-                self.logged_in(outcome, &user, "");
+                let login = authenticator.check_password(policy, self.peer.ip(), name, password);
+                let login = Box::pin(login).await;
+                self.user = login.user;
+                // A client in a trusted network may have had the same submitter before.
+                self.client = None;
+                self.logged_in(login.outcome, &user, login.reason);
             }
             Action::Respond {
                 mechanism,

@@ -40,6 +40,7 @@ impl IngressContext {
     ) -> anyhow::Result<Self> {
         let mut authenticator = Authenticator::new(&config.login)?;
         authenticator.throttle = acceptor.throttle();
+        authenticator.directories = acceptor.directories.clone();
         Ok(Self {
             acceptor,
             authenticator,

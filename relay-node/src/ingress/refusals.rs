@@ -73,6 +73,7 @@ impl Refusals {
                 listener = peer.listener.as_str(),
                 helo = peer.helo,
                 submitter = peer.submitter.as_deref().unwrap_or_default(),
+                user = peer.user_name(),
                 reverse_path = path(&refused.command, "MAIL").unwrap_or(&sender),
                 recipient = path(&refused.command, "RCPT").unwrap_or_default(),
                 command = refused.command,

@@ -4,6 +4,7 @@ mod bare_lf;
 mod content;
 mod content_rules;
 mod crl_answers;
+mod directory;
 mod extensions;
 mod inspection;
 mod login;

@@ -11,6 +11,9 @@ pub(crate) struct Addressee {
     pub(crate) named: String,
     /// The aliases that led to the mailbox, and last the mailbox. A rule for any of them applies.
     pub(super) addresses: Vec<CanonicalAddress>,
+    /// How many of the first `addresses` only ORCPT connects with the mailbox. Rules for them apply,
+    /// but their keys do not count.
+    unverified: usize,
     /// The strictest setting of the sender's domains for these addresses.
     pub(super) encryption: Encryption,
 }
@@ -24,6 +27,7 @@ impl Addressee {
             named: named.to_lowercase(),
             mailbox,
             addresses: Vec::new(),
+            unverified: 0,
             encryption: Encryption::Never,
         }
     }
@@ -41,7 +45,7 @@ impl Addressee {
     /// Returns the names whose keys may decrypt mail for the mailbox: its own, and those of the
     /// aliases that led to it.
     pub(super) fn own_names(&self) -> Vec<String> {
-        let addresses = self.addresses.iter().rev();
+        let addresses = self.addresses.iter().skip(self.unverified).rev();
         addresses.flat_map(CanonicalAddress::names).collect()
     }
 
@@ -68,15 +72,23 @@ impl Addressee {
         // All members of an alias were named by the same address, so it is expanded once.
         let mut expanded = HashMap::new();
         for recipient in all {
-            let aliases = expanded.entry(recipient.named.clone()).or_insert_with(|| {
-                let named = Mailbox::parse(&recipient.named);
-                named.map_or_else(|_| Vec::new(), |named| policy.aliases_behind(&named))
+            let entry = expanded.entry(recipient.named.clone());
+            let (aliases, in_directories) = entry.or_insert_with(|| {
+                let Ok(named) = Mailbox::parse(&recipient.named) else {
+                    return (Vec::new(), Vec::new());
+                };
+                // Delivery asks no directory, so it assumes that a group there leads to the mailbox.
+                let is_in_directory = policy.directory_of(&named).is_some();
+                let group = is_in_directory.then(|| policy.canonical(&named));
+                (policy.aliases_behind(&named), Vec::from_iter(group))
             });
             // A client may write any address into ORCPT, so an alias counts only if it leads here.
             let on_the_way = aliases
                 .iter()
                 .filter(|(_, to)| to.contains(&recipient.mailbox));
-            recipient.addresses = on_the_way.map(|(alias, _)| alias.clone()).collect();
+            recipient.addresses = in_directories.clone();
+            recipient.unverified = in_directories.len();
+            (recipient.addresses).extend(on_the_way.map(|(alias, _)| alias.clone()));
             recipient
                 .addresses
                 .push(policy.canonical(&recipient.mailbox));

@@ -97,6 +97,19 @@ fn prefer_is_require_where_a_rule_demands_encryption() {
 }
 
 #[test]
+fn a_rule_for_a_group_of_a_directory_applies_to_its_members_but_its_key_does_not_count() {
+    let served = "---\nkind: Domain\nname: ad.example\nrecipients: { directory: corp }";
+    let policy = policy(
+        &format!("encrypt: {{require: board@ad.example}}\n{served}"),
+        "",
+    );
+    let to = Addressee::new(Mailbox::parse(CLERK).unwrap(), "rfc822;Board@ad.example");
+    let from = ReversePath::parse("ann@shop.example").unwrap();
+    let letter = OutboundMessage::new(&policy, &from, "shop", vec![to]).unwrap();
+    assert_eq!(letter.recipients[0].own_names(), [CLERK]);
+}
+
+#[test]
 fn the_relay_encrypts_only_in_a_way_that_the_rule_takes() {
     let (certificate, _) = person(CLERK);
     let send = |more: &str| {

@@ -37,6 +37,7 @@ const DRIVERS: &[&str] = &[
     "sealane-next-hop",
     "sealane-unbound",
     "sealane-mail-checks",
+    "sealane-directory",
     "sealane-client",
     "sealane-admin",
     "sealane-store",

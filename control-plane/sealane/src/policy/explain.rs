@@ -37,7 +37,7 @@ pub(crate) struct ExplainArgs {
     /// The size of the message in bytes, for Flow rules.
     #[arg(long)]
     size: Option<u64>,
-    /// The submitter that the client authenticates as.
+    /// The submitter, or the user of a directory, that the client authenticates as.
     #[arg(long)]
     user: Option<String>,
     /// The listener that the client connects to. Default: submission for a submitter, otherwise mx.

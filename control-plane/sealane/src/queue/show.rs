@@ -22,6 +22,7 @@ pub(super) async fn run(connection: &Connection, output: Output, id: String) -> 
         "traceparent": reply.trace.as_ref().map(|t| &t.traceparent),
         "bodyParts": reply.body.len(),
         "entry": { "listener": entry.listener, "peer": entry.peer, "helo": entry.helo, "submitter": entry.submitter,
+            "user": entry.user,
             "rule": entry.rule, "accessRules": entry.access_rules, "policyRevision": entry.policy_revision,
             "flowRules": entry.flow_rules(),
             "relay": entry.relay,
@@ -86,6 +87,9 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
     );
     if !entry.submitter.is_empty() {
         fact("submitter", entry.submitter.clone());
+    }
+    if !entry.user.is_empty() {
+        fact("user", entry.user.clone());
     }
     fact(
         "let in by",

@@ -40,6 +40,7 @@ pub(crate) fn document_key(d: &v1::Document) -> Option<String> {
         Kind::DkimKey(x) => format!("DkimKey/{}", x.name),
         Kind::Access(x) => format!("Access/{}", x.name),
         Kind::Flow(x) => format!("Flow/{}", x.name),
+        Kind::Directory(x) => format!("Directory/{}", x.name),
     })
 }
 

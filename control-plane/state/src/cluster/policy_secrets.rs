@@ -58,6 +58,14 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
             });
             smime.chain(openpgp).collect()
         }
+        Some(Kind::Directory(directory)) => {
+            let passwords = directory.bind.iter_mut().map(|bind| Secret {
+                field: "bind.password",
+                public: &[],
+                value: &mut bind.password,
+            });
+            passwords.collect()
+        }
         // A Submitter has only hashes of its password.
         Some(Kind::Submitter(_) | Kind::Content(_) | Kind::Access(_)) | None => Vec::new(),
     }

@@ -38,6 +38,19 @@ const ADDITIONS: &[Addition] = &[
     optional(5, &[41, 115]),      // allocate_node.zone
     optional(4, &[17, 91]),       // sweep.last_logged_batch
     optional(4, &[59, 5]),        // log_trace_batch.padded_root
+    // Directory documents, the references to them, and the user in the entry record.
+    required(6, &[42, 1, 180]),       // apply_policy.documents.directory
+    required(6, &[47, 5, 180]),       // restore_cluster.documents.directory
+    required(6, &[42, 1, 1, 180]),    // apply_policy.documents.domain.directory
+    required(6, &[47, 5, 1, 180]),    // restore_cluster.documents.domain.directory
+    required(6, &[42, 1, 2, 180]),    // apply_policy.documents.submitter.directory
+    required(6, &[47, 5, 2, 180]),    // restore_cluster.documents.submitter.directory
+    optional(6, &[10, 3, 180]),       // enqueue.entry.user
+    optional(6, &[15, 4, 3, 180]),    // results.dsn.entry.user
+    optional(6, &[18, 1, 4, 3, 180]), // results_batch.items.dsn.entry.user
+    optional(6, &[21, 4, 3, 2, 180]), // restore.message.record.entry.user
+    optional(6, &[24, 1, 4, 3, 180]), // return_recipients.results.dsn.entry.user
+    optional(6, &[57, 3, 3, 180]),    // notice.report.entry.user
     // Flow documents, and what their rules record with a message.
     required(5, &[42, 1, 120]),       // apply_policy.documents.flow
     required(5, &[47, 5, 120]),       // restore_cluster.documents.flow

@@ -234,6 +234,24 @@ fn flow_documents_and_their_routes_are_refused_below_version_5() {
 }
 
 #[test]
+fn directories_and_references_to_them_are_refused_below_version_6() {
+    let domain = Kind::Domain(v1::DomainDocument {
+        directory: "corp".into(),
+        ..Default::default()
+    });
+    let submitter = Kind::Submitter(v1::SubmitterDocument {
+        directory: "corp".into(),
+        ..Default::default()
+    });
+    for op in [Kind::Directory(Default::default()), domain, submitter].map(apply_policy) {
+        for version in 1..6 {
+            assert_eq!(cut_for(version, op.clone()), Err(NeedsUpgrade));
+        }
+        assert_eq!(cut_for(6, op.clone()), Ok(op));
+    }
+}
+
+#[test]
 fn from_strict_is_refused_below_version_3() {
     let strict = Kind::Submitter(v1::SubmitterDocument {
         author_check: v1::submitter_document::AuthorCheck::Strict.into(),

@@ -159,6 +159,24 @@ fn the_password_of_a_flow_route_is_erased() {
 }
 
 #[test]
+fn the_password_of_a_directory_is_erased() {
+    let directory = document(Kind::Directory(v1::DirectoryDocument {
+        name: "a".into(),
+        bind: Some(v1::DirectoryBind {
+            dn: "cn=relay".into(),
+            password: "old secret".into(),
+        }),
+        ..Default::default()
+    }));
+    let mut log = Log::default();
+    change(&mut log, vec![directory], &[], true);
+    change(&mut log, vec![], &["Directory/a"], true);
+    assert!(is_stored(&log, "old secret"));
+    assert_eq!(erase(&mut log, 2), 1);
+    assert!(!is_stored(&log, "old secret"));
+}
+
+#[test]
 fn a_secret_stays_in_the_history_until_no_document_holds_it() {
     let mut log = Log::default();
     let first = vec![destination("a", "shared"), dkim(&[("1", "x"), ("2", "y")])];

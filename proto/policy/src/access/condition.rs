@@ -174,6 +174,7 @@ impl Condition {
                 from,
                 to: &to,
                 submitter: None,
+                paths: crate::DirectoryPaths::NONE,
                 checks_domains: false,
             };
             let findings = Findings::default();

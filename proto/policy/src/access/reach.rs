@@ -4,7 +4,7 @@
 //! accepts or slows one address behind an alias exempts only that address from later rules, because
 //! the alias may have other members.
 use super::rule::Rule;
-use crate::{CanonicalAddress, PolicySnapshot};
+use crate::{CanonicalAddress, Facts, PolicySnapshot};
 use sealane_types::{Mailbox, ReversePath};
 use std::collections::BTreeSet;
 
@@ -19,10 +19,10 @@ pub(crate) struct Addresses {
 
 impl Addresses {
     /// Returns the sender, the recipient and every address that mail for the recipient passes.
-    pub(crate) fn behind(policy: &PolicySnapshot, from: &ReversePath, to: &Mailbox) -> Self {
+    pub(crate) fn behind(policy: &PolicySnapshot, facts: &Facts<'_>, to: &Mailbox) -> Self {
         Self {
-            from: from.mailbox().map(|from| policy.canonical(from)),
-            to: policy.addresses_behind(to),
+            from: facts.from.mailbox().map(|from| policy.canonical(from)),
+            to: facts.paths.addresses_behind(policy, to),
         }
     }
 

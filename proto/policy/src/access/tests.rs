@@ -49,6 +49,7 @@ fn ask_all<'a>(
         from: &FROM,
         to: &TO,
         submitter: None,
+        paths: crate::DirectoryPaths::NONE,
         checks_domains: false,
     };
     change(&mut facts);

@@ -88,6 +88,7 @@ fn access_with(
         from: &ReversePath::parse(from).unwrap(),
         to: &Mailbox::parse(to).unwrap(),
         submitter: None,
+        paths: crate::DirectoryPaths::NONE,
         checks_domains: false,
     };
     policy.access(&facts, findings)

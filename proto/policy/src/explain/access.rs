@@ -20,6 +20,7 @@ pub(super) fn facts<'a>(
         from: &question.from,
         to,
         submitter,
+        paths: crate::DirectoryPaths::NONE,
         checks_domains: false,
     }
 }

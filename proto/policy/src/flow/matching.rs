@@ -157,7 +157,7 @@ impl PolicySnapshot {
 
     /// Returns the lookups that Flow rules need for this recipient, each with a rule that needs it.
     pub fn flow_lookups(&self, facts: &Facts<'_>) -> BTreeMap<&Lookup, &str> {
-        let addresses = LazyCell::new(|| Addresses::behind(self, facts.from, facts.to));
+        let addresses = LazyCell::new(|| Addresses::behind(self, facts, facts.to));
         let mut lookups = BTreeMap::new();
         for rule in self.flow_rules() {
             let needed = rule.selector.lookups();
@@ -185,7 +185,7 @@ impl PolicySnapshot {
     ) -> Vec<Candidate> {
         let from = facts.from.mailbox().map(|from| self.canonical(from));
         let behind = LazyCell::new(|| {
-            let addresses = |to| Addresses::behind(self, facts.from, to);
+            let addresses = |to| Addresses::behind(self, facts, to);
             named.iter().map(addresses).collect::<Vec<_>>()
         });
         let alone = LazyCell::new(|| {

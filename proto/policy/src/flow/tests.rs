@@ -207,6 +207,7 @@ fn queued_routes(policy: &PolicySnapshot) -> Vec<v1::FlowRoute> {
         from: &ReversePath::parse("").unwrap(),
         to: &all[0],
         submitter: None,
+        paths: crate::DirectoryPaths::NONE,
         checks_domains: false,
     };
     let candidates = policy.flow_candidates(&facts, &Default::default(), &all, &all);

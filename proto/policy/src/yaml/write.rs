@@ -6,6 +6,7 @@ use super::{
 use crate::{
     access::YamlAccess,
     content::YamlContent,
+    directory::{YamlDirectory, YamlRecipients},
     dkim::YamlDkimKey,
     dmarc,
     egress::YamlEgress,
@@ -49,12 +50,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                 Kind::Domain(x) => Yaml::Domain(YamlDomain {
                     kind: KindName::Domain,
                     name: x.name.clone(),
-                    recipients: Some(if x.recipients.is_empty() {
-                        let word = if x.asks_next_hop { "ask" } else { "any" };
-                        Words::One(Word(word.to_owned()))
-                    } else {
-                        x.recipients.iter().map(|r| written_local_part(r)).collect()
-                    }),
+                    recipients: Some(YamlRecipients::readable(x)),
                     recipient_delimiter: (!x.recipient_delimiter.is_empty())
                         .then(|| x.recipient_delimiter.clone()),
                     aliases: (!x.aliases.is_empty()).then(|| {
@@ -80,6 +76,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                     networks: (!x.networks.is_empty()).then(|| words(&x.networks)),
                     certificates: (!x.certificates.is_empty()).then(|| words(&x.certificates)),
                     tokens: (!x.token_subjects.is_empty()).then(|| words(&x.token_subjects)),
+                    directory: (!x.directory.is_empty()).then(|| Word(x.directory.clone())),
                     senders: words(&x.senders),
                     from: senders::readable(x),
                     egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
@@ -126,6 +123,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                 Kind::DkimKey(x) => Yaml::DkimKey(YamlDkimKey::readable(x)),
                 Kind::Access(x) => Yaml::Access(YamlAccess::readable(x)),
                 Kind::Flow(x) => Yaml::Flow(YamlFlow::readable(x)),
+                Kind::Directory(x) => Yaml::Directory(YamlDirectory::readable(x)),
             })
         })
         .collect()

@@ -25,7 +25,7 @@ pub(super) struct AccessRules {
 
 impl Check for AccessRules {
     async fn rcpt(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
-        let (ruling, postponed) = self.evaluate(cx, &recipient.named).await;
+        let (ruling, postponed) = self.evaluate(cx, recipient).await;
         if let Some(ruling) = ruling {
             match ruling.decision {
                 Decision::Accept => {}
@@ -62,11 +62,11 @@ impl Check for AccessRules {
 impl AccessRules {
     /// Evaluates the rules, and looks up what they ask for. Returns the rule that decides, if any,
     /// and those that are postponed.
-    async fn evaluate(&mut self, cx: Context<'_>, to: &Mailbox) -> (Option<Ruling>, Postponed) {
+    async fn evaluate(&mut self, cx: Context<'_>, to: &Recipient) -> (Option<Ruling>, Postponed) {
         let Context { acceptor, envelope } = cx;
         let (client, from) = (&envelope.client, &envelope.reverse_path);
         let resolver = acceptor.resolver.as_deref();
-        let facts = facts(cx, to);
+        let facts = recipient_facts(cx, to);
         loop {
             let (access, postponed) = envelope.policy.access(&facts, &self.findings);
             let lookups = match access {
@@ -82,6 +82,14 @@ impl AccessRules {
     }
 }
 
+/// Like [`facts`], for a recipient that is not in the envelope yet.
+pub(super) fn recipient_facts<'a>(cx: Context<'a>, to: &'a Recipient) -> Facts<'a> {
+    Facts {
+        paths: &to.paths,
+        ..facts(cx, &to.named)
+    }
+}
+
 /// Returns what rules can read of the client, the sender and the recipient `to`.
 pub(super) fn facts<'a>(cx: Context<'a>, to: &'a Mailbox) -> Facts<'a> {
     let Context { acceptor, envelope } = cx;
@@ -94,6 +102,7 @@ pub(super) fn facts<'a>(cx: Context<'a>, to: &'a Mailbox) -> Facts<'a> {
         certificate: client.certificate.as_ref(),
         from: &envelope.reverse_path,
         to,
+        paths: &envelope.paths,
         submitter: client.submitter.as_deref(),
         checks_domains: acceptor.checks_sender_domains && acceptor.resolver.is_some(),
     }

@@ -7,7 +7,7 @@ use super::check::{Check, Chunk, Context, Needs, Verdict};
 use crate::{accept::Refused, metrics::Refusal};
 use bytes::Bytes;
 use sealane_message::{Field, Header, Limits, address};
-use sealane_policy::PolicySnapshot;
+use sealane_policy::{DirectoryUser, PolicySnapshot};
 use sealane_runtime::blocking;
 use sealane_types::{Mailbox, MessageId};
 
@@ -50,8 +50,8 @@ impl Check for Authors {
 
     async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
         if let Some(submitter) = submitter(cx).filter(|_| self.is_strict) {
-            let policy = &cx.envelope.policy;
-            blocking::if_large(self.header_bytes, || check(policy, submitter, staged))?;
+            let (policy, user) = (&cx.envelope.policy, cx.envelope.client.user.as_deref());
+            blocking::if_large(self.header_bytes, || check(policy, submitter, user, staged))?;
         }
         Ok(Verdict::Accept)
     }
@@ -65,9 +65,14 @@ fn submitter(cx: Context<'_>) -> Option<&str> {
         .filter(|_| client.is_submission())
 }
 
-/// Checks that `submitter` may use all addresses in From and Sender. `message` must begin with the
-/// whole header.
-fn check(policy: &PolicySnapshot, submitter: &str, message: &[u8]) -> Result<(), Refused> {
+/// Checks that `submitter` may use all addresses in From and Sender, and that they belong to its
+/// `user`, if it has one. `message` must begin with the whole header.
+fn check(
+    policy: &PolicySnapshot,
+    submitter: &str,
+    user: Option<&DirectoryUser>,
+    message: &[u8],
+) -> Result<(), Refused> {
     let header = Header::parse_within(message, LIMITS).map_err(|_| too_large())?;
     // Mail clients disagree on where a header with a malformed line ends, and on which fields it
     // has.
@@ -93,7 +98,8 @@ fn check(policy: &PolicySnapshot, submitter: &str, message: &[u8]) -> Result<(),
         };
         for author in mailboxes(field).ok_or_else(unreadable)? {
             let author = Mailbox::parse(&author.to_string()).map_err(|_| unreadable())?;
-            let admitted = policy.admit_author(submitter, name, &author);
+            let own = user.map_or(Ok(()), |user| user.admit_author(policy, name, &author));
+            let admitted = policy.admit_author(submitter, name, &author).and(own);
             admitted.map_err(|reply| Refused {
                 reply,
                 why: Refusal::Sender,

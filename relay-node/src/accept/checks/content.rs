@@ -51,9 +51,8 @@ impl ContentRules {
 impl Check for ContentRules {
     async fn rcpt(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
         let envelope = cx.envelope;
-        let rules = envelope
-            .policy
-            .content_rules(&envelope.reverse_path, &recipient.named);
+        let (from, to) = (&envelope.reverse_path, &recipient.named);
+        let rules = (envelope.policy).content_rules_along(from, to, &recipient.paths);
         self.demands
             .extend(rules.map(|rule| rule.document().name.clone()));
         Ok(())

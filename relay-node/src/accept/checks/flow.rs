@@ -10,7 +10,7 @@ mod subject;
 mod text;
 
 use super::{
-    access::{facts, look_up},
+    access::{facts, look_up, recipient_facts},
     check::{Check, Chunk, Context, Edit, Message, Needs, Verdict},
     content::{self, DemandedSignature},
 };
@@ -43,7 +43,7 @@ pub(super) struct FlowRules {
 impl Check for FlowRules {
     async fn rcpt(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
         if cx.envelope.policy.has_flow_rules() {
-            Box::pin(self.look_up(cx, &recipient.named)).await?;
+            Box::pin(self.look_up(cx, recipient)).await?;
         }
         Ok(())
     }
@@ -81,9 +81,9 @@ impl Check for FlowRules {
 
 impl FlowRules {
     /// Makes the look-ups that rules need for this recipient, and defers it if one fails.
-    async fn look_up(&mut self, cx: Context<'_>, to: &Mailbox) -> Result<(), Refused> {
+    async fn look_up(&mut self, cx: Context<'_>, to: &Recipient) -> Result<(), Refused> {
         let Context { acceptor, envelope } = cx;
-        let needed = envelope.policy.flow_lookups(&facts(cx, to));
+        let needed = envelope.policy.flow_lookups(&recipient_facts(cx, to));
         let missing = needed.keys().filter(|lookup| !self.findings.has(lookup));
         let missing = missing.map(|lookup| (*lookup).clone()).collect();
         let (resolver, client) = (acceptor.resolver.as_deref(), envelope.client.ip());

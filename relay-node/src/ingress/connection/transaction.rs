@@ -118,6 +118,7 @@ impl Connection {
                 tls: session.tls().cloned().unwrap_or_default(),
                 certificate: self.certificate.clone(),
                 submitter: session.submitter().map(str::to_owned),
+                user: self.user.clone(),
                 by_network: session.is_by_network(),
             })
         });

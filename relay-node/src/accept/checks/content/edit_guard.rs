@@ -32,7 +32,8 @@ pub(in crate::accept::checks) async fn demanded_signature(
             .iter()
             .flat_map(|r| Mailbox::parse(r))
         {
-            let applying = policy.content_rules(&envelope.reverse_path, &named);
+            let applying =
+                policy.content_rules_along(&envelope.reverse_path, &named, &envelope.paths);
             let demanding = applying
                 .map(|r| r.document())
                 .filter(|r| !r.signed.is_empty());

@@ -1,0 +1,48 @@
+//! What `policy explain` says of directories. It does not ask them, because only relays have the
+//! password.
+use super::{Question, domain_of};
+use crate::{AcceptedRecipient, PolicySnapshot};
+use std::{collections::BTreeSet, fmt};
+
+/// A login that a directory would verify.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Login<'a> {
+    pub(super) submitter: &'a str,
+    directory: &'a str,
+}
+
+impl fmt::Display for Login<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            submitter,
+            directory,
+        } = self;
+        let what = "the password and the user's own addresses";
+        write!(
+            f,
+            "Directory/{directory}, for Submitter/{submitter}: {what}"
+        )
+    }
+}
+
+/// Returns the directory login for a user who is not a submitter with credentials of its own. The
+/// question may also name the submitter that has the directory.
+pub(super) fn login<'a>(policy: &'a PolicySnapshot, question: &Question) -> Option<Login<'a>> {
+    let user = question.user.as_deref();
+    let user = user.filter(|user| !policy.can_log_in(user))?;
+    let named = policy.directory_submitters().find(|(s, _)| *s == user);
+    let (submitter, directory) = named.or_else(|| policy.directory_submitters().next())?;
+    Some(Login {
+        submitter,
+        directory,
+    })
+}
+
+/// Describes the directories that would be asked about the recipient's mailboxes.
+pub(super) fn recipients(policy: &PolicySnapshot, taken: &AcceptedRecipient) -> BTreeSet<String> {
+    let describe = |mailbox| {
+        let (directory, domain) = (policy.directory_of(mailbox)?, domain_of(mailbox));
+        Some(format!("Directory/{directory}, for {domain}: recipients"))
+    };
+    taken.mailboxes.iter().filter_map(describe).collect()
+}

@@ -1,0 +1,147 @@
+//! The clients of all directories, with the log and the metrics of their look-ups.
+use crate::{
+    client::{Answered, Client},
+    failure::Failure,
+    login::{LoginAnswer, LoginName},
+    metrics::DirectoryMetrics,
+};
+use moka::{policy::EvictionPolicy, sync::Cache};
+use rustls::{ClientConfig, RootCertStore};
+use sealane_policy::{Directory, DirectoryAnswer, DirectoryQuestion, PolicySnapshot};
+use sealane_runtime::{identity, pem};
+use std::{fmt, sync::Arc, time::Duration};
+
+/// Maximum number of directories, and of their versions, that keep their connections and caches.
+const MAX_CLIENTS: u64 = 256;
+/// How long an unused client is kept. A changed document has left it behind, most likely.
+const MAX_UNUSED: Duration = Duration::from_secs(3600);
+
+/// A directory cannot answer now. The cause has been logged and counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the directory is unavailable")]
+pub struct Unavailable;
+
+/// The access to all directories. There is one per process.
+pub struct Directories {
+    /// The CAs for directories that name none.
+    roots: Arc<RootCertStore>,
+    metrics: DirectoryMetrics,
+    /// The key is the whole document, so any change to it starts with empty caches.
+    clients: Cache<Arc<Directory>, Arc<Client>>,
+}
+
+impl fmt::Debug for Directories {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Directories").finish_non_exhaustive()
+    }
+}
+
+impl Default for Directories {
+    /// Trusts only the CAs that documents name, and publishes no metrics.
+    fn default() -> Self {
+        Self::new(RootCertStore::empty(), DirectoryMetrics::default())
+    }
+}
+
+impl Directories {
+    /// Trusts `roots` for each directory that has no `tls.rootsPem`.
+    pub fn new(roots: RootCertStore, metrics: DirectoryMetrics) -> Self {
+        let clients = Cache::builder().max_capacity(MAX_CLIENTS);
+        let clients = clients.eviction_policy(EvictionPolicy::lru());
+        Self {
+            roots: Arc::new(roots),
+            metrics,
+            clients: clients.time_to_idle(MAX_UNUSED).build(),
+        }
+    }
+
+    /// Looks up the recipients behind an address.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub async fn recipient(
+        &self,
+        policy: &PolicySnapshot,
+        question: &DirectoryQuestion,
+    ) -> Result<DirectoryAnswer, Unavailable> {
+        let DirectoryQuestion { directory, address } = question;
+        let asking = async { self.client(policy, directory)?.recipient(address).await };
+        self.record(
+            directory,
+            "recipient",
+            asking.await,
+            |answer| match answer {
+                DirectoryAnswer::Listed(_) => "found",
+                DirectoryAnswer::Unknown => "unknown",
+                DirectoryAnswer::TooLarge => "rejected",
+            },
+        )
+    }
+
+    /// Verifies a password in the directory of this name. The caller throttles failures.
+    ///
+    /// # Cancel safety
+    /// Cancel safe, although the directory may still count the attempt.
+    pub async fn log_in(
+        &self,
+        policy: &PolicySnapshot,
+        directory: &str,
+        name: &LoginName,
+        password: &[u8],
+    ) -> Result<LoginAnswer, Unavailable> {
+        let asking = async { self.client(policy, directory)?.log_in(name, password).await };
+        self.record(directory, "login", asking.await, |answer| match answer {
+            LoginAnswer::Accepted(_) => "found",
+            LoginAnswer::Unknown => "unknown",
+            LoginAnswer::Rejected(_) => "rejected",
+        })
+    }
+
+    fn client(&self, policy: &PolicySnapshot, name: &str) -> Result<Arc<Client>, Failure> {
+        let directory = policy.directory(name).ok_or(Failure::Missing)?;
+        Ok(self.clients.get_with_by_ref(directory, || {
+            let (tls, metrics) = (self.tls(directory).into(), self.metrics.clone());
+            Arc::new(Client::new(directory.clone(), tls, metrics))
+        }))
+    }
+
+    fn tls(&self, directory: &Directory) -> Arc<ClientConfig> {
+        let roots = if directory.roots_pem.is_empty() {
+            self.roots.clone()
+        } else {
+            // The certificates were checked when the document was applied.
+            let (certificates, _) = pem::readable_certificates(directory.roots_pem.as_bytes());
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(certificates);
+            Arc::new(roots)
+        };
+        let config = ClientConfig::builder_with_provider(identity::provider())
+            .with_safe_default_protocol_versions()
+            .expect("the provider supports TLS 1.2 and 1.3")
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        Arc::new(config)
+    }
+
+    fn record<T>(
+        &self,
+        directory: &str,
+        kind: &'static str,
+        answered: Result<Answered<T>, Failure>,
+        label: impl Fn(&T) -> &'static str,
+    ) -> Result<T, Unavailable> {
+        let (label, result) = match answered {
+            Ok(Answered::FromCache(answer)) => ("cached", Ok(answer)),
+            Ok(Answered::ByServer(answer)) => (label(&answer), Ok(answer)),
+            // The pool has reported each server.
+            Err(Failure::Down) => ("failed", Err(Unavailable)),
+            Err(failure) => {
+                self.metrics.failed(directory, &failure);
+                tracing::warn!(directory, kind, error = %failure, "a directory look-up failed");
+                ("failed", Err(Unavailable))
+            }
+        };
+        self.metrics.looked_up(directory, kind, label);
+        result
+    }
+}

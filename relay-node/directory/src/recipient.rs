@@ -1,0 +1,235 @@
+//! Finds the entries that have an address, and expands the groups among them, level by level.
+use crate::{
+    connection::{Connection, MAX_BATCH},
+    entry::{self, Entry},
+    failure::Failure,
+    pool::Query,
+    protocol::{Scope, Search, code},
+};
+use sealane_policy::{Directory, DirectoryAnswer, Listing};
+use sealane_types::MAX_RECIPIENTS;
+use std::{collections::HashSet, mem, sync::Arc};
+
+/// Maximum number of distinct members in a group and the groups below it, including those that
+/// receive no mail.
+const MAX_MEMBERS: usize = 2 * MAX_RECIPIENTS;
+/// Maximum number of levels of nested groups.
+const MAX_DEPTH: usize = 32;
+/// Maximum number of ranges in which the members of one group are fetched.
+const MAX_RANGES: usize = 100;
+
+/// The classes that make an entry a group even if it has no members.
+const GROUP_CLASSES: [&str; 4] = ["group", "groupOfNames", "groupOfUniqueNames", "posixGroup"];
+/// The attributes with which Exchange moderates a group, or limits who may send to it. Expanding
+/// such a group here would bypass them, so its mail goes to its own address.
+const RESTRICTIONS: [&str; 6] = [
+    "msExchRequireAuthToSendTo",
+    "msExchEnableModeration",
+    "authOrig",
+    "unauthOrig",
+    "dLMemSubmitPerms",
+    "dLMemRejectPerms",
+];
+
+/// The look-up of an address in canonical form.
+#[derive(Debug)]
+pub(crate) struct RecipientQuery<'a>(pub(crate) &'a str);
+
+impl Query for RecipientQuery<'_> {
+    type Answer = DirectoryAnswer;
+
+    async fn run(
+        &self,
+        directory: &Directory,
+        connection: &mut Connection,
+    ) -> Result<DirectoryAnswer, Failure> {
+        let configured = directory.address_attributes.iter();
+        let configured = configured.chain(&directory.member_attributes);
+        let fixed = RESTRICTIONS.into_iter().chain(["objectClass"]);
+        let mut attributes: Vec<&str> = configured.map(String::as_str).collect();
+        attributes.extend(fixed);
+        let search = Search {
+            base: &directory.base,
+            scope: Scope::Subtree,
+            filter: entry::address_filter(directory, &directory.recipient_filter, self.0),
+            attributes: &attributes,
+        };
+        let mut entries = connection.search(search).await?;
+        if let Some(entry) = entries.iter().find(|e| is_unreadable(e, directory)) {
+            let (dn, what) = (entry.dn.clone(), "addresses");
+            return Err(Failure::Unreadable { dn, what });
+        }
+        entries.retain(|entry| entry.has_address(directory, self.0));
+        if entries.is_empty() {
+            return Ok(DirectoryAnswer::Unknown);
+        }
+        let expansion = GroupExpansion {
+            directory,
+            connection,
+            attributes: &attributes,
+            seen: entries.iter().map(|e| e.dn.to_lowercase()).collect(),
+            pending: Vec::new(),
+            listing: Listing::default(),
+        };
+        match expansion.run(entries).await {
+            Ok(listing) => Ok(DirectoryAnswer::Listed(Arc::new(listing))),
+            Err(Stop::TooLarge) => Ok(DirectoryAnswer::TooLarge),
+            Err(Stop::Failed(failure)) => Err(failure),
+        }
+    }
+}
+
+fn is_unreadable(entry: &Entry, directory: &Directory) -> bool {
+    let mut names = directory.address_attributes.iter();
+    names.all(|name| entry.values(name).next().is_none())
+}
+
+fn is_group(entry: &Entry, directory: &Directory) -> bool {
+    let is_class = |class: &str| GROUP_CLASSES.iter().any(|c| c.eq_ignore_ascii_case(class));
+    let has_class = entry.values("objectClass").any(is_class);
+    let mut names = directory.member_attributes.iter();
+    names.any(|name| has_class || entry.values(name).next().is_some())
+}
+
+fn is_restricted(entry: &Entry) -> bool {
+    let mut values = RESTRICTIONS.iter().flat_map(|name| entry.values(name));
+    values.any(|value| value != "FALSE")
+}
+
+/// Why an expansion ends early.
+enum Stop {
+    TooLarge,
+    Failed(Failure),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+struct GroupExpansion<'a> {
+    directory: &'a Directory,
+    connection: &'a mut Connection,
+    attributes: &'a [&'a str],
+    /// The members so far, in lower case. Each is read once, so a loop of groups ends.
+    seen: HashSet<String>,
+    /// The members of the next level, as DNs or login names.
+    pending: Vec<String>,
+    listing: Listing,
+}
+
+impl GroupExpansion<'_> {
+    async fn run(mut self, entries: Vec<Entry>) -> Result<Listing, Stop> {
+        for entry in entries {
+            self.visit(entry).await?;
+        }
+        for _ in 0..MAX_DEPTH {
+            for members in mem::take(&mut self.pending).chunks(MAX_BATCH) {
+                for entry in self.read(members).await? {
+                    self.visit(entry).await?;
+                }
+            }
+        }
+        match self.pending.is_empty() {
+            true => Ok(self.listing),
+            false => Err(Stop::TooLarge),
+        }
+    }
+
+    async fn visit(&mut self, entry: Entry) -> Result<(), Stop> {
+        let directory = self.directory;
+        let mut addresses = entry.addresses(directory);
+        if !is_group(&entry, directory) || (is_restricted(&entry) && !addresses.is_empty()) {
+            addresses.truncate(1);
+            self.listing.mailboxes.extend(addresses);
+        } else {
+            self.listing.groups.extend(addresses);
+            for attribute in &directory.member_attributes {
+                self.add_members(&entry, attribute)?;
+                self.add_further_ranges(&entry, attribute).await?;
+            }
+        }
+        match self.listing.mailboxes.len().max(self.listing.groups.len()) > MAX_RECIPIENTS {
+            true => Err(Stop::TooLarge),
+            false => Ok(()),
+        }
+    }
+
+    fn add_members(&mut self, group: &Entry, attribute: &str) -> Result<(), Stop> {
+        // Some groups have an empty member, because their class demands at least one.
+        for member in group.values(attribute).filter(|member| !member.is_empty()) {
+            if !self.seen.insert(member.to_lowercase()) {
+                continue;
+            }
+            if self.seen.len() > MAX_MEMBERS {
+                return Err(Stop::TooLarge);
+            }
+            match entry::mailbox(member) {
+                Some(address) => self.listing.forwards.push(address),
+                None => self.pending.push(member.to_owned()),
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_further_ranges(&mut self, group: &Entry, attribute: &str) -> Result<(), Stop> {
+        let mut next = group.next_range(attribute);
+        for _ in 0..MAX_RANGES {
+            let Some(start) = next else {
+                return Ok(());
+            };
+            let range = format!("{attribute};range={start}-*");
+            let search = Search {
+                base: &group.dn,
+                scope: Scope::Base,
+                filter: "(objectClass=*)".to_owned(),
+                attributes: &[&range],
+            };
+            let part = self.connection.search(search).await?.pop();
+            let part = part.ok_or_else(|| Failure::Unreadable {
+                dn: group.dn.clone(),
+                what: "members",
+            })?;
+            self.add_members(&part, attribute)?;
+            next = part.next_range(attribute);
+        }
+        Err(Stop::TooLarge)
+    }
+
+    /// Returns the entries of those `members` that exist and receive mail.
+    async fn read(&mut self, members: &[String]) -> Result<Vec<Entry>, Failure> {
+        let (directory, attributes) = (self.directory, self.attributes);
+        let condition = &directory.recipient_filter;
+        let searches = members.iter().map(|member| match member.contains('=') {
+            true => Search {
+                base: member,
+                scope: Scope::Base,
+                filter: condition.clone(),
+                attributes,
+            },
+            false => Search {
+                base: &directory.base,
+                scope: Scope::Subtree,
+                filter: entry::name_filter(directory, condition, member),
+                attributes,
+            },
+        });
+        let searches: Vec<_> = searches.collect();
+        let results = self.connection.search_batch(&searches).await?;
+        let mut all = Vec::new();
+        for (search, (entries, outcome)) in searches.iter().zip(results) {
+            match outcome.code {
+                code::SUCCESS => all.extend(entries),
+                // The member was deleted, and the group still names it.
+                code::NO_SUCH_OBJECT | code::INVALID_DN_SYNTAX => {}
+                // After a referral too: leaving out a member that exists would lose its mail.
+                _ => {
+                    let base = search.base.to_owned();
+                    return Err(Failure::Search { base, outcome });
+                }
+            }
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,102 @@
+//! Look-ups against Debian's slapd, and against a scripted server for what slapd never does.
+mod failures;
+mod logins;
+mod recipients;
+mod scripted;
+
+use crate::{
+    Directories, DirectoryMetrics, LoginAnswer, LoginName, Unavailable,
+    testing::{Slapd, document},
+};
+use prometheus_client::registry::Registry;
+use rustls::RootCertStore;
+use sealane_policy::{DirectoryAnswer, DirectoryQuestion, PolicySnapshot, parse_with_passwords};
+use sealane_types::Mailbox;
+use std::time::Duration;
+
+const OPENLDAP: &str = "schema: openldap";
+const ACTIVE_DIRECTORY: &str = "schema: activeDirectory";
+
+/// A relay's access to directories, without any CA of its own.
+struct Fixture {
+    directories: Directories,
+    policy: PolicySnapshot,
+    registry: Registry,
+}
+
+fn policy(yaml: &str) -> PolicySnapshot {
+    PolicySnapshot::new(1, parse_with_passwords(yaml, "t").unwrap().0).unwrap()
+}
+
+/// Moves the clock on. It runs during look-ups, or their timeouts would expire at once.
+async fn advance(duration: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(duration).await;
+    tokio::time::resume();
+}
+
+impl Fixture {
+    fn new(yaml: &str) -> Self {
+        let mut registry = Registry::default();
+        let metrics = DirectoryMetrics::register(&mut registry);
+        Self {
+            directories: Directories::new(RootCertStore::empty(), metrics),
+            policy: policy(yaml),
+            registry,
+        }
+    }
+
+    async fn ask(&self, directory: &str, address: &str) -> Result<DirectoryAnswer, Unavailable> {
+        let question = DirectoryQuestion {
+            directory: directory.to_owned(),
+            address: address.to_owned(),
+        };
+        self.directories.recipient(&self.policy, &question).await
+    }
+
+    /// Returns the sorted recipients behind an address of `corp`, or what else was answered. The
+    /// domain clinic.example is implied in both.
+    async fn behind(&self, address: &str) -> String {
+        let domain = if address.contains('@') {
+            ""
+        } else {
+            "@clinic.example"
+        };
+        match self.ask("corp", &format!("{address}{domain}")).await {
+            Ok(DirectoryAnswer::Listed(l)) => names(l.mailboxes.iter().chain(&l.forwards)),
+            Ok(other) => format!("{other:?}"),
+            Err(e) => format!("{e:?}"),
+        }
+    }
+
+    /// Returns the name of the user, or what else `corp` answered.
+    async fn log_in(&self, name: &str, password: &str) -> String {
+        let (name, password) = (LoginName::new(name).unwrap(), password.as_bytes());
+        let asked = self
+            .directories
+            .log_in(&self.policy, "corp", &name, password);
+        match asked.await {
+            Ok(LoginAnswer::Accepted(user)) => user.name().to_owned(),
+            Ok(LoginAnswer::Rejected(_)) => "Rejected".to_owned(),
+            Ok(LoginAnswer::Unknown) => "Unknown".to_owned(),
+            Err(e) => format!("{e:?}"),
+        }
+    }
+
+    /// Returns the number of failures of `corp` with this cause.
+    fn failures(&self, cause: &str) -> u64 {
+        let mut text = String::new();
+        prometheus_client::encoding::text::encode(&mut text, &self.registry).unwrap();
+        let series = "sealane_relay_directory_failures_total";
+        let series = format!("{series}{{directory=\"corp\",cause=\"{cause}\"}} ");
+        let mut values = text.lines().filter_map(|line| line.strip_prefix(&series));
+        values.next().map_or(0, |value| value.parse().unwrap())
+    }
+}
+
+fn names<'a>(mailboxes: impl Iterator<Item = &'a Mailbox>) -> String {
+    let short = |m: &Mailbox| m.to_string().replace("@clinic.example", "");
+    let mut names: Vec<String> = mailboxes.map(short).collect();
+    names.sort();
+    names.join(" ")
+}

@@ -1,0 +1,125 @@
+use super::*;
+use crate::client::NEGATIVE_TTL;
+
+#[tokio::test]
+async fn openldap_knows_users_their_other_addresses_and_groups_over_both_kinds_of_tls() {
+    let slapd = Slapd::start("");
+    for url in [&slapd.ldaps, &slapd.ldap] {
+        let fixture = Fixture::new(&document("corp", &[url], &slapd.ca, OPENLDAP));
+        for (address, expected) in [
+            ("ann", "ann"),
+            ("ann.smith", "ann"),
+            ("nobody", "Unknown"),
+            // These two contain each other, a deleted member, and one without an address.
+            ("staff", "ann bob"),
+            ("board", "ann bob"),
+            ("it", "bob support@vendor.example"),
+        ] {
+            assert_eq!(fixture.behind(address).await, expected, "{url}: {address}");
+        }
+        let answer = fixture.ask("corp", "staff@clinic.example").await;
+        let Ok(DirectoryAnswer::Listed(listing)) = answer else {
+            panic!("{answer:?}");
+        };
+        assert_eq!(names(listing.groups.iter()), "board staff");
+    }
+}
+
+#[tokio::test]
+async fn active_directory_knows_proxy_addresses_contacts_and_disabled_accounts() {
+    let slapd = Slapd::start("");
+    let fixture = Fixture::new(&slapd.document(ACTIVE_DIRECTORY));
+    for (address, expected) in [
+        ("carol", "Carol"),
+        ("cm", "Carol"),
+        ("carol@xn--zrich-kva.example", "Carol"),
+        ("phone", "Unknown"),
+        // The server ignores the width of a letter, but rules would not.
+        ("ｃｍ", "Unknown"),
+        ("dave", "Unknown"),
+        ("reception", "reception"),
+        ("lab", "results@lab.example"),
+        ("icu", "Carol results@lab.example"),
+        ("internal", "internal"),
+        ("empty", ""),
+    ] {
+        assert_eq!(fixture.behind(address).await, expected, "{address}");
+    }
+}
+
+#[tokio::test]
+async fn an_address_is_never_a_pattern_or_a_part_of_the_filter() {
+    let odd = "dn: cn=odd,dc=clinic,dc=example\nobjectClass: contact\ncn: odd\nmail: a*(b)@clinic.example\n";
+    let slapd = Slapd::start(odd);
+    let fixture = Fixture::new(&slapd.document(OPENLDAP));
+    assert_eq!(fixture.behind("a*(b)").await, "a*(b)");
+    // As a pattern, each of the first three would find the unreadable entry, and fail.
+    for address in ["*", "hid*", "x)(uid=hidden)(mail=", "ann)", "a\\6en", "\\"] {
+        assert_eq!(fixture.behind(address).await, "Unknown", "{address}");
+    }
+}
+
+#[tokio::test]
+async fn filters_and_attributes_can_be_replaced() {
+    let slapd = Slapd::start("");
+    for (more, address, expected) in [
+        ("filters: { recipients: ou=doctors }", "ann", "Unknown"),
+        ("filters: { recipients: ou=doctors }", "bob", "bob"),
+        ("filters: { recipients: '(!(uid=ann))' }", "staff", "bob"),
+        ("attributes: { addresses: mail }", "ann.smith", "Unknown"),
+        ("attributes: { members: [] }", "staff", "staff"),
+    ] {
+        let fixture = Fixture::new(&slapd.document(&format!("{OPENLDAP}\n{more}")));
+        assert_eq!(fixture.behind(address).await, expected, "{more}: {address}");
+    }
+}
+
+fn group(name: &str, members: impl Iterator<Item = String>) -> String {
+    let members = members.map(|member| format!("member: cn={member},dc=clinic,dc=example\n"));
+    format!(
+        "dn: cn={name},dc=clinic,dc=example\nobjectClass: group\ncn: {name}\n\
+         mail: {name}@clinic.example\n{}\n",
+        members.collect::<String>()
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_are_bounded_in_size_and_depth() {
+    let user = |n| {
+        format!(
+            "dn: cn=u{n},dc=clinic,dc=example\nobjectClass: user\ncn: u{n}\nmail: u{n}@clinic.example\n\n"
+        )
+    };
+    let users = |count| (0..count).map(|n| format!("u{n}"));
+    let mut ldif: String = (0..2000).map(user).collect();
+    ldif += &group("large", users(2000));
+    ldif += &group("huge", users(20_001));
+    ldif += &group("g0", users(1));
+    ldif.extend((1..=32).map(|n| group(&format!("g{n}"), [format!("g{}", n - 1)].into_iter())));
+    let slapd = Slapd::start(&ldif);
+    let fixture = Fixture::new(&slapd.document(ACTIVE_DIRECTORY));
+    assert_eq!(fixture.behind("large").await.split(' ').count(), 2000);
+    assert_eq!(fixture.behind("huge").await, "TooLarge");
+    assert_eq!(fixture.behind("g31").await, "u0");
+    assert_eq!(fixture.behind("g32").await, "TooLarge");
+}
+
+#[tokio::test]
+async fn answers_are_cached_until_they_expire_or_the_document_changes() {
+    let mut slapd = Slapd::start("");
+    let yaml = slapd.document(OPENLDAP);
+    let mut fixture = Fixture::new(&yaml);
+    for _ in 0..2 {
+        assert_eq!(fixture.behind("staff").await, "ann bob");
+        assert_eq!(fixture.behind("nobody").await, "Unknown");
+        slapd.stop();
+    }
+    fixture.policy = policy(&format!("{yaml}timeout: 4s\n"));
+    assert_eq!(fixture.behind("staff").await, "Unavailable");
+    fixture.policy = policy(&format!("{yaml}---\nkind: Domain\nname: a.example\n"));
+    advance(NEGATIVE_TTL).await;
+    assert_eq!(fixture.behind("staff").await, "ann bob");
+    assert_eq!(fixture.behind("nobody").await, "Unavailable");
+    advance(Duration::from_secs(240)).await;
+    assert_eq!(fixture.behind("staff").await, "Unavailable");
+}
