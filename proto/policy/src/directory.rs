@@ -146,7 +146,7 @@ impl PolicySnapshot {
 
     /// Returns the name of the directory that knows the recipients of this mailbox's domain.
     pub fn directory_of(&self, mailbox: &Mailbox) -> Option<&str> {
-        let served = self.domains().get(mailbox.domain()?.as_str())?;
+        let served = self.domains().of(mailbox)?;
         Some(served.directory.as_str()).filter(|name| !name.is_empty())
     }
 

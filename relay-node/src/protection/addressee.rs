@@ -78,9 +78,12 @@ impl Addressee {
                     return (Vec::new(), Vec::new());
                 };
                 // Delivery asks no directory, so it assumes that a group there leads to the mailbox.
-                let is_in_directory = policy.directory_of(&named).is_some();
-                let group = is_in_directory.then(|| policy.canonical(&named));
-                (policy.aliases_behind(&named), Vec::from_iter(group))
+                let group = policy.redirected(&named);
+                let names = match policy.directory_of(&group) {
+                    Some(_) => vec![policy.canonical(&named), policy.canonical(&group)],
+                    None => Vec::new(),
+                };
+                (policy.aliases_behind(&named), names)
             });
             // A client may write any address into ORCPT, so an alias counts only if it leads here.
             let on_the_way = aliases

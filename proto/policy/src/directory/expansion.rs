@@ -3,7 +3,9 @@
 //! ```text
 //!  recipient, answers ─► Done, or Needs ─► the caller asks the directories, and calls again
 //! ```
-use crate::{AcceptedRecipient, CanonicalAddress, ListenerRole, PolicySnapshot};
+use crate::{
+    AcceptedRecipient, CanonicalAddress, ListenerRole, PolicySnapshot, served::ServedDomain,
+};
 use sealane_types::{MAX_RECIPIENTS, Mailbox, Reply};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque},
@@ -185,7 +187,10 @@ impl<'a> Walk<'a> {
         while let Some(mailbox) = self.pending.pop_front() {
             match self.answer(&mailbox) {
                 None => {}
-                Some(DirectoryAnswer::Unknown) => self.mailboxes.push(mailbox),
+                Some(DirectoryAnswer::Unknown) => match self.catch_all(&mailbox) {
+                    Some(listing) => self.replace(mailbox, &listing)?,
+                    None => self.mailboxes.push(mailbox),
+                },
                 Some(DirectoryAnswer::Listed(listing)) => self.replace(mailbox, listing)?,
                 Some(DirectoryAnswer::TooLarge) => return Err(TooLarge),
             }
@@ -262,12 +267,28 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
+    /// Returns the domain of a mailbox that exists only if the directory of that domain knows it.
+    fn domain_in_doubt(&self, mailbox: &Mailbox) -> Option<&'a ServedDomain> {
+        let served = self.policy.domains().of(mailbox)?;
+        let is_certain = served.directory.is_empty()
+            || served.lists(mailbox)
+            || self.primary.contains(&self.policy.identity(mailbox));
+        (!is_certain).then_some(served)
+    }
+
+    /// Returns the catch-all that gets the mail of a mailbox that no directory knows.
+    fn catch_all(&self, mailbox: &Mailbox) -> Option<Listing> {
+        Some(Listing {
+            forwards: self.domain_in_doubt(mailbox)?.catch_all()?.to_vec(),
+            ..Listing::default()
+        })
+    }
+
     /// Whether neither the directory of its domain nor the Domain document knows the recipient.
     fn is_unknown(&mut self, named: &Mailbox) -> bool {
-        let domains = self.policy.domains();
-        let served = named.domain().and_then(|d| domains.get(d.as_str()));
-        served.is_some_and(|served| !served.directory.is_empty() && !served.lists(named))
-            && !self.primary.contains(&self.policy.identity(named))
-            && self.answer(named) == Some(&DirectoryAnswer::Unknown)
+        let named = self.policy.redirected(named);
+        let served = self.domain_in_doubt(&named);
+        served.is_some_and(|served| served.catch_all().is_none())
+            && self.answer(&named) == Some(&DirectoryAnswer::Unknown)
     }
 }

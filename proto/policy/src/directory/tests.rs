@@ -159,6 +159,10 @@ fn a_mistake_is_refused_with_its_field() {
             format!("{STAFF}networks: 10.0.0.1\n"),
             "senders: is missing",
         ),
+        (
+            format!("{DOMAIN}aliasOf: b.example\n"),
+            "recipients: does not go with aliasOf",
+        ),
         (format!("{STAFF}from: any\n"), "senders: is missing"),
         (
             STAFF.replace("directory: corp", "password: p"),

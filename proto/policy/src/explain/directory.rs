@@ -1,6 +1,6 @@
 //! What `policy explain` says of directories. It does not ask them, because only relays have the
 //! password.
-use super::{Question, domain_of};
+use super::Question;
 use crate::{AcceptedRecipient, PolicySnapshot};
 use std::{collections::BTreeSet, fmt};
 
@@ -41,7 +41,7 @@ pub(super) fn login<'a>(policy: &'a PolicySnapshot, question: &Question) -> Opti
 /// Describes the directories that would be asked about the recipient's mailboxes.
 pub(super) fn recipients(policy: &PolicySnapshot, taken: &AcceptedRecipient) -> BTreeSet<String> {
     let describe = |mailbox| {
-        let (directory, domain) = (policy.directory_of(mailbox)?, domain_of(mailbox));
+        let (directory, domain) = (policy.directory_of(mailbox)?, policy.domain_key_of(mailbox));
         Some(format!("Directory/{directory}, for {domain}: recipients"))
     };
     taken.mailboxes.iter().filter_map(describe).collect()

@@ -1,9 +1,6 @@
 //! What directories add to relay control: their users send only from their own addresses, and they
 //! know the recipients of a domain, with their other addresses and groups.
-use super::{
-    check::{Check, Context},
-    relay::listener_role,
-};
+use super::check::{Check, Context};
 use crate::{
     accept::{Refused, envelope::Recipient},
     metrics::Refusal,
@@ -46,10 +43,7 @@ impl Check for DirectoryCheck {
 }
 
 async fn expand(cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
-    let (policy, role) = (
-        &cx.envelope.policy,
-        listener_role(cx.envelope.client.listener),
-    );
+    let (policy, role) = (&cx.envelope.policy, cx.envelope.client.role());
     let taken = AcceptedRecipient {
         named: recipient.named.clone(),
         mailboxes: mem::take(&mut recipient.mailboxes),

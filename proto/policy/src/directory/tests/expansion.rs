@@ -11,7 +11,8 @@ fn answer(address: &str) -> DirectoryAnswer {
             groups: all(groups),
         }))
     };
-    match address.strip_suffix("@clinic.example").unwrap() {
+    match address.strip_suffix("@clinic.example").unwrap_or(address) {
+        "nurse@icu.clinic.example" => listed(&["bob"], &[], &[]),
         "ann" | "ann.smith" => listed(&["Ann"], &[], &[]),
         "bob" | "b.jones" => listed(&["bob"], &[], &[]),
         "x+y" => listed(&["x@b.example"], &[], &[]),
@@ -30,7 +31,7 @@ fn expand(
     role: ListenerRole,
     to: &str,
 ) -> (String, DirectoryPaths, usize) {
-    let taken = policy.admit_recipient(role, &mailbox(to)).unwrap();
+    let taken = policy.admit_recipient(role, &mailbox(to), 0).unwrap();
     let mut answers = DirectoryAnswers::new();
     let (text, paths) = loop {
         match policy.expand_recipient(role, &taken, &answers) {
@@ -87,6 +88,38 @@ fn aliases_lead_into_a_directory_and_apply_to_what_comes_out() {
         ("ann.smith", "Ann archive@b.example"),
         // The alias and the directory lead to each other.
         ("bob", "b.jones"),
+    ] {
+        assert_eq!(expand(&policy, ListenerRole::Mx, to).0, expected, "{to}");
+    }
+}
+
+#[test]
+fn a_catch_all_gets_only_what_the_directory_does_not_know() {
+    for (members, to, expected) in [
+        ("b.jones", "ann", "ann"),
+        ("b.jones", "staff", "Ann bob"),
+        ("b.jones", "postmaster", "postmaster"),
+        ("b.jones", "nobody", "bob"),
+        ("lost", "nobody", "lost"),
+    ] {
+        let policy = policy(&format!(
+            "{DOMAIN}aliases: {{ '*': {members}@clinic.example }}\n"
+        ));
+        assert_eq!(expand(&policy, ListenerRole::Mx, to).0, expected, "{to}");
+    }
+}
+
+#[test]
+fn alias_domains_and_subdomains_ask_the_directory() {
+    let subdomains = DOMAIN.replace("clinic.example", ".clinic.example");
+    let alias = "---\nkind: Domain\nname: old.example\naliasOf: clinic.example\n";
+    let policy = policy(&format!("{DOMAIN}{subdomains}{alias}"));
+    for (to, expected) in [
+        ("staff@old.example", "Ann bob"),
+        ("ann+x@old.example", "ann+x"),
+        ("nobody@old.example", "550 5.1.1"),
+        ("nurse@icu.clinic.example", "bob"),
+        ("ann@icu.clinic.example", "550 5.1.1"),
     ] {
         assert_eq!(expand(&policy, ListenerRole::Mx, to).0, expected, "{to}");
     }
