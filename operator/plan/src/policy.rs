@@ -4,6 +4,7 @@
 //! with the same kind and name are a conflict. A conflict or an invalid document rejects all of
 //! them and leaves the live policy in place, because a partial policy could send mail where it must
 //! not go. The order only affects status messages.
+mod directory;
 mod flow;
 pub mod owners;
 mod redaction;
@@ -226,6 +227,7 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
         ));
     }
     let mut rest = Value::Object(d.rest.clone().into_iter().collect());
+    directory::resolve_bind(&label, &mut rest, verifiers)?;
     flow::resolve_routes(&label, &mut rest, verifiers)?;
     let Value::Object(mut fields) = secrets::resolve_references(&label, "", rest, verifiers)?
     else {
@@ -304,7 +306,7 @@ fn without_secrets(d: &v1::Document) -> (v1::Document, bool) {
     }
     if !matches!(
         d.kind,
-        Some(Kind::Domain(_) | Kind::Destination(_) | Kind::Flow(_))
+        Some(Kind::Domain(_) | Kind::Destination(_) | Kind::Flow(_) | Kind::Directory(_))
     ) {
         return (d, false);
     }

@@ -1,7 +1,7 @@
 //! Validation of policy documents, shared by the YAML and gRPC paths.
 use crate::{
-    ScramVerifier, access, certificates, content, dkim, domains, egress, flow, listeners, networks,
-    protection,
+    ScramVerifier, access, certificates, content, directory, dkim, domains, egress, flow,
+    listeners, networks, protection,
 };
 use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
 use sealane_types::{DomainName, Mailbox, ReversePath};
@@ -46,6 +46,7 @@ pub fn document_key(d: &v1::Document) -> String {
         Some(Kind::DkimKey(x)) => format!("DkimKey/{}", x.name),
         Some(Kind::Access(x)) => format!("Access/{}", x.name),
         Some(Kind::Flow(x)) => format!("Flow/{}", x.name),
+        Some(Kind::Directory(x)) => format!("Directory/{}", x.name),
         None => "unknown".to_owned(),
     }
 }
@@ -62,7 +63,7 @@ impl Document {
             None => {
                 return err(
                     "kind",
-                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, Access or Flow",
+                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, Access, Flow or Directory",
                 );
             }
             Some(Kind::Domain(x)) => domain(x)?,
@@ -73,6 +74,7 @@ impl Document {
             Some(Kind::DkimKey(x)) => dkim::check(x)?,
             Some(Kind::Access(x)) => access::check(x)?,
             Some(Kind::Flow(x)) => flow::check(x)?,
+            Some(Kind::Directory(x)) => directory::check(x)?,
         }
         Ok(())
     }
@@ -99,6 +101,7 @@ fn domain(x: &v1::DomainDocument) -> Result<(), FieldError> {
     for r in &x.recipients {
         local_part("recipients", r)?;
     }
+    directory::check_domain(x)?;
     let delimiter = &x.recipient_delimiter;
     if !delimiter.is_empty() && (delimiter.len() != 1 || !DELIMITERS.contains(delimiter.as_str())) {
         return err(
@@ -160,9 +163,11 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
             return err("tokens", "needs 1 to 255 printable characters in each");
         }
     }
-    // A password is optional if networks, certificates or tokens identify the submitter.
+    directory::check_submitter(x)?;
+    // A password is optional if networks, certificates, tokens or a directory identify the submitter.
     let otherwise = [&x.networks, &x.certificates, &x.token_subjects];
-    if !x.password_verifier.is_empty() || otherwise.iter().all(|known| known.is_empty()) {
+    let needs_password = x.directory.is_empty() && otherwise.iter().all(|known| known.is_empty());
+    if !x.password_verifier.is_empty() || needs_password {
         verifier(&x.password_verifier)?;
     }
     if !x.scram_verifier.is_empty() {
@@ -185,7 +190,7 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
             return err("defaultDomain", "must be fully qualified, as example.org");
         }
     }
-    if x.senders.is_empty() {
+    if x.senders.is_empty() && x.directory.is_empty() {
         return err("senders", "names nobody: this submitter could not send");
     }
     for s in &x.senders {

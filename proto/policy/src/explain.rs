@@ -2,6 +2,7 @@
 //! decision.
 mod access;
 mod addresses;
+mod directory;
 mod flow;
 mod next_hop;
 mod words;
@@ -158,6 +159,8 @@ pub fn explain_message(
     let user = question.user.as_deref();
     let (port, submitter) = policy.identify(question.listener_role, user, question.client);
     let listener_role = submitter.map_or(port, |_| ListenerRole::Submission);
+    let directory_login = directory::login(policy, question).filter(|_| submitter.is_some());
+    let submitter = directory_login.map(|login| login.submitter).or(submitter);
     let mut out = Explanation {
         listener: match port {
             ListenerRole::Mx => "mx",
@@ -169,7 +172,7 @@ pub fn explain_message(
         decided_by: source("", ""),
         because: None,
         rule: None,
-        not_asked: Vec::new(),
+        not_asked: directory_login.iter().map(ToString::to_string).collect(),
         content_rules: Vec::new(),
         flow: Vec::new(),
         deliveries: Vec::new(),
@@ -187,7 +190,7 @@ pub fn explain_message(
             return refused(out, &reply, source("", "networks"), Some(why));
         };
         let key = format!("Submitter/{name}");
-        if !out.by_network && !policy.can_log_in(name) {
+        if !out.by_network && directory_login.is_none() && !policy.can_log_in(name) {
             let reply = Reply::new(535, (5, 7, 8), "Authentication credentials invalid");
             let why = "there is no such submitter with a password";
             return refused(out, &reply, source(key, "password"), Some(why));
@@ -216,7 +219,8 @@ pub fn explain_message(
             }
             let facts = access::facts(question, listener_role, submitter, &taken.named);
             let (ruling, not_asked) = access::ask(policy, question, &facts);
-            out.not_asked = not_asked;
+            out.not_asked.extend(not_asked);
+            out.not_asked.extend(directory::recipients(policy, &taken));
             if policy.is_srs(&taken.named) {
                 (out.not_asked).push("the hash and the age of the SRS address".to_owned());
             }

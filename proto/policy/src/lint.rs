@@ -1,6 +1,7 @@
 //! Warnings about policy that is valid but probably a mistake.
 use crate::{
-    access, document_key, domains, flow, logins::route, senders, snapshot::PolicySnapshot,
+    access, directory, document_key, domains, flow, logins::route, senders,
+    snapshot::PolicySnapshot,
 };
 use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
 use sealane_types::Mailbox;
@@ -25,6 +26,7 @@ fn about(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
         Some(Kind::Submitter(s)) => senders::hints(s, policy),
         _ => Vec::new(),
     };
+    out.extend(directory::hints(document, policy));
     let name = match &document.kind {
         Some(Kind::Domain(d)) => {
             for alias in &d.aliases {

@@ -40,6 +40,8 @@ pub(crate) struct ServedDomain {
     pub(crate) dmarc: DmarcRule,
     pub(crate) accepts_certified: bool,
     asks_next_hop: bool,
+    /// The name of the Directory document that knows the recipients. Empty if there is none.
+    pub(crate) directory: String,
 }
 
 /// Returns the local part unquoted and in lower case, for comparison.
@@ -74,6 +76,7 @@ impl ServedDomain {
             dmarc: DmarcRule::new(&document),
             accepts_certified: document.accepts_certified,
             asks_next_hop: document.asks_next_hop,
+            directory: document.directory.clone(),
             route: document.route,
         }
     }
@@ -134,12 +137,24 @@ impl ServedDomain {
         self.asks_next_hop && self.entry(&local_part(mailbox)).is_none()
     }
 
+    /// Whether the document itself makes this mailbox a recipient, as it does `postmaster`.
+    pub(crate) fn lists(&self, mailbox: &Mailbox) -> bool {
+        self.entry(&local_part(mailbox)).is_some()
+    }
+
+    /// Returns the members of the catch-all, if there is one.
+    pub(crate) fn catch_all(&self) -> Option<&[Mailbox]> {
+        self.catch_all.as_deref()
+    }
+
     /// Returns the name and members of the alias that `mailbox` matches, if any. Recipients, other
     /// aliases and postmaster take precedence over the catch-all.
     pub(crate) fn alias(&self, mailbox: &Mailbox) -> Option<(&str, &[Mailbox])> {
         let local = local_part(mailbox);
         let Some(entry) = self.entry(&local) else {
-            return Some((CATCH_ALL, self.catch_all.as_deref()?));
+            // With a directory, only its answer tells whether the catch-all applies.
+            let catch_all = self.catch_all().filter(|_| self.directory.is_empty());
+            return Some((CATCH_ALL, catch_all?));
         };
         let (name, mailboxes) = self.aliases.get_key_value(entry)?;
         Some((name, mailboxes))

@@ -5,6 +5,7 @@ use crate::{
     certificates::{Credentials, PresentedCertificate},
     content::ContentRule,
     destination::{DelayNotice, Destination, Limits, RetrySchedule},
+    directory::Directories,
     dmarc::DmarcRule,
     document::{Document, FieldError},
     domains::ServedDomains,
@@ -41,6 +42,7 @@ pub struct PolicySnapshot {
     /// The key for fake SCRAM verifiers. All relays derive the same one from the policy.
     secret: Secret,
     destinations: BTreeMap<String, v1::DestinationDocument>,
+    pub(crate) directories: Directories,
     contents: BTreeMap<String, ContentRule>,
     protections: BTreeMap<String, ProtectionRule>,
     dkim_keys: BTreeMap<String, v1::DkimKeyDocument>,
@@ -88,6 +90,7 @@ impl PolicySnapshot {
                 Some(Kind::DkimKey(x)) => drop(out.dkim_keys.insert(x.name.clone(), x)),
                 Some(Kind::Access(x)) => drop(access.insert((x.order, x.name), x.rules)),
                 Some(Kind::Flow(x)) => drop(flow.insert((x.order, x.name), x.rules)),
+                Some(Kind::Directory(x)) => out.directories.add(x),
                 None => {}
             }
         }
@@ -119,6 +122,7 @@ impl PolicySnapshot {
             out.senders.insert(submitter.name.clone(), senders);
             out.submitter_listeners.add(submitter);
             out.credentials.add(submitter);
+            out.directories.add_submitter(submitter);
             for network in &submitter.networks {
                 out.trusted_networks.add(network, &submitter.name);
             }
@@ -212,9 +216,9 @@ impl PolicySnapshot {
     }
 
     /// Whether to offer SCRAM, which requires a SCRAM verifier for every password. Clients prefer
-    /// SCRAM, and do not fall back when it fails.
+    /// SCRAM, and do not fall back when it fails. A directory can verify only the password itself.
     pub fn offers_scram(&self) -> bool {
-        self.scram
+        self.scram && self.directory_submitters().next().is_none()
     }
 
     /// Whether any submitter can log in with a client certificate.
@@ -291,7 +295,10 @@ impl PolicySnapshot {
     /// Whether the submitter may use some reverse-path of this domain.
     pub fn may_send_from(&self, name: &str, domain: &str) -> bool {
         let submitter = self.submitters.get(name);
-        submitter.is_some_and(|s| s.senders.iter().any(|sender| covers_domain(sender, domain)))
+        // Without `senders`, each author was checked against the directory on arrival.
+        submitter.is_some_and(|s| {
+            s.senders.is_empty() || s.senders.iter().any(|sender| covers_domain(sender, domain))
+        })
     }
 
     /// Whether this mailbox is the `tlsReports` address of a served domain.

@@ -15,7 +15,7 @@ use crate::{
     metrics::Refusal,
 };
 use bytes::BytesMut;
-use sealane_policy::PresentedCertificate;
+use sealane_policy::{DirectoryUser, PresentedCertificate};
 use sealane_smtp::server::{
     Action, AuthOutcome, Event, Listener, Phase, ServerConfig, ServerSession,
 };
@@ -53,6 +53,8 @@ pub(super) struct Connection {
     transaction: Option<Transaction>,
     refusals: Refusals,
     login: Login,
+    /// The user of a directory who has logged in. A session cannot log in twice.
+    user: Option<Arc<DirectoryUser>>,
     /// The client's certificate, if a rule reads it or it may identify a submitter on port 25.
     certificate: Option<PresentedCertificate>,
     mx_submitter: Option<submitter::MxSubmitter>,
@@ -106,6 +108,7 @@ impl Connection {
             transaction: None,
             refusals: Refusals::default(),
             login: Login::default(),
+            user: None,
             certificate: None,
             mx_submitter: None,
             pace: Pace::new(),
@@ -286,10 +289,12 @@ impl Connection {
                 let user = name.clone();
                 let policy = self.context.policy();
                 let authenticator = &self.context.authenticator;
-                let outcome = authenticator
-                    .log_in(policy, self.peer.ip(), name, password)
-                    .await;
-                self.logged_in(outcome, &user, "");
+                let login = authenticator.check_password(policy, self.peer.ip(), name, password);
+                let login = Box::pin(login).await;
+                self.user = login.user;
+                // A client in a trusted network may have had the same submitter before.
+                self.client = None;
+                self.logged_in(login.outcome, &user, login.reason);
             }
             Action::Respond {
                 mechanism,

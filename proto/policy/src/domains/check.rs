@@ -45,7 +45,10 @@ fn alias_of(x: &v1::DomainDocument, has_catch_all: bool) -> Result<(), FieldErro
         return err("aliasOf", "names this domain itself");
     }
     for (field, is_set) in [
-        ("recipients", !x.recipients.is_empty() || x.asks_next_hop),
+        (
+            "recipients",
+            !x.recipients.is_empty() || x.asks_next_hop || !x.directory.is_empty(),
+        ),
         ("route", x.route.is_some()),
     ] {
         if is_set {

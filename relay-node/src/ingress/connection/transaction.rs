@@ -122,6 +122,7 @@ impl Connection {
                 tls: session.tls().cloned().unwrap_or_default(),
                 certificate: self.certificate.clone(),
                 submitter: submitter.map(str::to_owned),
+                user: self.user.clone(),
                 by_network,
             })
         });
