@@ -54,7 +54,7 @@ impl<'a> Written<'a> {
         if self.flags.contains(|flag| !"ms".contains(flag)) {
             return Err("Conditions always ignore letter case, and have no flags for patterns.");
         }
-        let regex = RegexBuilder::new(&convert(self.expression, dialect))
+        let regex = RegexBuilder::new(&convert(self.expression, dialect)?)
             .case_insensitive(true)
             .size_limit(MAX_COMPILED_BYTES)
             .build();
@@ -68,7 +68,7 @@ impl<'a> Written<'a> {
 
 /// Rewrites what the crate `regex` would read differently: its `\w` covers all of Unicode, and
 /// `\`, `[`, `&` and `~` are special inside brackets.
-fn convert(expression: &str, dialect: Dialect) -> String {
+fn convert(expression: &str, dialect: Dialect) -> Result<String, &'static str> {
     let mut out = String::new();
     let mut chars = expression.chars().peekable();
     let mut is_in_brackets = false;
@@ -81,7 +81,9 @@ fn convert(expression: &str, dialect: Dialect) -> String {
                 (Some('d'), Dialect::Pcre) => out += "[0-9]",
                 (Some(c @ ('<' | '>')), Dialect::Pcre) => out.push(c),
                 (Some(c), Dialect::Posix) if c.is_alphabetic() && !"sSbB".contains(c) => {
-                    out.push(c)
+                    return Err(
+                        r"A regexp: table has no escapes such as \d, which only pcre: has.",
+                    );
                 }
                 (escaped, _) => out.extend(std::iter::once('\\').chain(escaped)),
             },
@@ -103,5 +105,5 @@ fn convert(expression: &str, dialect: Dialect) -> String {
             }
         }
     }
-    out
+    Ok(out)
 }

@@ -59,7 +59,7 @@ fn tables_answer_as_postmap_does() {
         "2001:db8::1",
         "fd00::1",
     ];
-    let patterns = "if /@a\\.example$/\n!/^ann@/ other\nendif\n/^\\d[[:digit:]]$/ digit\n/a\\/b/ slash\n\
+    let patterns = "if /@a\\.example$/\n!/^ann@/ other\nendif\n/^[\\d][[:digit:]]$/ digit\n/a\\/b/ slash\n\
                     |^a[\\\\]b$| backslash\n/^x[&&]y/ and\n/^<\\w>$/ two\n words\n";
     let networks = "10.1.2.3 host\nif 10.0.0.0/8\n!10.1.0.0/16 not\nendif\n[2001:db8::]/32 six\n!10.0.0.0/8 rest\n";
     let directory = tempfile::tempdir().unwrap();
