@@ -47,9 +47,12 @@ fn main() -> Result<(), Box<dyn Error>> {
         // These messages contain secrets. `src/lib.rs` implements `Debug` without them.
         .skip_debug([
             ".sealane.v1.RouteLogin",
+            ".sealane.v1.OauthClient",
             ".sealane.v1.SmimeKey",
+            ".sealane.v1.DirectoryBind",
             ".sealane.v1.OpenpgpKey",
             ".sealane.v1.DkimKey",
+            ".sealane.v1.Srs",
             ".sealane.v1.TraceKeyRecord",
             ".sealane.v1.MakeTraceKeyOp",
             ".sealane.v1.CosignerRecord",

@@ -4,19 +4,22 @@
 //! with the same kind and name are a conflict. A conflict or an invalid document rejects all of
 //! them and leaves the live policy in place, because a partial policy could send mail where it must
 //! not go. The order only affects status messages.
+mod directory;
 mod flow;
 pub mod owners;
 mod redaction;
+mod route;
 mod secrets;
 #[cfg(test)]
 mod tests;
 
 pub use redaction::redacted_refusal;
 
-use sealane_crd::{PolicyDocument, PolicyRoute, RelayPolicySpec, SecretKey};
+use route::route;
+use sealane_crd::{PolicyDocument, RelayPolicySpec, SecretKey};
 use sealane_policy::{document_key, parse_yaml, stored_key};
 use sealane_records::v1::{self, document::Kind};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name and spec of one RelayPolicy.
@@ -123,15 +126,9 @@ pub fn wanted_secrets<'a>(
 ) -> BTreeSet<(String, String)> {
     let mut all = Vec::new();
     for d in policies.into_iter().flat_map(|p| &p.spec.documents) {
-        let login = d.route.as_ref().and_then(|r| r.login.as_ref());
-        let password = login.and_then(|l| l.password_secret_ref.as_ref());
-        let texts = [d.password_verifier_secret_ref.as_ref(), password];
-        all.extend(
-            texts
-                .into_iter()
-                .flatten()
-                .map(|r| (r.name.clone(), r.key.clone())),
-        );
+        let verifier = d.password_verifier_secret_ref.iter();
+        all.extend(verifier.map(|r| (r.name.clone(), r.key.clone())));
+        secrets::named(&json!(d.route), &mut all);
         let others = secrets::references_of(d).into_iter();
         all.extend(others.map(|r| (r.name, r.key)));
     }
@@ -220,31 +217,6 @@ fn secret<'a>(
     }
 }
 
-/// Converts a route to JSON, filling in the login's password from its Secret.
-fn route(label: &str, r: &PolicyRoute, values: &Verifiers) -> Result<Value, String> {
-    let mut fields: Map<String, Value> = r.rest.clone().into_iter().collect();
-    if let Some(login) = &r.login {
-        if login.password.is_some() {
-            return Err(format!(
-                "{label}: route.login.password: a RelayPolicy takes no password: everybody who may read it would have it. Name a Secret with passwordSecretRef"
-            ));
-        }
-        let mut who: Map<String, Value> = login.rest.clone().into_iter().collect();
-        if let Some(r) = &login.password_secret_ref {
-            let field = "route.login.passwordSecretRef";
-            // A Secret created from a file usually ends with a newline, which is not part of the
-            // password.
-            let password = secret(label, field, r, values)?.trim_end_matches(['\r', '\n']);
-            if password.is_empty() {
-                return Err(format!("{label}: {field}: the Secret has no password"));
-            }
-            who.insert("password".to_owned(), json!(password));
-        }
-        fields.insert("login".to_owned(), Value::Object(who));
-    }
-    Ok(Value::Object(fields))
-}
-
 /// Converts a document to its wire form, and validates it with the same parser as `sealane policy
 /// apply`. The error may quote a Secret, and must pass through [`redaction`].
 fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, String> {
@@ -255,6 +227,7 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
         ));
     }
     let mut rest = Value::Object(d.rest.clone().into_iter().collect());
+    directory::resolve_bind(&label, &mut rest, verifiers)?;
     flow::resolve_routes(&label, &mut rest, verifiers)?;
     let Value::Object(mut fields) = secrets::resolve_references(&label, "", rest, verifiers)?
     else {
@@ -331,20 +304,16 @@ fn without_secrets(d: &v1::Document) -> (v1::Document, bool) {
     if sealane_policy::hide_key(&mut d) {
         return (d, true);
     }
-    if matches!(d.kind, Some(Kind::Flow(_))) {
-        let given = d.clone();
-        sealane_policy::hide_passwords(std::slice::from_mut(&mut d));
-        let had_password = d != given;
-        return (d, had_password);
+    if !matches!(
+        d.kind,
+        Some(Kind::Domain(_) | Kind::Destination(_) | Kind::Flow(_) | Kind::Directory(_))
+    ) {
+        return (d, false);
     }
-    let route = match &mut d.kind {
-        Some(Kind::Domain(x)) => x.route.as_mut(),
-        Some(Kind::Destination(x)) => x.route.as_mut(),
-        _ => None,
-    };
-    let login = route.and_then(|r| r.login.as_mut());
-    let password = login.map(|l| std::mem::take(&mut l.password));
-    (d, password.is_some_and(|p| !p.is_empty()))
+    let given = d.clone();
+    sealane_policy::hide_passwords(std::slice::from_mut(&mut d));
+    let had_secret = d != given;
+    (d, had_secret)
 }
 
 /// Compares the live policy with the desired one. Returns `None` if they are known to be equal.
@@ -365,7 +334,8 @@ pub fn difference(live: &[v1::Document], wanted: &[v1::Document]) -> Option<Poli
         let key = document_key(d);
         let (visible, has_password) = without_secrets(d);
         let differs = live.get(&key) != Some(&visible);
-        if differs || has_password {
+        // An apply also replaces an SRS secret that a restore has left out.
+        if differs || has_password || sealane_policy::has_srs(d) {
             documents.insert(key.clone(), d.clone());
         }
         only_secrets &= !differs;

@@ -1,6 +1,7 @@
 //! Validation of policy documents, shared by the YAML and gRPC paths.
 use crate::{
-    ScramVerifier, access, certificates, content, dkim, egress, flow, networks, protection,
+    ScramVerifier, access, certificates, content, directory, dkim, domains, egress, flow,
+    listeners, networks, protection,
 };
 use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
 use sealane_types::{DomainName, Mailbox, ReversePath};
@@ -24,9 +25,6 @@ pub struct FieldError {
 const MAX_LIMIT: u32 = 1_000_000;
 /// The shortest allowed time until a delay notification, in milliseconds.
 const MIN_DELAY_NOTICE_MS: u64 = 600_000;
-/// Maximum bytes of a route's user name or password, so that both fit in one AUTH line (RFC 4954
-/// section 4).
-const MAX_LOGIN_BYTES: usize = 1024;
 /// The allowed recipient delimiters: a subset of the symbols in an atom (RFC 5322 section 3.2.3).
 const DELIMITERS: &str = "#$&*+-/=?^_`{|}~";
 
@@ -48,6 +46,7 @@ pub fn document_key(d: &v1::Document) -> String {
         Some(Kind::DkimKey(x)) => format!("DkimKey/{}", x.name),
         Some(Kind::Access(x)) => format!("Access/{}", x.name),
         Some(Kind::Flow(x)) => format!("Flow/{}", x.name),
+        Some(Kind::Directory(x)) => format!("Directory/{}", x.name),
         None => "unknown".to_owned(),
     }
 }
@@ -64,7 +63,7 @@ impl Document {
             None => {
                 return err(
                     "kind",
-                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, Access or Flow",
+                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, Access, Flow or Directory",
                 );
             }
             Some(Kind::Domain(x)) => domain(x)?,
@@ -75,6 +74,7 @@ impl Document {
             Some(Kind::DkimKey(x)) => dkim::check(x)?,
             Some(Kind::Access(x)) => access::check(x)?,
             Some(Kind::Flow(x)) => flow::check(x)?,
+            Some(Kind::Directory(x)) => directory::check(x)?,
         }
         Ok(())
     }
@@ -97,10 +97,11 @@ pub(crate) fn name_is_domain(field: &str, name: &str) -> Result<(), FieldError> 
 }
 
 fn domain(x: &v1::DomainDocument) -> Result<(), FieldError> {
-    name_is_domain("name", &x.name)?;
+    domains::check(x)?;
     for r in &x.recipients {
         local_part("recipients", r)?;
     }
+    directory::check_domain(x)?;
     let delimiter = &x.recipient_delimiter;
     if !delimiter.is_empty() && (delimiter.len() != 1 || !DELIMITERS.contains(delimiter.as_str())) {
         return err(
@@ -112,12 +113,6 @@ fn domain(x: &v1::DomainDocument) -> Result<(), FieldError> {
     for alias in &x.aliases {
         let name = &alias.local_part;
         local_part("aliases", name)?;
-        if name == "*" {
-            return err(
-                "aliases",
-                "\"*\" is no name: an alias stands for one local part",
-            );
-        }
         if !seen.insert(name.to_ascii_lowercase()) {
             return err("aliases", format!("{name:?} stands there twice"));
         }
@@ -140,7 +135,7 @@ fn domain(x: &v1::DomainDocument) -> Result<(), FieldError> {
     for sealer in &x.trusted_sealers {
         name_is_domain("trustedSealers", sealer)?;
     }
-    x.route.as_ref().map_or(Ok(()), route)
+    x.route.as_ref().map_or(Ok(()), crate::route::check)
 }
 
 fn local_part(field: &str, text: &str) -> Result<(), FieldError> {
@@ -149,70 +144,6 @@ fn local_part(field: &str, text: &str) -> Result<(), FieldError> {
             field,
             format!("{text:?} is no local part: write what stands before the @"),
         );
-    }
-    Ok(())
-}
-
-pub(crate) fn route(r: &v1::Route) -> Result<(), FieldError> {
-    let literal = r.host.parse::<std::net::IpAddr>().is_ok();
-    if !literal && DomainName::parse(&r.host).is_err() {
-        return err(
-            "route.host",
-            format!(
-                "{:?} is neither a host name nor an address{}",
-                r.host,
-                if r.host.contains(':') {
-                    ": write host and port apart"
-                } else {
-                    ""
-                }
-            ),
-        );
-    }
-    if r.port > u32::from(u16::MAX) {
-        return err("route.port", format!("{} is above 65535", r.port));
-    }
-    if r.smtps_relay {
-        relays(r)?;
-    }
-    r.login.as_ref().map_or(Ok(()), login)
-}
-
-/// Validates a route with `smtpsRelay`, which uses a partner's dedicated implicit-TLS port.
-fn relays(r: &v1::Route) -> Result<(), FieldError> {
-    if r.port == 0 {
-        return err(
-            "route.port",
-            "is missing: no port is registered for smtpsRelay, so ask the partner for it",
-        );
-    }
-    if !r.implicit_tls {
-        return err("route.implicitTls", "has to be true with smtpsRelay");
-    }
-    if r.login.is_some() {
-        return err(
-            "route.login",
-            "does not go with smtpsRelay: the certificate says who we are",
-        );
-    }
-    Ok(())
-}
-
-/// Validates a route's login. An empty password means "keep the stored one". Errors never quote it.
-fn login(l: &v1::RouteLogin) -> Result<(), FieldError> {
-    if l.username.is_empty() {
-        return err("route.login.username", "is missing");
-    }
-    for (field, text) in [
-        ("route.login.username", &l.username),
-        ("route.login.password", &l.password),
-    ] {
-        if text.chars().any(char::is_control) {
-            return err(field, "has a control character in it, such as a line end");
-        }
-        if text.len() > MAX_LOGIN_BYTES {
-            return err(field, format!("is longer than {MAX_LOGIN_BYTES} bytes"));
-        }
     }
     Ok(())
 }
@@ -232,9 +163,11 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
             return err("tokens", "needs 1 to 255 printable characters in each");
         }
     }
-    // A password is optional if networks, certificates or tokens identify the submitter.
+    directory::check_submitter(x)?;
+    // A password is optional if networks, certificates, tokens or a directory identify the submitter.
     let otherwise = [&x.networks, &x.certificates, &x.token_subjects];
-    if !x.password_verifier.is_empty() || otherwise.iter().all(|known| known.is_empty()) {
+    let needs_password = x.directory.is_empty() && otherwise.iter().all(|known| known.is_empty());
+    if !x.password_verifier.is_empty() || needs_password {
         verifier(&x.password_verifier)?;
     }
     if !x.scram_verifier.is_empty() {
@@ -250,13 +183,20 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
     if let Some(e) = &x.egress {
         egress::check(e)?;
     }
-    if x.senders.is_empty() {
+    listeners::check(x)?;
+    if !x.default_domain.is_empty() {
+        name_is_domain("defaultDomain", &x.default_domain)?;
+        if !x.default_domain.contains('.') {
+            return err("defaultDomain", "must be fully qualified, as example.org");
+        }
+    }
+    if x.senders.is_empty() && x.directory.is_empty() {
         return err("senders", "names nobody: this submitter could not send");
     }
     for s in &x.senders {
         let ok = s == "*"
             || match s.strip_prefix('@') {
-                Some(domain) => DomainName::parse(domain).is_ok(),
+                Some(name) => DomainName::parse(name.strip_prefix('.').unwrap_or(name)).is_ok(),
                 // Require an unquoted mailbox. A comma here is probably several addresses in one
                 // string, which would match nobody.
                 None => {
@@ -266,7 +206,7 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
         if !ok {
             return err(
                 "senders",
-                format!("{s:?} is neither user@domain, @domain nor \"*\""),
+                format!("{s:?} is neither user@domain, @domain, @.domain nor \"*\""),
             );
         }
     }
@@ -306,7 +246,7 @@ fn destination(x: &v1::DestinationDocument) -> Result<(), FieldError> {
         name_is_domain("name", x.name.strip_prefix('.').unwrap_or(&x.name))?;
     }
     if let Some(r) = &x.route {
-        route(r)?;
+        crate::route::check(r)?;
     }
     if let Some(t) = &x.tls {
         tls(t)?;

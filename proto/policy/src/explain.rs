@@ -1,13 +1,17 @@
 //! Predicts how the policy would handle a message, and names the document and field behind each
 //! decision.
 mod access;
+mod addresses;
+mod directory;
 mod flow;
+mod next_hop;
 mod words;
 
 pub use flow::FlowStep;
+pub use next_hop::NextHop;
 
 use crate::{Decision, ListenerRole, PolicySnapshot, ReceivedMessage, yaml};
-use sealane_records::v1::{self, tls_requirement::Level};
+use sealane_records::v1;
 use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
 use serde::Serialize;
 use std::{borrow::Cow, fmt, net::IpAddr};
@@ -89,7 +93,9 @@ pub struct Delivery {
     pub alias: Option<Source>,
     /// The Flow rule that sends the mailbox a copy, if it is not a recipient.
     pub copy: Option<Source>,
-    /// The static next hop as `host:port`. `None` if MX records or an address literal decide.
+    /// The domain of the SRS address that replaces the envelope sender, if any.
+    pub srs_domain: Option<String>,
+    /// The first next hop, as in [`NextHop::address`].
     pub next_hop: Option<String>,
     /// Whether the route uses implicit TLS instead of STARTTLS.
     pub implicit_tls: bool,
@@ -97,6 +103,8 @@ pub struct Delivery {
     pub smtps_relay: bool,
     /// The user name for logging in to the next hop.
     pub login: Option<String>,
+    /// All entries of the route, in order. The fields above and `tls_level` repeat the first.
+    pub next_hops: Vec<NextHop>,
     /// Where the route is configured.
     pub route: Source,
     /// The required TLS level, as spelt in `tls.level`.
@@ -148,19 +156,13 @@ pub fn explain_message(
     question: &Question,
     message: &ReceivedMessage,
 ) -> Explanation {
-    let trusted_submitter = question.client.and_then(|a| policy.submitter_at(a));
-    let known = question.user.is_some() || trusted_submitter.is_some();
-    let listener_role = question.listener_role.unwrap_or(if known {
-        ListenerRole::Submission
-    } else {
-        ListenerRole::Mx
-    });
-    let submitter = match listener_role {
-        ListenerRole::Mx => None,
-        ListenerRole::Submission => question.user.as_deref().or(trusted_submitter),
-    };
+    let user = question.user.as_deref();
+    let (port, submitter) = policy.identify(question.listener_role, user, question.client);
+    let listener_role = submitter.map_or(port, |_| ListenerRole::Submission);
+    let directory_login = directory::login(policy, question).filter(|_| submitter.is_some());
+    let submitter = directory_login.map(|login| login.submitter).or(submitter);
     let mut out = Explanation {
-        listener: match listener_role {
+        listener: match port {
             ListenerRole::Mx => "mx",
             ListenerRole::Submission => "submission",
         },
@@ -170,7 +172,7 @@ pub fn explain_message(
         decided_by: source("", ""),
         because: None,
         rule: None,
-        not_asked: Vec::new(),
+        not_asked: directory_login.iter().map(ToString::to_string).collect(),
         content_rules: Vec::new(),
         flow: Vec::new(),
         deliveries: Vec::new(),
@@ -188,31 +190,43 @@ pub fn explain_message(
             return refused(out, &reply, source("", "networks"), Some(why));
         };
         let key = format!("Submitter/{name}");
-        if !out.by_network && !policy.can_log_in(name) {
+        if !out.by_network && directory_login.is_none() && !policy.can_log_in(name) {
             let reply = Reply::new(535, (5, 7, 8), "Authentication credentials invalid");
             let why = "there is no such submitter with a password";
             return refused(out, &reply, source(key, "password"), Some(why));
         }
-        out.decided_by = source(key, "senders");
+        if let Err(reply) = policy.admit_submitter(port, name) {
+            return refused(out, &reply, source(key, "listener"), None);
+        }
+        if port == ListenerRole::Mx {
+            out.because = Some("its mail counts as a submission");
+        }
+        let is_forwarded = policy.is_forwarded(name, &question.from);
+        out.decided_by = source(key, if is_forwarded { "forwards" } else { "senders" });
         if let Err(reply) = policy.admit_sender(listener_role, submitter, &question.from) {
             let by = out.decided_by.clone();
             return refused(out, &reply, by, None);
         }
     }
-    match policy.admit_recipient(listener_role, &question.to) {
+    match policy.admit_unverified(listener_role, &question.to) {
         Err(reply) => {
             let (by, because) = policy.refusal_source(&question.to);
             refused(out, &reply, by, because)
         }
         Ok(taken) => {
             if listener_role == ListenerRole::Mx {
-                out.decided_by = source(domain_of(&taken.named), "recipients");
+                out.decided_by = addresses::accepting_field(policy, &taken.named);
             }
             let facts = access::facts(question, listener_role, submitter, &taken.named);
             let (ruling, not_asked) = access::ask(policy, question, &facts);
-            out.not_asked = not_asked;
-            if listener_role == ListenerRole::Mx && policy.asks_next_hop(&taken.named) {
-                let by = source(domain_of(&taken.named), "recipients");
+            out.not_asked.extend(not_asked);
+            out.not_asked.extend(directory::recipients(policy, &taken));
+            if policy.is_srs(&taken.named) {
+                (out.not_asked).push("the hash and the age of the SRS address".to_owned());
+            }
+            let redirected = policy.redirected(&taken.named);
+            if listener_role == ListenerRole::Mx && policy.asks_next_hop(&redirected) {
+                let by = source(policy.domain_key_of(&redirected), "recipients");
                 out.not_asked.push(format!("the next hop, for {by}"));
             }
             if let Some(ruling) = ruling {
@@ -236,18 +250,15 @@ pub fn explain_message(
             let rules = rules.map(|rule| format!("Content/{}", rule.document().name));
             out.content_rules = rules.collect();
             let ways = taken.mailboxes.iter().map(|mailbox| {
-                let alias = (*mailbox != taken.named).then(|| domain_of(&taken.named));
-                policy.way(mailbox, alias.map(|key| source(key, "aliases")))
+                let alias = || addresses::expanding_field(policy, &taken.named);
+                policy.way(mailbox, (*mailbox != taken.named).then(alias))
             });
             out.deliveries = ways.collect();
             flow::explain(policy, question, &facts, message, &taken, &mut out);
+            addresses::add_srs(policy, question, submitter, &taken, &mut out);
             out
         }
     }
-}
-
-fn domain_of(mailbox: &Mailbox) -> String {
-    format!("Domain/{}", mailbox.domain().map_or("", DomainName::as_str))
 }
 
 impl PolicySnapshot {
@@ -256,14 +267,14 @@ impl PolicySnapshot {
         let Some(named) = self.qualified(mailbox) else {
             return (source("", "name"), Some("no domain is served"));
         };
-        let key = domain_of(&named);
+        let key = self.domain_key_of(&named);
         if !named.domain().is_some_and(|d| self.serves(d)) {
             return (source(key, "name"), Some("there is no such document"));
         }
         if self.accepts(&named).is_ok() {
             return (source(key, "aliases"), None);
         }
-        (source(key, "recipients"), None)
+        (addresses::refusing_field(self, &named), None)
     }
 
     fn way(&self, mailbox: &Mailbox, alias: Option<Source>) -> Delivery {
@@ -281,23 +292,19 @@ impl PolicySnapshot {
         let way = self.destination_via(domain, flow);
         let from = |document: Option<String>, field| source(document.unwrap_or_default(), field);
         let (retry, limits) = (&way.retry, &way.limits);
-        let level = match way.tls.level() {
-            Level::Unspecified => Level::Encrypt,
-            level => level,
-        };
-        let route = way.route.as_ref();
+        let first = NextHop::of(&way);
         Delivery {
             mailbox: mailbox.to_string(),
             alias,
             copy: None,
-            next_hop: route.map(address),
-            implicit_tls: route.is_some_and(|r| r.implicit_tls),
-            smtps_relay: route.is_some_and(|r| r.smtps_relay),
-            login: route
-                .and_then(|r| r.login.as_ref())
-                .map(|l| l.username.clone()),
+            srs_domain: None,
+            next_hop: first.address,
+            implicit_tls: first.implicit_tls,
+            smtps_relay: first.smtps_relay,
+            login: first.login,
+            next_hops: way.entries().map(NextHop::of).collect(),
             route: from(self.route_document(domain), "route"),
-            tls_level: yaml::level_name(level),
+            tls_level: first.tls_level,
             tls_names: way.tls.names.clone(),
             tls: from(
                 self.destination_key_with(domain, |d| d.tls.is_some()),
@@ -319,18 +326,6 @@ impl PolicySnapshot {
                 "limits",
             ),
         }
-    }
-}
-
-fn address(route: &v1::Route) -> String {
-    let port = match (route.port, route.implicit_tls) {
-        (0, false) => 25,
-        (0, true) => 465,
-        (port, _) => port,
-    };
-    match route.host.contains(':') {
-        true => format!("[{}]:{port}", route.host),
-        false => format!("{}:{port}", route.host),
     }
 }
 

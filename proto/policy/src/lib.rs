@@ -14,13 +14,16 @@ mod changes;
 mod chunks;
 mod content;
 mod destination;
+mod directory;
 mod dkim;
 mod dmarc;
 mod document;
+mod domains;
 mod egress;
 mod explain;
 mod flow;
 mod lint;
+mod listeners;
 mod logins;
 mod names;
 mod networks;
@@ -34,6 +37,7 @@ mod senders;
 mod served;
 mod size;
 mod snapshot;
+mod srs;
 mod trusted_networks;
 mod warm_up;
 mod words;
@@ -42,7 +46,7 @@ mod yaml;
 pub use access::{
     Access, Decision, Facts, Findings, GreylistKey, Lookup, Postponed, RateCounter, Ruling,
 };
-pub use address::CanonicalAddress;
+pub use address::{CanonicalAddress, fold};
 pub use admission::{AcceptedRecipient, ListenerRole};
 pub use aliases::TooManyMailboxes;
 pub use certificates::PresentedCertificate;
@@ -50,10 +54,16 @@ pub use changes::{HIDDEN, audit_summary, compare, describe, describe_change, hid
 pub use chunks::{PolicyAssembler, pieces};
 pub use content::ContentRule;
 pub use destination::{DelayNotice, Destination, Limits, RetrySchedule};
+pub use directory::{
+    Directory, DirectoryAnswer, DirectoryAnswers, DirectoryPaths, DirectoryQuestion,
+    DirectoryServer, DirectoryUser, Expansion, Listing,
+};
 pub use dkim::in_use;
 pub use dmarc::DmarcRule;
 pub use document::{Document, FieldError, document_key};
-pub use explain::{Delivery, Explanation, FlowStep, Question, Source, explain, explain_message};
+pub use explain::{
+    Delivery, Explanation, FlowStep, NextHop, Question, Source, explain, explain_message,
+};
 pub use flow::{
     Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided,
 };
@@ -71,5 +81,6 @@ pub use scram::{ScramVerifier, prepared};
 pub use served::RecipientRefusal;
 pub use size::{MAX_POLICY, MAX_REQUEST, MAX_RESPONSE_BYTES, check_size, extra_timeout, size};
 pub use snapshot::PolicySnapshot;
+pub use srs::{NotRewritten, complete_srs_secrets, has_srs};
 pub use warm_up::{day_limit, source_of};
 pub use yaml::{PolicyError, level_name, parse_yaml, readable, to_yaml};

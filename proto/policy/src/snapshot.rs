@@ -5,17 +5,20 @@ use crate::{
     certificates::{Credentials, PresentedCertificate},
     content::ContentRule,
     destination::{DelayNotice, Destination, Limits, RetrySchedule},
+    directory::Directories,
     dmarc::DmarcRule,
     document::{Document, FieldError},
+    domains::ServedDomains,
     flow::FlowRule,
+    listeners::SubmitterListeners,
     names::stored_domain,
     protection::ProtectionRule,
     scram::{ScramVerifier, Secret},
-    senders::Senders,
-    served::{RecipientRefusal, ServedDomain, local_part},
+    senders::{Senders, covers_domain},
+    served::{RecipientRefusal, local_part},
     trusted_networks::TrustedNetworks,
 };
-use sealane_records::v1::{self, document::Kind, tls_requirement::Level};
+use sealane_records::v1::{self, document::Kind};
 use sealane_types::{DomainName, Mailbox};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,10 +30,11 @@ use std::{
 #[derive(Debug, Clone, Default)]
 pub struct PolicySnapshot {
     revision: u64,
-    domains: BTreeMap<String, ServedDomain>,
+    domains: ServedDomains,
     submitters: BTreeMap<String, v1::SubmitterDocument>,
     /// The allowed sender addresses, by submitter name.
     senders: BTreeMap<String, Senders>,
+    submitter_listeners: SubmitterListeners,
     trusted_networks: TrustedNetworks,
     credentials: Credentials,
     /// Whether every submitter with a password also has a SCRAM verifier.
@@ -38,6 +42,7 @@ pub struct PolicySnapshot {
     /// The key for fake SCRAM verifiers. All relays derive the same one from the policy.
     secret: Secret,
     destinations: BTreeMap<String, v1::DestinationDocument>,
+    pub(crate) directories: Directories,
     contents: BTreeMap<String, ContentRule>,
     protections: BTreeMap<String, ProtectionRule>,
     dkim_keys: BTreeMap<String, v1::DkimKeyDocument>,
@@ -70,9 +75,7 @@ impl PolicySnapshot {
         for d in documents {
             Document::check(&d)?;
             match d.kind {
-                Some(Kind::Domain(x)) => {
-                    drop(out.domains.insert(x.name.clone(), ServedDomain::new(x)))
-                }
+                Some(Kind::Domain(x)) => out.domains.add(x),
                 Some(Kind::Submitter(x)) => drop(out.submitters.insert(x.name.clone(), x)),
                 Some(Kind::Destination(x)) => drop(out.destinations.insert(x.name.clone(), x)),
                 Some(Kind::Content(x)) => {
@@ -87,9 +90,11 @@ impl PolicySnapshot {
                 Some(Kind::DkimKey(x)) => drop(out.dkim_keys.insert(x.name.clone(), x)),
                 Some(Kind::Access(x)) => drop(access.insert((x.order, x.name), x.rules)),
                 Some(Kind::Flow(x)) => drop(flow.insert((x.order, x.name), x.rules)),
+                Some(Kind::Directory(x)) => out.directories.add(x),
                 None => {}
             }
         }
+        out.domains.inherit();
         let submitters = out.submitters.values().filter_map(|s| s.egress.as_ref());
         let destinations = out.destinations.values().filter_map(|d| d.egress.as_ref());
         let otherwise = |e: &v1::Egress| {
@@ -115,7 +120,9 @@ impl PolicySnapshot {
         for submitter in out.submitters.values() {
             let senders = Senders::new(submitter);
             out.senders.insert(submitter.name.clone(), senders);
+            out.submitter_listeners.add(submitter);
             out.credentials.add(submitter);
+            out.directories.add_submitter(submitter);
             for network in &submitter.networks {
                 out.trusted_networks.add(network, &submitter.name);
             }
@@ -146,9 +153,13 @@ impl PolicySnapshot {
         !self.submitters.is_empty()
     }
 
-    /// The served domains, by name.
-    pub(crate) fn domains(&self) -> &BTreeMap<String, ServedDomain> {
+    /// The served domains.
+    pub(crate) fn domains(&self) -> &ServedDomains {
         &self.domains
+    }
+
+    pub(crate) fn submitter_listeners(&self) -> &SubmitterListeners {
+        &self.submitter_listeners
     }
 
     /// Returns the revision number.
@@ -158,16 +169,16 @@ impl PolicySnapshot {
 
     /// Whether mail for this domain is accepted on the MX listener.
     pub fn serves(&self, domain: &DomainName) -> bool {
-        self.domains.contains_key(domain.as_str())
+        self.domains.get(domain.as_str()).is_some()
     }
 
-    /// Whether this recipient is accepted on the MX listener.
-    pub fn accepts(&self, mailbox: &Mailbox) -> Result<(), RecipientRefusal> {
-        let served = mailbox.domain().and_then(|d| self.domains.get(d.as_str()));
-        served.ok_or(RecipientRefusal::Relaying)?.accepts(mailbox)
+    /// Whether this recipient is accepted on the MX listener, if an SRS address is taken on trust.
+    pub(crate) fn accepts(&self, mailbox: &Mailbox) -> Result<(), RecipientRefusal> {
+        self.domains.accepts(mailbox)
     }
 
-    /// Whether a recipient that [`Self::accepts`] allows must be verified by a callout.
+    /// Whether an admitted recipient must be verified by a callout. Pass the address to which it is
+    /// [redirected](Self::redirected).
     pub fn asks_next_hop(&self, mailbox: &Mailbox) -> bool {
         let served = mailbox.domain().and_then(|d| self.domains.get(d.as_str()));
         served.is_some_and(|served| served.asks_next_hop(mailbox))
@@ -185,7 +196,7 @@ impl PolicySnapshot {
 
     /// Returns the first served domain by name, which receives mail for a bare `postmaster`.
     pub fn home(&self) -> Option<&str> {
-        self.domains.keys().next().map(String::as_str)
+        self.domains.home()
     }
 
     /// Returns a submitter's argon2id verifier, or `None` if it is unknown or has no password.
@@ -205,9 +216,9 @@ impl PolicySnapshot {
     }
 
     /// Whether to offer SCRAM, which requires a SCRAM verifier for every password. Clients prefer
-    /// SCRAM, and do not fall back when it fails.
+    /// SCRAM, and do not fall back when it fails. A directory can verify only the password itself.
     pub fn offers_scram(&self) -> bool {
-        self.scram
+        self.scram && self.directory_submitters().next().is_none()
     }
 
     /// Whether any submitter can log in with a client certificate.
@@ -284,11 +295,9 @@ impl PolicySnapshot {
     /// Whether the submitter may use some reverse-path of this domain.
     pub fn may_send_from(&self, name: &str, domain: &str) -> bool {
         let submitter = self.submitters.get(name);
+        // Without `senders`, each author was checked against the directory on arrival.
         submitter.is_some_and(|s| {
-            s.senders.iter().any(|sender| {
-                let of = sender.rsplit_once('@').map_or("", |(_, domain)| domain);
-                sender == "*" || of.trim_end_matches('.').eq_ignore_ascii_case(domain)
-            })
+            s.senders.is_empty() || s.senders.iter().any(|sender| covers_domain(sender, domain))
         })
     }
 
@@ -329,12 +338,12 @@ impl PolicySnapshot {
         self.dkim_keys.get(&domain).or(above)
     }
 
-    /// Returns the document that sets the route for `domain`, as "Kind/name". `None` means that MX
-    /// records are used.
+    /// Returns the document that sets the route for `domain`, as "Kind/name". `None` means that no
+    /// document does, so that MX records are used.
     pub fn route_document(&self, domain: &str) -> Option<String> {
         let domain = domain.to_ascii_lowercase();
         if self.domains.get(&domain).is_some_and(|d| d.route.is_some()) {
-            return Some(format!("Domain/{domain}"));
+            return Some(self.domain_key(&domain));
         }
         let found = self
             .matching_destinations(&domain)
@@ -383,8 +392,8 @@ impl PolicySnapshot {
     }
 
     /// Returns the egress settings for a submitter's mail to `domain`: the submitter's own, or else
-    /// the destination's. `None` allows any source. `submitter` is empty for mail from the MX
-    /// listener.
+    /// the destination's. `None` allows any source. `submitter` is empty for mail from an
+    /// unauthenticated client.
     pub fn egress(&self, submitter: &str, domain: &str) -> Option<&v1::Egress> {
         let submitter = self.submitters.get(submitter);
         let own = submitter.and_then(|s| s.egress.as_ref());
@@ -469,24 +478,7 @@ impl PolicySnapshot {
         let tls = self
             .matching_destinations(&domain)
             .find_map(|d| d.tls.as_ref());
-        // Logins and `smtpsRelay` default to `secure`. With the usual `encrypt`, an impostor would
-        // get the password, or be taken for the partner.
-        let default = || {
-            let level = match route.is_some_and(|r| r.login.is_some() || r.smtps_relay) {
-                true => Level::Secure,
-                false => Level::Unspecified,
-            };
-            v1::TlsRequirement {
-                level: level.into(),
-                ..Default::default()
-            }
-        };
-        Destination {
-            route: route.cloned(),
-            tls: tls.cloned().unwrap_or_else(default),
-            retry: self.retry(&domain),
-            limits: self.limits(&domain),
-        }
+        Destination::new(route, tls, self.retry(&domain), self.limits(&domain))
     }
 }
 
@@ -495,6 +487,7 @@ impl PolicySnapshot {
 mod tests {
     use super::*;
     use crate::parse_yaml;
+    use sealane_records::v1::tls_requirement::Level;
     use sealane_types::ReversePath;
 
     fn snapshot(yaml: &str) -> PolicySnapshot {

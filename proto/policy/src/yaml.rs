@@ -3,12 +3,14 @@ use crate::{
     access::YamlAccess,
     certificates,
     content::YamlContent,
+    directory::{YamlDirectory, YamlRecipients},
     dkim::YamlDkimKey,
     dmarc,
     document::{Document, FieldError},
     document_key,
     egress::YamlEgress,
     flow::YamlFlow,
+    listeners,
     names::{stored_domain, stored_local_part, stored_mailbox},
     networks::with_prefix,
     password,
@@ -73,9 +75,10 @@ pub(crate) enum KindName {
     Protection,
     Access,
     Flow,
+    Directory,
 }
 
-const KINDS: [(&str, KindName); 8] = [
+const KINDS: [(&str, KindName); 9] = [
     ("Domain", KindName::Domain),
     ("Submitter", KindName::Submitter),
     ("Destination", KindName::Destination),
@@ -84,6 +87,7 @@ const KINDS: [(&str, KindName); 8] = [
     ("Protection", KindName::Protection),
     ("Access", KindName::Access),
     ("Flow", KindName::Flow),
+    ("Directory", KindName::Directory),
 ];
 
 /// All kinds, as they are spelt.
@@ -137,11 +141,17 @@ pub(crate) struct YamlDomain {
     kind: KindName,
     name: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    recipients: Option<Words>,
+    recipients: Option<YamlRecipients>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recipient_delimiter: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     aliases: Option<BTreeMap<Word, Words>>,
+    /// The domain whose mailboxes get this domain's mail.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    alias_of: Option<String>,
+    /// Whether mail that is forwarded to other sites gets a rewritten envelope sender.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    srs: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_reports: Option<Word>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -169,7 +179,20 @@ pub(crate) struct YamlSubmitter {
     certificates: Option<Words>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tokens: Option<Words>,
+    /// The Directory whose users log in as this submitter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    directory: Option<Word>,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
     senders: Words,
+    /// The domain that completes an address without one, such as `root`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    default_domain: Option<String>,
+    /// `mx` lets its networks and certificates relay on port 25. Default: `submission`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    listener: Option<Words>,
+    /// Whether it may pass on mail with senders of other organisations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    forwards: bool,
     /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<Word>,
@@ -208,6 +231,7 @@ enum Yaml {
     DkimKey(YamlDkimKey),
     Access(YamlAccess),
     Flow(YamlFlow),
+    Directory(YamlDirectory),
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -342,6 +366,18 @@ fn each(
     texts.into_texts().into_iter().map(one).collect()
 }
 
+/// Converts an optional domain name to its stored form, which is empty if there is none.
+fn domain_name(field: &str, given: Option<String>) -> Result<String, ConversionError> {
+    let Some(given) = given else {
+        return Ok(String::new());
+    };
+    let ascii = stored_domain(&given).or_else(|e| wrong(field, e))?;
+    match sealane_types::DomainName::parse(&ascii) {
+        Ok(name) => Ok(name.to_string()),
+        Err(e) => wrong(field, format!("{given:?}: {e}")),
+    }
+}
+
 /// Whether `recipients` is the keyword `ask`, which selects callouts to the next hop.
 fn asks_next_hop(given: &Words) -> bool {
     matches!(given, Words::One(Word(text)) if text.eq_ignore_ascii_case("ask"))
@@ -382,6 +418,7 @@ impl Yaml {
             KindName::DkimKey => Self::DkimKey(document.parse()?),
             KindName::Access => Self::Access(document.parse()?),
             KindName::Flow => Self::Flow(document.parse()?),
+            KindName::Directory => Self::Directory(document.parse()?),
         })
     }
 
@@ -401,6 +438,8 @@ impl Yaml {
                 recipients: given,
                 recipient_delimiter,
                 aliases,
+                alias_of,
+                srs,
                 tls_reports,
                 dmarc: given_dmarc,
                 trusted_sealers,
@@ -414,8 +453,10 @@ impl Yaml {
                             mailboxes: each("aliases", mailboxes, stored_mailbox)?,
                         })
                     };
+                let (given, directory) = YamlRecipients::split(given)?;
                 Kind::Domain(v1::DomainDocument {
                     name: stored_domain(&name).or_else(|e| wrong("name", e))?,
+                    directory,
                     asks_next_hop: given.as_ref().is_some_and(asks_next_hop),
                     recipients: given
                         .map_or_else(|| Ok(Vec::new()), |all| recipients(all, local_part))?,
@@ -426,6 +467,8 @@ impl Yaml {
                         .into_iter()
                         .map(alias)
                         .collect::<Result<_, _>>()?,
+                    alias_of: domain_name("aliasOf", alias_of)?,
+                    srs: srs.then(v1::Srs::default),
                     tls_reports: tls_reports
                         .map_or_else(|| Ok(String::new()), |w| local_part(&w.0))
                         .or_else(|e| wrong("tlsReports", e))?,
@@ -453,14 +496,19 @@ impl Yaml {
                 networks,
                 certificates: shown,
                 tokens,
+                directory,
                 senders,
+                default_domain,
+                listener,
+                forwards,
                 from,
                 egress,
             }) => {
                 let [networks, shown, token_subjects] = [networks, shown, tokens]
                     .map(|known| known.map(Words::into_texts).unwrap_or_default());
                 let known = [&networks, &shown, &token_subjects];
-                let is_known = known.iter().any(|known| !known.is_empty());
+                let directory = directory.map(|name| name.0).unwrap_or_default();
+                let is_known = known.iter().any(|known| !known.is_empty()) || !directory.is_empty();
                 let password_verifier = match (password, password_verifier) {
                     (Some(p), None) if p.is_empty() => return wrong("password", "is empty"),
                     (Some(p), None) => verifier(&name, &p).or_else(|e| wrong("password", e))?,
@@ -480,10 +528,14 @@ impl Yaml {
                     password_verifier,
                     scram_verifier,
                     senders: each("senders", senders, stored_mailbox)?,
-                    author_check: senders::stored(from)?.into(),
+                    default_domain: domain_name("defaultDomain", default_domain)?,
+                    listener: listeners::stored(listener)?,
+                    forwards,
+                    author_check: senders::stored(from, &directory)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),
                     token_subjects,
+                    directory,
                     egress: egress.map(|e| e.into_wire()).transpose()?,
                 })
             }
@@ -519,6 +571,7 @@ impl Yaml {
             Yaml::DkimKey(document) => Kind::DkimKey(document.into_wire()?),
             Yaml::Access(document) => Kind::Access(document.into_wire()?),
             Yaml::Flow(document) => Kind::Flow(document.into_wire()?),
+            Yaml::Directory(document) => Kind::Directory(document.into_wire()?),
         };
         Ok(v1::Document { kind: Some(kind) })
     }

@@ -39,6 +39,15 @@ impl std::fmt::Debug for v1::SmimeKey {
     }
 }
 
+impl std::fmt::Debug for v1::DirectoryBind {
+    /// Omits the password, to keep it out of logs.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DirectoryBind")
+            .field("dn", &self.dn)
+            .finish_non_exhaustive()
+    }
+}
+
 impl std::fmt::Debug for v1::OpenpgpKey {
     /// Omits the private key, to keep it out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -87,6 +96,13 @@ impl std::fmt::Debug for v1::MakeTraceKeyOp {
     }
 }
 
+impl std::fmt::Debug for v1::Srs {
+    /// Omits the secret, to keep it out of logs.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Srs").finish_non_exhaustive()
+    }
+}
+
 impl std::fmt::Debug for v1::CosignerRecord {
     /// Omits the key's seed, to keep it out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -130,10 +146,14 @@ impl std::fmt::Debug for v1::SubmitterDocument {
         f.debug_struct("SubmitterDocument")
             .field("name", &self.name)
             .field("senders", &self.senders)
+            .field("default_domain", &self.default_domain)
+            .field("listener", &self.listener)
+            .field("forwards", &self.forwards)
             .field("author_check", &self.author_check)
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)
             .field("token_subjects", &self.token_subjects)
+            .field("directory", &self.directory)
             .finish_non_exhaustive()
     }
 }
@@ -141,6 +161,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
 mod convert;
 mod flow;
 mod revocations;
+mod route;
 mod timing;
 pub use convert::{FieldError, domain_of, message_id};
 

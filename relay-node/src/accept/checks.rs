@@ -9,6 +9,8 @@ mod callout;
 mod certified;
 mod check;
 mod content;
+mod default_domain;
+mod directory;
 #[cfg(test)]
 mod faulty;
 mod first_line;
@@ -122,6 +124,8 @@ ordered_checks! {
     // The relay check runs first, so that no other rule can turn this server into an open relay
     // (INV-3).
     relay: relay::Relay,
+    // Groups are expanded before any rule runs, because rules also cover their members.
+    directory: directory::DirectoryCheck,
     timing: timing::Timing,
     queue_space: queue_space::QueueSpace,
     access: access::AccessRules,
@@ -130,12 +134,14 @@ ordered_checks! {
     callout: callout::Callout,
     first_line: first_line::FirstLine,
     hops: hops::Hops,
+    // This completes a submission's From field, so that the checks below see a whole address.
+    default_domain: default_domain::DefaultDomain,
     authors: authors::Authors,
     certified: certified::Certified,
     mail_auth: mail_auth::MailAuth,
     postponed_access: access::PostponedRules,
     hooks: hooks::Hooks,
-    // Edits begin here: the checks above see the message as it arrived.
+    // The other edits begin here: the checks above see the message as it arrived.
     own_results: own_results::OwnResults,
     // Flow rules edit first, so that Content rules judge the message as it will leave.
     flow: flow::FlowRules,

@@ -1,8 +1,11 @@
 //! The client of a transaction, as its transport knows it.
-use sealane_policy::PresentedCertificate;
+use sealane_policy::{DirectoryUser, ListenerRole, PresentedCertificate};
 use sealane_smtp::server::Listener;
 use sealane_types::TlsFacts;
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 /// The client that sends a message, and the listener and TLS session that it uses.
 #[derive(Debug)]
@@ -13,10 +16,12 @@ pub(crate) struct Client {
     pub(crate) listener: Listener,
     pub(crate) helo: String,
     pub(crate) tls: TlsFacts,
-    /// The client's certificate, if an Access rule reads it.
+    /// The client's certificate, if the policy reads it.
     pub(crate) certificate: Option<PresentedCertificate>,
     /// The name of the client's Submitter document.
     pub(crate) submitter: Option<String>,
+    /// The user of a directory who has logged in as that submitter.
+    pub(crate) user: Option<Arc<DirectoryUser>>,
     /// Whether the submitter is identified by its trusted network, without AUTH.
     pub(crate) by_network: bool,
 }
@@ -27,8 +32,22 @@ impl Client {
         (!self.is_hidden).then_some(self.address.ip())
     }
 
-    /// Whether the client submits new mail, as opposed to relaying it.
+    /// Returns the name of the directory's user, or an empty one if the client is none.
+    pub(crate) fn user_name(&self) -> &str {
+        self.user.as_deref().map_or("", DirectoryUser::name)
+    }
+
+    /// Whether the client's mail is a submission. That of a submitter is one on port 25 too.
     pub(super) fn is_submission(&self) -> bool {
-        self.listener.is_submission()
+        self.listener.is_submission() || self.submitter.is_some()
+    }
+
+    /// Returns the role under which the policy judges the client's mail.
+    pub(super) fn role(&self) -> ListenerRole {
+        if self.is_submission() {
+            ListenerRole::Submission
+        } else {
+            ListenerRole::Mx
+        }
     }
 }

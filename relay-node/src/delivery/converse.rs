@@ -235,10 +235,6 @@ impl Connection {
         }
     }
 
-    fn with_session(&self, failure: HopFailure) -> HopFailure {
-        failure.at(&self.remote).within(&self.tls)
-    }
-
     fn outcomes<C>(
         &self,
         lease: &Lease,
@@ -260,7 +256,7 @@ impl Connection {
                     }
                     SessionOutcome::Failed(f) => (OutcomeKind::Deferred, f.reply, f.tls_caused),
                 };
-                let (remote, tls) = (self.remote.clone(), Some(self.tls.clone()));
+                let (remote, tls) = (self.remote.clone(), self.tls.clone());
                 RecipientOutcome {
                     number: recipient.number,
                     kind,
@@ -303,7 +299,7 @@ fn transaction<C>(lease: &Lease, content: &Content<'_, C>) -> Transaction {
         orcpt: r.orcpt.clone(),
     });
     Transaction {
-        reverse_path: lease.reverse_path.to_string(),
+        reverse_path: (lease.srs_sender.clone()).unwrap_or_else(|| lease.reverse_path.to_string()),
         recipients: recipients.collect(),
         needs: needs(lease, content),
         exact: content.plan.is_none(),

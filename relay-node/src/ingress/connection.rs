@@ -5,6 +5,7 @@ mod certificate;
 mod greeting;
 mod handshake;
 mod partner;
+mod submitter;
 mod transaction;
 
 use super::{context::IngressContext, pace::Pace, refusals::Refusals, stream::Stream};
@@ -14,7 +15,7 @@ use crate::{
     metrics::Refusal,
 };
 use bytes::BytesMut;
-use sealane_policy::PresentedCertificate;
+use sealane_policy::{DirectoryUser, PresentedCertificate};
 use sealane_smtp::server::{
     Action, AuthOutcome, Event, Listener, Phase, ServerConfig, ServerSession,
 };
@@ -52,8 +53,11 @@ pub(super) struct Connection {
     transaction: Option<Transaction>,
     refusals: Refusals,
     login: Login,
-    /// The client's certificate, if an Access rule reads it.
+    /// The user of a directory who has logged in. A session cannot log in twice.
+    user: Option<Arc<DirectoryUser>>,
+    /// The client's certificate, if a rule reads it or it may identify a submitter on port 25.
     certificate: Option<PresentedCertificate>,
+    mx_submitter: Option<submitter::MxSubmitter>,
     /// The transfer rate of the current message.
     pace: Pace,
     progress: Progress,
@@ -104,7 +108,9 @@ impl Connection {
             transaction: None,
             refusals: Refusals::default(),
             login: Login::default(),
+            user: None,
             certificate: None,
+            mx_submitter: None,
             pace: Pace::new(),
             progress: Progress {
                 at: Instant::now(),
@@ -283,10 +289,12 @@ impl Connection {
                 let user = name.clone();
                 let policy = self.context.policy();
                 let authenticator = &self.context.authenticator;
-                let outcome = authenticator
-                    .log_in(policy, self.peer.ip(), name, password)
-                    .await;
-                self.logged_in(outcome, &user, "");
+                let login = authenticator.check_password(policy, self.peer.ip(), name, password);
+                let login = Box::pin(login).await;
+                self.user = login.user;
+                // A client in a trusted network may have had the same submitter before.
+                self.client = None;
+                self.logged_in(login.outcome, &user, login.reason);
             }
             Action::Respond {
                 mechanism,
@@ -349,6 +357,11 @@ impl Connection {
         if outcome == AuthOutcome::Rejected {
             self.context.metrics.auth_failed(self.listener.as_str());
             tracing::info!(peer = %self.peer, listener = self.listener.as_str(), helo = self.session.helo(), user, reason, "authentication failed");
+        }
+        if let AuthOutcome::Accepted(name) = &outcome
+            && let Some(policy) = self.context.policy()
+        {
+            self.announce_submitter(&policy, name);
         }
         // Restart the command timeout, so that the login throttle's delay does not count against
         // the client.

@@ -1,9 +1,11 @@
 //! Tests of whole SMTP sessions over sockets, with a fake queue.
 mod access;
+mod addresses;
 mod bare_lf;
 mod content;
 mod content_rules;
 mod crl_answers;
+mod directory;
 mod extensions;
 mod inspection;
 mod login;

@@ -26,6 +26,7 @@ const PURE: &[&str] = &[
     "sealane-scheduler",
     "sealane-dsn",
     "sealane-backup",
+    "sealane-postfix-import",
     "sealane-crd",
     "sealane-plan",
 ];
@@ -37,6 +38,7 @@ const DRIVERS: &[&str] = &[
     "sealane-next-hop",
     "sealane-unbound",
     "sealane-mail-checks",
+    "sealane-directory",
     "sealane-client",
     "sealane-admin",
     "sealane-store",

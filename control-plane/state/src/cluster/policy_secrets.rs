@@ -1,4 +1,4 @@
-//! The secrets in the policy history: private keys and the passwords of routes.
+//! The secrets in the policy history: private keys and the logins of routes.
 //!
 //! A secret that has left the policy is erased by emptying its field in the history. The rest of
 //! the document stays, so that old revisions can still be shown and compared. Neither a placeholder
@@ -12,6 +12,9 @@ use crate::{
 use bytes::Bytes;
 use sealane_records::v1::{self, command_reply::Result as Answer, document::Kind};
 use std::collections::BTreeSet;
+
+/// The field of a Domain whose secret only the cluster ever knows.
+const SRS: &str = "srs";
 
 /// A field of a document that holds a secret.
 struct Secret<'a> {
@@ -28,13 +31,21 @@ struct Secret<'a> {
 /// introduces that field.
 fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
     match &mut document.kind {
-        Some(
-            Kind::Domain(v1::DomainDocument { route, .. })
-            | Kind::Destination(v1::DestinationDocument { route, .. }),
-        ) => passwords("route.login.password", route.iter_mut()),
+        Some(Kind::Domain(v1::DomainDocument { route, srs, .. })) => {
+            let mut all = logins(ROUTE_FIELDS, route.iter_mut());
+            all.extend(srs.as_mut().map(|srs| Secret {
+                field: SRS,
+                public: &[],
+                value: &mut srs.secret,
+            }));
+            all
+        }
+        Some(Kind::Destination(v1::DestinationDocument { route, .. })) => {
+            logins(ROUTE_FIELDS, route.iter_mut())
+        }
         Some(Kind::Flow(flow)) => {
             let routes = flow.rules.iter_mut().flat_map(|rule| &mut rule.route);
-            passwords("rules.route.login.password", routes)
+            logins(FLOW_ROUTE_FIELDS, routes)
         }
         Some(Kind::DkimKey(dkim)) => {
             let keys = dkim.keys.iter_mut().map(|key| Secret {
@@ -58,22 +69,53 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
             });
             smime.chain(openpgp).collect()
         }
+        Some(Kind::Directory(directory)) => {
+            let passwords = directory.bind.iter_mut().map(|bind| Secret {
+                field: "bind.password",
+                public: &[],
+                value: &mut bind.password,
+            });
+            passwords.collect()
+        }
         // A Submitter has only hashes of its password.
         Some(Kind::Submitter(_) | Kind::Content(_) | Kind::Access(_)) | None => Vec::new(),
     }
 }
 
-fn passwords<'a>(
-    field: &'static str,
+/// The paths of a login's password, client secret and refresh token.
+const ROUTE_FIELDS: [&str; 3] = [
+    "route.login.password",
+    "route.login.oauth.clientSecret",
+    "route.login.oauth.refreshToken",
+];
+const FLOW_ROUTE_FIELDS: [&str; 3] = [
+    "rules.route.login.password",
+    "rules.route.login.oauth.clientSecret",
+    "rules.route.login.oauth.refreshToken",
+];
+
+/// Returns the secrets that the logins of `routes` use.
+fn logins<'a>(
+    [password, client_secret, refresh_token]: [&'static str; 3],
     routes: impl Iterator<Item = &'a mut v1::Route>,
 ) -> Vec<Secret<'a>> {
-    let logins = routes.flat_map(|route| &mut route.login);
-    let passwords = logins.map(|login| Secret {
+    let mut all = Vec::new();
+    for login in routes.flat_map(v1::Route::logins_mut) {
+        let Some(client) = &mut login.oauth else {
+            all.push((password, &mut login.password));
+            continue;
+        };
+        if client.grant() == v1::oauth_client::Grant::RefreshToken {
+            all.push((refresh_token, &mut client.refresh_token));
+        }
+        all.extend(client.client_secret.iter_mut().map(|s| (client_secret, s)));
+    }
+    let secret = |(field, value)| Secret {
         field,
         public: &[],
-        value: &mut login.password,
-    });
-    passwords.collect()
+        value,
+    };
+    all.into_iter().map(secret).collect()
 }
 
 /// Returns the secrets in the documents that the revisions up to `through` replaced, except those
@@ -159,11 +201,13 @@ pub struct MissingSecret {
 /// them if they were applied again after their erasure.
 ///
 /// A key is recognised by its public key or certificate. Nothing shows whether the current password
-/// or OpenPGP key is the erased one, so these are never filled in.
+/// or OpenPGP key is the erased one, so these are never filled in. An erased SRS secret stays empty,
+/// and the current or a new one takes its place when the document is applied.
 pub fn complete(old: &mut v1::Document, mut current: v1::Document) -> Result<(), MissingSecret> {
     let mut known = secrets(&mut current);
     known.retain(|secret| !secret.public.is_empty() && !secret.value.is_empty());
-    for secret in secrets(old).into_iter().filter(|s| s.value.is_empty()) {
+    let is_missing = |secret: &Secret<'_>| secret.value.is_empty() && secret.field != SRS;
+    for secret in secrets(old).into_iter().filter(is_missing) {
         let same = known.iter().find(|known| known.public == secret.public);
         let field = secret.field;
         let same = same.ok_or(MissingSecret { field })?;

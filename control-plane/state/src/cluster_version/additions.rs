@@ -7,6 +7,8 @@ struct Addition {
     version: u32,
     /// The field numbers that lead to it, beginning in `Command`.
     path: &'static [u32],
+    /// The paths that continue `path` to each of several added fields, or one empty path.
+    inner: &'static [&'static [u32]],
     /// Whether a command that has it is refused for an older node. Otherwise the field is removed.
     is_required: bool,
 }
@@ -15,6 +17,7 @@ const fn optional(version: u32, path: &'static [u32]) -> Addition {
     Addition {
         version,
         path,
+        inner: &[&[]],
         is_required: false,
     }
 }
@@ -23,7 +26,17 @@ const fn required(version: u32, path: &'static [u32]) -> Addition {
     Addition {
         version,
         path,
+        inner: &[&[]],
         is_required: true,
+    }
+}
+
+/// The fields that version 6 added to the `Route` at `path`: fallbacks, mx, lmtp, socket and
+/// login.oauth.
+const fn route(path: &'static [u32]) -> Addition {
+    Addition {
+        inner: &[&[170], &[171], &[172], &[173], &[4, 170]],
+        ..required(6, path)
     }
 }
 
@@ -38,6 +51,32 @@ const ADDITIONS: &[Addition] = &[
     optional(5, &[41, 115]),      // allocate_node.zone
     optional(4, &[17, 91]),       // sweep.last_logged_batch
     optional(4, &[59, 5]),        // log_trace_batch.padded_root
+    // Lists, `mx`, LMTP and OAuth, wherever a route stands.
+    route(&[42, 1, 1, 3]),            // apply_policy.documents.domain.route
+    route(&[47, 5, 1, 3]),            // restore_cluster.documents.domain.route
+    route(&[42, 1, 3, 2]),            // apply_policy.documents.destination.route
+    route(&[47, 5, 3, 2]),            // restore_cluster.documents.destination.route
+    route(&[42, 1, 120, 3, 16]),      // apply_policy.documents.flow.rules.route
+    route(&[47, 5, 120, 3, 16]),      // restore_cluster.documents.flow.rules.route
+    route(&[10, 2, 120, 2, 3]),       // enqueue.envelope.flow.routes.route
+    route(&[15, 4, 2, 120, 2, 3]),    // results.dsn.envelope.flow.routes.route
+    route(&[18, 1, 4, 2, 120, 2, 3]), // results_batch.items.dsn.envelope.flow.routes.route
+    route(&[21, 4, 3, 1, 120, 2, 3]), // restore.message.record.envelope.flow.routes.route
+    route(&[24, 1, 4, 2, 120, 2, 3]), // return_recipients.results.dsn.envelope.flow.routes.route
+    route(&[57, 3, 2, 120, 2, 3]),    // notice.report.envelope.flow.routes.route
+    // Directory documents, the references to them, and the user in the entry record.
+    required(6, &[42, 1, 180]),       // apply_policy.documents.directory
+    required(6, &[47, 5, 180]),       // restore_cluster.documents.directory
+    required(6, &[42, 1, 1, 180]),    // apply_policy.documents.domain.directory
+    required(6, &[47, 5, 1, 180]),    // restore_cluster.documents.domain.directory
+    required(6, &[42, 1, 2, 180]),    // apply_policy.documents.submitter.directory
+    required(6, &[47, 5, 2, 180]),    // restore_cluster.documents.submitter.directory
+    optional(6, &[10, 3, 180]),       // enqueue.entry.user
+    optional(6, &[15, 4, 3, 180]),    // results.dsn.entry.user
+    optional(6, &[18, 1, 4, 3, 180]), // results_batch.items.dsn.entry.user
+    optional(6, &[21, 4, 3, 2, 180]), // restore.message.record.entry.user
+    optional(6, &[24, 1, 4, 3, 180]), // return_recipients.results.dsn.entry.user
+    optional(6, &[57, 3, 3, 180]),    // notice.report.entry.user
     // Flow documents, and what their rules record with a message.
     required(5, &[42, 1, 120]),       // apply_policy.documents.flow
     required(5, &[47, 5, 120]),       // restore_cluster.documents.flow
@@ -53,15 +92,39 @@ const ADDITIONS: &[Addition] = &[
     required(5, &[24, 1, 4, 3, 120]), // return_recipients.results.dsn.entry.flow
     required(5, &[57, 3, 2, 120]),    // notice.report.envelope.flow
     required(5, &[57, 3, 3, 120]),    // notice.report.entry.flow
+    // Alias domains, SRS, and submitters that are mail servers.
+    required(6, &[42, 1, 1, 160]), // apply_policy.documents.domain.alias_of
+    required(6, &[42, 1, 1, 161]), // apply_policy.documents.domain.srs
+    required(6, &[42, 1, 2, 160]), // apply_policy.documents.submitter.default_domain
+    required(6, &[42, 1, 2, 161]), // apply_policy.documents.submitter.listener
+    required(6, &[42, 1, 2, 162]), // apply_policy.documents.submitter.forwards
+    required(6, &[47, 5, 1, 160]), // restore_cluster.documents.domain.alias_of
+    required(6, &[47, 5, 1, 161]), // restore_cluster.documents.domain.srs
+    required(6, &[47, 5, 2, 160]), // restore_cluster.documents.submitter.default_domain
+    required(6, &[47, 5, 2, 161]), // restore_cluster.documents.submitter.listener
+    required(6, &[47, 5, 2, 162]), // restore_cluster.documents.submitter.forwards
+    // Without these, forwarded mail keeps its sender.
+    optional(6, &[10, 2, 160]),       // enqueue.envelope.srs
+    optional(6, &[15, 4, 2, 160]),    // results.dsn.envelope.srs
+    optional(6, &[18, 1, 4, 2, 160]), // results_batch.items.dsn.envelope.srs
+    optional(6, &[21, 4, 3, 1, 160]), // restore.message.record.envelope.srs
+    optional(6, &[24, 1, 4, 2, 160]), // return_recipients.results.dsn.envelope.srs
+    optional(6, &[57, 3, 2, 160]),    // notice.report.envelope.srs
 ];
 
 #[cfg(test)]
 pub(super) fn is_listed(path: &[u32]) -> bool {
-    ADDITIONS.iter().any(|addition| addition.path == path)
+    let is_at = |a: &Addition| {
+        path.strip_prefix(a.path)
+            .is_some_and(|p| a.inner.contains(&p))
+    };
+    ADDITIONS.iter().any(is_at)
 }
 
 fn used_by(command: &[u8]) -> impl Iterator<Item = &'static Addition> {
-    ADDITIONS.iter().filter(|a| contains(command, a.path))
+    ADDITIONS
+        .iter()
+        .filter(|a| contains(command, a.path, a.inner))
 }
 
 /// Returns the highest cluster version among the additions that an encoded `Command` uses.
@@ -82,11 +145,14 @@ pub(super) fn remove_above(version: u32, command: &[u8]) -> Result<Option<Vec<u8
     Ok(reduced)
 }
 
-fn contains(message: &[u8], path: &[u32]) -> bool {
+/// Whether `message` has a field at `path` followed by one of the paths in `inner`.
+fn contains(message: &[u8], path: &[u32], inner: &[&[u32]]) -> bool {
     let Some((number, rest)) = path.split_first() else {
-        return true;
+        let is_set = |path: &&[u32]| path.is_empty() || contains(message, path, &[&[]]);
+        return inner.iter().any(is_set);
     };
-    fields(message).any(|f| f.number == *number && contains(f.content.unwrap_or_default(), rest))
+    let mut found = fields(message).filter(|f| f.number == *number);
+    found.any(|f| contains(f.content.unwrap_or_default(), rest, inner))
 }
 
 fn without(message: &[u8], path: &[u32]) -> Vec<u8> {

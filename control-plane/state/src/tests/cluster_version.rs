@@ -234,6 +234,118 @@ fn flow_documents_and_their_routes_are_refused_below_version_5() {
 }
 
 #[test]
+fn directories_and_references_to_them_are_refused_below_version_6() {
+    let domain = Kind::Domain(v1::DomainDocument {
+        directory: "corp".into(),
+        ..Default::default()
+    });
+    let submitter = Kind::Submitter(v1::SubmitterDocument {
+        directory: "corp".into(),
+        ..Default::default()
+    });
+    for op in [Kind::Directory(Default::default()), domain, submitter].map(apply_policy) {
+        for version in 1..6 {
+            assert_eq!(cut_for(version, op.clone()), Err(NeedsUpgrade));
+        }
+        assert_eq!(cut_for(6, op.clone()), Ok(op));
+    }
+}
+
+#[test]
+fn subdomains_and_the_catch_all_are_refused_below_version_6() {
+    let domain = |name: &str, alias: &[&str]| {
+        let alias = alias.iter().map(|name| v1::Alias {
+            local_part: (*name).into(),
+            ..Default::default()
+        });
+        Kind::Domain(v1::DomainDocument {
+            name: name.into(),
+            aliases: alias.collect(),
+            ..Default::default()
+        })
+    };
+    let submitter = |sender: &str| {
+        Kind::Submitter(v1::SubmitterDocument {
+            senders: vec!["a@a.example".into(), sender.into()],
+            ..Default::default()
+        })
+    };
+    for (kind, version) in [
+        (domain(".a.example", &[]), 6),
+        (domain("a.example", &["x", "*"]), 6),
+        (submitter("@.a.example"), 6),
+        (domain("a.example", &["*x"]), 2),
+        (submitter("@a.example"), 1),
+    ] {
+        let restore = Op::RestoreCluster(v1::RestoreClusterOp {
+            documents: vec![v1::Document {
+                kind: Some(kind.clone()),
+            }],
+            ..Default::default()
+        });
+        for op in [apply_policy(kind), restore] {
+            assert_eq!(needed_by(&encoded(op.clone())), version, "{op:?}");
+            for older in 1..version {
+                assert_eq!(cut_for(older, op.clone()), Err(NeedsUpgrade));
+            }
+            assert_eq!(cut_for(version, op.clone()), Ok(op));
+        }
+    }
+}
+
+#[test]
+fn route_lists_mx_lmtp_and_oauth_are_refused_below_version_6_wherever_they_stand() {
+    let places = |route: v1::Route| {
+        let route = Some(route);
+        let Op::Enqueue(mut routed) = enqueue(1, 1, 5, 0) else {
+            panic!()
+        };
+        routed.envelope.as_mut().unwrap().flow = Some(Box::new(v1::FlowDelivery {
+            routes: vec![v1::FlowRoute {
+                route: route.clone(),
+                ..Default::default()
+            }],
+            ..Default::default()
+        }));
+        let domain = v1::DomainDocument {
+            route: route.clone(),
+            ..Default::default()
+        };
+        let flow = v1::FlowDocument {
+            rules: vec![v1::FlowRule {
+                route,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let [domain, flow] = [Kind::Domain(domain), Kind::Flow(flow)].map(apply_policy);
+        [domain, flow, Op::Enqueue(routed)]
+    };
+    let old = v1::Route {
+        login: Some(v1::RouteLogin::default()),
+        ..Default::default()
+    };
+    let changes: [fn(&mut v1::Route); 5] = [
+        |r| r.fallbacks.push(v1::Route::default()),
+        |r| r.mx = true,
+        |r| r.lmtp = true,
+        |r| r.socket = "/run/lmtp".into(),
+        |r| r.login.as_mut().unwrap().oauth = Some(v1::OauthClient::default()),
+    ];
+    for change in changes {
+        let mut new = old.clone();
+        change(&mut new);
+        for op in places(new) {
+            assert_eq!(cut_for(5, op.clone()), Err(NeedsUpgrade));
+            assert_eq!(cut_for(6, op.clone()), Ok(op));
+        }
+    }
+    for op in places(old) {
+        assert_eq!(cut_for(5, op.clone()), Ok(op));
+    }
+}
+
+#[test]
 fn from_strict_is_refused_below_version_3() {
     let strict = Kind::Submitter(v1::SubmitterDocument {
         author_check: v1::submitter_document::AuthorCheck::Strict.into(),

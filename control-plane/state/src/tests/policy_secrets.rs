@@ -19,6 +19,7 @@ fn route(password: &str) -> Option<v1::Route> {
         login: Some(v1::RouteLogin {
             username: "us".into(),
             password: password.into(),
+            oauth: None,
         }),
         ..Default::default()
     })
@@ -159,6 +160,56 @@ fn the_password_of_a_flow_route_is_erased() {
 }
 
 #[test]
+fn the_secrets_of_every_entry_of_a_route_are_erased_and_then_missed_by_a_rollback() {
+    let with = |client_secret: Option<&str>, refresh_token: &str| {
+        let mut entry = route("").unwrap();
+        entry.login.as_mut().unwrap().oauth = Some(v1::OauthClient {
+            client_secret: client_secret.map(str::to_owned),
+            grant: v1::oauth_client::Grant::RefreshToken.into(),
+            refresh_token: refresh_token.into(),
+            ..Default::default()
+        });
+        document(Kind::Domain(v1::DomainDocument {
+            name: "a".into(),
+            route: Some(v1::Route {
+                fallbacks: vec![entry],
+                ..Default::default()
+            }),
+            ..Default::default()
+        }))
+    };
+    let mut log = Log::default();
+    let old = with(Some("old secret 1"), "old secret 2");
+    change(&mut log, vec![old], &[], true);
+    change(&mut log, vec![], &["Domain/a"], true);
+    assert_eq!(erase(&mut log, 2), 2);
+    assert_eq!(documents_at(&log, 1), [with(Some(""), "")]);
+
+    let missing = |mut old| complete(&mut old, v1::Document::default()).map_err(|e| e.field);
+    let field = "route.login.oauth.clientSecret";
+    assert_eq!(missing(with(Some(""), "token")), Err(field));
+    assert_eq!(missing(with(None, "token")), Ok(()), "a public client");
+}
+
+#[test]
+fn the_password_of_a_directory_is_erased() {
+    let directory = document(Kind::Directory(v1::DirectoryDocument {
+        name: "a".into(),
+        bind: Some(v1::DirectoryBind {
+            dn: "cn=relay".into(),
+            password: "old secret".into(),
+        }),
+        ..Default::default()
+    }));
+    let mut log = Log::default();
+    change(&mut log, vec![directory], &[], true);
+    change(&mut log, vec![], &["Directory/a"], true);
+    assert!(is_stored(&log, "old secret"));
+    assert_eq!(erase(&mut log, 2), 1);
+    assert!(!is_stored(&log, "old secret"));
+}
+
+#[test]
 fn a_secret_stays_in_the_history_until_no_document_holds_it() {
     let mut log = Log::default();
     let first = vec![destination("a", "shared"), dkim(&[("1", "x"), ("2", "y")])];
@@ -186,6 +237,25 @@ fn a_secret_that_a_later_revision_removed_is_left_for_a_later_erasure() {
     assert_eq!(documents_at(&log, 1), [destination("a", "secret")]);
     assert_eq!(erase(&mut log, 3), 1);
     assert!(!is_stored(&log, "secret"));
+}
+
+#[test]
+fn an_srs_secret_is_erased_and_does_not_block_a_rollback() {
+    let with_srs = |secret: &str| {
+        document(Kind::Domain(v1::DomainDocument {
+            name: "a".into(),
+            srs: Some(v1::Srs {
+                secret: secret.into(),
+            }),
+            ..Default::default()
+        }))
+    };
+    let mut log = Log::default();
+    change(&mut log, vec![with_srs("secret")], &[], true);
+    change(&mut log, vec![], &["Domain/a"], true);
+    assert_eq!(erase(&mut log, 2), 1);
+    assert!(!is_stored(&log, "secret"));
+    assert_eq!(complete(&mut with_srs(""), v1::Document::default()), Ok(()));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 use super::*;
 use proptest::prelude::*;
-use sealane_crd::{ClusterRef, DocumentKind, PolicyLogin, SecretKey};
+use sealane_crd::{ClusterRef, DocumentKind, PolicyLogin, PolicyRoute, SecretKey};
 use sealane_policy::hash_password;
 
 fn document(kind: DocumentKind, name: &str, rest: Value) -> PolicyDocument {
@@ -272,10 +272,12 @@ fn with_login() -> (PolicyDocument, (String, String)) {
             name: "provider".to_owned(),
             key: "password".to_owned(),
         }),
+        oauth: None,
         rest: BTreeMap::from([("username".to_owned(), json!("relay"))]),
     };
     let route = PolicyRoute {
         login: Some(login),
+        list: None,
         rest: BTreeMap::from([("host".to_owned(), json!("smtp.example"))]),
     };
     let d = PolicyDocument {

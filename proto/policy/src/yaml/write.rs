@@ -6,10 +6,12 @@ use super::{
 use crate::{
     access::YamlAccess,
     content::YamlContent,
+    directory::{YamlDirectory, YamlRecipients},
     dkim::YamlDkimKey,
     dmarc,
     egress::YamlEgress,
     flow::YamlFlow,
+    listeners,
     names::{unicode_domain_comments, written_local_part},
     password,
     protection::YamlProtection,
@@ -49,12 +51,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                 Kind::Domain(x) => Yaml::Domain(YamlDomain {
                     kind: KindName::Domain,
                     name: x.name.clone(),
-                    recipients: Some(if x.recipients.is_empty() {
-                        let word = if x.asks_next_hop { "ask" } else { "any" };
-                        Words::One(Word(word.to_owned()))
-                    } else {
-                        x.recipients.iter().map(|r| written_local_part(r)).collect()
-                    }),
+                    recipients: Some(YamlRecipients::readable(x)),
                     recipient_delimiter: (!x.recipient_delimiter.is_empty())
                         .then(|| x.recipient_delimiter.clone()),
                     aliases: (!x.aliases.is_empty()).then(|| {
@@ -64,6 +61,8 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                         };
                         x.aliases.iter().map(pair).collect()
                     }),
+                    alias_of: (!x.alias_of.is_empty()).then(|| x.alias_of.clone()),
+                    srs: x.srs.is_some(),
                     tls_reports: (!x.tls_reports.is_empty())
                         .then(|| Word(written_local_part(&x.tls_reports))),
                     dmarc: dmarc::readable(x.dmarc()),
@@ -80,7 +79,12 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                     networks: (!x.networks.is_empty()).then(|| words(&x.networks)),
                     certificates: (!x.certificates.is_empty()).then(|| words(&x.certificates)),
                     tokens: (!x.token_subjects.is_empty()).then(|| words(&x.token_subjects)),
+                    directory: (!x.directory.is_empty()).then(|| Word(x.directory.clone())),
                     senders: words(&x.senders),
+                    default_domain: (!x.default_domain.is_empty())
+                        .then(|| x.default_domain.clone()),
+                    listener: listeners::readable(x),
+                    forwards: x.forwards,
                     from: senders::readable(x),
                     egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
                 }),
@@ -126,6 +130,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                 Kind::DkimKey(x) => Yaml::DkimKey(YamlDkimKey::readable(x)),
                 Kind::Access(x) => Yaml::Access(YamlAccess::readable(x)),
                 Kind::Flow(x) => Yaml::Flow(YamlFlow::readable(x)),
+                Kind::Directory(x) => Yaml::Directory(YamlDirectory::readable(x)),
             })
         })
         .collect()

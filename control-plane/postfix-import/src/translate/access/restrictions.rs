@@ -1,0 +1,157 @@
+//! Evaluates the restriction lists of smtpd(8) for one kind of client (SMTPD_ACCESS_README). What
+//! is known about the client decides at once, and the rest becomes rules.
+use super::{
+    pass::Pass,
+    rules::{Rule, TooManyRules, Verdict, chain, is_exhaustive},
+};
+use crate::{
+    config::Scope,
+    report::Origin,
+    translate::{
+        listeners::Listener,
+        matching::{Condition, Field},
+        routing::{Domains, Router},
+        site::Site,
+    },
+};
+use std::collections::BTreeSet;
+
+/// The restriction lists, each with the restriction that a bare table in it stands for.
+const LISTS: [(&str, &str); 7] = [
+    ("smtpd_client_restrictions", "check_client_access"),
+    ("smtpd_helo_restrictions", "check_helo_access"),
+    ("smtpd_sender_restrictions", "check_sender_access"),
+    ("smtpd_relay_restrictions", "check_recipient_access"),
+    ("smtpd_recipient_restrictions", "check_recipient_access"),
+    ("smtpd_data_restrictions", "table"),
+    ("smtpd_end_of_data_restrictions", "table"),
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Client {
+    /// A client without a Submitter. Sealane refuses to relay for it without any rule.
+    Unauthenticated,
+    /// The same client, if it were given a Submitter because an access table lists it.
+    Listed,
+    InMynetworks,
+    Authenticated,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Evaluation {
+    pub(super) rules: Vec<Rule>,
+    /// What the client passes that may refuse it, and has no translation.
+    pub(super) doubts: Vec<Origin>,
+    pub(super) verifies_recipients: bool,
+    pub(super) nested_lists: usize,
+}
+
+impl Evaluation {
+    /// Whether both treat all mail alike.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        fn effect(rule: &Rule) -> (&Condition, &Verdict) {
+            (&rule.when, &rule.verdict)
+        }
+        self.doubts == other.doubts
+            && self
+                .rules
+                .iter()
+                .map(effect)
+                .eq(other.rules.iter().map(effect))
+    }
+
+    /// Chains two lists. If that takes too many rules, reports it and keeps only the second.
+    pub(super) fn chain(
+        &mut self,
+        scope: Scope<'_>,
+        origin: &Origin,
+        first: &[Rule],
+        proceed: &Verdict,
+        second: Vec<Rule>,
+    ) -> Vec<Rule> {
+        chain(first, proceed, &second).unwrap_or_else(|TooManyRules| {
+            let note = "It would take too many Access rules. Write fewer by hand, or use a hook.";
+            let lines = first.iter().flat_map(|rule| rule.origins.iter());
+            lines.for_each(|line| scope.report.not_possible(line, note));
+            self.doubt(scope, origin, note);
+            second
+        })
+    }
+
+    pub(super) fn doubt(&mut self, scope: Scope<'_>, origin: &Origin, note: &str) {
+        scope.report.not_possible(origin, note);
+        self.doubts.push(origin.clone());
+    }
+}
+
+pub(super) struct Evaluator<'a> {
+    pub(super) site: &'a Site<'a>,
+    /// The patterns for the recipients in served domains.
+    pub(super) served: BTreeSet<String>,
+    /// The refusals of the transport error(8), which apply to every client.
+    transport_rules: Vec<Rule>,
+}
+
+impl<'a> Evaluator<'a> {
+    pub(super) fn new(site: &'a Site<'a>, domains: &Domains, router: &Router<'_>) -> Self {
+        Self {
+            site,
+            served: domains.names().map(|name| format!("@{name}")).collect(),
+            transport_rules: super::transports::rules(site, domains, router),
+        }
+    }
+
+    /// Returns the rules under which a client passes all lists of all `listeners`.
+    pub(super) fn evaluate(&self, client: Client, listeners: &[&Listener<'_>]) -> Evaluation {
+        let mut result = Evaluation::default();
+        let (mut lists, mut seen) = (Vec::new(), BTreeSet::new());
+        for Listener { scope, .. } in listeners {
+            let certificates = scope.get("smtpd_tls_req_ccert");
+            if certificates.is_yes() {
+                result.doubt(
+                    *scope,
+                    &certificates.origin,
+                    "Give each Submitter its certificates.",
+                );
+            }
+            for (name, implied) in LISTS {
+                let list = scope.take(name, "Access rules. Each restriction is listed separately.");
+                let mut pass = Pass {
+                    evaluator: self,
+                    scope: *scope,
+                    client,
+                    result: &mut result,
+                };
+                let rules = pass.list(&list.origin, &list.value, implied, 0);
+                if seen.insert((name, list.value)) {
+                    lists.push((list.origin, rules));
+                }
+            }
+        }
+        let mut transports = self.transport_rules.clone();
+        // An unauthenticated client cannot reach the default transport anyway.
+        transports.retain(|rule| client != Client::Unauthenticated || !rule.when.is_always());
+        lists.push((self.site.main.get("transport_maps").origin, transports));
+        let mut rules = Vec::new();
+        for (origin, mut list) in lists.into_iter().rev() {
+            let ends = list
+                .iter_mut()
+                .filter(|rule| rule.verdict == Verdict::Dunno);
+            ends.for_each(|rule| rule.verdict = Verdict::Permit);
+            rules = result.chain(self.site.main, &origin, &list, &Verdict::Permit, rules);
+        }
+        result.rules = rules;
+        result
+    }
+
+    /// Returns the rules that let mail pass to domains that are not served, or `None` if it passes
+    /// without a rule.
+    pub(super) fn relay_permits<'e>(&self, evaluation: &'e Evaluation) -> Option<Vec<&'e Rule>> {
+        let is_served =
+            |to: &BTreeSet<String>| to.iter().all(|p| Field::To.covers(&self.served, p));
+        let relays = |rule: &&Rule| {
+            rule.verdict == Verdict::Permit && !rule.when.patterns(Field::To).is_some_and(is_served)
+        };
+        is_exhaustive(&evaluation.rules).then(|| evaluation.rules.iter().filter(relays).collect())
+    }
+}
