@@ -5,16 +5,16 @@
 mod check;
 mod expansion;
 mod lint;
+mod paths;
 mod secret;
 mod server;
 mod user;
 mod yaml;
 
 pub(crate) use check::{check, check_domain, check_submitter};
-pub use expansion::{
-    DirectoryAnswer, DirectoryAnswers, DirectoryPaths, DirectoryQuestion, Expansion, Listing,
-};
+pub use expansion::{DirectoryAnswer, DirectoryAnswers, DirectoryQuestion, Expansion, Listing};
 pub(crate) use lint::hints;
+pub use paths::DirectoryPaths;
 pub(crate) use secret::{hide_password, keep_password, password};
 pub use server::DirectoryServer;
 pub use user::DirectoryUser;

@@ -3,12 +3,13 @@
 //! ```text
 //!  recipient, answers ─► Done, or Needs ─► the caller asks the directories, and calls again
 //! ```
+use super::DirectoryPaths;
 use crate::{
     AcceptedRecipient, CanonicalAddress, ListenerRole, PolicySnapshot, served::ServedDomain,
 };
 use sealane_types::{MAX_RECIPIENTS, Mailbox, Reply};
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -16,8 +17,8 @@ use std::{
 const MAX_QUESTIONS: usize = 4000;
 /// Maximum number of shortened forms that are looked up for an address with extensions.
 const MAX_BASE_NAMES: usize = 3;
-/// Maximum number of addresses that are recorded for all recipients of a message.
-const MAX_PATH_ADDRESSES: usize = 4 * MAX_RECIPIENTS;
+/// Maximum number of addresses that the expansion of one recipient passes, with repetitions.
+const MAX_VISITS: usize = 4 * MAX_RECIPIENTS;
 
 /// An address to look up.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,67 +75,29 @@ pub enum Expansion {
     },
 }
 
-/// The addresses that directories put behind the recipients of a message. A rule that names one of
-/// them covers the recipient, as it does for an alias.
-#[derive(Debug, Default)]
-pub struct DirectoryPaths {
-    by_recipient: BTreeMap<String, Vec<CanonicalAddress>>,
-    addresses: usize,
-}
-
-impl DirectoryPaths {
-    /// The paths of a message that passes no directory.
-    pub const NONE: &Self = &Self {
-        by_recipient: BTreeMap::new(),
-        addresses: 0,
-    };
-
-    /// Adds the paths of a further recipient. Returns false, and adds nothing, if there is no room.
-    #[must_use]
-    pub fn try_add(&mut self, other: Self) -> bool {
-        let addresses = self.addresses + other.addresses;
-        if self.addresses > 0 && addresses > MAX_PATH_ADDRESSES {
-            return false;
-        }
-        self.addresses = addresses;
-        // If the directory has changed between two mentions of a recipient, both answers count.
-        for (recipient, path) in other.by_recipient {
-            self.by_recipient.entry(recipient).or_default().extend(path);
-        }
-        true
-    }
-
-    /// Like [`PolicySnapshot::addresses_behind`], with the addresses from directories at the end.
-    pub(crate) fn addresses_behind(
-        &self,
-        policy: &PolicySnapshot,
-        named: &Mailbox,
-    ) -> Vec<CanonicalAddress> {
-        let mut all = policy.addresses_behind(named);
-        if self.addresses > 0 {
-            let path = self.by_recipient.get(&named.to_string());
-            all.extend(path.into_iter().flatten().cloned());
-        }
-        all
-    }
-}
-
 /// The expansion has exceeded a limit.
 struct TooLarge;
 
-/// One pass over the answers so far. The sets hold the identities of mailboxes.
+/// An item on the work stack of the expansion.
+enum Step {
+    /// Expands a mailbox whose aliases have been expanded.
+    Visit(Mailbox),
+    /// Marks the point at which the mailbox with this identity is fully expanded.
+    Leave(String),
+}
+
+/// One depth-first pass over the answers so far. The sets hold the identities of mailboxes.
 struct Walk<'a> {
     policy: &'a PolicySnapshot,
     answers: &'a DirectoryAnswers,
-    /// The mailboxes, with aliases expanded, that have not been visited yet.
-    pending: VecDeque<Mailbox>,
-    /// The mailboxes that have been added to `pending`.
-    queued: HashSet<String>,
-    /// The addresses from directories whose aliases have been expanded.
-    followed: HashSet<String>,
+    steps: Vec<Step>,
+    /// The mailboxes that were visited. While one is being expanded, and unless it is a group, the
+    /// value is its spelling on the way in: an address that leads back to it means the real mailbox.
+    visited: HashMap<String, Option<Mailbox>>,
     /// The primary addresses that directories have given, which need no look-up.
     primary: HashSet<String>,
     questions: BTreeSet<DirectoryQuestion>,
+    delivered: HashSet<String>,
     mailboxes: Vec<Mailbox>,
     path: Vec<CanonicalAddress>,
 }
@@ -151,18 +114,24 @@ impl PolicySnapshot {
         let mut walk = Walk {
             policy: self,
             answers,
-            pending: VecDeque::new(),
-            queued: HashSet::new(),
-            followed: HashSet::new(),
+            steps: taken
+                .mailboxes
+                .iter()
+                .rev()
+                .cloned()
+                .map(Step::Visit)
+                .collect(),
+            visited: HashMap::new(),
             primary: HashSet::new(),
             questions: BTreeSet::new(),
+            delivered: HashSet::new(),
             mailboxes: Vec::new(),
             path: Vec::new(),
         };
         // 5.2.4 is "mailing list expansion problem" (RFC 3463 section 3.3).
         let unexpandable = |text| Reply::new(550, (5, 2, 4), text);
         let too_large = |TooLarge| unexpandable("This group is too large to be expanded");
-        walk.run(&taken.mailboxes).map_err(too_large)?;
+        walk.run().map_err(too_large)?;
         if !walk.questions.is_empty() {
             return Ok(Expansion::Needs(walk.questions));
         }
@@ -172,27 +141,18 @@ impl PolicySnapshot {
         if walk.mailboxes.is_empty() {
             return Err(unexpandable("This group has no member that receives mail"));
         }
-        let paths = DirectoryPaths {
-            addresses: walk.path.len(),
-            by_recipient: [(taken.named.to_string(), walk.path)].into(),
-        };
+        let paths = DirectoryPaths::new(&taken.named, walk.path);
         let mailboxes = walk.mailboxes;
         Ok(Expansion::Done { mailboxes, paths })
     }
 }
 
 impl<'a> Walk<'a> {
-    fn run(&mut self, mailboxes: &[Mailbox]) -> Result<(), TooLarge> {
-        mailboxes.iter().cloned().for_each(|m| self.queue(m));
-        while let Some(mailbox) = self.pending.pop_front() {
-            match self.answer(&mailbox) {
-                None => {}
-                Some(DirectoryAnswer::Unknown) => match self.catch_all(&mailbox) {
-                    Some(listing) => self.replace(mailbox, &listing)?,
-                    None => self.mailboxes.push(mailbox),
-                },
-                Some(DirectoryAnswer::Listed(listing)) => self.replace(mailbox, listing)?,
-                Some(DirectoryAnswer::TooLarge) => return Err(TooLarge),
+    fn run(&mut self) -> Result<(), TooLarge> {
+        while let Some(step) = self.steps.pop() {
+            match step {
+                Step::Visit(mailbox) => self.visit(mailbox)?,
+                Step::Leave(identity) => drop(self.visited.insert(identity, None)),
             }
             if self.mailboxes.len() > MAX_RECIPIENTS
                 || self.answers.len() + self.questions.len() > MAX_QUESTIONS
@@ -203,9 +163,30 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    fn queue(&mut self, mailbox: Mailbox) {
-        if self.queued.insert(self.policy.identity(&mailbox)) {
-            self.pending.push_back(mailbox);
+    fn visit(&mut self, mailbox: Mailbox) -> Result<(), TooLarge> {
+        let identity = self.policy.identity(&mailbox);
+        if let Some(real) = self.visited.get(&identity) {
+            if let Some(real) = real.clone() {
+                self.deliver(real);
+            }
+            return Ok(());
+        }
+        self.visited.insert(identity, None);
+        match self.answer(&mailbox) {
+            None => {}
+            Some(DirectoryAnswer::Unknown) => match self.catch_all(&mailbox) {
+                Some(listing) => self.replace(&mailbox, &listing)?,
+                None => self.deliver(mailbox),
+            },
+            Some(DirectoryAnswer::Listed(listing)) => self.replace(&mailbox, listing)?,
+            Some(DirectoryAnswer::TooLarge) => return Err(TooLarge),
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self, mailbox: Mailbox) {
+        if self.delivered.insert(self.policy.identity(&mailbox)) {
+            self.mailboxes.push(mailbox);
         }
     }
 
@@ -236,34 +217,28 @@ impl<'a> Walk<'a> {
         Some(UNKNOWN)
     }
 
-    /// Replaces `mailbox` by its listing. Where that leads back to the mailbox, it means the real
-    /// one, spelt as it was on the way in.
-    fn replace(&mut self, mailbox: Mailbox, listing: &Listing) -> Result<(), TooLarge> {
+    /// Replaces `mailbox` by its listing. If that has the mailbox itself, its spelling and its
+    /// extension are kept.
+    fn replace(&mut self, mailbox: &Mailbox, listing: &Listing) -> Result<(), TooLarge> {
         let policy = self.policy;
-        let own_names: Vec<String> = policy.canonical(&mailbox).names().collect();
-        let is_itself = |other: &Mailbox| {
-            own_names.contains(&CanonicalAddress::without_extensions(other).text())
-        };
+        let real = listing.groups.is_empty().then(|| mailbox.clone());
+        self.visited.insert(policy.identity(mailbox), real);
+        self.steps.push(Step::Leave(policy.identity(mailbox)));
         (self.path).extend(listing.groups.iter().map(|group| policy.canonical(group)));
         (self.primary).extend(listing.mailboxes.iter().map(|m| policy.identity(m)));
-        let mut leads_back = false;
-        for member in listing.mailboxes.iter().chain(&listing.forwards) {
-            if is_itself(member) {
-                leads_back = true;
-            } else if self.followed.insert(policy.identity(member)) {
+        let own_names: Vec<String> = policy.canonical(mailbox).names().collect();
+        for member in listing.mailboxes.iter().chain(&listing.forwards).rev() {
+            if own_names.contains(&CanonicalAddress::without_extensions(member).text()) {
+                self.deliver(mailbox.clone());
+            } else {
                 self.path.extend(policy.addresses_behind(member));
-                for next in policy.mailboxes(member).map_err(|_| TooLarge)? {
-                    match is_itself(&next) {
-                        true => leads_back = true,
-                        false => self.queue(next),
-                    }
-                }
+                let next = policy.mailboxes(member).map_err(|_| TooLarge)?;
+                self.steps.extend(next.into_iter().rev().map(Step::Visit));
             }
-            if self.path.len() > MAX_PATH_ADDRESSES {
+            if self.path.len() > MAX_VISITS {
                 return Err(TooLarge);
             }
         }
-        self.mailboxes.extend(leads_back.then_some(mailbox));
         Ok(())
     }
 

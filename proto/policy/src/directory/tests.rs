@@ -151,10 +151,7 @@ fn a_mistake_is_refused_with_its_field() {
             "is not the name of an attribute",
         ),
         (with("timeout: 1m"), "timeout: must be between"),
-        (
-            DOMAIN.replace("corp", "''"),
-            "recipients.directory: is empty",
-        ),
+        (DOMAIN.replace("corp", "''"), "or { directory: NAME }"),
         (
             format!("{STAFF}networks: 10.0.0.1\n"),
             "senders: is missing",
@@ -213,8 +210,10 @@ fn a_user_sends_only_from_own_addresses_while_the_submitter_has_the_directory() 
 
 #[test]
 fn scram_is_not_offered_once_a_directory_verifies_passwords() {
-    let app = "kind: Submitter\nname: app\npassword: p\nsenders: '*'\n";
-    assert!(policy(app).offers_scram());
+    let verifiers = crate::verifiers_of("p", &[1; 16]).unwrap();
+    let app =
+        format!("kind: Submitter\nname: app\npasswordVerifier: '{verifiers}'\nsenders: '*'\n");
+    assert!(policy(&app).offers_scram());
     assert!(!policy(&format!("{app}{STAFF}")).offers_scram());
 }
 

@@ -14,8 +14,9 @@ use serde::{
         value::{MapAccessDeserializer, SeqAccessDeserializer},
     },
 };
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
+const RECIPIENTS_FORMS: &str = "a list, such as [one, another], or { directory: NAME }";
 const SCHEMAS: [(&str, Schema); 2] = [
     ("activeDirectory", Schema::ActiveDirectory),
     ("openldap", Schema::Openldap),
@@ -180,7 +181,7 @@ pub(crate) enum YamlRecipients {
     Directory(DirectoryReference),
 }
 
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DirectoryReference {
     directory: Word,
@@ -194,7 +195,7 @@ impl YamlRecipients {
             Some(Self::Words(words)) => Ok((Some(words), String::new())),
             // An empty name would be stored like `any`.
             Some(Self::Directory(reference)) if reference.directory.0.is_empty() => {
-                wrong("recipients.directory", "is empty: name a Directory")
+                wrong("recipients", format!("write {RECIPIENTS_FORMS}"))
             }
             Some(Self::Directory(reference)) => Ok((None, reference.directory.0)),
         }
@@ -220,7 +221,7 @@ impl<'de> Deserialize<'de> for YamlRecipients {
         impl<'de> Visitor<'de> for AnyForm {
             type Value = YamlRecipients;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a list, such as [one, another]")
+                f.write_str(RECIPIENTS_FORMS)
             }
             fn visit_str<E: Error>(self, text: &str) -> Result<YamlRecipients, E> {
                 Ok(YamlRecipients::Words(Words::One(Word(text.to_owned()))))
@@ -228,9 +229,16 @@ impl<'de> Deserialize<'de> for YamlRecipients {
             fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<YamlRecipients, A::Error> {
                 Words::deserialize(SeqAccessDeserializer::new(list)).map(YamlRecipients::Words)
             }
+            // Any other map gets an empty name, which `split` refuses. An error from here would
+            // name the map's key as the field.
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<YamlRecipients, A::Error> {
-                let reference = DirectoryReference::deserialize(MapAccessDeserializer::new(map));
-                reference.map(YamlRecipients::Directory)
+                let mut fields =
+                    BTreeMap::<Word, Word>::deserialize(MapAccessDeserializer::new(map))?;
+                let directory = fields.remove(&Word("directory".to_owned()));
+                let directory = directory
+                    .filter(|_| fields.is_empty())
+                    .unwrap_or(Word(String::new()));
+                Ok(YamlRecipients::Directory(DirectoryReference { directory }))
             }
         }
         d.deserialize_any(AnyForm)

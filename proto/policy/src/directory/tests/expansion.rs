@@ -84,12 +84,21 @@ fn aliases_lead_into_a_directory_and_apply_to_what_comes_out() {
                    ann: [ann@clinic.example, archive@b.example]\n  bob: b.jones@clinic.example\n";
     let policy = policy(&format!("{DOMAIN}{aliases}"));
     for (to, expected) in [
-        ("all", "ann archive@b.example new b.jones"),
+        ("all", "Ann archive@b.example b.jones new"),
         ("ann.smith", "Ann archive@b.example"),
         // The alias and the directory lead to each other.
         ("bob", "b.jones"),
     ] {
         assert_eq!(expand(&policy, ListenerRole::Mx, to).0, expected, "{to}");
+    }
+}
+
+#[test]
+fn a_loop_of_aliases_and_other_addresses_ends_at_the_mailbox_where_it_began() {
+    let aliases = "aliases: { ann: b.jones@clinic.example, bob: ann.smith@clinic.example }\n";
+    let policy = policy(&format!("{DOMAIN}{aliases}"));
+    for to in ["ann", "staff"] {
+        assert_eq!(expand(&policy, ListenerRole::Mx, to).0, "b.jones", "{to}");
     }
 }
 
