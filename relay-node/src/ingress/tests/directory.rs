@@ -163,7 +163,7 @@ async fn a_submitters_own_password_comes_first_and_a_failure_is_454() {
     let relay = relay(&slapd, bob).await;
     assert_eq!(log_in(&relay, "bob", "bob-pw").await.1, 535);
     assert_eq!(log_in(&relay, "nobody", "x").await.1, 535);
-    assert_eq!(log_in(&relay, "ann", "").await.1, 535);
+    assert_eq!(log_in(&relay, "ann", "").await.1, 501, "malformed PLAIN");
     slapd.stop();
     assert_eq!(log_in(&relay, "ann", "ann-pw").await.1, 454);
     assert_eq!(log_in(&relay, "bob", "own").await.1, 235);
