@@ -38,6 +38,10 @@ fn config(folder: &str, [starttls, implicit]: [u16; 2]) -> String {
         plugin {{
           quota = maildir
         }}
+        passdb {{
+          driver = passwd-file
+          args = {folder}/users
+        }}
         userdb {{
           driver = passwd-file
           args = {folder}/users
