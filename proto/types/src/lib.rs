@@ -7,6 +7,7 @@
 mod address;
 mod ids;
 mod message_id_field;
+mod milter_address;
 mod network;
 mod notify;
 mod reply;
@@ -15,6 +16,7 @@ mod tls;
 pub use address::{AddressError, DomainName, Mailbox, ReversePath};
 pub use ids::{GroupId, IdError, MessageId, NodeId, ShardId};
 pub use message_id_field::message_id_field;
+pub use milter_address::MilterAddress;
 pub use network::Network;
 pub use notify::{Notify, Returned};
 pub use reply::{EnhancedStatus, Reply, sanitize};

@@ -1,5 +1,5 @@
-//! Entry points for `tests/fuzz` to the parsers that otherwise run only between DNS queries.
-use crate::{Evidence, dmarc, spf};
+//! Entry points for `tests/fuzz` to the parsers that otherwise run only between network operations.
+use crate::{Evidence, Mail, dmarc, hook::milter, spf};
 
 /// Parses a TXT record as SPF and as DMARC.
 pub fn read_record(txt: &[u8]) {
@@ -14,4 +14,14 @@ pub fn read_signatures(message: &[u8]) {
         evidence.finish();
         evidence.message();
     }
+}
+
+/// Runs a conversation with a milter. Each line of `packets` is a command byte and its data.
+pub fn read_milter_packets(packets: &[u8]) {
+    let mail = Mail {
+        original_to: vec!["a@b.example".into(), "c@d.example".into()],
+        content: Some("Subject: a\r\n\r\ntext\r\n".into()),
+        ..Mail::default()
+    };
+    milter::replay(&mail, packets);
 }

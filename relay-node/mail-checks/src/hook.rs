@@ -1,15 +1,19 @@
-//! Hooks: external content filters that are consulted over HTTP before a message is accepted with
-//! 250.
+//! Hooks: external content filters that are consulted before a message is accepted with 250.
+mod changes;
 mod client;
 mod json;
+pub(crate) mod milter;
 mod rspamd;
+
+pub use changes::{Change, Operation, Value};
 
 use crate::finding::{Facts, Finding};
 use bytes::Bytes;
+use changes::Changes;
 use client::{Client, Request};
 use rustls::ClientConfig;
 use sealane_runtime::blocking;
-use sealane_types::{Reply, sanitize};
+use sealane_types::{MilterAddress, Reply, sanitize};
 use std::{borrow::Cow, net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -23,9 +27,11 @@ pub enum Protocol {
     Rspamd,
     /// Sealane's own JSON request and response.
     Json,
+    /// Sendmail's milter protocol.
+    Milter,
 }
 
-/// How much of a message is sent to a JSON hook. rspamd always receives the whole message.
+/// How much of a message is sent to a JSON hook. The others always receive the whole message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sent {
     /// The envelope, the session's details and the authentication results.
@@ -41,7 +47,8 @@ pub enum Sent {
 pub struct Settings {
     /// The hook's name in results and logs: letters, digits and hyphens.
     pub name: String,
-    /// The hook's URL. Plain `http` is allowed only for a loopback address.
+    /// The hook's URL, or the [`MilterAddress`] of a milter. Plain `http` is allowed only for a
+    /// loopback address.
     pub url: String,
     /// The protocol that the hook speaks.
     pub protocol: Protocol,
@@ -51,6 +58,8 @@ pub struct Settings {
     pub timeout: Duration,
     /// Whether mail is accepted when the hook fails or times out.
     pub fails_open: bool,
+    /// Whether the changes that the hook asks for are made.
+    pub edits: bool,
 }
 
 /// A message that is about to be accepted.
@@ -60,6 +69,8 @@ pub struct Mail {
     pub listener: &'static str,
     /// The client's address, or `None` if a load balancer hides it.
     pub client: Option<IpAddr>,
+    /// The client's TCP port, or 0 if a load balancer hides it.
+    pub client_port: u16,
     /// The client's forward-confirmed host name; empty if it has none, or DNS failed.
     pub client_name: String,
     /// This relay's host name.
@@ -82,14 +93,17 @@ pub struct Mail {
     pub original_to: Vec<String>,
     /// The SPF, DKIM, DMARC and ARC results.
     pub facts: Facts,
-    /// The message as received, or `None` if it was too large to keep in memory.
+    /// The message with the edits of earlier hooks, or `None` if it was too large to keep in memory.
     pub content: Option<Bytes>,
+    /// The Date and Message-ID fields that the relay adds to a submission which lacks them. A milter
+    /// gets them with the header, so that its DKIM signature covers the message as it leaves.
+    pub supplied_fields: String,
 }
 
 /// Why a hook gave no usable response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HookError {
-    /// The connection or the HTTP exchange failed.
+    /// The connection or the exchange on it failed.
     #[error("{0}")]
     Connection(String),
     /// The request timed out.
@@ -98,7 +112,7 @@ pub enum HookError {
     /// The HTTP status was not 200.
     #[error("the hook returned HTTP status {0}")]
     Status(u16),
-    /// The response body is not valid in the hook's protocol.
+    /// The response is not valid in the hook's protocol.
     #[error("the hook's response is invalid: {0}")]
     Answer(String),
     /// The message was too large to keep in memory, so the hook was not called.
@@ -109,14 +123,14 @@ pub enum HookError {
 /// What to do with a message after consulting a hook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// Accept the message, and add this entry to Authentication-Results.
-    Pass(Finding),
-    /// It is accepted with this finding, and held until an operator releases it.
-    Hold {
+    /// Accept the message.
+    Accept {
         /// The entry to add to Authentication-Results.
         finding: Finding,
-        /// Printable text for the operator.
-        reason: String,
+        /// Why the message is to be held until an operator releases it, as printable text.
+        hold: Option<String>,
+        /// The changes to make to the header, in this order.
+        changes: Vec<Change>,
     },
     /// Reject or defer the message with this reply.
     Refuse(Reply),
@@ -128,9 +142,21 @@ struct Answer {
     action: Action,
     text: String,
     score: Option<f64>,
+    changes: Changes,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+impl Answer {
+    fn refusal(reply: Reply) -> Self {
+        Self {
+            action: Action::Reply(reply),
+            text: String::new(),
+            score: None,
+            changes: Changes::default(),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Action {
     Accept,
     /// Accepted, but the program's verdict has no meaning that we know.
@@ -139,20 +165,33 @@ enum Action {
     Hold,
     Defer,
     Reject,
+    /// Rejected or deferred with exactly this reply.
+    Reply(Reply),
 }
 
-/// A configured hook with its HTTP client.
+/// A configured hook.
 #[derive(Debug)]
 pub struct Hook {
     settings: Settings,
-    client: Client,
+    peer: Peer,
+}
+
+#[derive(Debug)]
+enum Peer {
+    Rspamd(Client),
+    Json(Client),
+    Milter(MilterAddress),
 }
 
 impl Hook {
     /// Creates a hook. `tls` holds the trusted roots for `https`. Fails if the URL is invalid.
     pub fn new(settings: Settings, tls: Arc<ClientConfig>) -> Result<Self, String> {
-        let client = Client::new(&settings.url, tls)?;
-        Ok(Self { settings, client })
+        let peer = match settings.protocol {
+            Protocol::Rspamd => Peer::Rspamd(Client::new(&settings.url, tls)?),
+            Protocol::Json => Peer::Json(Client::new(&settings.url, tls)?),
+            Protocol::Milter => Peer::Milter(settings.url.parse()?),
+        };
+        Ok(Self { settings, peer })
     }
 
     pub fn settings(&self) -> &Settings {
@@ -161,19 +200,25 @@ impl Hook {
 
     /// Whether the hook needs the message's header or body, which must then be kept in memory.
     pub fn needs_content(&self) -> bool {
-        self.settings.protocol == Protocol::Rspamd || self.settings.sent != Sent::Envelope
+        self.settings.protocol != Protocol::Json || self.settings.sent != Sent::Envelope
+    }
+
+    /// Whether a message that cannot be kept in memory must be refused, whatever `fails_open` says.
+    /// Otherwise a sender could get past a virus scanner, or keep a forged field, by sending a large
+    /// message or sending it slowly.
+    pub fn needs_every_message(&self) -> bool {
+        self.settings.protocol == Protocol::Milter || self.settings.edits
     }
 
     /// Whether it uses [`Mail::client_name`], which costs DNS look-ups.
     pub fn needs_client_name(&self) -> bool {
-        self.settings.protocol == Protocol::Rspamd
+        self.settings.protocol != Protocol::Json
     }
 
     /// Consults the hook and returns its verdict. If the hook fails, returns the verdict that
     /// `fails_open` selects, together with the error.
     pub async fn ask(&self, mail: &Mail) -> (Verdict, Option<HookError>) {
-        let result = timeout(self.settings.timeout, self.answer(mail)).await;
-        match result.unwrap_or(Err(HookError::TimedOut)) {
+        match self.answer(mail).await {
             Ok(answer) => (self.verdict(answer), None),
             Err(e) => (self.verdict_on_failure(&e), Some(e)),
         }
@@ -183,19 +228,25 @@ impl Hook {
         if self.needs_content() && mail.content.is_none() {
             return Err(HookError::TooLong);
         }
-        let request: Request = match self.settings.protocol {
-            Protocol::Rspamd => rspamd::request(mail),
-            Protocol::Json => {
+        match &self.peer {
+            Peer::Rspamd(client) => {
+                let body = self.post(client, rspamd::request(mail)).await?;
+                blocking::if_large(body.len(), || rspamd::answer(&body))
+            }
+            Peer::Json(client) => {
                 let content = mail.content.as_ref().filter(|_| self.needs_content());
                 let encode = || json::request(mail, self.settings.sent);
-                blocking::if_large(content.map_or(0, Bytes::len), encode)?
+                let request = blocking::if_large(content.map_or(0, Bytes::len), encode)?;
+                let body = self.post(client, request).await?;
+                blocking::if_large(body.len(), || json::answer(&body, self.settings.edits))
             }
-        };
-        let body = self.client.post(request).await?;
-        blocking::if_large(body.len(), || match self.settings.protocol {
-            Protocol::Rspamd => rspamd::answer(&body),
-            Protocol::Json => json::answer(&body),
-        })
+            Peer::Milter(address) => milter::ask(address, mail, self.settings.timeout).await,
+        }
+    }
+
+    async fn post(&self, client: &Client, request: Request) -> Result<Bytes, HookError> {
+        let response = timeout(self.settings.timeout, client.post(request)).await;
+        response.unwrap_or(Err(HookError::TimedOut))
     }
 
     fn finding(&self, result: &'static str, reason: &str) -> Finding {
@@ -206,34 +257,54 @@ impl Hook {
 
     fn verdict(&self, answer: Answer) -> Verdict {
         let text = sanitize(answer.text.as_bytes(), MAX_TEXT_BYTES);
-        let refuse = |code, enhanced, default: &str| {
-            let text = if text.is_empty() {
-                default
-            } else {
-                text.as_str()
-            };
-            Verdict::Refuse(Reply::new(code, enhanced, text))
-        };
         let result = match answer.action {
             Action::Accept => "pass",
             Action::Neutral => "neutral",
             Action::Tag | Action::Hold => "fail",
-            Action::Defer => return refuse(451, (4, 7, 1), "Not now, try again later"),
-            Action::Reject => return refuse(550, (5, 7, 1), "The content of this mail is refused"),
+            Action::Defer => return Verdict::Refuse(deferral(&text)),
+            Action::Reject => return Verdict::Refuse(rejection(&text)),
+            Action::Reply(reply) => return Verdict::Refuse(reply),
         };
         let score = answer.score.map(|s| format!("{s:.2}"));
         let finding = self.finding(result, &text);
         let finding = finding.with("policy.score", score.unwrap_or_default());
-        if answer.action == Action::Hold {
-            let reason = format!("hook {}: {text}", self.settings.name);
-            return Verdict::Hold { finding, reason };
+        let hold = (answer.action == Action::Hold).then(|| or(&text, "quarantine").to_owned());
+        self.acceptance(finding, hold, answer.changes)
+    }
+
+    fn acceptance(&self, finding: Finding, hold: Option<String>, changes: Changes) -> Verdict {
+        let mut reasons = Vec::from_iter(hold);
+        let changes = match changes.into_list() {
+            _ if !self.settings.edits => Vec::new(),
+            Ok(changes) => changes,
+            Err(unsupported) => {
+                reasons.push(unsupported.to_string());
+                self.unconditional_changes()
+            }
+        };
+        let hold = format!("hook {}: {}", self.settings.name, reasons.join("; "));
+        Verdict::Accept {
+            finding,
+            hold: (!reasons.is_empty()).then_some(hold),
+            changes,
         }
-        Verdict::Pass(finding)
+    }
+
+    /// Returns the changes that do not depend on the hook's answer.
+    fn unconditional_changes(&self) -> Vec<Change> {
+        match self.peer {
+            Peer::Rspamd(_) if self.settings.edits => vec![rspamd::removal_of_spam_field()],
+            _ => Vec::new(),
+        }
     }
 
     fn verdict_on_failure(&self, e: &HookError) -> Verdict {
         if self.settings.fails_open {
-            return Verdict::Pass(self.finding("temperror", ""));
+            return Verdict::Accept {
+                finding: self.finding("temperror", ""),
+                hold: None,
+                changes: self.unconditional_changes(),
+            };
         }
         Verdict::Refuse(match e {
             // Reject permanently, because a retry would be just as large.
@@ -247,4 +318,20 @@ impl Hook {
             ),
         })
     }
+}
+
+fn deferral(text: &str) -> Reply {
+    Reply::new(451, (4, 7, 1), or(text, "Not now, try again later"))
+}
+
+fn rejection(text: &str) -> Reply {
+    Reply::new(
+        550,
+        (5, 7, 1),
+        or(text, "The content of this mail is refused"),
+    )
+}
+
+fn or<'a>(text: &'a str, default: &'a str) -> &'a str {
+    if text.is_empty() { default } else { text }
 }

@@ -4,7 +4,7 @@
 //!  message ──▶ Evidence ──▶ Checker: SPF, DKIM, ARC, then DMARC ──▶ Report ─┬─▶ findings, for Authentication-Results
 //!              (header,        (asks DNS, each part with a deadline)        ├─▶ facts, by name
 //!              body hashes)                                                 └─▶ refusal, if the author's domain wants it
-//!  message, facts ──▶ Hook: rspamd, or any program that speaks JSON ──▶ Verdict
+//!  message, facts ──▶ Hook: a milter, rspamd, or any program that speaks JSON ──▶ Verdict
 //! ```
 //!
 //! RFC 7208 (SPF), 6376, 8301 and 8463 (DKIM), 9989 (DMARC), 8617 (ARC), 8601 (how results are
@@ -31,5 +31,7 @@ mod verifier;
 pub use checker::{Checker, Session};
 pub use evidence::{Evidence, TooLong};
 pub use finding::{Facts, Finding};
-pub use hook::{Hook, HookError, Mail, Protocol, Sent, Settings, Verdict};
+pub use hook::{
+    Change, Hook, HookError, Mail, Operation, Protocol, Sent, Settings, Value, Verdict,
+};
 pub use report::Report;

@@ -63,6 +63,7 @@ fn hook(url: &str, protocol: Protocol, sent: Sent, fails_open: bool) -> Hook {
         sent,
         timeout: Duration::from_secs(if fails_open { 3 } else { 20 }),
         fails_open,
+        edits: false,
     };
     Hook::new(settings, Arc::new(tls)).unwrap()
 }
@@ -85,8 +86,10 @@ fn mail() -> Mail {
 
 fn text(verdict: &Verdict) -> String {
     match verdict {
-        Verdict::Pass(finding) => finding.to_string(),
-        Verdict::Hold { finding, reason } => format!("held by {reason}{finding}"),
+        Verdict::Accept { finding, hold, .. } => match hold {
+            Some(reason) => format!("held by {reason}{finding}"),
+            None => finding.to_string(),
+        },
         Verdict::Refuse(reply) => reply.to_string(),
     }
 }

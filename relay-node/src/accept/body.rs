@@ -92,6 +92,10 @@ impl Body {
         &self.summary
     }
 
+    pub(super) fn prefix(&self) -> &Prefix {
+        &self.prefix
+    }
+
     /// Returns the value of the Message-ID field, whether the client wrote it or we did.
     pub(super) fn message_id_field(&self) -> String {
         match self.prefix.added_message_id() {

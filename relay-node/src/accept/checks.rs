@@ -134,8 +134,8 @@ ordered_checks! {
     certified: certified::Certified,
     mail_auth: mail_auth::MailAuth,
     postponed_access: access::PostponedRules,
-    hooks: hooks::Hooks,
     // Edits begin here: the checks above see the message as it arrived.
+    hooks: hooks::Hooks,
     own_results: own_results::OwnResults,
     // Flow rules edit first, so that Content rules judge the message as it will leave.
     flow: flow::FlowRules,

@@ -3,6 +3,7 @@ mod authors;
 mod certified;
 pub(crate) mod fake_queue;
 mod flow;
+mod hooks;
 mod own_results;
 mod panics;
 mod slow_clients;
@@ -71,6 +72,18 @@ fn tagging_rule() -> Kind {
     Kind::Content(rule)
 }
 
+fn config() -> RelayNodeConfig {
+    serde_json::from_value(serde_json::json!({
+        "name": "relay-1",
+        "hostname": "relay.example",
+        "listeners": {},
+        "certificate": { "certificate": "unused", "key": "unused" },
+        "identity": { "certificate": "unused", "key": "unused", "ca": "unused" },
+        "controlPlane": [],
+    }))
+    .unwrap()
+}
+
 /// An acceptor for alice and served.example with the default configuration, and its queue.
 struct Fixture {
     acceptor: Arc<Acceptor>,
@@ -125,17 +138,8 @@ impl Fixture {
             reports: Inbox::new(policy.clone()).0,
             requests: RequestInbox::new(policy.clone()).0,
         };
-        let config: RelayNodeConfig = serde_json::from_value(serde_json::json!({
-            "name": "relay-1",
-            "hostname": "relay.example",
-            "listeners": {},
-            "certificate": { "certificate": "unused", "key": "unused" },
-            "identity": { "certificate": "unused", "key": "unused", "ca": "unused" },
-            "controlPlane": [],
-        }))
-        .unwrap();
         let metrics = IngressMetrics::register(&mut Registry::default());
-        let acceptor = Acceptor::new(&config, submit, handover, policy, metrics, never);
+        let acceptor = Acceptor::new(&config(), submit, handover, policy, metrics, never);
         Self {
             acceptor: Arc::new(acceptor),
             kept,

@@ -265,6 +265,7 @@ impl Transaction {
         let staged = body.take_staged();
         let mut message = Message {
             summary: body.summary(),
+            prefix: body.prefix(),
             streamed_size: body.size(),
             staged,
             envelope: self.envelope.to_record(body.summary()),

@@ -38,7 +38,8 @@ impl Default for ChecksConfig {
 pub struct HookConfig {
     /// The name of the hook in Authentication-Results, metrics and logs.
     pub name: String,
-    /// The URL of the hook. Plain `http` is allowed only to the local machine.
+    /// The URL of the hook. Plain `http` is allowed only to the local machine. For a milter it is
+    /// `unix:/path` or `inet:127.0.0.1:PORT`.
     pub url: String,
     /// The protocol that the hook speaks.
     pub protocol: HookProtocol,
@@ -54,6 +55,13 @@ pub struct HookConfig {
     /// Whether the hook also filters submissions. Default false.
     #[serde(default)]
     pub submissions: bool,
+    /// Whether the hook filters mail that is not a submission. Default true.
+    #[serde(default = "yes")]
+    pub mx: bool,
+    /// Whether the header changes that the hook asks for are made. Default true for a milter, and
+    /// false for the other protocols.
+    #[serde(default)]
+    pub edit: Option<bool>,
 }
 
 /// The configuration form of [`Protocol`].
@@ -64,6 +72,8 @@ pub enum HookProtocol {
     Rspamd,
     /// Sealane's own protocol, with a JSON request and a JSON response.
     Json,
+    /// Sendmail's milter protocol.
+    Milter,
 }
 
 /// The configuration form of [`Sent`].
@@ -94,6 +104,10 @@ fn timeout() -> ConfigSpan {
     ConfigSpan(Duration::from_secs(10))
 }
 
+fn yes() -> bool {
+    true
+}
+
 impl HookConfig {
     fn settings(&self) -> Settings {
         Settings {
@@ -102,6 +116,7 @@ impl HookConfig {
             protocol: match self.protocol {
                 HookProtocol::Rspamd => Protocol::Rspamd,
                 HookProtocol::Json => Protocol::Json,
+                HookProtocol::Milter => Protocol::Milter,
             },
             sent: match self.send {
                 HookSend::Envelope => Sent::Envelope,
@@ -110,14 +125,14 @@ impl HookConfig {
             },
             timeout: self.timeout.0,
             fails_open: self.on_failure == OnFailure::Accept,
+            edits: self.edit.unwrap_or(self.protocol == HookProtocol::Milter),
         }
     }
 }
 
 impl ChecksConfig {
-    /// Builds the hooks, each with whether it also filters submissions. `roots` are the trust
-    /// anchors for HTTPS.
-    pub(crate) fn hooks(&self, roots: RootCertStore) -> Result<Vec<(Hook, bool)>, ConfigError> {
+    /// Builds the hooks, in their order. `roots` are the trust anchors for HTTPS.
+    pub(crate) fn hooks(&self, roots: RootCertStore) -> Result<Vec<Hook>, ConfigError> {
         let wrong = |e: String| ConfigError::field("checks.hooks.url", e);
         let tls = ClientConfig::builder_with_provider(identity::provider())
             .with_safe_default_protocol_versions()
@@ -125,10 +140,7 @@ impl ChecksConfig {
             .with_root_certificates(roots)
             .with_no_client_auth();
         let tls = Arc::new(tls);
-        let hook = |hook: &HookConfig| -> Result<_, ConfigError> {
-            let ready = Hook::new(hook.settings(), tls.clone()).map_err(wrong)?;
-            Ok((ready, hook.submissions))
-        };
+        let hook = |hook: &HookConfig| Hook::new(hook.settings(), tls.clone()).map_err(wrong);
         self.hooks.iter().map(hook).collect()
     }
 
@@ -157,6 +169,10 @@ impl ChecksConfig {
                 continue;
             };
             return Err(ConfigError::field("checks.hooks.name", reason));
+        }
+        if self.hooks.iter().any(|hook| !hook.mx && !hook.submissions) {
+            let reason = "the hook would check no mail: set submissions: true, or remove it";
+            return Err(ConfigError::field("checks.hooks.mx", reason));
         }
         self.hooks(RootCertStore::empty()).map(drop)
     }

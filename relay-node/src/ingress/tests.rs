@@ -8,6 +8,7 @@ mod extensions;
 mod inspection;
 mod login;
 mod memory;
+mod milters;
 mod open_relay;
 mod policy;
 mod proxy;

@@ -112,6 +112,11 @@ const SMTP: &[Target] = &[
     target("xtext", parsers::xtext, samples::XTEXT),
     target("SCRAM", parsers::scram, samples::SCRAM),
     target("tokens", parsers::tokens, samples::TOKENS),
+    target(
+        "milter",
+        sealane_mail_checks::fuzzing::read_milter_packets,
+        samples::MILTERS,
+    ),
 ];
 
 const HEADER: &[Target] = &[

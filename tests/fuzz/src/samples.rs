@@ -119,3 +119,11 @@ pub(crate) const RECORDS: &[&[u8]] = &[
     b"\x0a\x09\x0a\x07relay-1",
     b"\x1a\x20\x0a\x101234567890123456\x12\x0c\x0a\x03a@b\x12\x05\x0a\x03c@d",
 ];
+
+/// What milters send: on each line a command byte and its data.
+pub(crate) const MILTERS: &[&[u8]] = &[
+    b"O\0\0\0\x06\0\0\x01\xff\0\x1f\xf0\x80\0\0\0\x02i {auth_authen}\0\np\nhX-A\0 a\0\n\
+      i\0\0\0\x01X-B\0b\0\nm\0\0\0\x01Subject\0\0\nqvirus\0\nbnew\na",
+    b"O\0\0\0\x02\0\0\0\x3f\0\0\0\0\nc\nc\nc\ny550-5.1.1 No 100%%\0\nt",
+    b"O\0\0\0\x06\0\0\0\0\0\0\x04\x0f\nc\ns\nc\ns\nd",
+];

@@ -6,7 +6,6 @@
 //! and the programs in `tests/kubernetes/tests/kubernetes/chart.rs`.
 mod lists;
 
-use super::url;
 use crate::file_reference::FileReference;
 use lists::Items;
 use sealane_types::DomainName;
@@ -41,8 +40,6 @@ pub(crate) enum FieldType {
     Words(&'static [&'static str]),
     /// A string that is not empty.
     Text,
-    /// An https URL, or an http URL with a loopback address.
-    Url,
     /// A program and its arguments.
     Command,
     /// A list of maps.
@@ -267,7 +264,6 @@ impl FieldType {
             Self::Words(words) => Err(format!("needs a list out of {}", words.join(", "))),
             Self::Text if text.is_empty() => Err("must not be empty".to_owned()),
             Self::Text => Ok(()),
-            Self::Url => url::port(text).map(drop),
             Self::Command => Err("needs a list: the program, then each argument".to_owned()),
             Self::List(_) => Err("needs a list".to_owned()),
         }

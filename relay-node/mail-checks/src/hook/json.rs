@@ -1,9 +1,14 @@
-//! The JSON protocol for custom hooks, which docs/incoming.md describes.
-use super::{Action, Answer, HookError, Mail, Sent, client::Request};
+//! The JSON protocol for custom hooks, which docs/filters.md describes.
+use super::{
+    Action, Answer, HookError, Mail, Sent,
+    changes::{Changes, Operation, Value},
+    client::Request,
+};
 use crate::finding::Facts;
 use data_encoding::BASE64;
 use sealane_message::{Fields, unfold};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -29,11 +34,34 @@ struct JsonResponse {
     text: String,
 }
 
+/// The part of a response that is read only if the hook may edit.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct JsonEdits {
+    remove_headers: Option<Vec<String>>,
+    add_headers: Option<BTreeMap<String, String>>,
+}
+
+impl JsonEdits {
+    /// Returns the changes. As in a Flow rule, new fields go on top after the removals.
+    fn changes(self) -> Changes {
+        let mut changes = Changes::default();
+        for name in self.remove_headers.into_iter().flatten() {
+            changes.push(&name, Operation::RemoveAll);
+        }
+        for (index, (name, text)) in self.add_headers.into_iter().flatten().enumerate() {
+            changes.push(&name, Operation::Insert(index, Value::Text(text)));
+        }
+        changes
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum JsonAction {
     Accept,
     Tag,
+    Hold,
     Tempfail,
     Reject,
 }
@@ -76,18 +104,26 @@ pub(super) fn request(mail: &Mail, sent: Sent) -> Result<Request, HookError> {
     Ok(request)
 }
 
-pub(super) fn answer(body: &[u8]) -> Result<Answer, HookError> {
-    let response: JsonResponse =
-        serde_json::from_slice(body).map_err(|e| HookError::Answer(e.to_string()))?;
+pub(super) fn answer(body: &[u8], edits: bool) -> Result<Answer, HookError> {
+    let invalid = |e: serde_json::Error| HookError::Answer(e.to_string());
+    let response: JsonResponse = serde_json::from_slice(body).map_err(invalid)?;
     let action = match response.action {
         JsonAction::Accept => Action::Accept,
         JsonAction::Tag => Action::Tag,
+        JsonAction::Hold => Action::Hold,
         JsonAction::Tempfail => Action::Defer,
         JsonAction::Reject => Action::Reject,
+    };
+    let changes = match edits.then(|| serde_json::from_slice::<JsonEdits>(body)) {
+        Some(Ok(edits)) => edits.changes(),
+        // A mistake in the edits must not cancel a refusal or a hold.
+        Some(Err(e)) if matches!(action, Action::Accept | Action::Tag) => return Err(invalid(e)),
+        Some(Err(_)) | None => Changes::default(),
     };
     Ok(Answer {
         action,
         text: response.text,
         score: None,
+        changes,
     })
 }

@@ -1,7 +1,11 @@
 //! rspamd's `/checkv2`: the message is the body of the request, and the envelope is in HTTP headers.
 //!
 //! Both directions follow rspamd's own milter (`src/libserver/milter.c`), so that scores and actions
-//! mean what they mean behind Postfix. Edits that rspamd proposes for the message are not applied.
+//! mean what they mean behind Postfix.
+mod edits;
+
+pub(super) use edits::removal_of_spam_field;
+
 use super::{Action, Answer, HookError, Mail, client::Request};
 use serde::Deserialize;
 use serde_json::Value;
@@ -46,6 +50,12 @@ struct RspamdResponse {
     /// Instructions that rules have left for the milter.
     #[serde(default)]
     milter: Value,
+    /// The new subject, already encoded, if `action` is "rewrite subject".
+    #[serde(default)]
+    subject: Value,
+    /// The value of one DKIM-Signature field, or a list of them.
+    #[serde(default, rename = "dkim-signature")]
+    dkim_signature: Value,
 }
 
 impl RspamdResponse {
@@ -78,7 +88,7 @@ pub(super) fn answer(body: &[u8]) -> Result<Answer, HookError> {
     let action = response.action();
     let message = response.messages["smtp_message"].as_str();
     let text = match action {
-        Action::Defer | Action::Reject => message.unwrap_or_default(),
+        Action::Defer | Action::Reject | Action::Reply(_) => message.unwrap_or_default(),
         Action::Accept if response.action == "no action" => message.unwrap_or_default(),
         // Ignore the SMTP message here: for `greylist` it reads "Try again later", although we
         // accept the mail.
@@ -89,5 +99,6 @@ pub(super) fn answer(body: &[u8]) -> Result<Answer, HookError> {
         action,
         text: text.to_owned(),
         score: response.score,
+        changes: edits::requested(&response),
     })
 }

@@ -3,7 +3,7 @@ use crate::accept::{
     Acceptor, Refused,
     body::Staged,
     envelope::{Envelope, Recipient},
-    header::Summary,
+    header::{Prefix, Summary},
 };
 use bytes::Bytes;
 use sealane_mail_checks::{Facts, Finding};
@@ -126,6 +126,8 @@ pub(crate) struct Chunk<'a> {
 #[derive(Debug)]
 pub(crate) struct Message<'a> {
     pub(crate) summary: &'a Summary,
+    /// The fields that we put in front of the message.
+    pub(crate) prefix: &'a Prefix,
     /// The size in bytes, including the fields that we add and excluding staged content.
     pub(crate) streamed_size: u64,
     /// The whole content, unless the message streamed to the queue.

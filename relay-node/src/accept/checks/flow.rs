@@ -7,7 +7,7 @@ mod author;
 mod edits;
 mod fields;
 mod subject;
-mod text;
+pub(super) mod text;
 
 use super::{
     access::{facts, look_up},

@@ -1,8 +1,19 @@
-//! Asks other programs, such as rspamd, about a message, in the order of the configuration.
-use super::check::{Check, Context, Message, Needs, Verdict};
+//! Asks other programs, such as milters and rspamd, about a message, in the order of the
+//! configuration. Each one sees the header changes of those before it.
+mod editor;
+mod edits;
+
+use super::{
+    check::{Check, Context, Message, Needs, Verdict},
+    own_results,
+};
 use crate::{accept::Refused, metrics::Refusal};
-use sealane_mail_checks::{Mail, Verdict as HookVerdict};
-use sealane_types::MessageId;
+use bytes::Bytes;
+use sealane_mail_checks::{Change, Finding, Hook, Mail, Verdict as HookVerdict};
+use sealane_types::{MessageId, sanitize};
+
+/// The maximum length of the list of fields whose changes were withheld, in bytes.
+const MAX_WITHHELD_BYTES: usize = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct Hooks {
@@ -12,11 +23,16 @@ pub(super) struct Hooks {
 
 impl Check for Hooks {
     fn data(&mut self, cx: Context<'_>, id: MessageId) -> Needs {
-        if cx.acceptor.inspector.hooks(&cx.envelope.client).is_empty() {
+        let hooks = cx.acceptor.inspector.hooks(&cx.envelope.client);
+        if hooks.is_empty() {
             return Needs::Envelope;
         }
         self.id = Some(id);
-        Needs::BodyIfItFits
+        if hooks.iter().any(|hook| hook.needs_every_message()) {
+            Needs::WholeBody
+        } else {
+            Needs::BodyIfItFits
+        }
     }
 
     async fn finish(
@@ -24,42 +40,82 @@ impl Check for Hooks {
         cx: Context<'_>,
         message: &mut Message<'_>,
     ) -> Result<Verdict, Refused> {
-        let Some(id) = self.id else {
-            return Ok(Verdict::Accept);
-        };
-        let (inspector, metrics) = (&cx.acceptor.inspector, &cx.acceptor.metrics);
-        let hooks = inspector.hooks(&cx.envelope.client);
-        let mut mail = describe(cx, id, message);
-        if mail.content.is_some() && hooks.iter().any(|hook| hook.needs_client_name()) {
-            let name = Box::pin(inspector.client_name(mail.client)).await;
-            mail.client_name = name.unwrap_or_default();
+        match self.id {
+            Some(id) => Box::pin(ask_all(cx, id, message)).await,
+            None => Ok(Verdict::Accept),
         }
-        let mut holds = Vec::new();
-        for hook in hooks {
-            let name = &hook.settings().name;
-            let (verdict, failure) = Box::pin(hook.ask(&mail)).await;
-            if let Some(e) = failure {
-                tracing::warn!(hook = name, error = %e, "no verdict on a message");
-            }
-            match verdict {
-                HookVerdict::Pass(finding) => {
-                    metrics.checked(&finding.method, finding.result);
-                    message.results.findings.push(finding);
-                }
-                HookVerdict::Hold { finding, reason } => {
-                    metrics.checked(&finding.method, "held");
-                    message.results.findings.push(finding);
-                    holds.push(reason);
-                }
-                HookVerdict::Refuse(reply) => {
-                    metrics.checked(&format!("x-{name}"), "refused");
-                    let why = Refusal::Hook;
-                    return Err(Refused { reply, why });
-                }
-            }
-        }
-        Ok(Verdict::hold_for(&holds))
     }
+}
+
+async fn ask_all(
+    cx: Context<'_>,
+    id: MessageId,
+    message: &mut Message<'_>,
+) -> Result<Verdict, Refused> {
+    let (inspector, metrics) = (&cx.acceptor.inspector, &cx.acceptor.metrics);
+    if inspector.has_editing_hook(&cx.envelope.client) {
+        let staged = message.staged.as_mut().ok_or_else(Refused::unchecked)?;
+        staged.bytes = own_results::remove(cx, &staged.bytes).await?;
+    }
+    let hooks = inspector.hooks(&cx.envelope.client);
+    let mut mail = describe(cx, id, message);
+    if mail.content.is_some() && hooks.iter().any(|hook| hook.needs_client_name()) {
+        let name = Box::pin(inspector.client_name(mail.client)).await;
+        mail.client_name = name.unwrap_or_default();
+    }
+    let mut holds = Vec::new();
+    for hook in hooks {
+        let name = &hook.settings().name;
+        let (verdict, failure) = Box::pin(hook.ask(&mail)).await;
+        if let Some(e) = failure {
+            tracing::warn!(hook = name, error = %e, "no verdict on a message");
+        }
+        match verdict {
+            HookVerdict::Accept {
+                mut finding,
+                hold,
+                changes,
+            } => {
+                if let Some(staged) = message.staged.as_mut().filter(|_| !changes.is_empty()) {
+                    staged.bytes = edit(cx, hook, &mail, &changes, &mut finding).await?;
+                    mail.content = Some(staged.bytes.clone());
+                }
+                let result = hold.as_ref().map_or(finding.result, |_| "held");
+                metrics.checked(&finding.method, result);
+                message.results.findings.push(finding);
+                holds.extend(hold);
+            }
+            HookVerdict::Refuse(reply) => {
+                metrics.checked(&format!("x-{name}"), "refused");
+                let why = Refusal::Hook;
+                return Err(Refused { reply, why });
+            }
+        }
+    }
+    Ok(Verdict::hold_for(&holds))
+}
+
+/// Returns the message with the hook's changes, and notes in `finding` those that were left out.
+async fn edit(
+    cx: Context<'_>,
+    hook: &Hook,
+    mail: &Mail,
+    changes: &[Change],
+    finding: &mut Finding,
+) -> Result<Bytes, Refused> {
+    let edited = edits::apply(cx, mail, hook.settings().protocol, changes).await?;
+    if !edited.withheld.is_empty() {
+        let names = Vec::from_iter(edited.withheld).join(", ");
+        let note = format!(
+            "withheld: {}",
+            sanitize(names.as_bytes(), MAX_WITHHELD_BYTES)
+        );
+        finding.reason = match finding.reason.as_str() {
+            "" => note,
+            reason => format!("{note} ({reason})"),
+        };
+    }
+    Ok(edited.content)
 }
 
 /// Returns what hooks are told about a message, except for the client's host name.
@@ -68,6 +124,7 @@ fn describe(cx: Context<'_>, id: MessageId, message: &Message<'_>) -> Mail {
     Mail {
         listener: client.listener.as_str(),
         client: client.ip().map(|ip| ip.to_canonical()),
+        client_port: client.ip().map_or(0, |_| client.address.port()),
         client_name: String::new(),
         hostname: cx.acceptor.hostname.to_string(),
         queue_id: id.to_string(),
@@ -84,5 +141,6 @@ fn describe(cx: Context<'_>, id: MessageId, message: &Message<'_>) -> Mail {
         original_to: envelope.original_recipients.clone(),
         facts: message.results.sender.unwrap_or_default(),
         content: message.staged.as_ref().map(|staged| staged.bytes.clone()),
+        supplied_fields: message.prefix.supplied_fields(&message.summary.fields),
     }
 }

@@ -21,6 +21,7 @@ pub(crate) struct Inspector {
 #[derive(Debug)]
 struct ConfiguredHook {
     hook: Hook,
+    filters_mx: bool,
     filters_submissions: bool,
 }
 
@@ -30,9 +31,11 @@ impl Inspector {
             senders, timeout, ..
         } = config.checks;
         let hooks = config.checks.hooks(config.roots()?)?.into_iter();
-        let hooks = hooks.map(|(hook, filters_submissions)| ConfiguredHook {
+        let hooks = hooks.zip(&config.checks.hooks);
+        let hooks = hooks.map(|(hook, config)| ConfiguredHook {
             hook,
-            filters_submissions,
+            filters_mx: config.mx,
+            filters_submissions: config.submissions,
         });
         Ok(Self {
             checker: senders.then(|| Checker::new(resolver.clone(), timeout.0)),
@@ -49,8 +52,19 @@ impl Inspector {
 
     /// Returns the hooks that judge mail from `client`.
     pub(super) fn hooks(&self, client: &Client) -> Vec<&Hook> {
-        let applies = |hook: &&ConfiguredHook| hook.filters_submissions || !client.is_submission();
+        let applies = |hook: &&ConfiguredHook| {
+            if client.is_submission() {
+                hook.filters_submissions
+            } else {
+                hook.filters_mx
+            }
+        };
         self.hooks.iter().filter(applies).map(|h| &h.hook).collect()
+    }
+
+    /// Whether any hook can edit mail from `client`.
+    pub(super) fn has_editing_hook(&self, client: &Client) -> bool {
+        self.hooks(client).iter().any(|hook| hook.settings().edits)
     }
 
     /// Returns the client's forward-confirmed host name. A DNS failure counts as no name, so that

@@ -2,6 +2,9 @@
 //!
 //! This check edits staged messages, after the verifiers and hooks have seen the original. From a
 //! message that streams, the header filter removes the same fields.
+//!
+//! If a hook can edit the message, the `hooks` check removes them first instead. So a milter never
+//! trusts a forged field, and the one that it adds under our name stays.
 use super::check::{Check, Context, Edit, Needs, Verdict};
 use crate::accept::{Refused, header::authserv_id};
 use bytes::Bytes;
@@ -28,20 +31,28 @@ impl Check for OwnResults {
     }
 
     async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
-        let (message, hostname) = (staged.clone(), &cx.acceptor.hostname);
-        let start = staged.get(..MAX_INLINE_HEADER);
-        let kept = if start.is_some_and(|start| !Header::parse(start).is_terminated()) {
-            let hostname = hostname.clone();
-            let kept = blocking::run(move || without_own_results(message, &hostname)).await;
-            kept.map_err(|_| Refused::unchecked())?
-        } else {
-            without_own_results(message, hostname)
-        };
+        if cx.acceptor.inspector.has_editing_hook(&cx.envelope.client) {
+            return Ok(Verdict::Accept);
+        }
+        let kept = remove(cx, staged).await?;
         Ok(if kept.len() == staged.len() {
             Verdict::Accept
         } else {
             Verdict::Edit(Edit::Replace(kept))
         })
+    }
+}
+
+/// Returns `staged` without the Authentication-Results fields that bear our name.
+pub(super) async fn remove(cx: Context<'_>, staged: &Bytes) -> Result<Bytes, Refused> {
+    let (message, hostname) = (staged.clone(), &cx.acceptor.hostname);
+    let start = staged.get(..MAX_INLINE_HEADER);
+    if start.is_some_and(|start| !Header::parse(start).is_terminated()) {
+        let hostname = hostname.clone();
+        let kept = blocking::run(move || without_own_results(message, &hostname)).await;
+        kept.map_err(|_| Refused::unchecked())
+    } else {
+        Ok(without_own_results(message, hostname))
     }
 }
 

@@ -71,6 +71,17 @@ impl Prefix {
         self.header.text.as_bytes()
     }
 
+    /// Returns the Date and Message-ID fields that a complete message with these `fields` will get.
+    pub(crate) fn supplied_fields(&self, fields: &HeaderScan) -> String {
+        let header = &self.header;
+        let all = [
+            (Field::Date, &header.date),
+            (Field::MessageId, &header.message_id),
+        ];
+        let supplied = all.into_iter().filter(|(field, _)| needs(fields, *field));
+        supplied.map(|(_, at)| &header.text[at.clone()]).collect()
+    }
+
     /// Processes the next bytes of the message, `piece` followed by `rest`, before they are
     /// uploaded. Every byte must be passed exactly once. The first call removes the added fields
     /// that the message does not need from `piece`, and signs the trace. Returns by how many bytes
@@ -87,15 +98,14 @@ impl Prefix {
         is_complete: bool,
     ) -> usize {
         let before = piece.len();
-        // Add no Date or Message-ID if the end of the header has not been seen, or if the message
-        // has a DKIM signature, which may cover the absence of these fields.
-        let may_add = (is_complete || fields.is_over()) && fields.count(Field::DkimSignature) == 0;
+        // A field may still follow if the end of the header has not been seen.
+        let may_add = is_complete || fields.is_over();
         // Cut the later field first, so that the offset of the earlier one stays valid.
         for (field, position) in [
             (Field::MessageId, mem::take(&mut self.header.message_id)),
             (Field::Date, mem::take(&mut self.header.date)),
         ] {
-            if !may_add || fields.count(field) > 0 {
+            if !may_add || !needs(fields, field) {
                 cut(piece, position);
             } else if field == Field::MessageId && !position.is_empty() {
                 self.added_message_id = Some(message_id_field(&piece[position]));
@@ -124,6 +134,11 @@ impl Prefix {
     pub(crate) fn relay_trace(&self) -> Option<v1::RelayTrace> {
         self.trace_field.as_ref().and_then(TraceField::kept)
     }
+}
+
+/// Whether we add `field` to a submission. A DKIM signature of the client may cover its absence.
+fn needs(fields: &HeaderScan, field: Field) -> bool {
+    fields.count(field) == 0 && fields.count(Field::DkimSignature) == 0
 }
 
 /// Removes `range` from near the front of `buffer`, by moving the bytes before it.

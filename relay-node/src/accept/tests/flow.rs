@@ -16,7 +16,7 @@ fn flow(rules: &[&str]) -> Kind {
     read[0].wire().kind.clone().unwrap()
 }
 
-async fn start(documents: Vec<Kind>) -> Fixture {
+pub(super) async fn start(documents: Vec<Kind>) -> Fixture {
     let mut fixture = Fixture::start(documents).await;
     let acceptor = Arc::into_inner(fixture.acceptor).unwrap();
     fixture.acceptor = Arc::new(acceptor.signing(watch::channel(Some(key())).1));
@@ -24,14 +24,14 @@ async fn start(documents: Vec<Kind>) -> Fixture {
 }
 
 /// A message as the queue got it.
-struct Queued {
+pub(super) struct Queued {
     envelope: v1::Envelope,
-    entry: v1::EntryRecord,
-    content: String,
+    pub(super) entry: v1::EntryRecord,
+    pub(super) content: String,
 }
 
 /// Finishes a transaction, and asserts that the trace covers the message as it is queued.
-async fn queued(fixture: &Fixture, transaction: Transaction) -> Queued {
+pub(super) async fn queued(fixture: &Fixture, transaction: Transaction) -> Queued {
     assert_eq!(finish(transaction).await, 250);
     let (enqueue, stored) = fixture.kept.lock().unwrap().pop().unwrap();
     let (envelope, entry) = (enqueue.envelope.unwrap(), enqueue.entry.unwrap());
@@ -189,8 +189,8 @@ async fn only_a_valid_and_demanded_signature_keeps_its_author() {
     }
 }
 
-#[tokio::test]
-async fn a_demanded_signature_over_the_header_keeps_its_subject() {
+/// Returns a Content rule that demands S/MIME, and a message whose signature covers its header.
+pub(super) fn signed_over_header() -> (Kind, String) {
     let pair = rcgen::KeyPair::generate().unwrap();
     let mut parameters = rcgen::CertificateParams::default();
     let address = "ann@law.example".try_into().unwrap();
@@ -209,6 +209,12 @@ async fn a_demanded_signature_over_the_header_keeps_its_subject() {
         roots_pem: certificate,
         ..Default::default()
     });
+    (demand, signed)
+}
+
+#[tokio::test]
+async fn a_demanded_signature_over_the_header_keeps_its_subject() {
+    let (demand, signed) = signed_over_header();
     let rules = flow(&["name: r, subjectPrefix: '[X] ', removeHeaders: [To, X-Mailer]"]);
     let fixture = start(vec![demand, rules]).await;
     let sent = format!("X-Mailer: m\r\n{signed}");

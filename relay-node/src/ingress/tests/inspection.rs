@@ -186,6 +186,8 @@ async fn a_hook_decides_before_the_250_and_sees_submissions_only_if_configured()
         timeout: ConfigSpan(TIMEOUT),
         on_failure: OnFailure::Tempfail,
         submissions: false,
+        mx: true,
+        edit: None,
     };
     let relay = relay(vec![hook]).await;
     let mut client = relay.mx().await;

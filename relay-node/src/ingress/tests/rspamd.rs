@@ -1,5 +1,6 @@
 //! Debian's rspamd as a hook.
 mod daemon;
+mod edits;
 
 use super::*;
 use crate::resolve::testing::{dns_server, ip, mx, txt};
@@ -34,8 +35,8 @@ phishing { flags = ["no_threshold"]; }
 virus { flags = ["no_threshold"]; milter = "quarantine"; }
 "#;
 
-/// An rspamd rule that lets a test message's header request a score, an action, or a rejection
-/// whose text lists the session details that rspamd received.
+/// An rspamd rule that lets a test message's header request a score, an action, a milter reply, or
+/// a rejection whose text lists the session details that rspamd received.
 const RULE: &str = r"
 rspamd_config:register_symbol{
   name = 'TEST', type = 'prefilter', score = 1.0,
@@ -43,6 +44,11 @@ rspamd_config:register_symbol{
     local points, action = task:get_header('X-Points'), task:get_header('X-Action')
     if points then task:insert_result('TEST', tonumber(points)) end
     if action then task:set_pre_result(action) end
+    if task:get_header('X-Milter') then
+      local parser = require('ucl').parser()
+      parser:parse_string(task:get_header('X-Milter'))
+      task:set_milter_reply(parser:get_object())
+    end
     if task:get_header('X-Echo') then
       task:set_pre_result('reject', string.format('%s %s %s id:%d',
         task:get_hostname() or 'unknown', tostring(task:get_request_header('MTA-Name')),
@@ -169,7 +175,10 @@ async fn only_a_confirmed_name_is_passed_on(relay: &Relay) {
 #[tokio::test(flavor = "multi_thread")]
 async fn debians_rspamd_gets_the_facts_of_its_milter_and_every_action_is_obeyed() {
     let nameserver = dns_server(zone).await;
+    let sockets = tempfile::tempdir().unwrap();
+    let proxy = sockets.path().join("milter");
     let files = [
+        ("override.d/worker-proxy.inc", &*edits::proxy_config(&proxy)),
         ("local.d/actions.conf", ACTIONS),
         ("rspamd.local.lua", RULE),
     ];
@@ -191,4 +200,5 @@ async fn debians_rspamd_gets_the_facts_of_its_milter_and_every_action_is_obeyed(
     every_action_is_obeyed(&relay).await;
     scores_are_those_of_a_direct_request(&relay, &rspamd).await;
     only_a_confirmed_name_is_passed_on(&relay).await;
+    edits::edits_are_those_of_its_milter(&rspamd, &proxy, nameserver).await;
 }

@@ -1,5 +1,7 @@
 //! The configuration fields that are lists of maps: `checks.hooks` and `login.issuers`.
 use super::{Field, FieldType, fault};
+use crate::validate::url;
+use sealane_types::MilterAddress;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +17,20 @@ const ALGORITHMS: &[&str] = &[
 pub(crate) struct Items {
     pub(super) fields: &'static [Field],
     required: &'static [&'static str],
+    /// Checks the fields of an item together, after each has been found valid by itself.
+    fault: fn(&Value) -> Option<String>,
 }
 
 pub(super) const HOOKS: Items = Items {
     fields: &[
         ("", "name", FieldType::Text),
-        ("", "protocol", FieldType::Word(&["rspamd", "json"])),
-        ("", "url", FieldType::Url),
+        (
+            "",
+            "protocol",
+            FieldType::Word(&["rspamd", "json", "milter"]),
+        ),
+        // Its form depends on the protocol: see `hook_fault`.
+        ("", "url", FieldType::Text),
         (
             "",
             "send",
@@ -30,8 +39,11 @@ pub(super) const HOOKS: Items = Items {
         ("", "timeout", FieldType::Duration(1, 60_000)),
         ("", "onFailure", FieldType::Word(&["accept", "tempfail"])),
         ("", "submissions", FieldType::Flag),
+        ("", "mx", FieldType::Flag),
+        ("", "edit", FieldType::Flag),
     ],
     required: &["name", "protocol", "url"],
+    fault: hook_fault,
 };
 
 pub(super) const ISSUERS: Items = Items {
@@ -43,6 +55,7 @@ pub(super) const ISSUERS: Items = Items {
         ("", "claim", FieldType::Text),
     ],
     required: &["issuer", "audience", "keys"],
+    fault: |_| None,
 };
 
 impl Items {
@@ -57,9 +70,31 @@ impl Items {
                     return Err(format!("item {n}: {name}: {why}"));
                 }
             }
+            if let Some(why) = (self.fault)(item) {
+                return Err(format!("item {n}: {why}"));
+            }
         }
         Ok(())
     }
+}
+
+fn hook_fault(hook: &Value) -> Option<String> {
+    let url = hook["url"].as_str().unwrap_or_default();
+    let why = if hook["protocol"] == "milter" {
+        url.parse::<MilterAddress>().err()
+    } else {
+        url::port(url).err()
+    };
+    // A flag may also be written as a string.
+    let is = |name: &str, flag: bool| {
+        let written = hook[name].as_str().and_then(|text| text.parse().ok());
+        hook[name].as_bool().or(written) == Some(flag)
+    };
+    let checks_nothing = is("mx", false) && !is("submissions", true);
+    why.map(|why| format!("url: {why}")).or_else(|| {
+        let why = "mx: the hook would check no mail: set submissions: true, or remove it";
+        checks_nothing.then(|| why.to_owned())
+    })
 }
 
 /// Checks that the hooks' names are well formed and distinct.

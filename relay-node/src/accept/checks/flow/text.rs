@@ -8,7 +8,7 @@ use sealane_message::unfold;
 const WORD_BYTES: usize = 36;
 
 /// Returns the text of a field's value as a mail program shows it.
-pub(super) fn decode(value: &[u8]) -> String {
+pub(in crate::accept::checks) fn decode(value: &[u8]) -> String {
     let value = unfold(value);
     let (mut text, mut plain_from, mut at) = (String::new(), 0, 0);
     while let Some(rest) = value.get(at..).filter(|rest| !rest.is_empty()) {
@@ -55,7 +55,7 @@ pub(super) fn needs_encoding(word: &str) -> bool {
 
 /// Writes one line of text as a field's value. Only the words from the first to the last that need
 /// it are encoded, so that an address behind a name stays an address.
-pub(super) fn encode(text: &str) -> String {
+pub(in crate::accept::checks) fn encode(text: &str) -> String {
     let words: Vec<&str> = text.split(' ').collect();
     let first = words.iter().position(|word| needs_encoding(word));
     let last = words.iter().rposition(|word| needs_encoding(word));

@@ -1,0 +1,203 @@
+//! Debian's clamav-milter and OpenDKIM as hooks. rspamd's milter is tested in `rspamd/edits.rs`.
+pub(super) mod daemon;
+
+use super::*;
+use crate::resolve::testing::dns_server;
+use daemon::{Daemon, VIRUS};
+use data_encoding::BASE64;
+use serde_json::{Value, json};
+use std::{
+    io::Write,
+    process::{Command, Stdio},
+};
+
+async fn empty_dns() -> SocketAddr {
+    dns_server(|_, _| Ok(Vec::new())).await
+}
+
+/// Starts a relay with these hooks. Its clients come by the PROXY protocol, because filters trust
+/// loopback addresses.
+pub(super) async fn relay_with(hooks: Value, nameserver: SocketAddr) -> Relay {
+    let listeners = Listeners {
+        proxy_protocol_from: vec!["127.0.0.0/8".parse().unwrap()],
+        ..Listeners::default()
+    };
+    let checks = serde_json::from_value(json!({ "hooks": hooks })).unwrap();
+    let (nodes, login) = (vec![(Kind::Durable, 1..=8)], LoginConfig::default());
+    Relay::checking(nodes, listeners, login, Some((checks, nameserver))).await
+}
+
+fn hook(name: &str, milter: &Daemon) -> Value {
+    json!({
+        "name": name, "protocol": "milter", "url": milter.url(),
+        "timeout": "30s", "onFailure": "tempfail", "submissions": true,
+    })
+}
+
+/// A message as the queue got it, and the reason for which it is held.
+pub(super) struct Queued {
+    pub(super) content: String,
+    pub(super) hold: String,
+}
+
+async fn send(
+    relay: &Relay,
+    mut client: Client<impl AsyncRead + AsyncWrite + Unpin>,
+    from: &str,
+    message: &str,
+) -> Result<Queued, String> {
+    let to = "bob@served.example";
+    let (code, reply) = client.mail(from, to, message.as_bytes()).await;
+    assert_eq!(client.say("QUIT").await, 221);
+    let kept = relay.kept.lock().unwrap().pop();
+    assert_eq!(kept.is_some(), code == 250, "{reply}");
+    let (enqueue, stored) = kept.ok_or(reply)?;
+    Ok(Queued {
+        content: String::from_utf8(stored).unwrap(),
+        hold: enqueue.entry.unwrap().hold,
+    })
+}
+
+/// Sends a message to port 25. The error is the reply that refuses it.
+pub(super) async fn receive(relay: &Relay, message: &str) -> Result<Queued, String> {
+    let client = relay.unauthenticated_client("192.0.2.1").await;
+    send(relay, client, "ann@client.example", message).await
+}
+
+/// Submits a message as alice.
+async fn submit(relay: &Relay, message: &str) -> Result<Queued, String> {
+    let mut tcp = TcpStream::connect(relay.submissions).await.unwrap();
+    let proxy = b"PROXY TCP4 192.0.2.2 198.51.100.2 40000 465\r\n";
+    tcp.write_all(proxy).await.unwrap();
+    let mut client = relay.encrypt(tcp).await;
+    assert_eq!(client.reply().await.0, 220);
+    assert_eq!(client.say("EHLO client.example").await, 250);
+    let login = format!("AUTH PLAIN {}", BASE64.encode(b"\0alice\0secret"));
+    assert_eq!(client.say(&login).await, 235);
+    send(relay, client, "alice@own.example", message).await
+}
+
+/// Returns a message that claims to be clean, with `text` in an attachment behind `padding` bytes.
+fn attachment(text: &str, padding: usize) -> String {
+    let padding = format!("{:x<62}\r\n", "").repeat(padding / 64);
+    let encoded = BASE64.encode(text.as_bytes());
+    format!(
+        "X-Virus-Status: forged\r\nFrom: alice@own.example\r\nx-virus-status: forged\r\n\
+         MIME-Version: 1.0\r\nContent-Type: multipart/mixed;\r\n boundary=b\r\n\r\n\
+         --b\r\n\r\n{padding}\r\n--b\r\nContent-Type: application/octet-stream\r\n\
+         Content-Transfer-Encoding: base64\r\n\r\n{encoded}\r\n--b--\r\n"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clamav_marks_clean_mail_and_quarantines_or_rejects_a_virus() {
+    let clamd = Daemon::clamd().await;
+    let milter = Daemon::clamav_milter(&clamd, "").await;
+    let relay = relay_with(json!([hook("clamav", &milter)]), empty_dns().await).await;
+    // The larger message is beyond what an HTTP hook is shown with this relay's `bodyBudget`.
+    for padding in [0, 1 << 20] {
+        let clean = receive(&relay, &attachment("Hello", padding))
+            .await
+            .unwrap();
+        assert_eq!(clean.hold, "");
+        assert!(clean.content.contains("\r\nX-Virus-Status: Clean\r\n"));
+        assert!(clean.content.contains("x-clamav=pass") && !clean.content.contains("forged"));
+
+        let infected = attachment(VIRUS, padding);
+        for queued in [
+            receive(&relay, &infected).await,
+            submit(&relay, &infected).await,
+        ] {
+            let Queued { content, hold } = queued.unwrap();
+            assert_eq!(hold, "hook clamav: quarantined by clamav-milter");
+            assert!(content.contains("\r\nX-Virus-Status: Infected (Sealane.Test"));
+        }
+    }
+    let in_header = format!("Subject: a\r\n{VIRUS}\r\n\r\nHello\r\n");
+    assert_ne!(receive(&relay, &in_header).await.unwrap().hold, "");
+
+    let milter = Daemon::clamav_milter(&clamd, "OnInfected Reject\nRejectMsg \"100% %v\"").await;
+    let relay = relay_with(json!([hook("clamav", &milter)]), empty_dns().await).await;
+    let infected = attachment(VIRUS, 0);
+    let reply = receive(&relay, &infected).await.err().unwrap();
+    assert!(reply.starts_with("550 5.7.1 100% Sealane.Test"), "{reply}");
+
+    drop(milter);
+    let reply = receive(&relay, &infected).await.err().unwrap();
+    assert!(reply.starts_with("451 4.3.0 "), "{reply}");
+}
+
+/// Returns the output of `command` for `input`.
+fn pipe(command: &[&str], input: &[u8]) -> Vec<u8> {
+    let mut process = Command::new(command[0]);
+    process.args(&command[1..]).stdin(Stdio::piped());
+    let mut process = process.stdout(Stdio::piped()).spawn().unwrap();
+    process.stdin.take().unwrap().write_all(input).unwrap();
+    let output = process.wait_with_output().unwrap();
+    assert!(output.status.success(), "{command:?}");
+    output.stdout
+}
+
+fn dkimpy_verifies(message: &str, record: &str) -> bool {
+    let script = "import dkim, sys; \
+        print(dkim.verify(sys.stdin.buffer.read(), dnsfunc=lambda *a, **k: sys.argv[1].encode()))";
+    pipe(
+        &["/usr/bin/python3", "-c", script, record],
+        message.as_bytes(),
+    ) == b"True\n"
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn opendkim_signs_submissions_and_its_results_for_incoming_mail_survive() {
+    let key = pipe(&["openssl", "genrsa", "2048"], b"");
+    let public = pipe(&["openssl", "pkey", "-pubout", "-outform", "DER"], &key);
+    let key = String::from_utf8(key).unwrap();
+    let record = format!("v=DKIM1; k=rsa; p={}", BASE64.encode(&public));
+    let dns = empty_dns().await;
+    let clamd = Daemon::clamd().await;
+    let clamav = Daemon::clamav_milter(&clamd, "").await;
+    // The message lacks Date and Message-ID, so the relay adds them.
+    let message = format!(
+        "From:Alice <alice@own.example>\r\nTo:  a@b.example,\r\n\tc@d.example \r\n\
+         Subject: \r\n Folded\r\n\r\n{}\r\n",
+        "Some  text \r\n".repeat(9000)
+    );
+    for settings in [
+        // Debian's settings.
+        "Canonicalization relaxed/simple\nOversignHeaders From",
+        // Every byte counts, and so do the fields of the milter before and of the relay.
+        "Canonicalization simple/simple\nOversignHeaders From,Date,Message-ID,X-Virus-Status\n\
+         SignHeaders From,To,Subject,Date,Message-ID,X-Virus-Status",
+    ] {
+        let opendkim = Daemon::opendkim(&key, &record, dns, settings).await;
+        let hooks = json!([hook("clamav", &clamav), hook("opendkim", &opendkim)]);
+        let relay = relay_with(hooks, dns).await;
+        let signed = submit(&relay, &message).await.unwrap().content;
+        let header = signed.split("\r\n\r\n").next().unwrap();
+        assert!(dkimpy_verifies(&signed, &record), "{header}");
+        assert!(header.contains("\r\nDate: ") && header.contains("\r\nMessage-ID: "));
+        assert!(header.contains("\r\nX-Virus-Status: Clean"), "{header}");
+        let altered = signed.replace("Folded", "Altered");
+        assert!(!dkimpy_verifies(&altered, &record));
+
+        let outsider = receive(&relay, &message).await.unwrap().content;
+        assert!(!outsider.contains("DKIM-Signature"), "only submitters");
+
+        let relay = relay_with(json!([hook("opendkim", &opendkim)]), dns).await;
+        let forged = "Authentication-Results: relay.example; dkim=pass header.d=forged.example\r\n";
+        for (message, result) in [(&signed, "pass"), (&altered, "fail")] {
+            let received = receive(&relay, &format!("{forged}{forged}{message}")).await;
+            let content = received.unwrap().content;
+            let header = sealane_message::Header::parse(content.as_bytes());
+            let results = header.all("Authentication-Results");
+            let results: Vec<_> = results.map(|field| field.text()).collect();
+            let [ours, theirs] = &results[..] else {
+                panic!("{results:?}");
+            };
+            assert!(ours.contains("x-opendkim=pass"), "{ours}");
+            let expected = format!("relay.example;\tdkim={result} ");
+            assert!(theirs.starts_with(&expected), "{theirs}");
+            assert!(theirs.contains("header.d=own.example"), "{theirs}");
+        }
+    }
+}
