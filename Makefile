@@ -54,6 +54,7 @@ TEST_PACKAGES := $(RUN_PACKAGES) postfix libsasl2-modules strace tcpdump iproute
 TEST_PACKAGES += dovecot-lmtpd
 TEST_PACKAGES += postfix-pcre
 TEST_PACKAGES += slapd
+TEST_PACKAGES += clamav-daemon clamav-milter opendkim
 
 # containerd only where there is none: it comes in more than one package.
 NODE_PACKAGES := runc containernetworking-plugins conntrack iptables iproute2 openssl procps python3

@@ -10,6 +10,7 @@ mod extensions;
 mod inspection;
 mod login;
 mod memory;
+mod milters;
 mod open_relay;
 mod policy;
 mod proxy;
