@@ -51,6 +51,7 @@ BENCH_PACKAGES := linux-perf
 TEST_PACKAGES := $(RUN_PACKAGES) postfix libsasl2-modules strace tcpdump iproute2 iptables nsd ldnsutils unbound dns-root-data gnutls-bin \
   age gnupg gpgsm sq rnp opendkim-tools sslscan python3 python3-dkim python3-nacl msmtp s-nail nodejs node-nodemailer libidn12 rspamd \
   $(if $(shell command -v go),,golang-go)
+TEST_PACKAGES += pebble curl
 
 # containerd only where there is none: it comes in more than one package.
 NODE_PACKAGES := runc containernetworking-plugins conntrack iptables iproute2 openssl procps python3

@@ -2,6 +2,7 @@
 //! node; none keeps state of its own.
 //!
 //! It may import all other folders; none of them imports it.
+pub(crate) mod acme;
 pub(crate) mod admin;
 pub(crate) mod backup;
 pub(crate) mod cluster;

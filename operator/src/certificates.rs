@@ -80,13 +80,13 @@ pub(crate) async fn secrets(context: &Context, valid: &ValidCluster) -> Result<S
     let n = valid.names();
     let mut secrets = Secrets::default();
     let public = valid.spec().relay.certificate.secret_name.clone();
-    for name in [
+    let own = [
         n.ca(),
         n.control_identity(),
         n.relay_identity(),
         n.operator_identity(),
-        public,
-    ] {
+    ];
+    for name in own.into_iter().chain(public) {
         fetch(context, n, &mut secrets, name).await?;
     }
     Ok(secrets)
@@ -237,7 +237,9 @@ fn trusted(secrets: &Secrets, ca: &str) -> Vec<Trust> {
 
 fn public(valid: &ValidCluster, secrets: &Secrets) -> ServerCertFacts {
     let relay = &valid.spec().relay;
-    let name = &relay.certificate.secret_name;
+    let Some(name) = &relay.certificate.secret_name else {
+        return ServerCertFacts::Acme;
+    };
     if !secrets.0.contains_key(name) {
         return ServerCertFacts::Missing;
     }

@@ -17,6 +17,7 @@ const PROTOS: &[&str] = &[
     "throttle",
     "encryption",
     "pki",
+    "acme",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -40,6 +41,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".sealane.v1.CommandReply.result.restore")
         .boxed(".sealane.v1.CommandReply.result.policy")
         .boxed(".sealane.v1.CommandReply.result.certified")
+        .boxed(".sealane.v1.CommandReply.result.acme")
+        .boxed(".sealane.v1.Command.op.acme")
+        .boxed(".sealane.v1.RestoreClusterOp.acme")
+        .boxed(".sealane.v1.DomainDocument.mta_sts")
         // Most mail has none of these, and then pays for a pointer only.
         .boxed(".sealane.v1.Envelope.flow")
         .boxed(".sealane.v1.EntryRecord.flow")
@@ -53,6 +58,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".sealane.v1.TraceKeyRecord",
             ".sealane.v1.MakeTraceKeyOp",
             ".sealane.v1.CosignerRecord",
+            ".sealane.v1.AcmeKeys",
             ".sealane.v1.OfferMessageOp",
             ".sealane.v1.CertifiedRecord",
             ".sealane.v1.SubmitterDocument",

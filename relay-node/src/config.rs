@@ -1,9 +1,12 @@
 //! The configuration of a relay node. It is validated as a whole before any listener is bound.
+mod acme;
 mod certificates;
 mod checks;
 mod login;
 mod resolver;
 
+pub use acme::AcmeConfig;
+pub use certificates::Certificates;
 pub use checks::{ChecksConfig, HookConfig, HookProtocol, HookSend, OnFailure};
 pub use login::{LoginConfig, TokenIssuer};
 pub use resolver::ResolverConfig;
@@ -14,7 +17,6 @@ use sealane_runtime::{
     config::{ByteSize, ConfigError, ConfigSpan, Validate},
     identity::{self, IdentityConfig},
     pem,
-    reload::CertificateMetrics,
     telemetry::TelemetryConfig,
 };
 use sealane_types::Network;
@@ -34,10 +36,8 @@ pub struct RelayNodeConfig {
     pub hostname: String,
     /// The addresses on which mail is received.
     pub listeners: Listeners,
-    /// The TLS certificate for SMTP clients, or a list of certificates. From a list, each client
-    /// gets the first one that it supports.
-    #[serde(deserialize_with = "certificates::one_or_more")]
-    pub certificate: Vec<PublicCertificate>,
+    /// The TLS certificate of the listeners.
+    pub certificate: Certificates,
     /// Workload identity for mTLS with the control plane.
     pub identity: IdentityConfig,
     /// gRPC addresses (host:port) of control-plane nodes. The remaining nodes are discovered
@@ -104,6 +104,8 @@ pub struct Listeners {
     /// Mail for served domains from the relays of other clusters and partners, over implicit TLS
     /// 1.3 with certificates on both sides.
     pub smtps_relay: Option<SocketAddr>,
+    /// HTTPS, for MTA-STS policies and ACME challenges (port 443).
+    pub https: Option<SocketAddr>,
     /// The networks of load balancers that announce the client in a PROXY header (version 1 or 2).
     /// Connections from these networks must begin with that header, and it is never accepted from
     /// others. Default: none.
@@ -317,6 +319,7 @@ impl Validate for RelayNodeConfig {
             ("listeners.submission", l.submission),
             ("listeners.submissions", l.submissions),
             ("listeners.smtpsRelay", l.smtps_relay),
+            ("listeners.https", l.https),
             ("metricsListen", self.metrics_listen),
         ] {
             let Some(address) = address else { continue };
@@ -368,14 +371,7 @@ impl Validate for RelayNodeConfig {
         self.delivery.validate()?;
         self.roots()?;
         self.telemetry.validate()?;
-        for shown in &self.certificate {
-            identity::certificates(&shown.certificate)
-                .map_err(|e| ConfigError::field("certificate.certificate", format!("{e:#}")))?;
-            identity::private_key(&shown.key)
-                .map_err(|e| ConfigError::field("certificate.key", format!("{e:#}")))?;
-        }
-        crate::ingress::public_tls(&self.certificate, CertificateMetrics::default())
-            .map_err(|e| ConfigError::field("certificate.certificate", format!("{e:#}")))?;
+        self.certificate.validate(self)?;
         self.identity.validate()
     }
 }
@@ -501,6 +497,31 @@ mod tests {
         ] {
             let e = with(&certificate);
             assert!(e.contains(expected), "{certificate}: {e}");
+        }
+    }
+
+    #[test]
+    fn acme_needs_the_https_listener_and_names_its_wrong_fields() {
+        let with = |listeners: &str, fields: &str| {
+            let lines = format!(
+                "name: fine\nlisteners: {{mx: '127.0.0.1:25', {listeners}}}\ncertificate: {{acme: {{{fields}}}}}\n"
+            );
+            complaint_without_certificate(&lines, None)
+        };
+        let (https, directory) = ("https: '127.0.0.1:443'", "directory: 'https://ca.test/d'");
+        assert!(with("", directory).contains("listeners.https: is needed"));
+        assert!(with(https, "email: a@b.example").contains("directory"));
+        let e = with(https, "directory: 'http://ca.test/d'");
+        assert!(e.contains("certificate.acme.directory: "), "{e}");
+        for (field, expected) in [
+            ("names: [SMTP.b.example.]", ": identity.certificate: "),
+            ("email: a@b.example", ": identity.certificate: "),
+            ("email: nobody", "certificate.acme.email: "),
+            ("names: ['*.b.example']", "certificate.acme.names: "),
+            ("ca: /none.crt", "certificate.acme.ca: /none.crt"),
+        ] {
+            let e = with(https, &format!("{directory}, {field}"));
+            assert!(e.contains(expected), "{field}: {e}");
         }
     }
 

@@ -6,6 +6,7 @@
 //!                               ├ tls             certificates and the handshake
 //!                               ├ crate::auth     who the client is
 //!                               └ crate::accept   one Transaction per message
+//!  https ─permit, accept─▶ TLS ─▶ crate::web, or the answer to an ACME challenge
 //! ```
 //!
 //! Invariants:
@@ -18,6 +19,7 @@
 
 mod connection;
 mod context;
+mod https;
 mod listener;
 mod pace;
 mod proxy;
@@ -30,6 +32,7 @@ mod tls;
 mod tls_refusals;
 
 pub use context::IngressContext;
+pub(crate) use https::HttpsServer;
 pub use tls::{PublicTls, public_tls};
 
 use sealane_smtp::server::Listener;

@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 pub mod accept;
+mod acme;
 mod auth;
 mod body_cache;
 mod budget;
@@ -27,5 +28,6 @@ mod protection;
 mod sts;
 pub mod tls;
 mod tls_reports;
+mod web;
 
 pub use sealane_next_hop as resolve;

@@ -1,12 +1,13 @@
 //! The composition root: every task and channel of a relay node is made here.
 use crate::{
     accept::{Acceptor, Handover, Inspector},
+    acme::{self, AcmeMetrics, ChallengeResponder},
     body_cache::BodyCache,
     certified::{self, Certifier},
-    config::RelayNodeConfig,
+    config::{Certificates, RelayNodeConfig},
     crl_answers,
     delivery::{self, CalloutClient, DeliveryContext, DeliveryMetrics},
-    ingress::{self, IngressContext},
+    ingress::{self, HttpsServer, IngressContext},
     metrics::IngressMetrics,
     protection::{KeyFinder, Protector},
     resolve::{
@@ -20,7 +21,7 @@ use crate::{
 use anyhow::Context;
 use prometheus_client::registry::Registry;
 use sealane_client::{
-    DeliverClient, Members, PolicyWatch, RevokedNodesWatch, ShareClient, SubmitClient,
+    AcmeClient, DeliverClient, Members, PolicyWatch, RevokedNodesWatch, ShareClient, SubmitClient,
     ThrottleClient, TraceKeyWatch, TransportClient, mtls,
 };
 use sealane_policy::PolicySnapshot;
@@ -36,6 +37,9 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// How long background tasks get to finish at the very end of a shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a starting relay lets clients wait while it fetches the cluster's ACME certificate.
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a node until SIGTERM or SIGINT, then drains it.
 pub async fn run(config: RelayNodeConfig) -> anyhow::Result<()> {
@@ -68,6 +72,11 @@ async fn serve(
             listeners.push((kind, bound));
         }
     }
+    let mut https = None;
+    if let Some(address) = config.listeners.https {
+        let bound = TcpListener::bind(address).await;
+        https = Some(bound.with_context(|| format!("listeners.https: {address}"))?);
+    }
 
     let mut registry = Registry::default();
     let metrics = IngressMetrics::register(&mut registry);
@@ -75,7 +84,14 @@ async fn serve(
     sealane_runtime::panics::register(&mut registry);
     let figures = identity.figures().clone();
     figures.register(&mut registry);
-    let tls = ingress::public_tls(&config.certificate, figures).context("certificate")?;
+    let (tls, acme) = match &config.certificate {
+        Certificates::Files(files) => (ingress::public_tls(files, figures), None),
+        Certificates::Acme(acme) => (
+            acme::initial_tls(&config.hostname, figures),
+            Some((acme, AcmeMetrics::register(&mut registry))),
+        ),
+    };
+    let tls = tls.context("certificate")?;
     let registry = telemetry::publish(registry);
     let (ready_tx, ready) = watch::channel(false);
     // `last` is cancelled only after the drain, so that metrics and the control-plane streams keep
@@ -103,6 +119,20 @@ async fn serve(
     let submit = SubmitClient::start(&config.name, members.clone(), &tasks, last.clone());
     let policy = PolicyWatch::start(&config.name, members.clone(), &tasks, last.clone());
     let trace_key = TraceKeyWatch::start(members.clone(), &tasks, last.clone());
+    let (is_fetched, mut certificate_fetched) = watch::channel(acme.is_none());
+    let mut challenges = None;
+    if let Some((acme, metrics)) = acme {
+        let cluster = AcmeClient::new(members.clone());
+        challenges = Some(ChallengeResponder::new(cluster.clone())?);
+        let driver = acme::Driver::new(config, acme, cluster, tls.clone(), metrics)?;
+        let running = Box::pin(driver.run(policy.clone(), is_fetched));
+        tasks.spawn(last.clone().run_until_cancelled_owned(running));
+    }
+    if let Some(socket) = https {
+        let router = crate::web::router(policy.clone());
+        let server = HttpsServer::new(config, tls.clone(), challenges, router);
+        tasks.spawn(server.serve(socket, tasks.clone(), stop.clone()));
+    }
     let shares = ShareClient::new(members.clone());
     let throttle = ThrottleClient::start(members.clone(), &tasks, last.clone());
     let roots = config.roots()?;
@@ -166,6 +196,7 @@ async fn serve(
     tasks.spawn(readiness(
         submit.clone(),
         policy.clone(),
+        certificate_fetched.clone(),
         ready_tx,
         stop.clone(),
     ));
@@ -223,6 +254,8 @@ async fn serve(
     )?);
     tasks.spawn(ingress.tls_refusals().upload(transport, last.clone()));
 
+    let fetched = certificate_fetched.wait_for(|is_fetched| *is_fetched);
+    drop(timeout(CERTIFICATE_TIMEOUT, stop.run_until_cancelled(fetched)).await);
     tracing::info!(name = %config.name, "relay node started");
     let (_, _, stopped) = tokio::join!(
         Box::pin(ingress::run(ingress, listeners, stop.clone())),
@@ -244,13 +277,17 @@ async fn serve(
 
 /// Keeps the readiness flag up to date. The relay is ready if it has a policy, at least one shard
 /// has a leader, and it is not draining. Full disks do not affect readiness, because the relay can
-/// still reply 452.
+/// still reply 452. With ACME it must also have asked the cluster for the certificate. It need not
+/// have one, because a load balancer has to pass on the CA's challenges.
 async fn readiness(
     submit: SubmitClient,
     mut policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
+    mut certificate_fetched: watch::Receiver<bool>,
     ready: watch::Sender<bool>,
     stop: CancellationToken,
 ) {
+    let fetched = certificate_fetched.wait_for(|is_fetched| *is_fetched);
+    drop(stop.run_until_cancelled(fetched).await);
     let mut leaders = submit.changes();
     while !stop.is_cancelled() {
         let now = policy.borrow_and_update().is_some() && submit.led_shards() > 0;

@@ -31,6 +31,7 @@ pub mod membership;
 pub mod mutants;
 pub mod nsd;
 pub mod opensmtpd;
+pub mod pebble;
 pub mod policy;
 pub mod ports;
 pub mod postfix;

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  value of a policy document = the document without private keys, and `KeysOfDocument`
+//!  value of the ACME record   = `KeysOfDocument` alone
 //!  sealed                     = salt (16)  nonce (12)  ciphertext  authentication tag (16)
 //!  ciphertext                 = AES-256-GCM of the whole document, with no associated data
 //!  keys                       = Argon2id of the passphrase with the salt
@@ -110,14 +111,29 @@ pub fn without_private_keys(stored: &[u8], seal: Option<&BackupCipher>) -> Optio
     if redacted == document {
         return None;
     }
+    let mut out = redacted.encode_to_vec();
+    out.extend(sealed_or_omitted(stored, seal));
+    Some(out)
+}
+
+/// What reports call the ACME record, where they list it with policy documents.
+pub const ACME_NAME: &str = "Certificate/acme";
+
+/// Like [`without_private_keys`], for the stored `AcmeRecord`. Nothing of it stays readable, because
+/// the certificate is of no use without its key.
+pub fn without_acme_keys(stored: &[u8], seal: Option<&BackupCipher>) -> Option<Vec<u8>> {
+    let has_no_keys = v1::AcmeRecord::decode(stored).is_ok_and(|record| record.keys.is_none());
+    (!has_no_keys).then(|| sealed_or_omitted(stored, seal))
+}
+
+/// Returns an encoded `KeysOfDocument`.
+fn sealed_or_omitted(stored: &[u8], seal: Option<&BackupCipher>) -> Vec<u8> {
     let sealed = seal.and_then(|seal| seal.seal(stored));
     let keys = v1::KeysOfDocument {
         left_out: sealed.is_none(),
         sealed: sealed.unwrap_or_default().into(),
     };
-    let mut out = redacted.encode_to_vec();
-    out.extend(keys.encode_to_vec());
-    Some(out)
+    keys.encode_to_vec()
 }
 
 /// How a backup stores the private keys of a policy document.
@@ -144,6 +160,15 @@ pub fn keys(value: &Bytes) -> PrivateKeys {
 /// Decrypts sealed documents, with their private keys. Returns `None` if the passphrase is wrong or
 /// a document is malformed.
 pub fn decrypt_documents(sealed: &[&Bytes], passphrase: &[u8]) -> Option<Vec<v1::Document>> {
+    decrypt(sealed, passphrase)
+}
+
+/// Like [`decrypt_documents`], for the sealed ACME record.
+pub fn decrypt_acme(sealed: &Bytes, passphrase: &[u8]) -> Option<v1::AcmeRecord> {
+    decrypt(&[sealed], passphrase)?.pop()
+}
+
+fn decrypt<M: Message + Default>(sealed: &[&Bytes], passphrase: &[u8]) -> Option<Vec<M>> {
     let mut seal: Option<BackupCipher> = None;
     let mut out = Vec::new();
     for bytes in sealed {
@@ -153,7 +178,7 @@ pub fn decrypt_documents(sealed: &[&Bytes], passphrase: &[u8]) -> Option<Vec<v1:
             seal = Some(BackupCipher::new(passphrase, *salt).ok()?);
         }
         let stored = seal.as_ref()?.open(bytes)?;
-        out.push(v1::Document::decode(stored.as_slice()).ok()?);
+        out.push(M::decode(stored.as_slice()).ok()?);
     }
     Some(out)
 }
@@ -200,6 +225,27 @@ mod tests {
             decrypt_documents(&[&Bytes::from_static(b"short")], b"horse"),
             None
         );
+    }
+
+    #[test]
+    fn acme_keys_are_sealed_or_omitted() {
+        let record = v1::AcmeRecord {
+            keys: Some(v1::AcmeKeys {
+                account: "SECRET".into(),
+                certificate: "SECRET".into(),
+            }),
+            state: None,
+        };
+        let stored = record.encode_to_vec();
+        let omitted: Bytes = without_acme_keys(&stored, None).unwrap().into();
+        assert_eq!(keys(&omitted), PrivateKeys::Omitted);
+        let seal = BackupCipher::new(b"horse", [7; SALT_LEN]).unwrap();
+        let value: Bytes = without_acme_keys(&stored, Some(&seal)).unwrap().into();
+        assert!(!has_secret(&omitted) && !has_secret(&value));
+        let PrivateKeys::Sealed(sealed) = keys(&value) else {
+            panic!("{value:?}")
+        };
+        assert_eq!(decrypt_acme(&sealed, b"horse"), Some(record));
     }
 
     #[test]

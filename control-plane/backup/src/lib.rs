@@ -35,10 +35,12 @@ pub use archive::{Archive, Message, Messages, Scan};
 pub use catalog::{Catalog, Group};
 pub use frame::MAX_FRAME_BYTES;
 pub use keys::{
-    BackupCipher, PrivateKeys, SALT_LEN, decrypt_documents, keys, without_private_keys,
+    ACME_NAME, BackupCipher, PrivateKeys, SALT_LEN, decrypt_acme, decrypt_documents, keys,
+    without_acme_keys, without_private_keys,
 };
 pub use rows::Row;
 pub use sealane_state::Table;
+pub use sealane_state::acme::KEY as ACME_KEY;
 pub use writer::{RewindPoint, Writer};
 
 /// A SHA-256 digest. The digest of everything before the trailer identifies a backup.

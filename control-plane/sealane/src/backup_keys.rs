@@ -1,7 +1,7 @@
 //! The passphrase of a backup, and the private keys that it protects.
 use crate::{backup_summary::BackupSummary, input};
 use anyhow::{Context, bail};
-use sealane_backup::{BackupCipher, SALT_LEN, decrypt_documents};
+use sealane_backup::{ACME_NAME, BackupCipher, SALT_LEN, decrypt_acme, decrypt_documents};
 use sealane_backup_file::{Encryption, MAX_PASSPHRASE_FILE_BYTES, parse_passphrase};
 use sealane_policy::document_key;
 use std::{
@@ -54,7 +54,7 @@ pub(crate) fn seal(file: Option<&PassphraseFile>) -> anyhow::Result<Option<Backu
     seal.transpose()
 }
 
-/// Decrypts the backup's private keys into `summary.policy`, and returns the names of the documents
+/// Decrypts the backup's private keys into `summary`, and returns the names of the documents
 /// whose keys remain missing. `without` allows encrypted keys to be skipped.
 pub(crate) fn restore_keys(
     summary: &mut BackupSummary,
@@ -76,8 +76,8 @@ pub(crate) fn restore_keys(
         missing.extend(names);
         return Ok(missing);
     };
-    let sealed: Vec<_> = summary.sealed.iter().map(|(_, bytes)| bytes).collect();
-    let documents = decrypt_documents(&sealed, file.passphrase()?).with_context(|| {
+    let passphrase = file.passphrase()?;
+    let wrong_passphrase = || {
         let file = file.path().display();
         if summary.file.is_encrypted() {
             format!(
@@ -86,7 +86,14 @@ pub(crate) fn restore_keys(
         } else {
             format!("{file}: the passphrase is not the one that the backup was made with")
         }
-    })?;
+    };
+    let (acme, sealed): (Vec<_>, Vec<_>) =
+        (summary.sealed.iter()).partition(|(name, _)| name == ACME_NAME);
+    let sealed: Vec<_> = sealed.iter().map(|(_, bytes)| bytes).collect();
+    let documents = decrypt_documents(&sealed, passphrase).with_context(wrong_passphrase)?;
+    if let Some((_, bytes)) = acme.first() {
+        summary.acme = Some(decrypt_acme(bytes, passphrase).with_context(wrong_passphrase)?);
+    }
     for document in documents {
         let key = document_key(&document);
         let mut all = summary.policy.documents.iter_mut();
@@ -97,16 +104,22 @@ pub(crate) fn restore_keys(
     Ok(missing)
 }
 
-/// Returns a line of advice about documents restored without their private keys, or an empty string
+/// Returns lines of advice about documents restored without their private keys, or an empty string
 /// if there are none.
 pub(crate) fn advice(missing: &[String]) -> String {
-    if missing.is_empty() {
-        return String::new();
+    let (acme, documents): (Vec<_>, Vec<_>) =
+        missing.iter().cloned().partition(|name| name == ACME_NAME);
+    let mut advice = String::new();
+    if !documents.is_empty() {
+        advice += &format!(
+            "\nwithout the private keys of {}: apply these documents again with their keys; sealane dkim rotate makes new ones for DKIM",
+            documents.join(", ")
+        );
     }
-    format!(
-        "\nwithout the private keys of {}: apply these documents again with their keys; sealane dkim rotate makes new ones for DKIM",
-        missing.join(", ")
-    )
+    if !acme.is_empty() {
+        advice += "\nwithout the key of the ACME certificate: the relays make a new one, so replace your TLSA records";
+    }
+    advice
 }
 
 #[cfg(test)]

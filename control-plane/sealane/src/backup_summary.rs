@@ -2,7 +2,7 @@
 use crate::backup::input_file::InputFile;
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use sealane_backup::{Archive, Catalog, PrivateKeys, Table};
+use sealane_backup::{ACME_KEY, ACME_NAME, Archive, Catalog, PrivateKeys, Table};
 use sealane_wire::v1::{self, recipient_record::State};
 use sha2::{Digest, Sha256};
 use std::{
@@ -92,6 +92,9 @@ pub(crate) struct BackupSummary {
     pub(crate) sealed: Vec<(String, Bytes)>,
     /// The documents whose private keys are not in the backup.
     pub(crate) left_out: Vec<String>,
+    /// The relays' ACME certificate and its keys, once they are decrypted. Until then they are in
+    /// `sealed` or `left_out`, like a document.
+    pub(crate) acme: Option<v1::AcmeRecord>,
     pub(crate) nodes: Vec<v1::NodeRecord>,
     pub(crate) revocations: Vec<v1::Revocation>,
     /// The destinations for which all mail is held, each with the reason.
@@ -136,11 +139,13 @@ pub(crate) fn read(file: InputFile) -> anyhow::Result<BackupSummary> {
         documents: Vec::new(),
         sealed: Vec::new(),
         left_out: Vec::new(),
+        acme: None,
         nodes,
         revocations: crate::pki::revocations::in_backup(&mut archive).with_context(refused)?,
         holds: holds(&mut archive).with_context(refused)?,
     };
     policy(&mut archive, &mut summary).with_context(refused)?;
+    acme(&mut archive, &mut summary).with_context(refused)?;
     Ok(summary)
 }
 
@@ -198,6 +203,17 @@ fn policy(archive: &mut Archive<InputFile>, summary: &mut BackupSummary) -> anyh
             let document = row.decode().context("policy document")?;
             summary.policy.documents.push(document);
         }
+    }
+    Ok(())
+}
+
+fn acme(archive: &mut Archive<InputFile>, summary: &mut BackupSummary) -> anyhow::Result<()> {
+    let mut rows = archive.scan(0, Some(Table::Cluster), ACME_KEY)?;
+    let row = rows.next(archive)?.filter(|row| row.key == ACME_KEY);
+    match row.map(|row| sealane_backup::keys(&row.value)) {
+        None | Some(PrivateKeys::Complete) => {}
+        Some(PrivateKeys::Omitted) => summary.left_out.push(ACME_NAME.to_owned()),
+        Some(PrivateKeys::Sealed(bytes)) => summary.sealed.push((ACME_NAME.to_owned(), bytes)),
     }
     Ok(())
 }

@@ -11,7 +11,8 @@ use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 use publication::PublicationStatus;
-use rotation::{begin, is_obsolete, switch};
+use rotation::{begin, switch};
+use sealane_dns_records::is_obsolete;
 use sealane_wire::v1::{
     self,
     dkim_key::{Algorithm, State},
@@ -83,7 +84,7 @@ impl From<KeyKind> for Algorithm {
     }
 }
 
-fn today() -> Date {
+pub(crate) fn today() -> Date {
     Timestamp::now().to_zoned(TimeZone::UTC).date()
 }
 
@@ -106,7 +107,7 @@ async fn documents(
 }
 
 /// Normalizes a domain to the form in which the policy stores it: lower case, with A-labels.
-fn stored(domain: &str) -> String {
+pub(crate) fn stored(domain: &str) -> String {
     let key = sealane_policy::stored_key(&format!("DkimKey/{domain}"));
     let name = key.strip_prefix("DkimKey/").unwrap_or(&key);
     name.trim_end_matches('.').to_ascii_lowercase()

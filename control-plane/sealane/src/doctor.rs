@@ -1,9 +1,11 @@
 //! `sealane doctor`: checks an installation for problems and suggests fixes.
+mod acme;
 mod certificates;
 mod cluster;
 mod dns;
 mod held;
 mod processes;
+mod records;
 mod revoked;
 mod routes;
 mod telemetry;
@@ -12,18 +14,21 @@ mod zones;
 use crate::{
     Connection, Output, local_config,
     policy::expiring,
-    show::{print, table},
+    show::{now_ms, print, table},
 };
 use anyhow::bail;
 use clap::Args;
 use serde_json::json;
-use std::path::PathBuf;
+use std::{net::SocketAddr, path::PathBuf};
 
 #[derive(Args, Debug)]
 pub(crate) struct DoctorArgs {
     /// Skip the DNS checks.
     #[arg(long)]
     no_dns: bool,
+    /// The DNS server to query, as address:port. Default: this machine's name servers.
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "no_dns")]
+    name_server: Option<SocketAddr>,
     /// Configuration of this machine's control-plane node.
     #[arg(long, value_name = "FILE", default_value = crate::setup::CONFIG)]
     control_plane: PathBuf,
@@ -116,8 +121,20 @@ pub(crate) async fn run(
     let renew = "renew it: sealane policy apply";
     all.extend(ends.map(|what| warn("policy", what, renew)));
     let hostname = relay.as_ref().map(|r| r.hostname.as_str());
+    let mut acme_state = None;
+    // Without a policy the cluster did not answer, which is reported already.
+    if let Some(policy) = &policy {
+        match Box::pin(crate::certificate::in_use(connection, relay.as_ref())).await {
+            Ok(state) => acme_state = state,
+            Err(e) => all.push(warn("ACME certificate", format!("{e:#}"), "try again")),
+        }
+        let evaluate = |state| acme::evaluate(state, policy, now_ms());
+        all.extend(acme_state.iter().flat_map(evaluate));
+    }
     if !args.no_dns {
-        all.extend(dns::check(hostname, policy.as_ref()).await);
+        let hosts = crate::dns::hosts(Vec::new(), relay.as_ref(), acme_state.as_ref());
+        let checks = dns::check(args.name_server, hostname, &hosts, policy.as_ref());
+        all.extend(Box::pin(checks).await);
     }
     show(&all, output);
     let failed = all.iter().filter(|f| f.severity == Severity::Fail).count();

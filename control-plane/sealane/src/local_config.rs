@@ -42,6 +42,7 @@ pub(crate) struct Listeners {
     pub(crate) submissions: Option<SocketAddr>,
     #[serde(rename = "smtpsRelay")]
     pub(crate) smtps_relay: Option<SocketAddr>,
+    pub(crate) https: Option<SocketAddr>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -49,6 +50,16 @@ pub(crate) struct Listeners {
 pub(crate) enum Certificates {
     One(CertificateFiles),
     Several(Vec<CertificateFiles>),
+    Acme { acme: Acme },
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Acme {
+    pub(crate) directory: String,
+    pub(crate) email: Option<String>,
+    #[serde(default)]
+    pub(crate) names: Vec<String>,
+    pub(crate) ca: Option<PathBuf>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -62,6 +73,14 @@ impl Certificates {
         match self {
             Self::One(one) => std::slice::from_ref(one),
             Self::Several(all) => all,
+            Self::Acme { .. } => &[],
+        }
+    }
+
+    pub(crate) fn acme(&self) -> Option<&Acme> {
+        match self {
+            Self::Acme { acme } => Some(acme),
+            Self::One(_) | Self::Several(_) => None,
         }
     }
 }

@@ -13,12 +13,14 @@ mod audit;
 mod backup;
 mod backup_keys;
 mod backup_summary;
+mod certificate;
 mod certified;
 mod completion;
 mod connect;
 mod content;
 mod context;
 mod dkim;
+mod dns;
 mod doctor;
 mod egress;
 mod encryption;
@@ -169,6 +171,12 @@ enum Command {
     /// Manage DKIM signing keys.
     #[command(subcommand)]
     Dkim(dkim::DkimCommand),
+    /// Print the DNS records to publish.
+    #[command(subcommand)]
+    Dns(dns::DnsCommand),
+    /// Show or renew the certificate that the relays obtain by ACME.
+    #[command(subcommand)]
+    Certificate(certificate::CertificateCommand),
     /// Review TLS with other domains: reports, refused clients and stricter policies.
     #[command(subcommand)]
     Tls(tls_report::TlsCommand),
@@ -371,6 +379,8 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
             node::change(&cli.connection, output, Change::Replace, node, with, wait).await
         }
         Command::Queue(c) => queue::run(c, &cli.connection, output).await,
+        Command::Dns(c) => Box::pin(dns::run(c, &cli.connection, cli.output)).await,
+        Command::Certificate(c) => Box::pin(certificate::run(c, &cli.connection, output)).await,
         Command::Message(c) => message::run(c, &cli.connection, output).await,
         Command::Explain(c) => Box::pin(explain::run(c, &cli.connection, output)).await,
         Command::Audit(args) => audit::run(&args, &cli.connection, output).await,

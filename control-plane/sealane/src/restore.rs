@@ -139,6 +139,7 @@ pub(crate) async fn run(
     let policy = v1::RestoreClusterRequest {
         documents: summary.policy.documents.clone(),
         policy_revision: summary.policy.revision,
+        acme: summary.acme.clone(),
         ..step(Step::Policy)
     };
     cluster_step(connection, policy).await?;

@@ -1,18 +1,17 @@
 //! `sealane setup`, which turns a server with the binaries installed into a mail relay, and the
 //! commands that add more machines.
+mod acme;
 mod files;
 pub(crate) mod invite;
 pub(crate) mod join;
 mod machine;
 mod plan;
-mod records;
 pub(crate) mod services;
 mod summary;
 mod volume_key;
 
-pub(crate) use machine::is_public;
+pub(crate) use machine::{is_public, public_addresses};
 pub(crate) use plan::{CONFIG, CONTEXTS, RELAY_CONFIG};
-pub(crate) use records::reverse;
 
 use crate::{
     Connection, Output,
@@ -63,6 +62,8 @@ pub(crate) struct SetupArgs {
     /// certificate.
     #[arg(long, value_name = "FILE")]
     certificate: Option<PathBuf>,
+    #[command(flatten)]
+    acme: acme::AcmeArgs,
     /// The address at which other machines of the cluster reach this one. Default: its address on
     /// the interface with the default route.
     #[arg(long, value_name = "IP")]
@@ -153,7 +154,7 @@ fn checked_address(given: Option<IpAddr>) -> IpAddr {
         .unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
-fn full_name(flag: &str, name: &str) -> anyhow::Result<String> {
+pub(crate) fn full_name(flag: &str, name: &str) -> anyhow::Result<String> {
     let name = name.trim().trim_end_matches('.').to_ascii_lowercase();
     let parsed = DomainName::parse(&name).with_context(|| format!("{flag} {name:?}"))?;
     ensure!(
@@ -222,6 +223,15 @@ fn fresh_password() -> String {
         .collect()
 }
 
+fn first_policy(args: &SetupArgs, machine: &Machine, domains: &[String]) -> FirstPolicy {
+    FirstPolicy {
+        domains: domains.to_vec(),
+        route: args.route.clone(),
+        submitter: args.submitter.clone(),
+        mta_sts_mx: machine.acme.as_ref().map(|_| machine.hostname.clone()),
+    }
+}
+
 /// Returns all files for the machine that bootstraps a new cluster.
 fn bootstrap_files(
     args: &SetupArgs,
@@ -251,21 +261,17 @@ fn bootstrap_files(
         Owner::Relay,
         subject,
     ));
-    parts.push(match &args.certificate {
-        Some(certificate) => {
+    parts.extend(match (&args.certificate, &machine.acme) {
+        (Some(certificate), _) => {
             let pair = public_pair(certificate, key, &machine.hostname)?;
-            plan::given(plan::PUBLIC, Owner::Relay, &pair).replacing()
+            Some(plan::given(plan::PUBLIC, Owner::Relay, &pair).replacing())
         }
-        None => plan::self_signed(&machine.hostname),
+        (None, Some(acme)) => acme.ca_file(),
+        (None, None) => Some(plan::self_signed(&machine.hostname)),
     });
     parts.extend(machine.encrypts.then(|| volume_key::part(&site.root)));
     parts.extend(machine.configurations());
-    let policy = FirstPolicy {
-        domains: domains.to_vec(),
-        route: args.route.clone(),
-        submitter: args.submitter.clone(),
-    };
-    parts.push(policy.part(fresh_password()));
+    parts.push(first_policy(args, machine, domains).part(fresh_password()));
     parts.push(plan::context(machine));
     parts.extend(site.system_parts(machine, args.programs.as_deref())?);
     Ok(parts)
@@ -301,10 +307,11 @@ pub(crate) async fn run(
         bootstraps: true,
         encrypts: volume_key::is_wanted(&files, true),
         v6: addresses.iter().any(|a| a.is_ipv6() && is_public(a)),
+        acme: args.acme.settings(&domains)?,
     };
     let parts = bootstrap_files(&args, connection.key.as_deref(), &site, &machine, &domains)?;
     files.refuse_foreign(&parts)?;
-    prepare(&site).await?;
+    prepare(&site, &machine).await?;
     let outcomes = files.write(parts, site.dry_run)?;
     let stage = start(&site, &outcomes).await?;
     if stage == Stage::Running {
@@ -313,16 +320,18 @@ pub(crate) async fn run(
         services::until_ready(services::RELAY, RELAY_READY_TIMEOUT).await?;
     }
     let policy = std::fs::read_to_string(files.real(POLICY)).unwrap_or_default();
+    let documents = first_policy(&args, &machine, &domains).domain_documents();
+    let host = sealane_dns_records::Host {
+        name: machine.hostname.clone(),
+        addresses: Some(public_addresses()),
+        // The key is not final yet, so `sealane dns records` prints the TLSA record later.
+        keys: Vec::new(),
+    };
     let summary = SetupSummary {
         outcomes,
         stage,
         dry_run: site.dry_run,
-        records: records::records(
-            &machine.hostname,
-            &domains,
-            &addresses,
-            args.route.is_some(),
-        ),
+        records: sealane_dns_records::records(&[host], &domains, &documents, crate::dkim::today()),
         login: plan::password(&policy).map(|password| (args.submitter.clone(), password)),
         sender: domains
             .first()
@@ -336,10 +345,10 @@ pub(crate) async fn run(
 
 /// Checks that the ports are free, and creates the accounts and the data directory, before any file
 /// is written.
-async fn prepare(site: &InstallTarget) -> anyhow::Result<()> {
+async fn prepare(site: &InstallTarget, machine: &Machine) -> anyhow::Result<()> {
     if site.acts() {
         if !services::any_answers().await
-            && let Err(taken) = services::ports_are_free()
+            && let Err(taken) = services::ports_are_free(machine.acme.is_some())
         {
             // The ports may belong to a relay from an earlier setup that is still starting and does
             // not answer yet.

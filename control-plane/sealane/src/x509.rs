@@ -41,6 +41,12 @@ pub(crate) fn info(certificate: &CertificateDer<'_>) -> anyhow::Result<Certifica
     })
 }
 
+/// Returns a certificate's SubjectPublicKeyInfo, in DER.
+pub(crate) fn public_key(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    Some(parsed.public_key().raw.to_vec())
+}
+
 impl CertificateInfo {
     /// Whether the certificate is valid for `host`. A `*` matches exactly one label (RFC 9525
     /// section 6.3).

@@ -12,19 +12,20 @@ use crate::{
     },
     raft::{self, RaftTransport},
     service::{
-        admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc, encryption::EncryptionRpc,
-        history::HistoryRpc, large_request::LargeRequestRouter, pki::PkiRpc, policy::PolicyRpc,
-        queue::QueueRpc, throttle::ThrottleRpc, transport::TransportRpc,
+        acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc,
+        encryption::EncryptionRpc, history::HistoryRpc, large_request::LargeRequestRouter,
+        pki::PkiRpc, policy::PolicyRpc, queue::QueueRpc, throttle::ThrottleRpc,
+        transport::TransportRpc,
     },
 };
 use sealane_admin::Gateway;
 use sealane_runtime::{grpc, world::Listener};
 use sealane_wire::v1::{
-    admin_server::AdminServer, backup_server::BackupServer, certified_server::CertifiedServer,
-    cluster_server::ClusterServer, encryption_server::EncryptionServer,
-    evidence_server::EvidenceServer, history_server::HistoryServer, pki_server::PkiServer,
-    policy_server::PolicyServer, queue_server::QueueServer, throttle_server::ThrottleServer,
-    transport_server::TransportServer,
+    acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer,
+    certified_server::CertifiedServer, cluster_server::ClusterServer,
+    encryption_server::EncryptionServer, evidence_server::EvidenceServer,
+    history_server::HistoryServer, pki_server::PkiServer, policy_server::PolicyServer,
+    queue_server::QueueServer, throttle_server::ThrottleServer, transport_server::TransportServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -144,6 +145,9 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             common.store.clone(),
             proposer.clone(),
         )))
+        .add_service(AcmeServer::new(AcmeRpc {
+            proposer: proposer.clone(),
+        }))
         .add_service(PkiServer::new(PkiRpc {
             proposer: proposer.clone(),
         }))

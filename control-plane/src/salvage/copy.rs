@@ -50,6 +50,7 @@ pub(super) fn group(
         report,
     };
     if id == GroupId::META {
+        copy.acme(cipher)?;
         copy.table(Table::Node)?;
         copy.policy(cipher)?;
         copy.table(Table::Hold)?;
@@ -111,6 +112,21 @@ impl<W: Write> GroupCopy<'_, W> {
 
     fn table(&mut self, table: Table) -> Result<(), BackupError> {
         self.scan(table, |copy, key, value| copy.put(table as u8, key, value))
+    }
+
+    fn acme(&mut self, cipher: Option<&BackupCipher>) -> Result<(), BackupError> {
+        self.scan(Table::Cluster, |copy, key, value| {
+            let is_acme = key == sealane_state::acme::KEY;
+            let value = is_acme.then(|| sealane_backup::without_acme_keys(&value, cipher));
+            let Some(value) = value.flatten() else {
+                return Ok(());
+            };
+            if cipher.is_none() {
+                let name = sealane_backup::ACME_NAME.to_owned();
+                copy.report.without_keys.push(name);
+            }
+            copy.put(Table::Cluster as u8, key, value.into())
+        })
     }
 
     fn policy(&mut self, cipher: Option<&BackupCipher>) -> Result<(), BackupError> {

@@ -9,9 +9,9 @@ use crate::{
     members::proposer::Proposer,
     raft::{Group, Groups, ProposeError, codec},
 };
-use sealane_backup::{BackupCipher, without_private_keys};
+use sealane_backup::{BackupCipher, without_acme_keys, without_private_keys};
 use sealane_runtime::identity::WorkloadId;
-use sealane_state::Table;
+use sealane_state::{Table, acme};
 use sealane_store::{Export, SnapshotRecord, StoreError};
 use sealane_types::GroupId;
 use sealane_wire::v1::{
@@ -153,6 +153,10 @@ impl BackupRpc {
             if is_document && let Some(value) = without_private_keys(&record.value, seal) {
                 record.value = value.into();
             }
+            let is_acme = record.table == Table::Cluster as u8 && record.key == acme::KEY;
+            if is_acme && let Some(value) = without_acme_keys(&record.value, seal) {
+                record.value = value.into();
+            }
         };
         let done = group
             .store()
@@ -280,6 +284,7 @@ impl BackupService for BackupRpc {
             documents: r.documents,
             policy_revision: r.policy_revision,
             messages: r.messages,
+            acme: r.acme.map(Box::new),
             actor,
         });
         let committed = self.proposer.propose(GroupId::META, op).await?;

@@ -2,7 +2,7 @@
 //! the command's handler.
 use crate::{
     cluster::{
-        holds, nodes, policy, policy_secrets, revocations, sts, throttle, tls_refusals,
+        acme, holds, nodes, policy, policy_secrets, revocations, sts, throttle, tls_refusals,
         tls_reports, warm_up,
     },
     cluster_version,
@@ -158,6 +158,7 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::ChangeRevocations(o) if meta => without_body(revocations::change(s, &o)?),
         Op::RestoreCluster(o) if meta => without_body(restore::cluster(s, o)?),
         Op::SetPolicyOwners(o) if meta => without_body(policy_owners::set(s, o)?),
+        Op::Acme(o) if meta => without_body(acme::apply(s, *o)?),
         Op::StsPolicy(o) if meta => without_body(sts::sts_policy(s, o)?),
         Op::CountTlsSessions(o) if meta => without_body(tls_reports::count(s, o)?),
         Op::TakeTlsReport(o) if meta => without_body(tls_reports::take(s, o)?),

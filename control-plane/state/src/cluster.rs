@@ -4,6 +4,7 @@
 //! ```text
 //!  nodes (bootstrap, join, change, report) ─► registry ─► placement          policy          holds
 //! ```
+pub mod acme;
 pub(crate) mod holds;
 pub(crate) mod nodes;
 pub mod placement;

@@ -34,7 +34,7 @@ use sealane_records::v1;
 use std::iter::from_fn;
 
 /// The cluster version of this build.
-pub const CLUSTER_VERSION: u32 = 5;
+pub const CLUSTER_VERSION: u32 = 6;
 /// The number of the field `record_cluster_version` in `Command`.
 const RECORD_CLUSTER_VERSION: u32 = 83;
 
@@ -184,6 +184,7 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (90, 4, &ONE),             // change_revocations
     (100, 5, &ONE),            // erase_policy_secrets
     (110, 5, &ONE),            // set_policy_owners
+    (200, 6, &ONE),            // acme
 ];
 
 /// Returns the field numbers in `COMMAND`.

@@ -42,7 +42,7 @@ mod tables;
 mod tests;
 
 pub use apply::apply;
-pub use cluster::{placement, policy_owners, policy_secrets, revocations};
+pub use cluster::{acme, placement, policy_owners, policy_secrets, revocations};
 pub use queue::{
     fates::DEDUPE_WINDOW_MS,
     history::{look_up as history, tls::Deliveries},

@@ -6,7 +6,7 @@
 //! skipped. An interrupted restore resumes from that id, so a message that was restored and has
 //! since been delivered is not restored again.
 use crate::{
-    cluster::policy,
+    cluster::{acme, policy},
     queries,
     queue::{
         body::{drop_uploads, take_body},
@@ -164,6 +164,9 @@ fn policy<T: WriteTables>(
         let revision = o.policy_revision.to_be_bytes();
         s.tables.put(Table::Policy, b"", &revision);
         s.effects.push(Effect::Policy(o.policy_revision));
+    }
+    if let Some(record) = o.acme {
+        acme::restore(s, *record);
     }
     let what = policy::named(s, &keys, || keys.join(" "));
     audit(s, &o.actor, "restore.policy", &what);

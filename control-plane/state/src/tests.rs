@@ -9,6 +9,7 @@ use sealane_records::v1::{
 use sealane_types::{GroupId, MessageId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
+mod acme;
 mod certified;
 mod clock;
 mod cluster_version;

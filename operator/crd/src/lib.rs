@@ -41,7 +41,8 @@ pub use policy::{
     RelayPolicy, RelayPolicySpec, RelayPolicyStatus,
 };
 pub use relay::{
-    Autoscaling, ClientAddress, Expose, ExposeType, Listeners, NodePorts, PublicCertificate, Relay,
+    Acme, Autoscaling, ClientAddress, Expose, ExposeType, Listeners, NodePorts, PublicCertificate,
+    Relay, RelayCertificate,
 };
 pub use settings::{
     CertManager, Certificates, Issuer, IssuerRef, LogFormat, Monitoring, NetworkPolicySettings,

@@ -19,6 +19,12 @@ use std::collections::BTreeMap;
     validation = Rule::new("!(has(self.listeners.smtpsRelay) && self.listeners.smtpsRelay && self.expose.clientAddress == 'Lost')")
         .message("expose.clientAddress: Lost is not possible with listeners.smtpsRelay, which checks clients' addresses as mx does. Use Local or ProxyProtocol")
         .field_path(".expose.clientAddress"),
+    validation = Rule::new("!has(self.certificate.acme) || (has(self.listeners.https) && self.listeners.https)")
+        .message("certificate.acme needs listeners.https: the CA validates each name on port 443")
+        .field_path(".listeners"),
+    validation = Rule::new("!has(self.certificate.acme) || !has(self.additionalCertificates) || self.additionalCertificates.size() == 0")
+        .message("additionalCertificates: not possible with certificate.acme: put further names into its names")
+        .field_path(".additionalCertificates"),
     validation = Rule::new("!(self.expose.type == 'HostPort' && has(self.autoscaling))")
         .message("autoscaling: with expose.type HostPort each node of Kubernetes takes one relay node: a HorizontalPodAutoscaler would make pods that find no place")
         .field_path(".autoscaling")
@@ -45,9 +51,8 @@ pub struct Relay {
     /// How clients reach the relay nodes.
     #[serde(default)]
     pub expose: Expose,
-    /// The server certificate for the SMTP listeners: a Secret of type kubernetes.io/tls. It is
-    /// reloaded when the Secret changes, without closing connections.
-    pub certificate: PublicCertificate,
+    /// The server certificate for the listeners: from a Secret, or by ACME.
+    pub certificate: RelayCertificate,
     /// Server certificates for further host names, or with another key type. A client gets the
     /// first certificate that matches the name it asks for, and otherwise `certificate`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -102,6 +107,44 @@ pub struct Relay {
     pub config: BTreeMap<String, Value>,
 }
 
+/// Where the relay nodes' certificate comes from.
+#[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = Rule::new("has(self.secretName) != has(self.acme)")
+    .message("certificate: give either secretName or acme"))]
+#[serde(rename_all = "camelCase")]
+pub struct RelayCertificate {
+    /// Name of a Secret of type kubernetes.io/tls. The certificate is reloaded when the Secret
+    /// changes, without closing connections.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
+    pub secret_name: Option<String>,
+    /// The relay nodes obtain and renew the certificate themselves. This needs listeners.https, and
+    /// agrees to the CA's terms of service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acme: Option<Acme>,
+}
+
+/// An ACME CA, and what to order from it.
+#[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Acme {
+    /// The https URL of the CA's directory.
+    #[schemars(length(min = 9, max = 2048), regex(pattern = "^https://"))]
+    pub directory: String,
+    /// The contact address of the account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 3, max = 254))]
+    pub email: Option<String>,
+    /// Names for the certificate besides hostname and the MTA-STS policy hosts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 99), inner(length(min = 3, max = 253)))]
+    pub names: Vec<String>,
+    /// A Secret whose key `ca.crt` holds the CAs of a private directory's server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
+    pub ca_secret: Option<String>,
+}
+
 /// A Secret of type kubernetes.io/tls.
 #[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -130,6 +173,10 @@ pub struct Listeners {
     /// the partners' CAs as config.login.clientCa. Off unless it is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub smtps_relay: bool,
+    /// Port 443: the MTA-STS policies of the served domains, and ACME challenges. Off unless it is
+    /// set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub https: bool,
 }
 
 /// How clients reach the relay nodes.
@@ -244,6 +291,10 @@ pub struct NodePorts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub smtps_relay: Option<u16>,
+    /// The node port for port 443.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub https: Option<u16>,
 }
 
 /// Settings of the HorizontalPodAutoscaler.
@@ -299,6 +350,7 @@ impl Default for Listeners {
             submission: true,
             submissions: true,
             smtps_relay: false,
+            https: false,
         }
     }
 }

@@ -308,6 +308,8 @@ pub struct CertPlan {
 /// The state of the SMTP server certificate, in the Secret that `spec.relay.certificate` names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServerCertFacts {
+    /// The relay nodes obtain it by ACME, so the operator does not see it.
+    Acme,
     /// There is no such Secret.
     Missing,
     /// The Secret has no certificate with a matching key, for this reason.

@@ -270,7 +270,7 @@ fn public(v: &ClusterView<'_>) -> Option<(&'static str, String)> {
                 format!("the certificate in the Secret {secret:?} ends soon and was not renewed"),
             ))
         }
-        ServerCertFacts::Present { .. } => None,
+        ServerCertFacts::Present { .. } | ServerCertFacts::Acme => None,
     }
 }
 

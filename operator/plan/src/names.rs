@@ -46,6 +46,8 @@ pub const SUBMISSION_PORT: u16 = 2587;
 pub const SUBMISSIONS_PORT: u16 = 2465;
 /// The container port of the listener for partners' relays.
 pub const SMTPS_RELAY_PORT: u16 = 2466;
+/// The container port of the relay nodes' HTTPS listener.
+pub const HTTPS_PORT: u16 = 2443;
 /// The container port on which the control plane publishes the trace log.
 pub const TRACE_PORT: u16 = 8443;
 

@@ -1,4 +1,5 @@
 //! Validates a RelayCluster, including the checks that the API server's CEL rules cannot express.
+mod acme;
 mod backup;
 mod pod_template;
 pub(crate) mod programs;
@@ -247,6 +248,7 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
         x.node_ports.and_then(|p| p.submission),
         x.node_ports.and_then(|p| p.submissions),
         x.node_ports.and_then(|p| p.smtps_relay),
+        x.node_ports.and_then(|p| p.https),
     ];
     let mut ports: Vec<u16> = taken.into_iter().flatten().collect();
     let before = ports.len();
@@ -257,6 +259,7 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
         "relay.expose.nodePorts",
         "the same port twice",
     );
+    acme::check(e, r);
     for (n, certificate) in r.additional_certificates.iter().enumerate() {
         let field = format!("relay.additionalCertificates[{n}].secretName");
         object_name(e, &field, &certificate.secret_name);

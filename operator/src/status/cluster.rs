@@ -61,7 +61,7 @@ pub(crate) fn of_cluster(cluster: &RelayCluster, s: &StatusInput<'_>) -> RelayCl
         relays_wanted: spec.relay.replicas,
         certs: &s.certificates.plan,
         public: &s.certificates.public,
-        public_secret: &spec.relay.certificate.secret_name,
+        public_secret: (spec.relay.certificate.secret_name.as_deref()).unwrap_or_default(),
         hostname: &spec.relay.hostname,
         policy: s.policy,
         now: u64::try_from(Timestamp::now().as_second()).unwrap_or(0),
@@ -179,7 +179,7 @@ fn times(c: &Certificates) -> CertificateTimes {
     };
     let public = match &c.public {
         ServerCertFacts::Present { cert, .. } => Some(cert.not_after),
-        ServerCertFacts::Missing | ServerCertFacts::Unusable(_) => None,
+        ServerCertFacts::Acme | ServerCertFacts::Missing | ServerCertFacts::Unusable(_) => None,
     };
     CertificateTimes {
         ca_not_after: c.plan.ca_not_after.and_then(at),

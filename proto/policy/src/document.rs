@@ -137,6 +137,7 @@ fn domain(x: &v1::DomainDocument) -> Result<(), FieldError> {
     if !x.tls_reports.is_empty() {
         local_part("tlsReports", &x.tls_reports)?;
     }
+    crate::mta_sts::check(x)?;
     for sealer in &x.trusted_sealers {
         name_is_domain("trustedSealers", sealer)?;
     }

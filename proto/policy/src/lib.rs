@@ -22,6 +22,7 @@ mod explain;
 mod flow;
 mod lint;
 mod logins;
+mod mta_sts;
 mod names;
 mod networks;
 mod password;
@@ -59,6 +60,7 @@ pub use flow::{
 };
 pub use lint::hints;
 pub use logins::{hide_passwords, hide_private_keys, keep_passwords};
+pub use mta_sts::{DEFAULT_MTA_STS_MAX_AGE_S, MtaStsPolicy, mta_sts_domain, mta_sts_host};
 pub use names::{parse_key, stored_key};
 pub use password::{
     Password, hash_password, parse_with_passwords, set_verifiers, stored_verifier, verifiers_of,

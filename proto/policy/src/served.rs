@@ -29,6 +29,7 @@ pub(crate) struct ServedDomain {
     aliases: HashMap<String, Vec<Mailbox>>,
     /// The local part that receives TLS reports. Empty if there is none.
     pub(crate) tls_reports: String,
+    pub(crate) mta_sts: Option<crate::MtaStsPolicy>,
     pub(crate) dmarc: DmarcRule,
     pub(crate) accepts_certified: bool,
     asks_next_hop: bool,
@@ -59,6 +60,7 @@ impl ServedDomain {
                 .filter(|(_, mailboxes)| !mailboxes.is_empty())
                 .collect(),
             tls_reports: lower(&document.tls_reports),
+            mta_sts: document.mta_sts.as_deref().map(crate::MtaStsPolicy::new),
             dmarc: DmarcRule::new(&document),
             accepts_certified: document.accepts_certified,
             asks_next_hop: document.asks_next_hop,

@@ -9,6 +9,7 @@ use crate::{
     document_key,
     egress::YamlEgress,
     flow::YamlFlow,
+    mta_sts::YamlMtaSts,
     names::{stored_domain, stored_local_part, stored_mailbox},
     networks::with_prefix,
     password,
@@ -144,6 +145,8 @@ pub(crate) struct YamlDomain {
     aliases: Option<BTreeMap<Word, Words>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_reports: Option<Word>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mta_sts: Option<Box<YamlMtaSts>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     dmarc: Option<Word>,
     #[serde(default, skip_serializing_if = "Words::is_empty")]
@@ -402,6 +405,7 @@ impl Yaml {
                 recipient_delimiter,
                 aliases,
                 tls_reports,
+                mta_sts,
                 dmarc: given_dmarc,
                 trusted_sealers,
                 certified,
@@ -429,6 +433,7 @@ impl Yaml {
                     tls_reports: tls_reports
                         .map_or_else(|| Ok(String::new()), |w| local_part(&w.0))
                         .or_else(|e| wrong("tlsReports", e))?,
+                    mta_sts: mta_sts.map(|x| x.into_wire().map(Box::new)).transpose()?,
                     dmarc: dmarc::stored(given_dmarc)?.into(),
                     trusted_sealers: each("trustedSealers", trusted_sealers, |name| {
                         Ok(stored_domain(name)?.to_ascii_lowercase())

@@ -87,6 +87,13 @@ impl std::fmt::Debug for v1::MakeTraceKeyOp {
     }
 }
 
+impl std::fmt::Debug for v1::AcmeKeys {
+    /// Omits the keys, to keep them out of logs.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("AcmeKeys").finish_non_exhaustive()
+    }
+}
+
 impl std::fmt::Debug for v1::CosignerRecord {
     /// Omits the key's seed, to keep it out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

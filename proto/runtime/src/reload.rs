@@ -204,6 +204,12 @@ impl<T: Certified> Live<T> {
         ReloadOutcome::Renewed
     }
 
+    /// Switches to a value that does not come from files. This is for a `Live` that has none.
+    pub fn replace(&self, next: T) {
+        self.figures.show(next.ends());
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+    }
+
     fn refuse(&self, digests: &mut FileDigests, refused: [u8; 32], why: &str) -> ReloadOutcome {
         let label = CertificateLabel {
             certificate: self.name,

@@ -15,6 +15,7 @@
 //! - [`ShareClient`] requests connection slots and rate tokens for destinations.
 //! - [`TransportClient`] reads and stores what is known about other domains' TLS.
 //! - [`ThrottleClient`] asks how long SMTP clients must be delayed.
+//! - [`AcmeClient`] shares the relays' certificate, and the work of ordering it.
 //!
 //! All share one [`Members`], which holds the control plane's addresses: the configured ones, and
 //! those that its nodes report.
@@ -24,6 +25,7 @@
 //! reported as unknown.
 #![forbid(unsafe_code)]
 
+mod acme;
 mod any_node;
 mod backoff;
 mod deliver;
@@ -40,6 +42,7 @@ mod throttle;
 mod trace_key;
 mod transport;
 
+pub use acme::AcmeClient;
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
 pub use members::{Dial, InstanceInterceptor, Members, NodeChannel, mtls};
 pub use policy_watch::PolicyWatch;

@@ -1,31 +1,83 @@
-//! The `certificate` setting, which is either one certificate and key pair or a list of them.
-use super::PublicCertificate;
+//! The `certificate` setting: one certificate and key pair, a list of them, or `acme`.
+use super::{AcmeConfig, PublicCertificate, RelayNodeConfig};
+use sealane_runtime::{config::ConfigError, identity, reload::CertificateMetrics};
 use serde::{
     Deserialize, Deserializer,
     de::{Error, MapAccess, SeqAccess, Visitor, value::MapAccessDeserializer},
 };
-use std::fmt;
+use std::{fmt, path::PathBuf};
 
-/// Deserializes one pair or a non-empty list. It uses a visitor because an untagged enum would lose
-/// the line numbers of errors.
-pub(super) fn one_or_more<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Vec<PublicCertificate>, D::Error> {
-    deserializer.deserialize_any(OneOrMore)
+/// Where the certificate of the listeners comes from.
+#[derive(Debug, Clone)]
+pub enum Certificates {
+    /// One or more pairs of files. Each client gets the first certificate that it supports.
+    Files(Vec<PublicCertificate>),
+    /// The cluster obtains one certificate for all relays.
+    Acme(AcmeConfig),
 }
 
-struct OneOrMore;
+impl Certificates {
+    /// Returns the pairs of files. With ACME there are none.
+    pub(crate) fn files(&self) -> &[PublicCertificate] {
+        match self {
+            Self::Files(files) => files,
+            Self::Acme(_) => &[],
+        }
+    }
 
-impl<'de> Visitor<'de> for OneOrMore {
-    type Value = Vec<PublicCertificate>;
+    pub(super) fn validate(&self, config: &RelayNodeConfig) -> Result<(), ConfigError> {
+        if let Self::Acme(acme) = self {
+            return acme.validate(config);
+        }
+        for shown in self.files() {
+            identity::certificates(&shown.certificate)
+                .map_err(|e| ConfigError::field("certificate.certificate", format!("{e:#}")))?;
+            identity::private_key(&shown.key)
+                .map_err(|e| ConfigError::field("certificate.key", format!("{e:#}")))?;
+        }
+        crate::ingress::public_tls(self.files(), CertificateMetrics::default())
+            .map(drop)
+            .map_err(|e| ConfigError::field("certificate.certificate", format!("{e:#}")))
+    }
+}
+
+/// This uses a visitor because an untagged enum would lose the line numbers of errors.
+impl<'de> Deserialize<'de> for Certificates {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(MapOrList)
+    }
+}
+
+/// The setting as a map.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Fields {
+    certificate: Option<PathBuf>,
+    key: Option<PathBuf>,
+    acme: Option<AcmeConfig>,
+}
+
+struct MapOrList;
+
+impl<'de> Visitor<'de> for MapOrList {
+    type Value = Certificates;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("{certificate, key} or a list of them")
+        f.write_str("{certificate, key} or a list of them, or {acme}")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
-        let one = PublicCertificate::deserialize(MapAccessDeserializer::new(map))?;
-        Ok(vec![one])
+        let fields = Fields::deserialize(MapAccessDeserializer::new(map))?;
+        match (fields.certificate, fields.key, fields.acme) {
+            (None, None, Some(acme)) => Ok(Certificates::Acme(acme)),
+            (_, _, Some(_)) => Err(A::Error::custom("give either acme, or certificate and key")),
+            (None, _, None) => Err(A::Error::missing_field("certificate")),
+            (_, None, None) => Err(A::Error::missing_field("key")),
+            (Some(certificate), Some(key), None) => {
+                let pair = PublicCertificate { certificate, key };
+                Ok(Certificates::Files(vec![pair]))
+            }
+        }
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
@@ -36,6 +88,6 @@ impl<'de> Visitor<'de> for OneOrMore {
         if all.is_empty() {
             return Err(A::Error::custom("needs at least one {certificate, key}"));
         }
-        Ok(all)
+        Ok(Certificates::Files(all))
     }
 }

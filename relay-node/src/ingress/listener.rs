@@ -16,7 +16,7 @@ use std::{
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpListener, TcpStream},
-    sync::Semaphore,
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::{sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -41,26 +41,8 @@ pub(super) async fn serve(
     let config = context.session_config(kind);
     let permits = Arc::new(Semaphore::new(context.max_connections));
     let per_address = PerAddress::new(context.max_per_address);
-    tracing::info!(listener = kind.as_str(), address = %socket.local_addr().map_or_else(|e| e.to_string(), |a| a.to_string()), "listening");
-    loop {
-        let permit = tokio::select! {
-            p = permits.clone().acquire_owned() => p,
-            () = stop.cancelled() => return,
-        };
-        let Ok(permit) = permit else { return };
-        let accepted = tokio::select! {
-            a = socket.accept() => a,
-            () = stop.cancelled() => return,
-        };
-        let (tcp, peer) = match accepted {
-            Ok(a) => a,
-            Err(e) => {
-                tracing::warn!(listener = kind.as_str(), error = %e, "accept failed");
-                sleep(ACCEPT_BACKOFF).await;
-                continue;
-            }
-        };
-        let _ = tcp.set_nodelay(true);
+    log_listening(kind.as_str(), &socket);
+    while let Some((tcp, peer, permit)) = accept(kind.as_str(), &socket, &permits, &stop).await {
         let task = ConnectionTask {
             context: context.clone(),
             kind,
@@ -76,6 +58,36 @@ pub(super) async fn serve(
                 .await;
             drop(permit);
         });
+    }
+}
+
+pub(super) fn log_listening(listener: &'static str, socket: &TcpListener) {
+    let address = socket.local_addr();
+    let address = address.map_or_else(|e| e.to_string(), |a| a.to_string());
+    tracing::info!(listener, %address, "listening");
+}
+
+/// Takes one of the `permits`, and then accepts a connection. Returns `None` once `stop` is
+/// cancelled.
+pub(super) async fn accept(
+    listener: &'static str,
+    socket: &TcpListener,
+    permits: &Arc<Semaphore>,
+    stop: &CancellationToken,
+) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
+    let permit = stop.run_until_cancelled(permits.clone().acquire_owned());
+    let permit = permit.await?.ok()?;
+    loop {
+        match stop.run_until_cancelled(socket.accept()).await? {
+            Ok((tcp, peer)) => {
+                let _ = tcp.set_nodelay(true);
+                return Some((tcp, peer, permit));
+            }
+            Err(e) => {
+                tracing::warn!(listener, error = %e, "accept failed");
+                sleep(ACCEPT_BACKOFF).await;
+            }
+        }
     }
 }
 
@@ -150,20 +162,20 @@ impl Drop for OpenSession<'_> {
 
 /// The number of open connections per client address, and its limit.
 #[derive(Debug, Clone)]
-struct PerAddress {
+pub(super) struct PerAddress {
     limit: usize,
     open: Arc<Mutex<HashMap<IpAddr, usize>>>,
 }
 
 /// A connection slot of one client address. Dropping it frees the slot.
 #[derive(Debug)]
-struct Slot {
+pub(super) struct Slot {
     open: Arc<Mutex<HashMap<IpAddr, usize>>>,
     address: IpAddr,
 }
 
 impl PerAddress {
-    fn new(limit: usize) -> Self {
+    pub(super) fn new(limit: usize) -> Self {
         Self {
             limit,
             open: Arc::default(),
@@ -172,7 +184,7 @@ impl PerAddress {
 
     /// Takes a connection slot for `address`, or returns `None` if it is at its limit. Loopback
     /// addresses have no limit.
-    fn take(&self, address: IpAddr) -> Option<Slot> {
+    pub(super) fn take(&self, address: IpAddr) -> Option<Slot> {
         let address = host(address);
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let count = open.entry(address).or_default();

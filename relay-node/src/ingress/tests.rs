@@ -212,7 +212,7 @@ impl Relay {
             name: "relay-1".into(),
             hostname: "relay.example".into(),
             listeners,
-            certificate: vec![certificate],
+            certificate: crate::config::Certificates::Files(vec![certificate]),
             identity: sealane_runtime::identity::IdentityConfig {
                 certificate: Default::default(),
                 key: Default::default(),
@@ -266,7 +266,7 @@ impl Relay {
         timeout(TIMEOUT, all).await.unwrap();
         let mut registry = Registry::default();
         let metrics = IngressMetrics::register(&mut registry);
-        let tls = public_tls(&config.certificate, Default::default()).unwrap();
+        let tls = public_tls(config.certificate.files(), Default::default()).unwrap();
         let stop = CancellationToken::new();
         let mut acceptor = Acceptor::new(
             &config,

@@ -28,6 +28,8 @@ pub struct PublicTls {
     /// The configuration of the `smtpsRelay` listener: TLS 1.3 only, with our ALPN protocol and a
     /// request for a client certificate.
     pub(super) relays: Arc<ServerConfig>,
+    /// The configuration of the `https` listener.
+    pub(super) https: Arc<ServerConfig>,
     /// The certificates, in the order of the configuration file.
     shown: Vec<ServerCertificate>,
     /// False if some files could not be reloaded, so that their previous certificates are still in
@@ -48,6 +50,21 @@ impl PublicTls {
     /// one.
     pub(crate) fn first(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.shown[0].pair)
+    }
+
+    /// Builds the configurations for a certificate that is in no file. `ends` is its expiry, in
+    /// seconds since the Unix epoch.
+    pub(crate) fn single(pair: Arc<CertifiedKey>, ends: i64) -> anyhow::Result<Self> {
+        configure(vec![ServerCertificate { pair, ends }], true)
+    }
+
+    /// Returns a `Live` that begins with `pair`, and changes only by [`Live::replace`].
+    pub(crate) fn replaceable(
+        pair: Arc<CertifiedKey>,
+        figures: CertificateMetrics,
+    ) -> anyhow::Result<Arc<Live<Self>>> {
+        let first = move |_: &[PemFile], _: Option<&Self>| Self::single(pair.clone(), 0);
+        Live::load(PUBLIC, Vec::new(), figures, first)
     }
 }
 
@@ -77,9 +94,6 @@ pub fn public_tls(
 
 /// Builds the TLS configurations from the certificate and key `files`. `old` is the previous
 /// result, if this is a reload.
-///
-/// They allow TLS 1.2 and 1.3, without 0-RTT. Most clients offer no ALPN; one that does must offer
-/// one of our protocols, which prevents cross-protocol attacks.
 fn judge(files: &[PemFile], old: Option<&PublicTls>) -> anyhow::Result<PublicTls> {
     let (pairs, _) = files.as_chunks::<2>();
     let mut shown = Vec::with_capacity(pairs.len());
@@ -106,6 +120,14 @@ fn judge(files: &[PemFile], old: Option<&PublicTls>) -> anyhow::Result<PublicTls
     {
         return Err(why);
     }
+    configure(shown, is_whole)
+}
+
+/// Builds the TLS configurations of all listeners.
+///
+/// They allow TLS 1.2 and 1.3, without 0-RTT. Most clients offer no ALPN; one that does must offer
+/// one of our protocols, which prevents cross-protocol attacks.
+fn configure(shown: Vec<ServerCertificate>, is_whole: bool) -> anyhow::Result<PublicTls> {
     let choice = Arc::new(Choice(shown.iter().map(|s| s.pair.clone()).collect()));
     let config = |versions: &[&'static SupportedProtocolVersion], asks: bool, alpn: &[&[u8]]| {
         let builder = ServerConfig::builder_with_provider(identity::provider())
@@ -131,6 +153,7 @@ fn judge(files: &[PemFile], old: Option<&PublicTls>) -> anyhow::Result<PublicTls
         config: config(&both, false, &smtp)?,
         client_auth: config(&both, true, &smtp)?,
         relays: config(&both[..1], true, &[SMTPS_RELAY])?,
+        https: config(&both, false, &[b"http/1.1", b"http/1.0"])?,
         shown,
         is_whole,
     })

@@ -2,6 +2,7 @@
 //! once. Two clusters run at a time.
 #![forbid(unsafe_code)]
 
+mod acme;
 mod backup;
 mod backup_keys;
 mod bad_input;

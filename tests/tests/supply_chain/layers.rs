@@ -25,6 +25,7 @@ const PURE: &[&str] = &[
     "sealane-state",
     "sealane-scheduler",
     "sealane-dsn",
+    "sealane-dns-records",
     "sealane-backup",
     "sealane-crd",
     "sealane-plan",

@@ -1,5 +1,6 @@
 //! The state changes of a domain's DKIM keys during a rotation. Pure.
 use jiff::civil::Date;
+use sealane_dns_records::is_obsolete;
 use sealane_wire::v1::{
     self,
     dkim_key::{Algorithm, State},
@@ -56,12 +57,6 @@ pub(super) fn switch(mut document: v1::DkimKeyDocument, until: Date) -> v1::Dkim
         }
     }
     document
-}
-
-/// Whether a key is retired and its DNS record is no longer needed.
-pub(super) fn is_obsolete(key: &v1::DkimKey, today: Date) -> bool {
-    let until: Option<Date> = key.published_until.parse().ok();
-    key.state() == State::Retired && until.is_some_and(|until| until < today)
 }
 
 #[cfg(test)]

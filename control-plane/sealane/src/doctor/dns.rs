@@ -1,15 +1,15 @@
-//! Checks the installation's DNS records (A, AAAA, PTR, MX and SPF) with this machine's resolver.
-use super::{Finding, fail, ok, warn};
-use crate::setup::reverse;
+//! Checks the installation's DNS records (A, AAAA, PTR, MX and SPF). `records` checks the others.
+use super::{Finding, fail, ok, records, warn};
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
+use sealane_dns_records::reverse;
 use sealane_next_hop::{Missing, Resolver, ResolverOptions};
 use sealane_wire::v1::{self, document::Kind};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// The records that a DNS query found, possibly none. `Err` means that the lookup itself failed.
 type Answer = Result<Vec<RData>, String>;
 
-async fn query(resolver: &Resolver, name: &str, kind: RecordType) -> Answer {
+pub(super) async fn query(resolver: &Resolver, name: &str, kind: RecordType) -> Answer {
     let name = name.trim_end_matches('.');
     match resolver.records(name, kind).await {
         Ok(records) => Ok(records),
@@ -37,8 +37,18 @@ struct Domain {
     has_route: bool,
 }
 
-pub(super) async fn check(hostname: Option<&str>, policy: Option<&v1::PolicySet>) -> Vec<Finding> {
-    let resolver = match Resolver::new(ResolverOptions::default()) {
+/// `hostname` is that of this machine's relay, and `hosts` are all that are known.
+pub(super) async fn check(
+    name_server: Option<SocketAddr>,
+    hostname: Option<&str>,
+    hosts: &[sealane_dns_records::Host],
+    policy: Option<&v1::PolicySet>,
+) -> Vec<Finding> {
+    let options = ResolverOptions {
+        nameservers: name_server.into_iter().collect(),
+        ..ResolverOptions::default()
+    };
+    let resolver = match Resolver::new(options) {
         Ok(resolver) => resolver,
         Err(e) => {
             let help = "name a server in /etc/resolv.conf, or use --no-dns";
@@ -61,6 +71,9 @@ pub(super) async fn check(hostname: Option<&str>, policy: Option<&v1::PolicySet>
             Ok(domain) => all.extend(evaluate_domain(&domain, hostname)),
             Err(e) => all.push(temporary(e)),
         }
+    }
+    if let Some(policy) = policy {
+        all.extend(records::check(&resolver, hosts, policy).await);
     }
     all
 }

@@ -77,6 +77,7 @@ pub(super) async fn ports(listeners: &Listeners) -> Vec<Finding> {
         ("submission", listeners.submission, true),
         ("submissions", listeners.submissions, false),
         ("smtps-relay", listeners.smtps_relay, false),
+        ("https", listeners.https, false),
     ] {
         let Some(address) = address else { continue };
         let subject = format!("port {}", address.port());

@@ -1,5 +1,6 @@
 //! `sealane node invite`: writes everything that another machine needs to join into one file.
 use super::{
+    acme::AcmeSettings,
     files::Target,
     plan::{self, CONFIG, CONTEXTS, PKI, PORT, RELAY_CONFIG},
 };
@@ -58,8 +59,10 @@ pub(crate) struct Invitation {
     pub(crate) ca: String,
     pub(crate) control_plane: CertificateAndKey,
     pub(crate) relay_node: CertificateAndKey,
-    /// The certificate and key for the SMTP listeners.
-    pub(crate) public: CertificateAndKey,
+    /// The certificate and key for the SMTP listeners, unless the relays use ACME.
+    pub(crate) public: Option<CertificateAndKey>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) acme: Option<AcmeSettings>,
     /// Whether the inviting machine encrypts its volume. The new one then does so too.
     #[serde(default)]
     pub(crate) encrypted: bool,
@@ -180,9 +183,16 @@ pub(crate) async fn run(
     )?;
     let relay: RelayConfig = local_config::read(Path::new(RELAY_CONFIG))
         .context("the new machine gets the hostname and the certificate of this one")?;
-    let shown = relay.certificate.all().first();
-    let shown = shown.context("relay-node.yaml: certificate: none")?;
     let text = |path: &Path| fs::read_to_string(path).with_context(|| path.display().to_string());
+    let acme = relay.certificate.acme().map(AcmeSettings::of).transpose()?;
+    let public = match relay.certificate.all().first() {
+        Some(shown) => Some(CertificateAndKey {
+            certificate: text(&shown.certificate)?,
+            key: text(&shown.key)?,
+        }),
+        None if acme.is_some() => None,
+        None => bail!("relay-node.yaml: certificate: none"),
+    };
     let nodes = connection.first(|c| async move {
         AdminClient::new(c)
             .list_nodes(v1::ListNodesRequest {})
@@ -198,10 +208,8 @@ pub(crate) async fn run(
         ca: authority.pair.certificate.clone(),
         control_plane: issue(format!("control-plane-{}", args.name), Role::Control)?,
         relay_node: issue(format!("relay-node-{}", args.name), Role::Relay)?,
-        public: CertificateAndKey {
-            certificate: text(&shown.certificate)?,
-            key: text(&shown.key)?,
-        },
+        public,
+        acme,
         name: args.name.clone(),
         encrypted: local_config::read(Path::new(CONFIG))
             .is_ok_and(|c: ControlPlaneConfig| c.data_dir.join("KEY").exists()),
@@ -343,6 +351,7 @@ mod tests {
             bootstraps: true,
             encrypts: true,
             v6: false,
+            acme: None,
         };
         let mut parts = Vec::from(machine.configurations());
         parts.push(plan::context(&machine));

@@ -75,8 +75,12 @@ fn parts(
         FileSet::text(Target::open(CA), invitation.ca.clone()),
         plan::given(&control, Owner::Control, &invitation.control_plane),
         plan::given(&relay, Owner::Relay, &invitation.relay_node),
-        plan::given(plan::PUBLIC, Owner::Relay, &invitation.public),
     ];
+    parts.extend(match (&invitation.acme, &invitation.public) {
+        (Some(acme), _) => acme.ca_file(),
+        (None, Some(pair)) => Some(plan::given(plan::PUBLIC, Owner::Relay, pair)),
+        (None, None) => bail!("this invitation has no certificate: copy the file again"),
+    });
     parts.extend(machine.encrypts.then(|| volume_key::part(&site.root)));
     parts.extend(machine.configurations());
     parts.extend(site.system_parts(machine, programs)?);
@@ -97,6 +101,7 @@ pub(crate) async fn run(args: JoinArgs, output: Output) -> anyhow::Result<()> {
         v6: machine::addresses()
             .iter()
             .any(|a| a.is_ipv6() && is_public(a)),
+        acme: invitation.acme.clone(),
     };
     let programs = args.programs.as_deref();
     let planned = files.write(parts(&invitation, &machine, &site, programs)?, true)?;
@@ -109,7 +114,7 @@ pub(crate) async fn run(args: JoinArgs, output: Output) -> anyhow::Result<()> {
              services, and move /etc/sealane and /var/lib/sealane away"
         );
     }
-    prepare(&site).await?;
+    prepare(&site, &machine).await?;
     let outcomes = files.write(parts(&invitation, &machine, &site, programs)?, site.dry_run)?;
     let stage = start(&site, &outcomes).await?;
     if stage == Stage::Running {

@@ -31,6 +31,10 @@ pub(crate) fn is_public(address: &IpAddr) -> bool {
     }
 }
 
+pub(crate) fn public_addresses() -> Vec<IpAddr> {
+    addresses().into_iter().filter(is_public).collect()
+}
+
 /// An entry of the IPv4 routing table. The default route has a mask of 0.
 #[derive(Debug, PartialEq, Eq)]
 struct Route {

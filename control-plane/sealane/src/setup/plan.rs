@@ -1,10 +1,12 @@
 //! Generates the contents of the files that setup installs on one machine.
 use super::{
+    acme::AcmeSettings,
     files::{Contents, FileSet, Owner, Target},
     volume_key,
 };
 use crate::pki::{CertificateAndKey, CertificateAuthority, Subject};
 use sealane_runtime::identity::Role;
+use sealane_wire::v1;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
@@ -54,6 +56,8 @@ pub(crate) struct Machine {
     pub(crate) encrypts: bool,
     /// Whether the machine has a public IPv6 address.
     pub(crate) v6: bool,
+    /// How the relay obtains its certificate, if that is not in a file.
+    pub(crate) acme: Option<AcmeSettings>,
 }
 
 /// Quotes text as a YAML scalar. Every JSON string is one.
@@ -118,10 +122,20 @@ impl Machine {
         let name = self.relay_name();
         let own = SocketAddr::from((self.address, PORT)).to_string();
         let control: Vec<String> = std::iter::once(own).chain(self.peers.clone()).collect();
+        let (https, certificate) = match &self.acme {
+            Some(acme) => (
+                format!("  https: \"{}\"\n", self.wildcard_address(443)),
+                acme.configuration(),
+            ),
+            None => (
+                String::new(),
+                format!("  certificate: {PUBLIC}.crt\n  key: {PUBLIC}.key\n"),
+            ),
+        };
         format!(
             "# Written by sealane. docs/configuration.md describes every field.\nname: {}\nhostname: {}\nlisteners:\n  \
-             mx: \"{}\"\n  submission: \"{}\"\n  submissions: \"{}\"\n# What SMTP clients see.\ncertificate:\n  \
-             certificate: {PUBLIC}.crt\n  key: {PUBLIC}.key\ncontrolPlane: {}\n\
+             mx: \"{}\"\n  submission: \"{}\"\n  submissions: \"{}\"\n{https}# What SMTP clients see.\ncertificate:\n\
+             {certificate}controlPlane: {}\n\
              metricsListen: \"127.0.0.1:{RELAY_METRICS}\"\n{}",
             quoted(&name),
             quoted(&self.hostname),
@@ -225,21 +239,48 @@ pub(crate) struct FirstPolicy {
     /// The mailbox server that receives mail for the domains.
     pub(crate) route: Option<String>,
     pub(crate) submitter: String,
+    /// The MX host of the domains' MTA-STS policies, if they get one.
+    pub(crate) mta_sts_mx: Option<String>,
 }
 
 impl FirstPolicy {
+    /// Returns those fields of the Domain documents in [`Self::text`] that DNS records depend on.
+    pub(crate) fn domain_documents(&self) -> Vec<v1::Document> {
+        let mta_sts = self.mta_sts_mx.as_ref().map(|mx| v1::MtaSts {
+            mode: v1::mta_sts::Mode::Testing.into(),
+            mx: vec![mx.clone()],
+            max_age_s: sealane_policy::DEFAULT_MTA_STS_MAX_AGE_S,
+        });
+        let document = |name: &String| v1::Document {
+            kind: Some(v1::document::Kind::Domain(v1::DomainDocument {
+                name: name.clone(),
+                route: self.route.as_ref().map(|_| Default::default()),
+                mta_sts: mta_sts.clone().map(Box::new),
+                ..Default::default()
+            })),
+        };
+        self.domains.iter().map(document).collect()
+    }
+
     pub(crate) fn text(&self, password: &str) -> String {
         let route = match &self.route {
             Some(host) => format!("route: {}\n", quoted(host)),
             None => "# Your mailbox server. Needed before the MX record leads here:\n# route: imap.example.org\n"
                 .to_owned(),
         };
+        let mta_sts = self.mta_sts_mx.as_deref().map_or_else(String::new, |mx| {
+            let advice = "# Write enforce once `sealane doctor` finds no fault.";
+            format!(
+                "{advice}\nmtaSts: {{ mode: testing, mx: [{}] }}\n",
+                quoted(mx)
+            )
+        });
         let mut text =
             format!("# Written by sealane. After a change: sealane policy apply -f {POLICY}\n");
         for domain in &self.domains {
             text += &format!(
                 "kind: Domain\nname: {}\n# Better a list, such as [ann, bob], if your mailbox server refuses unknown ones.\n\
-                 recipients: any\n{route}---\n",
+                 recipients: any\n{route}{mta_sts}---\n",
                 quoted(domain)
             );
         }
@@ -339,6 +380,7 @@ mod tests {
                 domains: vec!["example.org".into(), "example.net".into()],
                 route: route.map(str::to_owned),
                 submitter: "app".into(),
+                mta_sts_mx: Some("mx.example.org".into()),
             };
             let text = policy.text("s3cret \"with\" quotes: #");
             let documents =
@@ -348,6 +390,12 @@ mod tests {
             let documents = documents.iter().map(|d| d.wire().clone());
             let snapshot = sealane_policy::PolicySnapshot::new(1, documents).unwrap();
             assert!(snapshot.checks_authors("app"));
+            let for_dns = policy.domain_documents();
+            let Some(v1::document::Kind::Domain(first)) = &for_dns[0].kind else {
+                panic!("{for_dns:?}")
+            };
+            let file = sealane_policy::MtaStsPolicy::new(first.mta_sts.as_ref().unwrap());
+            assert_eq!(snapshot.mta_sts("example.org"), Some(&file));
             assert_eq!(password(&text).unwrap(), "s3cret \"with\" quotes: #");
         }
     }

@@ -83,9 +83,10 @@ pub(crate) fn add_accounts() -> anyhow::Result<()> {
 }
 
 /// Fails if any port that Sealane needs is in use, typically port 25 by another mail server.
-pub(crate) fn ports_are_free() -> anyhow::Result<()> {
+pub(crate) fn ports_are_free(with_https: bool) -> anyhow::Result<()> {
     let mut taken = Vec::new();
-    for port in [25, 465, 587, PORT, CONTROL_METRICS, RELAY_METRICS] {
+    let ports = [25, 465, 587, PORT, CONTROL_METRICS, RELAY_METRICS].into_iter();
+    for port in ports.chain(with_https.then_some(443)) {
         let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
         if TcpListener::bind(address).is_err_and(|e| e.kind() == ErrorKind::AddrInUse) {
             taken.push(port.to_string());

@@ -4,9 +4,9 @@ use super::{
     Stage,
     files::FileOutcome,
     plan::{CONFIG, Machine, PKI, RELAY_CONFIG},
-    records::{self, Record},
     volume_key,
 };
+use sealane_dns_records::{Record, zone};
 use serde_json::json;
 
 /// The results of a setup run.
@@ -26,16 +26,17 @@ pub(super) struct SetupSummary {
 impl SetupSummary {
     pub(super) fn json(&self) -> serde_json::Value {
         let files = files_json(&self.outcomes, self.dry_run);
-        let records = self
-            .records
-            .iter()
-            .map(|r| json!({ "name": r.name, "type": r.kind, "data": r.data, "note": r.note }));
         json!({
             "files": files, "running": self.stage == Stage::Running,
             "address": self.machine.address.to_string(),
-            "records": records.collect::<Vec<_>>(),
+            "records": crate::dns::as_json(&self.records),
             "login": self.login.as_ref().map(|(name, password)| json!({ "name": name, "password": password })),
         })
+    }
+
+    fn differs(&self, file: &str) -> bool {
+        let mut outcomes = self.outcomes.iter();
+        outcomes.any(|(path, outcome)| path == file && *outcome == FileOutcome::Differs)
     }
 
     fn test(&self) -> String {
@@ -67,12 +68,19 @@ impl SetupSummary {
                 .to_owned(),
         };
         text += "\nPublish these DNS records:\n\n";
-        text += &records::zone(&self.records);
+        text += &zone(&self.records);
         text += "\n";
         if self.stage == Stage::Running {
             text += &self.test();
         }
-        if self.is_self_signed {
+        if self.machine.acme.is_some() && self.differs(RELAY_CONFIG) {
+            text += &format!(
+                "\n{RELAY_CONFIG} was kept. docs/certificates.md shows the lines that it needs for ACME.\n"
+            );
+        } else if self.machine.acme.is_some() {
+            text += "\nThe CA issues the certificate once these names lead to port 443 of this machine. Until then it is \
+                     self-signed.\nAfter you have published the records: sealane certificate renew, then sealane doctor\n";
+        } else if self.is_self_signed {
             text += "\nThe certificate that SMTP clients see is self-signed. Other servers accept it, but mail clients warn about it. \
                      Once you have a real one,\nrun this command again with --certificate FILE --key FILE.\n";
         }

@@ -28,16 +28,19 @@ const fn required(version: u32, path: &'static [u32]) -> Addition {
 }
 
 const ADDITIONS: &[Addition] = &[
-    optional(3, &[16, 3]),        // release.holder_died
-    optional(3, &[21, 4, 4, 11]), // restore.message.recipients.dead_holders
-    required(3, &[42, 1, 2, 44]), // apply_policy.documents.submitter.author_check
-    required(3, &[47, 5, 2, 44]), // restore_cluster.documents.submitter.author_check
-    required(3, &[42, 1, 6, 16]), // apply_policy.documents.protection.smime_users
-    required(3, &[47, 5, 6, 16]), // restore_cluster.documents.protection.smime_users
-    optional(5, &[40, 5, 115]),   // init_cluster.first.zone
-    optional(5, &[41, 115]),      // allocate_node.zone
-    optional(4, &[17, 91]),       // sweep.last_logged_batch
-    optional(4, &[59, 5]),        // log_trace_batch.padded_root
+    optional(3, &[16, 3]),         // release.holder_died
+    optional(3, &[21, 4, 4, 11]),  // restore.message.recipients.dead_holders
+    required(3, &[42, 1, 2, 44]),  // apply_policy.documents.submitter.author_check
+    required(3, &[47, 5, 2, 44]),  // restore_cluster.documents.submitter.author_check
+    required(3, &[42, 1, 6, 16]),  // apply_policy.documents.protection.smime_users
+    required(3, &[47, 5, 6, 16]),  // restore_cluster.documents.protection.smime_users
+    optional(5, &[40, 5, 115]),    // init_cluster.first.zone
+    optional(5, &[41, 115]),       // allocate_node.zone
+    optional(4, &[17, 91]),        // sweep.last_logged_batch
+    optional(4, &[59, 5]),         // log_trace_batch.padded_root
+    required(6, &[42, 1, 1, 200]), // apply_policy.documents.domain.mta_sts
+    required(6, &[47, 5, 1, 200]), // restore_cluster.documents.domain.mta_sts
+    required(6, &[47, 200]),       // restore_cluster.acme
     // Flow documents, and what their rules record with a message.
     required(5, &[42, 1, 120]),       // apply_policy.documents.flow
     required(5, &[47, 5, 120]),       // restore_cluster.documents.flow

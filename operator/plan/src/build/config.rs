@@ -10,7 +10,7 @@ use crate::{
     trace_log,
 };
 use k8s_openapi::api::core::v1::ConfigMap;
-use sealane_crd::{ClientAddress, IpFamily};
+use sealane_crd::{Acme, ClientAddress, IpFamily};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -242,10 +242,24 @@ fn relay_with_references(i: &BuildInput<'_>) -> Map<String, Value> {
     if r.expose.client_address == ClientAddress::ProxyProtocol {
         ours["listeners"]["proxyProtocolFrom"] = json!(r.expose.proxy_protocol_from);
     }
+    if let Some(acme) = &r.certificate.acme {
+        ours["certificate"] = json!({ "acme": acme_settings(acme) });
+    }
     if !r.additional_certificates.is_empty() {
         let first = ours["certificate"].take();
         let others = r.additional_certificates.iter().map(files::key_pair);
         ours["certificate"] = std::iter::once(first).chain(others).collect();
     }
     object(ours, &r.config)
+}
+
+fn acme_settings(acme: &Acme) -> Value {
+    let mut settings = json!({ "directory": acme.directory, "names": acme.names });
+    if let Some(email) = &acme.email {
+        settings["email"] = json!(email);
+    }
+    if let Some(name) = &acme.ca_secret {
+        settings["ca"] = json!({ "secretKeyRef": { "name": name, "key": "ca.crt" } });
+    }
+    settings
 }

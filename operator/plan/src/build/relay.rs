@@ -8,7 +8,8 @@ use super::{
     selector as label_selector, selector_labels, template,
 };
 use crate::names::{
-    METRICS_PORT, MX_PORT, Names, RELAY, SMTPS_RELAY_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT,
+    HTTPS_PORT, METRICS_PORT, MX_PORT, Names, RELAY, SMTPS_RELAY_PORT, SUBMISSION_PORT,
+    SUBMISSIONS_PORT,
 };
 use k8s_openapi::{
     api::{
@@ -82,6 +83,13 @@ fn pod_spec(i: &BuildInput<'_>) -> PodSpec {
     let n = i.cluster.names();
     let s = i.cluster.spec();
     let r = &s.relay;
+    let certificate = r.certificate.secret_name.clone();
+    let volumes = [
+        Some(config_volume("config", n.relay_config())),
+        Some(secret_volume("identity", n.relay_identity())),
+        certificate.map(|name| secret_volume("certificate", name)),
+        Some(scratch_volume("tmp")),
+    ];
     PodSpec {
         service_account_name: Some(n.relay()),
         automount_service_account_token: Some(false),
@@ -100,18 +108,20 @@ fn pod_spec(i: &BuildInput<'_>) -> PodSpec {
         affinity: Some(anti_affinity(i.cluster, RELAY)),
         topology_spread_constraints: Some(spread(i.cluster, RELAY)),
         containers: vec![container(i)],
-        volumes: Some(vec![
-            config_volume("config", n.relay_config()),
-            secret_volume("identity", n.relay_identity()),
-            secret_volume("certificate", r.certificate.secret_name.clone()),
-            scratch_volume("tmp"),
-        ]),
+        volumes: Some(volumes.into_iter().flatten().collect()),
         ..PodSpec::default()
     }
 }
 
 fn container(i: &BuildInput<'_>) -> Container {
     let s = i.cluster.spec();
+    let certificate = s.relay.certificate.secret_name.as_ref();
+    let mounts = [
+        Some(read_only("config", config::CONFIG_DIR)),
+        Some(read_only("identity", config::IDENTITY)),
+        certificate.map(|_| read_only("certificate", config::CERTIFICATE)),
+        Some(mount("tmp", "/tmp")),
+    ];
     Container {
         name: RELAY.to_owned(),
         image: Some(i.relay_image.to_owned()),
@@ -136,17 +146,12 @@ fn container(i: &BuildInput<'_>) -> Container {
             ..Lifecycle::default()
         }),
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
-        volume_mounts: Some(vec![
-            read_only("config", config::CONFIG_DIR),
-            read_only("identity", config::IDENTITY),
-            read_only("certificate", config::CERTIFICATE),
-            mount("tmp", "/tmp"),
-        ]),
+        volume_mounts: Some(mounts.into_iter().flatten().collect()),
         ..Container::default()
     }
 }
 
-/// An SMTP listener.
+/// A listener of the relay nodes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Listener {
     /// Its field in the configuration's `listeners`.
@@ -191,11 +196,19 @@ pub(super) fn listeners(r: &Relay) -> Vec<Listener> {
         public_port: 2465,
         node_port: fixed.smtps_relay,
     };
+    let https = Listener {
+        field: "https",
+        port_name: "https",
+        container_port: HTTPS_PORT,
+        public_port: 443,
+        node_port: fixed.https,
+    };
     [
         (on.mx, mx),
         (on.submission, submission),
         (on.submissions, submissions),
         (on.smtps_relay, smtps_relay),
+        (on.https, https),
     ]
     .into_iter()
     .filter_map(|(on, listener)| on.then_some(listener))

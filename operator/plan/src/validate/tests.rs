@@ -313,6 +313,29 @@ fn the_port_for_relays_needs_the_clients_address() {
 }
 
 #[test]
+fn acme_needs_https_and_fields_that_a_relay_node_accepts() {
+    let url = "https://ca.example/d";
+    for (certificate, expected) in [
+        (json!({}), "either secretName or acme"),
+        (json!({"acme": {"directory": url}}), "listeners.https"),
+        (
+            json!({"acme": {"directory": "http://127.0.0.1/"}}),
+            "acme.directory",
+        ),
+        (
+            json!({"acme": {"directory": url, "email": "it"}}),
+            "acme.email",
+        ),
+        (
+            json!({"acme": {"directory": url, "names": ["*.a.example"]}}),
+            "acme.names",
+        ),
+    ] {
+        assert_refused("relay", &json!({"certificate": certificate}), expected);
+    }
+}
+
+#[test]
 fn an_invalid_cluster_is_observed_unless_a_required_field_is_wrong() {
     let looked_after = |change: fn(&mut Value)| {
         let c = cluster(change);

@@ -10,6 +10,7 @@ use crate::{
     dmarc,
     egress::YamlEgress,
     flow::YamlFlow,
+    mta_sts::YamlMtaSts,
     names::{unicode_domain_comments, written_local_part},
     password,
     protection::YamlProtection,
@@ -66,6 +67,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                     }),
                     tls_reports: (!x.tls_reports.is_empty())
                         .then(|| Word(written_local_part(&x.tls_reports))),
+                    mta_sts: x.mta_sts.as_deref().map(|x| YamlMtaSts::readable(x).into()),
                     dmarc: dmarc::readable(x.dmarc()),
                     trusted_sealers: words(&x.trusted_sealers),
                     certified: x.accepts_certified.then(|| Word("accept".to_owned())),

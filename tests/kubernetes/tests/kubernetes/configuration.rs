@@ -79,6 +79,23 @@ const RELAY_NODE: &[(&str, Source)] = &[
     ),
     ("certificate.certificate", Spec("relay.certificate")),
     ("certificate.key", Spec("relay.certificate")),
+    ("listeners.https", Spec("relay.listeners.https")),
+    (
+        "certificate.acme.directory",
+        Spec("relay.certificate.acme.directory"),
+    ),
+    (
+        "certificate.acme.email",
+        Spec("relay.certificate.acme.email"),
+    ),
+    (
+        "certificate.acme.names",
+        Spec("relay.certificate.acme.names"),
+    ),
+    (
+        "certificate.acme.ca",
+        Spec("relay.certificate.acme.caSecret"),
+    ),
     ("bodyBudget", Spec("relay.bodyBudget")),
     ("drainTimeout", Spec("relay.drainSeconds")),
 ];

@@ -95,6 +95,30 @@ fn the_port_for_relays_is_open_from_the_service_to_the_listener() {
 }
 
 #[test]
+fn with_acme_port_443_is_open_and_no_certificate_is_mounted() {
+    let mut spec = minimal();
+    spec["relay"]["listeners"] = json!({"https": true});
+    spec["relay"]["certificate"] =
+        json!({"acme": {"directory": "https://ca.example/d", "caSecret": "ca"}});
+    assert_eq!(
+        built(&spec, "Service/mail-smtp")["spec"]["ports"][3],
+        json!({"name": "https", "port": 443, "targetPort": "https", "protocol": "TCP"})
+    );
+    let policy = built(&spec, "NetworkPolicy/mail-relay");
+    assert_eq!(policy["spec"]["ingress"][0]["ports"][3]["port"], 2443);
+    let config = relay_config(&spec);
+    assert_eq!(config["listeners"]["https"], "0.0.0.0:2443");
+    let ca = "/etc/sealane/secrets/ca/ca.crt";
+    assert_eq!(
+        config["certificate"],
+        json!({"acme": {"directory": "https://ca.example/d", "names": [], "ca": ca}})
+    );
+    let deployment = built(&spec, "Deployment/mail-relay").to_string();
+    assert!(deployment.contains("/etc/sealane/secrets/ca"));
+    assert!(!deployment.contains("\"certificate\""), "{deployment}");
+}
+
+#[test]
 fn with_ipv6_every_listener_takes_both_families() {
     for (families, policy) in [
         (json!(["IPv6"]), "SingleStack"),

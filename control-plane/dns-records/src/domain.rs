@@ -1,0 +1,123 @@
+//! The records of one mail domain.
+use crate::{Data, Host, Purpose, Record};
+use jiff::civil::Date;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use sealane_policy::{MtaStsPolicy, mta_sts_host};
+use sealane_records::v1::{
+    self,
+    dkim_key::{Algorithm, State},
+    document::Kind,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The characters of a local part that are escaped in a `mailto` URI (RFC 6068 section 2).
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+
+/// The documents that records depend on, by name.
+#[derive(Default)]
+pub(crate) struct Policy<'a> {
+    domains: BTreeMap<&'a str, &'a v1::DomainDocument>,
+    dkim_keys: BTreeMap<&'a str, &'a [v1::DkimKey]>,
+    routed_destinations: BTreeSet<&'a str>,
+}
+
+impl<'a> Policy<'a> {
+    pub(crate) fn new(documents: &'a [v1::Document]) -> Self {
+        let mut policy = Self::default();
+        for document in documents {
+            match &document.kind {
+                Some(Kind::Domain(d)) => _ = policy.domains.insert(&d.name, d),
+                Some(Kind::DkimKey(d)) => _ = policy.dkim_keys.insert(&d.name, &d.keys),
+                Some(Kind::Destination(d)) if d.route.is_some() => {
+                    policy.routed_destinations.insert(&d.name);
+                }
+                _ => {}
+            }
+        }
+        policy
+    }
+
+    fn has_route(&self, domain: &v1::DomainDocument) -> bool {
+        let routed = &self.routed_destinations;
+        domain.route.is_some() || routed.contains("*") || routed.contains(domain.name.as_str())
+    }
+}
+
+/// Returns whether a retired DKIM key no longer needs its record.
+pub fn is_obsolete(key: &v1::DkimKey, today: Date) -> bool {
+    let until: Option<Date> = key.published_until.parse().ok();
+    key.state() == State::Retired && until.is_some_and(|until| until < today)
+}
+
+/// A domain without a Domain document only sends, and gets no records for receiving.
+pub(crate) fn records(name: &str, hosts: &[Host], policy: &Policy<'_>, today: Date) -> Vec<Record> {
+    let served = policy.domains.get(name);
+    let mut all = Vec::new();
+    if let Some(served) = served {
+        let note = if policy.has_route(served) {
+            ""
+        } else {
+            "only when the policy has a route to your mailbox server"
+        };
+        let mx = |host: &Host| Record::new(Purpose::Mx, name, Data::Mx(host.name.clone()));
+        all.extend(hosts.iter().map(|host| mx(host).noting(note)));
+    }
+    if !hosts.is_empty() {
+        let senders: String = hosts.iter().map(|h| format!("a:{} ", h.name)).collect();
+        let spf = Data::Txt(format!("v=spf1 {senders}-all"));
+        let note = "add all other servers that send your mail";
+        all.push(Record::new(Purpose::Spf, name, spf).noting(note));
+    }
+    // RFC 8314 section 5.1, RFC 6186 section 3.1.
+    for (service, port) in [("_submissions", 465), ("_submission", 587)] {
+        let owner = format!("{service}._tcp.{name}");
+        let targets = hosts.iter().map(|host| Data::Srv(port, host.name.clone()));
+        all.extend(targets.map(|data| Record::new(Purpose::Submission, &owner, data)));
+    }
+    let keys = policy.dkim_keys.get(name).copied().unwrap_or_default();
+    let keys = keys.iter().filter(|key| !is_obsolete(key, today));
+    all.extend(keys.map(|key| dkim(name, key)));
+    let dmarc = Data::Txt("v=DMARC1; p=none".to_owned());
+    let note = "p=reject once all your mail passes SPF or DKIM";
+    all.push(Record::new(Purpose::Dmarc, &format!("_dmarc.{name}"), dmarc).noting(note));
+    if let Some(served) = served {
+        all.extend(mta_sts(served, hosts));
+        all.push(tls_reports(served));
+    }
+    all
+}
+
+fn dkim(domain: &str, key: &v1::DkimKey) -> Record {
+    let algorithm = match key.algorithm() {
+        Algorithm::Ed25519 => sealane_dkim::Algorithm::Ed25519,
+        Algorithm::Rsa | Algorithm::Unspecified => sealane_dkim::Algorithm::Rsa,
+    };
+    let name = format!("{}._domainkey.{domain}", key.selector);
+    let text = sealane_dkim::value(algorithm, &key.public_key);
+    Record::new(Purpose::Dkim, &name, Data::Txt(text))
+}
+
+fn mta_sts(domain: &v1::DomainDocument, hosts: &[Host]) -> Vec<Record> {
+    let Some(field) = &domain.mta_sts else {
+        return Vec::new();
+    };
+    let alias = hosts.first().map(|host| {
+        let data = Data::Cname(host.name.clone());
+        Record::new(Purpose::MtaStsHost, &mta_sts_host(&domain.name), data)
+    });
+    let id = Data::Txt(format!("v=STSv1; id={}", MtaStsPolicy::new(field).id()));
+    let id = Record::new(Purpose::MtaSts, &format!("_mta-sts.{}", domain.name), id);
+    let id = id.noting("the id changes with mtaSts");
+    alias.into_iter().chain([id]).collect()
+}
+
+fn tls_reports(domain: &v1::DomainDocument) -> Record {
+    let name = &domain.name;
+    let local_part = match domain.tls_reports.as_str() {
+        "" => "postmaster",
+        configured => configured,
+    };
+    let local_part = utf8_percent_encode(local_part, ESCAPED);
+    let data = Data::Txt(format!("v=TLSRPTv1; rua=mailto:{local_part}@{name}"));
+    Record::new(Purpose::TlsReports, &format!("_smtp._tls.{name}"), data)
+}
