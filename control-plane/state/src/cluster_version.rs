@@ -186,6 +186,7 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (90, 4, &ONE),             // change_revocations
     (100, 5, &ONE),            // erase_policy_secrets
     (110, 5, &ONE),            // set_policy_owners
+    (200, 6, &ONE),            // acme
 ];
 
 /// Returns the field numbers in `COMMAND`.

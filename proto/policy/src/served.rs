@@ -37,6 +37,7 @@ pub(crate) struct ServedDomain {
     catch_all: Option<Vec<Mailbox>>,
     /// The local part that receives TLS reports. Empty if there is none.
     pub(crate) tls_reports: String,
+    pub(crate) mta_sts: Option<crate::MtaStsPolicy>,
     pub(crate) dmarc: DmarcRule,
     pub(crate) accepts_certified: bool,
     asks_next_hop: bool,
@@ -73,6 +74,7 @@ impl ServedDomain {
             catch_all: aliases.remove(CATCH_ALL),
             aliases,
             tls_reports: lower(&document.tls_reports),
+            mta_sts: document.mta_sts.as_deref().map(crate::MtaStsPolicy::new),
             dmarc: DmarcRule::new(&document),
             accepts_certified: document.accepts_certified,
             asks_next_hop: document.asks_next_hop,

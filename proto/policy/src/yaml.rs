@@ -11,6 +11,7 @@ use crate::{
     egress::YamlEgress,
     flow::YamlFlow,
     listeners,
+    mta_sts::YamlMtaSts,
     names::{stored_domain, stored_local_part, stored_mailbox},
     networks::with_prefix,
     password,
@@ -154,6 +155,8 @@ pub(crate) struct YamlDomain {
     srs: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_reports: Option<Word>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mta_sts: Option<Box<YamlMtaSts>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     dmarc: Option<Word>,
     #[serde(default, skip_serializing_if = "Words::is_empty")]
@@ -441,6 +444,7 @@ impl Yaml {
                 alias_of,
                 srs,
                 tls_reports,
+                mta_sts,
                 dmarc: given_dmarc,
                 trusted_sealers,
                 certified,
@@ -472,6 +476,7 @@ impl Yaml {
                     tls_reports: tls_reports
                         .map_or_else(|| Ok(String::new()), |w| local_part(&w.0))
                         .or_else(|e| wrong("tlsReports", e))?,
+                    mta_sts: mta_sts.map(|x| x.into_wire().map(Box::new)).transpose()?,
                     dmarc: dmarc::stored(given_dmarc)?.into(),
                     trusted_sealers: each("trustedSealers", trusted_sealers, |name| {
                         Ok(stored_domain(name)?.to_ascii_lowercase())

@@ -77,6 +77,10 @@ const ADDITIONS: &[Addition] = &[
     optional(6, &[21, 4, 3, 2, 180]), // restore.message.record.entry.user
     optional(6, &[24, 1, 4, 3, 180]), // return_recipients.results.dsn.entry.user
     optional(6, &[57, 3, 3, 180]),    // notice.report.entry.user
+    // MTA-STS policies, and the keys and certificate of ACME.
+    required(6, &[42, 1, 1, 200]), // apply_policy.documents.domain.mta_sts
+    required(6, &[47, 5, 1, 200]), // restore_cluster.documents.domain.mta_sts
+    required(6, &[47, 200]),       // restore_cluster.acme
     // Flow documents, and what their rules record with a message.
     required(5, &[42, 1, 120]),       // apply_policy.documents.flow
     required(5, &[47, 5, 120]),       // restore_cluster.documents.flow
