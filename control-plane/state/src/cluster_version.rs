@@ -11,6 +11,7 @@
 //! | 3 | `from: strict`, users' S/MIME keys and the count of relay deaths |
 //! | 4 | the command that records a version; sweeping and joining of trace batches; the filter of evicted greylist records; revocations |
 //! | 5 | erasure of removed secrets from the policy history; Flow documents, and what their rules record with a message; the owners of policy documents; the zones of nodes |
+//! | 6 | subdomains, catch-alls, alias domains and SRS; submitters on port 25; route lists, LMTP and OAuth; Directory documents; MTA-STS policies; the ACME certificate |
 //!
 //! Any change to the result of applying a log needs a version that no existing build has. Raise
 //! [`CLUSTER_VERSION`], and gate the change in one of four ways:
