@@ -57,6 +57,11 @@ impl ServedDomains {
         self.get(mailbox.domain()?.as_str())
     }
 
+    /// Returns all documents with their names, in the order of the names.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&String, &ServedDomain)> {
+        self.by_name.iter()
+    }
+
     /// Returns the first domain by name. A document for subdomains names no domain, and an alias
     /// domain counts only if there is no other.
     pub(crate) fn home(&self) -> Option<&str> {
