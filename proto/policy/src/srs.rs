@@ -100,16 +100,35 @@ impl PolicySnapshot {
         named: &Mailbox,
     ) -> Option<DomainName> {
         sender.mailbox().filter(|sender| self.is_outsider(sender))?;
+        // The holder of one SRS address could otherwise write to it in anybody's name, and so
+        // obtain a valid address for that sender (INV-3).
+        if self.is_srs(named) {
+            return None;
+        }
         let domains = self.domains();
         let forwards = |address: &Mailbox| {
             domains.of(address).is_some_and(|d| d.srs.is_some())
-                && (address == named || aliases::is_alias(domains, address))
+                && (address == named
+                    || aliases::is_alias(domains, address)
+                    || self.directory_of(address).is_some())
         };
         let passed = aliases::reachable(domains, named);
         match passed.iter().find(|address| forwards(address)) {
             Some(address) => address.domain().cloned(),
             None => self.srs_domain_of(submitter.filter(|s| self.is_forwarded(s, sender))?),
         }
+    }
+
+    /// Whether mail with `author` in its From field may get an SRS address in `domain`. For an
+    /// author of ours, the SPF pass of that address would be aligned, and a forged message would
+    /// pass DMARC. Relaxed alignment includes parents and subdomains (RFC 7489 section 3.1.2).
+    pub fn allows_srs_for(&self, author: &Mailbox, domain: &DomainName) -> bool {
+        let is_below = |name: &DomainName, parent: &DomainName| {
+            let labels = name.as_str().strip_suffix(parent.as_str());
+            labels.is_some_and(|labels| labels.ends_with('.'))
+        };
+        let is_related = |other: &DomainName| is_below(other, domain) || is_below(domain, other);
+        self.is_outsider(author) && !author.domain().is_some_and(is_related)
     }
 
     /// Returns the first of a submitter's own domains that has `srs: true`.

@@ -23,6 +23,7 @@ mod own_results;
 mod queue_space;
 mod relay;
 mod results;
+mod srs;
 mod timing;
 
 pub(super) use callout::RecipientVerifier;
@@ -145,6 +146,7 @@ ordered_checks! {
     own_results: own_results::OwnResults,
     // Flow rules edit first, so that Content rules judge the message as it will leave.
     flow: flow::FlowRules,
+    srs: srs::SrsAuthors,
     content: content::ContentRules,
     results: results::ResultsField,
     certified_size: certified::CertifiedSize,

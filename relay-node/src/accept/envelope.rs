@@ -162,6 +162,11 @@ impl Envelope {
         }
     }
 
+    /// Returns the domains in which recipients get an SRS address as their sender.
+    pub(super) fn srs_domains(&self) -> impl Iterator<Item = &DomainName> {
+        self.srs.keys()
+    }
+
     /// Whether the header's requests for a priority and for weaker TLS are a submitter's own. In mail
     /// that it forwards, they come from an outsider.
     fn trusts_header(&self) -> bool {

@@ -75,6 +75,8 @@ pub(super) fn add_srs(
         return;
     }
     let domain = policy.srs_domain(submitter, &question.from, &taken.named);
+    let author = question.author.as_ref();
+    let domain = domain.filter(|domain| author.is_none_or(|a| policy.allows_srs_for(a, domain)));
     for (delivery, mailbox) in out.deliveries.iter_mut().zip(&taken.mailboxes) {
         if !policy.is_local(mailbox) {
             delivery.srs_domain = domain.as_ref().map(ToString::to_string);

@@ -215,3 +215,25 @@ fn the_secret_is_made_once_then_kept_and_never_shown() {
     assert_eq!(shown, stored);
     assert!(!complete_srs_secrets(&mut shown, &[], || [2; 32]));
 }
+
+#[test]
+fn mail_to_an_srs_address_keeps_its_sender() {
+    let policy = with_secret(1);
+    let to = mailbox(&rewritten(&policy, "eve@origin.example"));
+    let victim = ReversePath::parse("victim@far.example").unwrap();
+    for submitter in [None, Some("exchange")] {
+        assert_eq!(policy.srs_domain(submitter, &victim, &to), None);
+    }
+}
+
+#[test]
+fn a_directory_behind_an_alias_domain_forwards_with_srs() {
+    let all = documents(&[
+        "kind: Domain, name: a.example, srs: true, recipients: { directory: corp }",
+        "kind: Domain, name: old.example, aliasOf: a.example",
+    ]);
+    let policy = PolicySnapshot::new(1, all).unwrap();
+    let eve = ReversePath::parse("eve@origin.example").unwrap();
+    let domain = policy.srs_domain(None, &eve, &mailbox("staff@old.example"));
+    assert_eq!(domain.unwrap().as_str(), "a.example");
+}

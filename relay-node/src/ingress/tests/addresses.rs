@@ -159,3 +159,20 @@ async fn cron_mail_gets_the_default_domain_in_its_envelope_and_in_from() {
     let expected = "From: root@served.example (Cron Daemon)\r\nTo: root\r\n\r\nx\r\n";
     assert!(content.ends_with(expected), "{content}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outsider_gets_no_srs_address_for_an_author_of_ours() {
+    let relay = start().await;
+    for (header, is_rewritten) in [
+        ("From: Eve <eve@origin.example>", true),
+        ("From: ceo@SERVED.example", false),
+        ("From: ceo@board.served.example", false),
+        ("From: eve@origin.example\r\nFrom: ceo@served.example", false),
+        ("From: ceo", false),
+    ] {
+        let mut client = relay.unauthenticated_client("10.0.0.7").await;
+        let content = format!("{header}\r\n\r\nx\r\n");
+        assert_eq!(client.mail(EVE, BOB, content.as_bytes()).await.0, 250);
+        assert_eq!(last(&relay).0.srs.is_empty(), !is_rewritten, "{header}");
+    }
+}
