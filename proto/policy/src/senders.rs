@@ -140,6 +140,15 @@ impl PolicySnapshot {
             .is_some_and(|sender| self.forwards_for(submitter, sender))
     }
 
+    /// Like [`Self::is_forwarded`], but also true for the null reverse-path of a submitter with
+    /// `forwards: true`. Its own bounces cannot be told from an outsider's mail that it forwards.
+    pub fn may_be_forwarded(&self, submitter: &str, path: &ReversePath) -> bool {
+        match path.mailbox() {
+            Some(sender) => self.forwards_for(submitter, sender),
+            None => self.senders(submitter).is_some_and(|s| s.forwards),
+        }
+    }
+
     fn forwards_for(&self, submitter: &str, mailbox: &Mailbox) -> bool {
         self.senders(submitter).is_some_and(|s| s.forwards)
             && self.is_outsider(mailbox)

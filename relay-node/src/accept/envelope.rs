@@ -171,7 +171,7 @@ impl Envelope {
     /// that it forwards, they come from an outsider.
     fn trusts_header(&self) -> bool {
         let submitter = self.client.submitter.as_deref();
-        submitter.is_some_and(|name| !self.policy.is_forwarded(name, &self.reverse_path))
+        submitter.is_some_and(|name| !self.policy.may_be_forwarded(name, &self.reverse_path))
     }
 
     /// The recipient that the client named, if it named only one.

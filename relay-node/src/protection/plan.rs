@@ -256,7 +256,7 @@ impl OutboundMessage {
             .protection(&self.domain)
             .is_some_and(ProtectionRule::signs);
         // An outsider chose the From field of forwarded mail, so no signature may vouch for it.
-        let is_forwarded = policy.is_forwarded(&self.submitter, &self.from);
+        let is_forwarded = policy.may_be_forwarded(&self.submitter, &self.from);
         if signs
             && !is_forwarded
             && let Err(why) = &facts.from

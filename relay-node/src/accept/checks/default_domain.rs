@@ -27,15 +27,15 @@ impl Check for DefaultDomain {
     }
 }
 
-/// Returns the submitter's default domain, unless it forwards this message. An outsider's author
-/// must not become one of ours.
+/// Returns the submitter's default domain, unless it may be forwarding this message. An outsider's
+/// author must not become one of ours.
 fn default_domain(cx: Context<'_>) -> Option<&DomainName> {
     let envelope = cx.envelope;
     let submitter = envelope.client.submitter.as_deref()?;
     let domain = envelope.policy.default_domain(submitter)?;
     (!envelope
         .policy
-        .is_forwarded(submitter, &envelope.reverse_path))
+        .may_be_forwarded(submitter, &envelope.reverse_path))
     .then_some(domain)
 }
 

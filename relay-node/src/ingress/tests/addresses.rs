@@ -140,6 +140,8 @@ async fn forwarded_mail_is_queued_with_its_original_sender_and_cannot_waive_tls(
     let mut client = relay.unauthenticated_client("10.0.0.7").await;
     assert_eq!(client.mail(ANN, BOB, content).await.0, 250);
     assert!(last(&relay).0.tls_optional);
+    assert_eq!(client.mail("", BOB, content).await.0, 250);
+    assert!(!last(&relay).0.tls_optional, "it may be forwarded");
 }
 
 #[tokio::test(flavor = "multi_thread")]
