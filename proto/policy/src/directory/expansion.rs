@@ -226,7 +226,7 @@ impl<'a> Walk<'a> {
         self.steps.push(Step::Leave(policy.identity(mailbox)));
         (self.path).extend(listing.groups.iter().map(|group| policy.canonical(group)));
         (self.primary).extend(listing.mailboxes.iter().map(|m| policy.identity(m)));
-        let own_names: Vec<String> = policy.canonical(mailbox).names().collect();
+        let own_names = self.own_names(mailbox);
         for member in listing.mailboxes.iter().chain(&listing.forwards).rev() {
             if own_names.contains(&CanonicalAddress::without_extensions(member).text()) {
                 self.deliver(mailbox.clone());
@@ -240,6 +240,22 @@ impl<'a> Walk<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the addresses that mean `mailbox` itself in its listing. If the directory knows a
+    /// form of it, a shorter one is another recipient, as `it` is for the group `it-team`.
+    fn own_names(&self, mailbox: &Mailbox) -> Vec<String> {
+        let names: Vec<String> = self.policy.canonical(mailbox).names().collect();
+        let directory = self.policy.directory_of(mailbox).unwrap_or_default();
+        let listed = names.iter().find(|address| {
+            let question = DirectoryQuestion {
+                directory: directory.to_owned(),
+                address: (*address).clone(),
+            };
+            let answer = self.answers.get(&question);
+            matches!(answer, Some(DirectoryAnswer::Listed(_)))
+        });
+        listed.cloned().map_or(names, |address| vec![address])
     }
 
     /// Returns the domain of a mailbox that exists only if the directory of that domain knows it.

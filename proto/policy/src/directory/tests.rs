@@ -209,6 +209,15 @@ fn a_user_sends_only_from_own_addresses_while_the_submitter_has_the_directory() 
 }
 
 #[test]
+fn a_user_does_not_own_a_longer_name_with_another_delimiter() {
+    let user = DirectoryUser::new("ann".into(), &[mailbox("ann")]);
+    let policy = policy(&format!("{}{STAFF}", DOMAIN.replace('+', "-")));
+    let owns = |name| user.admit_author(&policy, "From", &mailbox(name)).is_ok();
+    assert!(owns("ann"));
+    assert!(!owns("ann-marie"));
+}
+
+#[test]
 fn scram_is_not_offered_once_a_directory_verifies_passwords() {
     let verifiers = crate::verifiers_of("p", &[1; 16]).unwrap();
     let app =

@@ -58,8 +58,17 @@ impl DirectoryUser {
         }
     }
 
+    /// Whether `mailbox` is an address of the user, perhaps with an extension after "+". Other
+    /// delimiters occur in people's names: `ann-marie` need not be an extension of `ann`.
     fn owns(&self, policy: &PolicySnapshot, mailbox: &Mailbox) -> bool {
         let address = policy.canonical(mailbox);
-        address.names().any(|name| self.addresses.contains(&name))
+        let whole = address.text();
+        let is_extended = |name: &str| {
+            let local_part = name.rsplit_once('@').map_or(name, |(local, _)| local);
+            let extension = whole.strip_prefix(local_part);
+            extension.is_some_and(|extension| extension.starts_with('+'))
+        };
+        let mut names = address.names();
+        names.any(|name| self.addresses.contains(&name) && (name == whole || is_extended(&name)))
     }
 }
