@@ -90,11 +90,18 @@ impl Directories {
         password: &[u8],
     ) -> Result<LoginAnswer, Unavailable> {
         let asking = async { self.client(policy, directory)?.log_in(name, password).await };
-        self.record(directory, "login", asking.await, |answer| match answer {
+        let answered = asking.await;
+        let is_timed_out = matches!(answered, Err(Failure::LoginTimeout { .. }));
+        let result = self.record(directory, "login", answered, |answer| match answer {
             LoginAnswer::Accepted(_) => "found",
             LoginAnswer::Unknown => "unknown",
             LoginAnswer::Rejected(_) => "rejected",
-        })
+            LoginAnswer::TimedOut => "failed",
+        });
+        if is_timed_out {
+            return Ok(LoginAnswer::TimedOut);
+        }
+        result
     }
 
     fn client(&self, policy: &PolicySnapshot, name: &str) -> Result<Arc<Client>, Failure> {

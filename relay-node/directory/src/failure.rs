@@ -27,6 +27,8 @@ pub(crate) enum Failure {
     Search { base: String, outcome: Outcome },
     #[error("the server cannot verify the password of {dn:?}: {outcome}")]
     Login { dn: String, outcome: Outcome },
+    #[error("no reply within `timeout` to the password of {dn:?}")]
+    LoginTimeout { dn: String },
     #[error("{dn:?} matches, but bind.dn may not read its {what}")]
     Unreadable { dn: String, what: &'static str },
     #[error("a filter cannot be parsed")]
@@ -65,6 +67,7 @@ impl Failure {
                 matches!(outcome.code, code::BUSY | code::UNAVAILABLE)
             }
             Self::TooLarge
+            | Self::LoginTimeout { .. }
             | Self::Unreadable { .. }
             | Self::Filter
             | Self::Deadline
@@ -80,7 +83,7 @@ impl Failure {
             Self::Connect(_) | Self::Lost(_) | Self::Down => "connection",
             Self::StartTls(_) | Self::Tls(_) => "tls",
             Self::Bind(_) => "bind",
-            Self::Timeout | Self::Deadline => "timeout",
+            Self::Timeout | Self::LoginTimeout { .. } | Self::Deadline => "timeout",
             Self::Malformed | Self::TooLarge => "protocol",
             Self::Search { .. } | Self::Login { .. } | Self::Unreadable { .. } => "request",
             Self::Busy => "busy",

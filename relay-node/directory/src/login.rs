@@ -44,6 +44,9 @@ pub enum LoginAnswer {
     Rejected(&'static str),
     /// No entry that may log in has the name.
     Unknown,
+    /// The directory knows the name, and has not judged the password in time. The failure has been
+    /// logged and counted.
+    TimedOut,
 }
 
 /// A login with a password that is not empty. It has no `Debug`, because of that password.
@@ -91,7 +94,15 @@ impl Query for LoginQuery<'_> {
             [entry] => entry,
             _ => return Ok(LoginAnswer::Rejected("several entries have this name")),
         };
-        let outcome = connection.bind(&entry.dn, self.password).await?;
+        let outcome = match connection.bind(&entry.dn, self.password).await {
+            // The server has just answered the search. It may be delaying a wrong password, or
+            // waiting for a second factor.
+            Err(Failure::Timeout) => {
+                let dn = entry.dn.clone();
+                return Err(Failure::LoginTimeout { dn });
+            }
+            outcome => outcome?,
+        };
         match outcome.code {
             code::SUCCESS => Ok(LoginAnswer::Accepted(Arc::new(user(entry, directory)))),
             // Some servers give the last two for an entry without a password, and for a lockout.

@@ -91,6 +91,12 @@ fn is_group(entry: &Entry, directory: &Directory) -> bool {
     names.any(|name| has_class || entry.values(name).next().is_some())
 }
 
+/// Whether `dn` is `base` or lies below it, ignoring letter case and spaces.
+fn is_within(dn: &str, base: &str) -> bool {
+    let plain = |dn: &str| format!(",{dn}").to_lowercase().replace(' ', "");
+    base.is_empty() || plain(dn).ends_with(&plain(base))
+}
+
 fn is_restricted(entry: &Entry) -> bool {
     let mut values = RESTRICTIONS.iter().flat_map(|name| entry.values(name));
     values.any(|value| value != "FALSE")
@@ -221,8 +227,16 @@ impl GroupExpansion<'_> {
         for (search, (entries, outcome)) in searches.iter().zip(results) {
             match outcome.code {
                 code::SUCCESS => all.extend(entries),
-                // The member was deleted, and the group still names it.
-                code::NO_SUCH_OBJECT | code::INVALID_DN_SYNTAX => {}
+                // Outside `base`, this code may also mean that another server has the entry.
+                code::NO_SUCH_OBJECT if !is_within(search.base, &directory.base) => {
+                    let base = search.base.to_owned();
+                    return Err(Failure::Search { base, outcome });
+                }
+                // The member was deleted and the group still names it, or bind.dn may not see it.
+                code::NO_SUCH_OBJECT | code::INVALID_DN_SYNTAX => {
+                    let (directory, member) = (directory.name.as_str(), search.base);
+                    tracing::warn!(directory, ?member, "a member of a group does not exist");
+                }
                 // After a referral too: leaving out a member that exists would lose its mail.
                 _ => {
                     let base = search.base.to_owned();

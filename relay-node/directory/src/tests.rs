@@ -79,6 +79,7 @@ impl Fixture {
             Ok(LoginAnswer::Accepted(user)) => user.name().to_owned(),
             Ok(LoginAnswer::Rejected(_)) => "Rejected".to_owned(),
             Ok(LoginAnswer::Unknown) => "Unknown".to_owned(),
+            Ok(LoginAnswer::TimedOut) => "TimedOut".to_owned(),
             Err(e) => format!("{e:?}"),
         }
     }

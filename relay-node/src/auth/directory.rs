@@ -83,6 +83,11 @@ impl Authenticator {
                     rejection = Some(reason);
                     break;
                 }
+                // A directory may delay only wrong passwords, so this counts as a guess.
+                Ok(LoginAnswer::TimedOut) => {
+                    self.throttle.record_login(from, &counted, false);
+                    return AuthOutcome::Unavailable.into();
+                }
                 Ok(LoginAnswer::Unknown) => {}
                 Err(Unavailable) => has_failed = true,
             }

@@ -135,3 +135,17 @@ async fn nothing_follows_in_plaintext_if_starttls_fails() {
         assert_eq!(fixture.failures(cause), 1);
     }
 }
+
+#[tokio::test]
+async fn a_missing_member_outside_the_base_defers_the_group() {
+    let fixture = serve(|base, _| match base {
+        "dc=clinic,dc=example" => {
+            let mail = ("mail", "all@clinic.example");
+            entry("cn=all", &[mail, ("member", "cn=a,dc=branch,dc=example")])
+        }
+        _ => result(0x65, 32),
+    });
+    let fixture = fixture.await;
+    assert_eq!(fixture.behind("all").await, "Unavailable");
+    assert_eq!(fixture.failures("request"), 1);
+}
