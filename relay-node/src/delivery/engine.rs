@@ -450,7 +450,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 Err(HopEnd::SevenBit(failure)) => progress.seven_bit(&hop, failure),
                 Err(HopEnd::Own(failure)) => progress.looped(&hop, failure),
                 Err(HopEnd::Login(failure)) => progress.entry_failed(&hop, failure),
-                Err(HopEnd::Final(failure)) => return Ok(failure.for_all(progress.lease())),
+                Err(HopEnd::Final(failure)) => {
+                    let outcomes = failure.for_all(progress.lease());
+                    return Ok(progress.defer_if_login_failed(outcomes));
+                }
                 // Replies from earlier hosts are still worth reporting.
                 Err(HopEnd::Lost) => return progress.outcomes().ok_or(Ended::LeaseLost),
                 Err(HopEnd::NoSlot) => return progress.end().ok_or(Ended::NotStarted),

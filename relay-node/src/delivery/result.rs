@@ -135,22 +135,23 @@ impl HopFailure {
     }
     /// The same failure for every recipient of the lease.
     pub(crate) fn for_all(&self, lease: &Lease) -> Vec<RecipientOutcome> {
-        lease
-            .recipients
-            .iter()
-            .map(|r| RecipientOutcome {
-                number: r.number,
-                kind: self.kind,
-                reply: self.reply.clone(),
-                remote: self.remote.clone(),
-                tls: self.tls.clone(),
-                tls_caused: self.tls_caused,
-                login_caused: self.login_caused,
-                dsn_passed_on: false,
-                tls_row: self.tls_row,
-                protection: String::new(),
-            })
-            .collect()
+        let recipients = lease.recipients.iter();
+        recipients.map(|r| self.for_recipient(r.number)).collect()
+    }
+    /// Returns this failure as the outcome of the recipient with this index in the envelope.
+    pub(crate) fn for_recipient(&self, number: u32) -> RecipientOutcome {
+        RecipientOutcome {
+            number,
+            kind: self.kind,
+            reply: self.reply.clone(),
+            remote: self.remote.clone(),
+            tls: self.tls.clone(),
+            tls_caused: self.tls_caused,
+            login_caused: self.login_caused,
+            dsn_passed_on: false,
+            tls_row: self.tls_row,
+            protection: String::new(),
+        }
     }
 }
 

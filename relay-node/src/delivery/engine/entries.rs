@@ -6,6 +6,7 @@ use crate::{
     resolve::{Hop, HopSource, Resolved, StaticRoute, sts::Mode},
 };
 use sealane_policy::Destination;
+use sealane_tls_policy::Row;
 
 /// The hops of one entry of a route, and what each has to prove.
 pub(super) struct ResolvedEntry {
@@ -86,6 +87,15 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let (mut resolved, requirements) = match entry {
             Ok(entry) => (entry.resolved, entry.requirements),
             Err(failure) => {
+                // A look-up that fails temporarily may hide DANE or MTA-STS.
+                let is_mx = progress.next_entry().is_some_and(|position| {
+                    let entry = cx.destination.entries().nth(position);
+                    entry.is_some_and(|entry| entry.route.is_none())
+                });
+                let is_temporary = failure.kind == OutcomeKind::Deferred;
+                if is_mx && is_temporary && !progress.lease().tls_optional {
+                    progress.require_verification();
+                }
                 progress.skip_entry(*failure);
                 return StsState::NotEnforced;
             }
@@ -97,8 +107,17 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         self.count_unused(progress.lease(), cx, &resolved);
         let better_mx_failure = resolved.better_mx_failure.as_ref().map(resolve_failure);
         let worse_mx_failure = resolved.worse_mx_failure.as_ref().map(resolve_failure);
+        let requirements = &cx.requirements;
+        let must_verify = progress.requires_verification();
+        if resolved.hops.iter().any(|h| is_protected(requirements, h)) {
+            progress.require_verification();
+        }
+        let refusal = |hop: &Hop| match requirements.refusal(hop) {
+            None if must_verify => refusal_if_unverified(requirements, hop),
+            refusal => refusal,
+        };
         let refused = resolved.hops.iter();
-        let refused = refused.filter_map(|h| Some((h.clone(), cx.requirements.refusal(h)?)));
+        let refused = refused.filter_map(|h| Some((h.clone(), refusal(h)?)));
         let refused: Vec<_> = refused.collect();
         let sts = match resolved.sts.is_some_and(|sts| sts.mode == Mode::Enforce) {
             false => StsState::NotEnforced,
@@ -120,4 +139,25 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
         sts
     }
+}
+
+/// Whether `hop` is an MX host to which DANE or an enforced MTA-STS policy applies, or whose TLSA
+/// records could not be looked up.
+fn is_protected(requirements: &Requirements, hop: &Hop) -> bool {
+    hop.source == HopSource::Exchange
+        && requirements.of(hop).is_some_and(|requirement| {
+            let decision = requirement.decision;
+            decision.checks.dane
+                || decision.checks.webpki
+                || matches!(decision.row, Row::D1 | Row::D8 | Row::D22)
+        })
+}
+
+/// Returns the failure for a hop whose certificate would not be verified. A Unix socket needs none.
+fn refusal_if_unverified(requirements: &Requirements, hop: &Hop) -> Option<HopFailure> {
+    let text = "the MX hosts failed, and DANE or MTA-STS may apply to them, so this later entry of \
+                the route needs a TLS level that verifies its certificate";
+    let is_unverified = requirements.of(hop)?.decision.checks.is_empty();
+    let failure = HopFailure::own((4, 7, 5), text).tls_caused();
+    is_unverified.then(|| failure.at(&hop.remote()))
 }

@@ -55,6 +55,10 @@ pub(super) struct Progress<'a> {
     worst: Option<HopFailure>,
     /// The same for the entries before the one that was begun last.
     earlier: Option<HopFailure>,
+    /// The temporary failure of the first entry whose login failed.
+    login_failure: Option<HopFailure>,
+    /// Whether the entries that have not been begun must verify their host's certificate.
+    requires_verification: bool,
 }
 
 impl<'a> Progress<'a> {
@@ -76,6 +80,8 @@ impl<'a> Progress<'a> {
             latest: Vec::new(),
             worst: None,
             earlier: None,
+            login_failure: None,
+            requires_verification: false,
         }
     }
 
@@ -100,6 +106,31 @@ impl<'a> Progress<'a> {
         self.hops = hops;
     }
 
+    /// Records that DANE or MTA-STS protects the MX hosts, or might. Whoever can attack the
+    /// connection can also make those hosts fail, so no later entry may be weaker (INV-4).
+    pub(super) fn require_verification(&mut self) {
+        self.requires_verification = true;
+    }
+
+    /// Returns whether the next entry may be used only with a verified certificate.
+    pub(super) fn requires_verification(&self) -> bool {
+        self.requires_verification
+    }
+
+    /// Replaces permanent failures by the temporary failure of an entry's login, if there was one.
+    /// That entry may accept the message once its login works again.
+    pub(super) fn defer_if_login_failed(
+        &self,
+        mut outcomes: Vec<RecipientOutcome>,
+    ) -> Vec<RecipientOutcome> {
+        if let Some(failure) = &self.login_failure {
+            for outcome in outcomes.iter_mut().filter(|o| o.kind == OutcomeKind::Failed) {
+                *outcome = failure.for_recipient(outcome.number);
+            }
+        }
+        outcomes
+    }
+
     /// Passes over the next entry, which has no usable host.
     pub(super) fn skip_entry(&mut self, failure: HopFailure) {
         self.begin_entry(Vec::new(), None, None);
@@ -110,6 +141,9 @@ impl<'a> Progress<'a> {
     pub(super) fn entry_failed(&mut self, hop: &Hop, failure: HopFailure) {
         for hops in [&mut self.hops, &mut self.late, &mut self.seven_bit] {
             hops.retain(|other| other.entry != hop.entry);
+        }
+        if failure.login_caused && failure.kind == OutcomeKind::Deferred {
+            self.login_failure.get_or_insert_with(|| failure.clone());
         }
         // A slow hop is retried after later entries, whose failure must not be forgotten.
         if hop.entry + 1 < self.entries.start {
@@ -245,7 +279,8 @@ impl<'a> Progress<'a> {
         let recipients = &mut self.lease.to_mut().recipients;
         recipients.retain(|_| left.next() == Some(true));
         let over = self.latest.extract_if(.., |outcome| !such(outcome));
-        over.collect()
+        let over: Vec<RecipientOutcome> = over.collect();
+        self.defer_if_login_failed(over)
     }
 
     /// Records that `hop` failed before or during a transaction, and drops it.
@@ -319,8 +354,9 @@ impl<'a> Progress<'a> {
     }
 
     /// Returns the unreported outcomes of the latest transaction, if there are any.
-    pub(super) fn outcomes(self) -> Option<Vec<RecipientOutcome>> {
-        (!self.latest.is_empty()).then_some(self.latest)
+    pub(super) fn outcomes(mut self) -> Option<Vec<RecipientOutcome>> {
+        let latest = take(&mut self.latest);
+        (!latest.is_empty()).then(|| self.defer_if_login_failed(latest))
     }
 
     /// Returns the outcomes to report at the end of the attempt, or `None` if no hop was tried. An

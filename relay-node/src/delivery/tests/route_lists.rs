@@ -238,3 +238,45 @@ async fn mail_does_not_bounce_for_its_mx_while_another_entry_is_merely_down() {
         }
     }
 }
+
+#[tokio::test]
+async fn an_unverified_entry_does_not_replace_mx_hosts_that_may_have_dane() {
+    let (authority, certificate) = valid();
+    let fallback = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
+    let failing = dns_server(|_, _| Err(ResponseCode::ServFail)).await;
+    let bench = by_dns(failing, fallback.address.port(), &authority)
+        .with_destination(&format!("route: [mx, '{}']", fallback.address))
+        .build();
+    let outcome = bench.deliver(lease(&[BOB])).await.remove(0);
+    assert_eq!(outcome.kind, Deferred, "{outcome:?}");
+    assert_eq!(fallback.seen(|s| s.connections), 0);
+}
+
+#[tokio::test]
+async fn a_rejection_is_a_deferral_while_the_login_of_an_earlier_entry_fails() {
+    let authority = Authority::new();
+    let dns = dns_server(|_, kind| {
+        Ok(Vec::from_iter(
+            (kind == RecordType::A).then(|| ip("127.0.0.1")),
+        ))
+    });
+    let good = || Script::good(StartTls::Good(authority.issue(&["one.example"])));
+    let (mut first, mut second) = (good(), good());
+    first.secure = &["AUTH PLAIN"];
+    first.login = Some(("app", "right"));
+    second.dot = "550 5.7.1 not from you";
+    let first = FakeServer::start(first).await;
+    let second = FakeServer::start(second).await;
+    let route = format!(
+        "route: [{{ host: one.example, port: {}, login: {{ username: app, password: wrong }} }}, \
+         'one.example:{}']",
+        first.address.port(),
+        second.address.port()
+    );
+    let mut setup = by_dns(dns.await, 1, &authority);
+    setup.tls.level = Level::Secure.into();
+    let bench = setup.with_destination(&route).build();
+    let outcome = bench.deliver(lease(&[BOB])).await.remove(0);
+    assert_eq!((outcome.kind, outcome.login_caused), (Deferred, true));
+    assert_eq!(second.seen(|s| s.connections), 1);
+}
