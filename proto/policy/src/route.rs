@@ -56,6 +56,9 @@ struct Fields {
     login: Option<Login>,
 }
 
+/// The default port of an LMTP server.
+const LMTP_PORT: u32 = 24;
+
 /// Parses the short form of a route: `smtp.example`, `smtp.example:587`, `192.0.2.1:25`,
 /// `2001:db8::1` or `[2001:db8::1]:25`.
 fn short(text: &str) -> Option<Fields> {
@@ -186,9 +189,14 @@ impl Entry {
             return wrong("route.host", "is missing");
         }
         let host = fields.host.unwrap_or_default();
+        // An older relay node ignores `lmtp`, and would speak SMTP to port 25 of the host.
+        let port = match fields.port.unwrap_or(0) {
+            0 if fields.lmtp && fields.socket.is_none() => LMTP_PORT,
+            port => port,
+        };
         Ok(v1::Route {
             host: stored_domain(&host).or_else(|e| wrong("route.host", e))?,
-            port: fields.port.unwrap_or(0),
+            port,
             implicit_tls: fields.implicit_tls.unwrap_or(false) || fields.smtps_relay,
             smtps_relay: fields.smtps_relay,
             // A socket always speaks LMTP, so the field is allowed there and adds nothing.
