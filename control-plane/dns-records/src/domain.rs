@@ -37,9 +37,20 @@ impl<'a> Policy<'a> {
         policy
     }
 
+    /// Returns the domain's own document, or else that for the subdomains of its nearest parent.
+    fn domain(&self, name: &str) -> Option<&'a v1::DomainDocument> {
+        let parents = name.match_indices('.').filter_map(|(at, _)| name.get(at..));
+        let mut names = std::iter::once(name).chain(parents);
+        names.find_map(|name| self.domains.get(name).copied())
+    }
+
+    /// Whether the domain's mail has somewhere to go. That of an alias domain goes to its target.
     fn has_route(&self, domain: &v1::DomainDocument) -> bool {
         let routed = &self.routed_destinations;
-        domain.route.is_some() || routed.contains("*") || routed.contains(domain.name.as_str())
+        domain.route.is_some()
+            || !domain.alias_of.is_empty()
+            || routed.contains("*")
+            || routed.contains(domain.name.as_str())
     }
 }
 
@@ -51,7 +62,7 @@ pub fn is_obsolete(key: &v1::DkimKey, today: Date) -> bool {
 
 /// A domain without a Domain document only sends, and gets no records for receiving.
 pub(crate) fn records(name: &str, hosts: &[Host], policy: &Policy<'_>, today: Date) -> Vec<Record> {
-    let served = policy.domains.get(name);
+    let served = policy.domain(name);
     let mut all = Vec::new();
     if let Some(served) = served {
         let note = if policy.has_route(served) {
@@ -82,7 +93,7 @@ pub(crate) fn records(name: &str, hosts: &[Host], policy: &Policy<'_>, today: Da
     all.push(Record::new(Purpose::Dmarc, &format!("_dmarc.{name}"), dmarc).noting(note));
     if let Some(served) = served {
         all.extend(mta_sts(served, hosts));
-        all.push(tls_reports(served));
+        all.push(tls_reports(name, served));
     }
     all
 }
@@ -111,8 +122,7 @@ fn mta_sts(domain: &v1::DomainDocument, hosts: &[Host]) -> Vec<Record> {
     alias.into_iter().chain([id]).collect()
 }
 
-fn tls_reports(domain: &v1::DomainDocument) -> Record {
-    let name = &domain.name;
+fn tls_reports(name: &str, domain: &v1::DomainDocument) -> Record {
     let local_part = match domain.tls_reports.as_str() {
         "" => "postmaster",
         configured => configured,
