@@ -85,6 +85,8 @@ pub struct Mail {
     pub tls_cipher: String,
     /// The authenticated submitter. Empty for an unauthenticated client.
     pub submitter: String,
+    /// The user of a directory who has logged in as that submitter. Empty if there is none.
+    pub user: String,
     /// The reverse-path. Empty for the null reverse-path.
     pub from: String,
     /// All recipients, with aliases expanded.

@@ -26,7 +26,11 @@ pub(super) fn request(mail: &Mail) -> Request {
     for to in &mail.original_to {
         request.field("rcpt", &format!("<{to}>"));
     }
-    request.field("user", &mail.submitter);
+    let user = match mail.user.as_str() {
+        "" => &mail.submitter,
+        _ => &mail.user,
+    };
+    request.field("user", user);
     request.field("tls-version", &mail.tls_version);
     request.field("tls-cipher", &mail.tls_cipher);
     request.field("queue-id", &mail.queue_id);

@@ -132,6 +132,7 @@ fn describe(cx: Context<'_>, id: MessageId, message: &Message<'_>) -> Mail {
         tls_version: client.tls.version.clone(),
         tls_cipher: client.tls.cipher.clone(),
         submitter: client.submitter.clone().unwrap_or_default(),
+        user: client.user_name().to_owned(),
         from: envelope.sender_address(),
         to: envelope
             .recipients

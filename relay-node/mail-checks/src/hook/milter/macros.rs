@@ -106,6 +106,7 @@ fn value(name: &str, step: &Step<'_>, mail: &Mail) -> Option<String> {
         // A submitter may be known by its network or certificate, without a SASL mechanism. OpenDKIM
         // signs if this macro has any value.
         ("{auth_type}", _) if is_submitter => "SUBMITTER".to_owned(),
+        ("{auth_authen}", _) if !mail.user.is_empty() => mail.user.clone(),
         ("{auth_authen}", _) if is_submitter => mail.submitter.clone(),
         ("{mail_addr}", _) => mail.from.clone(),
         ("{rcpt_addr}", Step::Rcpt(to)) => (*to).to_owned(),

@@ -148,10 +148,15 @@ async fn a_milter_chooses_its_macros_and_learns_of_a_submitter() {
     };
     let mut first = negotiation(6, ONLY_THE_END - 1);
     first.extend(b"\0\0\0\0{daemon_name} {client_addr}\0\0\0\0\x05{j} {auth_authen} {other} j\0");
-    let (_, sent) = run(&mail, first, &[b"c", b"c"]).await;
+    let (_, sent) = run(&mail, first.clone(), &[b"c", b"c"]).await;
     assert_eq!(sent[0], "DC{daemon_name}|ORIGINATING|");
     assert_eq!(sent[1], "C[0.0.0.0]|4||0.0.0.0|", "never a local client");
     assert!(sent.contains(&"DEj|relay.example|{auth_authen}|ann|".to_owned()));
+
+    let user = "bob".to_owned();
+    let mail = Mail { user, ..mail };
+    let (_, sent) = run(&mail, first, &[b"c", b"c"]).await;
+    assert!(sent.contains(&"DEj|relay.example|{auth_authen}|bob|".to_owned()));
 }
 
 #[tokio::test]
