@@ -162,11 +162,16 @@ impl Envelope {
         }
     }
 
+    /// Returns the domains in which recipients get an SRS address as their sender.
+    pub(super) fn srs_domains(&self) -> impl Iterator<Item = &DomainName> {
+        self.srs.keys()
+    }
+
     /// Whether the header's requests for a priority and for weaker TLS are a submitter's own. In mail
     /// that it forwards, they come from an outsider.
     fn trusts_header(&self) -> bool {
         let submitter = self.client.submitter.as_deref();
-        submitter.is_some_and(|name| !self.policy.is_forwarded(name, &self.reverse_path))
+        submitter.is_some_and(|name| !self.policy.may_be_forwarded(name, &self.reverse_path))
     }
 
     /// The recipient that the client named, if it named only one.

@@ -140,6 +140,8 @@ async fn forwarded_mail_is_queued_with_its_original_sender_and_cannot_waive_tls(
     let mut client = relay.unauthenticated_client("10.0.0.7").await;
     assert_eq!(client.mail(ANN, BOB, content).await.0, 250);
     assert!(last(&relay).0.tls_optional);
+    assert_eq!(client.mail("", BOB, content).await.0, 250);
+    assert!(!last(&relay).0.tls_optional, "it may be forwarded");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -158,4 +160,21 @@ async fn cron_mail_gets_the_default_domain_in_its_envelope_and_in_from() {
     assert_eq!(envelope.recipients[0].mailbox, "root@served.example");
     let expected = "From: root@served.example (Cron Daemon)\r\nTo: root\r\n\r\nx\r\n";
     assert!(content.ends_with(expected), "{content}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outsider_gets_no_srs_address_for_an_author_of_ours() {
+    let relay = start().await;
+    for (header, is_rewritten) in [
+        ("From: Eve <eve@origin.example>", true),
+        ("From: ceo@SERVED.example", false),
+        ("From: ceo@board.served.example", false),
+        ("From: eve@origin.example\r\nFrom: ceo@served.example", false),
+        ("From: ceo", false),
+    ] {
+        let mut client = relay.unauthenticated_client("10.0.0.7").await;
+        let content = format!("{header}\r\n\r\nx\r\n");
+        assert_eq!(client.mail(EVE, BOB, content.as_bytes()).await.0, 250);
+        assert_eq!(last(&relay).0.srs.is_empty(), !is_rewritten, "{header}");
+    }
 }
