@@ -18,7 +18,9 @@ use clap::Subcommand;
 use data_encoding::HEXLOWER;
 use input_file::InputFile;
 use sealane_admin::NodeChannel;
-use sealane_backup::{BackupCipher, Digest, PrivateKeys, RewindPoint, Table, Writer};
+use sealane_backup::{
+    ACME_KEY, ACME_NAME, BackupCipher, Digest, PrivateKeys, RewindPoint, Table, Writer,
+};
 use sealane_backup_file::{Encryption, OutputFile};
 use sealane_wire::v1::{self, backup_client::BackupClient, export_frame::Frame};
 use serde_json::json;
@@ -217,11 +219,13 @@ impl BackupJob {
         let group = &mut self.group;
         group.records += batch.records.len() as u64;
         for r in &batch.records {
-            if r.table == u32::from(Table::Policy as u8)
-                && sealane_backup::keys(&r.value) == PrivateKeys::Omitted
-            {
+            let is_omitted = || sealane_backup::keys(&r.value) == PrivateKeys::Omitted;
+            if r.table == u32::from(Table::Policy as u8) && is_omitted() {
                 let name = String::from_utf8_lossy(&r.key).into_owned();
                 group.without_keys.push(name);
+            }
+            if r.table == u32::from(Table::Cluster as u8) && r.key == ACME_KEY && is_omitted() {
+                group.without_keys.push(ACME_NAME.to_owned());
             }
             group.messages += u64::from(r.table == u32::from(Table::Message as u8));
             group.bytes += (r.key.len() + r.value.len()) as u64;

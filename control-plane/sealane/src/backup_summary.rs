@@ -144,8 +144,8 @@ pub(crate) fn read(file: InputFile) -> anyhow::Result<BackupSummary> {
         revocations: crate::pki::revocations::in_backup(&mut archive).with_context(refused)?,
         holds: holds(&mut archive).with_context(refused)?,
     };
-    policy(&mut archive, &mut summary).with_context(refused)?;
     acme(&mut archive, &mut summary).with_context(refused)?;
+    policy(&mut archive, &mut summary).with_context(refused)?;
     Ok(summary)
 }
 

@@ -117,7 +117,7 @@ async fn restored(source: Cluster, folder: &Path) -> Result<Value> {
     fs::write(&passphrase, "correct horse\n")?;
     let create = ["backup", "create", "--to", &plain];
     let made = source.admin_json(&create).await?;
-    let omitted = json!(["DkimKey/served.example", "Certificate/acme"]);
+    let omitted = json!(["Certificate/acme", "DkimKey/served.example"]);
     ensure!(made["withoutKeys"] == omitted, "{made}");
     let passphrase = format!("--passphrase-file={passphrase}");
     let create = ["backup", "create", "--to", &sealed, &passphrase];
