@@ -17,7 +17,7 @@ use sealane_tests::cluster::Cluster;
 use sealane_tests::postfix::Postfix;
 use sealane_tests::sink::{Sink, SinkConfig};
 use sealane_tests::smtp::Client;
-use sealane_tests::{ports, tools, wait};
+use sealane_tests::{tools, wait};
 
 /// The hosts that the configuration sends mail to. A sink stands in for each.
 const NEXT_HOPS: [&str; 7] = [
@@ -46,13 +46,11 @@ struct Delivery {
     fields: Vec<String>,
 }
 
-/// Starts a cluster of one node without a policy, whose relay queries no name server.
-async fn offline_cluster() -> Result<Cluster> {
-    let unused = ports::free()?;
-    let resolver = format!("resolver: {{ dnssec: ignore, nameservers: [\"{unused}\"] }}\n");
-    let builder = Cluster::builder().control_planes(1).relays(1);
-    let cluster = builder
-        .settings(|s| s.relay_lines += &resolver)
+/// Starts a cluster of one node, without the demo policy's domain and submitter.
+async fn plain_cluster() -> Result<Cluster> {
+    let cluster = Cluster::builder()
+        .control_planes(1)
+        .relays(1)
         .start()
         .await?;
     let demo = ["Domain/served.example", "Submitter/demo"].map(|key| ["--remove", key]);
@@ -209,7 +207,7 @@ fn import(cluster: &Cluster, directory: &Path) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_imported_policy_gives_the_replies_next_hops_and_edits_of_postfix() -> Result<()> {
-    let cluster = offline_cluster().await?;
+    let cluster = plain_cluster().await?;
     let mut sinks = Sinks::new();
     for name in NEXT_HOPS {
         let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));

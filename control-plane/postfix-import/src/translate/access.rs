@@ -25,6 +25,7 @@ use crate::{
 use restrictions::{Client, Evaluation, Evaluator};
 use rules::{Rule, Verdict};
 use sealane_types::Network;
+use std::collections::HashSet;
 
 /// The name of the Submitter for `mynetworks`.
 const MYNETWORKS: &str = "mynetworks";
@@ -192,8 +193,10 @@ impl<'a> Clients<'a> {
                 )
                 .with("senders", Value::list(["*"]))
         };
+        let mut seen = HashSet::new();
         let (narrow, wide): (Vec<_>, Vec<_>) = networks
             .iter()
+            .filter(|network| seen.insert(*network))
             .partition(|network| document(&[network]).check().is_ok());
         for network in wide {
             let note = format!(
@@ -208,7 +211,11 @@ impl<'a> Clients<'a> {
             .with("listener", Value::list(roles.iter().copied()))
             .with_some("defaultDomain", self.site.origin.as_ref());
         let own = format!("submitter == {}", literal(name));
-        let has_all_rules = self.add_rules(&format!("postfix-{name}"), &evaluation.rules, &own);
+        // Rules about other networks can never match these clients.
+        let inside = Condition::of(Field::Client, narrow.iter().map(ToString::to_string));
+        let mut rules = evaluation.rules.clone();
+        rules.retain(|rule| inside.iter().all(|inside| rule.when.and(inside).is_some()));
+        let has_all_rules = self.add_rules(&format!("postfix-{name}"), &rules, &own);
         if has_all_rules && evaluation.doubts.is_empty() {
             let note =
                 format!("The Submitter {name}. Its clients need STARTTLS, and may use any sender.");

@@ -6,11 +6,11 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use sealane_tests::{tools, wait};
 
-use super::{TIMEOUT, offline_cluster};
+use super::{TIMEOUT, plain_cluster};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cron_sends_through_the_msmtp_that_setup_configures() -> Result<()> {
-    let cluster = offline_cluster().await?;
+    let cluster = plain_cluster().await?;
     let root = cluster.layout.root.join("image");
     let msmtprc = root.join("etc/msmtprc");
     let setup = || {

@@ -51,7 +51,5 @@ pub(super) fn read(scope: Scope<'_>) -> Vec<Network> {
             break;
         }
     }
-    let mut seen = std::collections::HashSet::new();
-    found.retain(|network| seen.insert(*network));
     found
 }

@@ -163,12 +163,13 @@ const NOT_NEEDED: &[(&str, &str)] = &[
     (
         "*_limit *_timeout *_time *_delay *_ttl *_feedback *_concurrency* qmgr_* max_idle max_use \
          bounce_queue_lifetime anvil_* *_connection_cache_* connection_cache_* fast_flush_* \
-         smtpd_client_event_limit_exceptions",
+         smtpd_client_*_limit_exceptions",
         "Sealane has its own limits and timeouts, which the relay configuration can change.",
     ),
     (
         "smtpd_banner disable_vrfy_command smtpd_helo_required smtpd_delay_reject strict_* smtputf8_* \
          smtpd_forbid* *_code *_tempfail_action *_reject_reason show_user_unknown_table_name \
+         smtpd_reject_unlisted_recipient enable_threaded_bounces \
          allow_percent_hack swap_bangpath allow_min_user always_add_missing_headers \
          smtpd_etrn_restrictions smtp_always_send_ehlo smtp_pix_* *_send_xforward_command \
          smtpd_relay_before_recipient_restrictions enable_original_recipient header_from_format \

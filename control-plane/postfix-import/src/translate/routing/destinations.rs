@@ -28,11 +28,13 @@ pub(crate) fn write(router: &Router<'_>, domains: &Domains, policy: &mut PolicyF
         _ => None,
     });
     let names = router.names().into_iter().chain(with_tls);
-    let all: BTreeMap<String, Sections> = (names.chain(domains.names().cloned()))
+    let mut all: BTreeMap<String, Sections> = (names.chain(domains.names().cloned()))
         .chain(["*".to_owned()])
         .filter(|name| domains.class(name) != Class::VirtualAlias)
-        .map(|name| (name.clone(), sections(router, &router.hop(domains, &name))))
+        .filter_map(|name| Some((name.clone(), sections(router, &router.hop(domains, &name))?)))
         .collect();
+    // The retry schedule needs this document even if the default transport delivers nothing.
+    all.entry("*".to_owned()).or_default();
     let defaults = Sections::default();
     for (name, own) in &all {
         let mut wider = names::parents(name).chain(["*"]).filter(|w| w != name);
@@ -74,18 +76,19 @@ fn changed<T: Clone + PartialEq>(
     (own != inherited).then(|| own.clone().unwrap_or_else(default))
 }
 
-fn sections(router: &Router<'_>, hop: &Hop) -> Sections {
+/// Returns `None` if the hop delivers nothing.
+fn sections(router: &Router<'_>, hop: &Hop) -> Option<Sections> {
     let route = match router.delivery(hop, None) {
         Delivery::Route(route) => Some(route),
         Delivery::Mx => None,
-        Delivery::Refused | Delivery::Impossible => return Sections::default(),
+        Delivery::Refused | Delivery::Impossible => return None,
     };
-    Sections {
+    Some(Sections {
         route,
         tls: tls::requirement(router, hop),
         limits: limits(router, hop),
         egress: egress(router, hop),
-    }
+    })
 }
 
 fn limits(router: &Router<'_>, hop: &Hop) -> Option<Fields> {
