@@ -5,7 +5,7 @@ use sealane_policy::mta_sts_host;
 use sealane_wire::v1::{self, document::Kind};
 
 const SUBJECT: &str = "ACME certificate";
-const RETRY: &str = "once the cause is removed: sealane certificate renew";
+const RETRY: &str = "it is retried automatically; sealane certificate renew retries now, but counts against the CA's rate limits";
 
 pub(super) fn evaluate(state: &v1::AcmeState, policy: &v1::PolicySet, now: u64) -> Vec<Finding> {
     let mut all = vec![validity(state, now)];
@@ -21,11 +21,18 @@ pub(super) fn evaluate(state: &v1::AcmeState, policy: &v1::PolicySet, now: u64) 
     for name in hosts.chain(policy_hosts) {
         let failing = state.failing_names.iter().find(|f| f.name == name);
         let is_missing = |c: &v1::AcmeCertificate| !c.names.contains(&name);
+        let is_missing = state.certificate.as_ref().is_some_and(is_missing);
+        let is_hostname = state.hosts.iter().any(|h| h.is_hostname && h.name == name);
+        if is_missing && is_hostname {
+            let text = format!("it lacks {name}, the host name of a relay");
+            let help = "clients that verify certificates refuse that relay until an order adds it";
+            all.push(fail(SUBJECT, text, help));
+        }
         if let Some(backoff) = failing.and_then(|f| f.backoff.as_ref()) {
             let help = format!("it must lead to port 443 of the relays; {RETRY}");
             let text = format!("{name} was not validated: {}", describe(backoff));
             all.push(warn(SUBJECT, text, help));
-        } else if state.certificate.as_ref().is_some_and(is_missing) {
+        } else if is_missing && !is_hostname {
             let help = "the next order adds it, unless the certificate has 100 names already";
             all.push(warn(SUBJECT, format!("it lacks {name}"), help));
         }

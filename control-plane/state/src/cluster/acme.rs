@@ -130,7 +130,11 @@ fn sync(record: &mut v1::AcmeRecord, request: v1::AcmeSync, relay: &str, index: 
     let Some(order) = schedule::due_order(state, &wanted, now) else {
         return;
     };
-    state.failing_names.retain(|f| wanted.contains(&f.name));
+    // A relay with another revision of the policy may still want a name, so its delay must run out.
+    state.failing_names.retain(|f| {
+        let backoff = f.backoff.as_ref();
+        wanted.contains(&f.name) || backoff.is_some_and(|b| schedule::is_waiting(b, now))
+    });
     state.order = Some(v1::AcmeOrder {
         epoch: index,
         holder: request.holder,
@@ -194,7 +198,7 @@ fn finish(state: &mut v1::AcmeState, result: v1::AcmeOrderResult, now: u64) {
     let Some(order) = state.order.take_if(|order| order.epoch == result.epoch) else {
         return;
     };
-    let covered = schedule::covered_names(state, now);
+    let covered = schedule::presented_names(state, now);
     let endangered = result.rejected.iter().find(|r| covered.contains(&r.name));
     // A name that the certificate does not cover has its own back-off, and delays no other name.
     let error = match endangered {

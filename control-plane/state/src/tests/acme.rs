@@ -168,7 +168,7 @@ fn a_failing_name_delays_no_other_name() {
 }
 
 #[test]
-fn a_covered_name_is_left_out_at_its_third_failure() {
+fn a_covered_policy_host_is_left_out_at_its_third_failure() {
     let mut log = issued("sts");
     log.now += 60 * DAY;
     for delay in [5, 10] {
@@ -253,4 +253,53 @@ fn names_beyond_the_limit_cause_no_orders() {
     assert_eq!(state(&log).certificate.unwrap().names.len(), MAX_NAMES);
     let more = format!("first {}", many.join(" "));
     assert_eq!(sync(&mut log, &relay(1, &more)), None);
+}
+
+#[test]
+fn a_relay_keeps_its_name_while_the_certificate_has_time_left() {
+    for directory in ["ca", "other"] {
+        let mut log = issued("");
+        let request = v1::AcmeSync {
+            directory: directory.into(),
+            ..relay(1, "")
+        };
+        log.now += 60 * DAY;
+        for _ in 0..5 {
+            let order = sync(&mut log, &request).unwrap();
+            assert_eq!(order.required_names, ["mx1"]);
+            finish(&mut log, &order, "", "mx1");
+            assert_eq!(sync(&mut log, &request), None);
+            log.now += DAY;
+        }
+    }
+}
+
+#[test]
+fn relays_with_different_policies_settle_on_one_certificate() {
+    let mut log = issued("a");
+    let order = sync(&mut log, &relay(1, "b")).unwrap();
+    assert_eq!(order.names, names("mx1 a b"));
+    assert_eq!(order.required_names, ["mx1"]);
+    finish(&mut log, &order, "mx1 a b", "");
+    assert_eq!(sync(&mut log, &relay(1, "a")), None);
+}
+
+#[test]
+fn a_renewal_after_a_failed_order_adds_no_names() {
+    let mut log = issued("");
+    log.now += 60 * DAY;
+    let order = sync(&mut log, &relay(1, "bad")).unwrap();
+    fail(&mut log, &order, 0);
+    log.now += 5 * MINUTE;
+    assert_eq!(sync(&mut log, &relay(1, "bad")).unwrap().names, ["mx1"]);
+}
+
+#[test]
+fn a_new_relay_displaces_a_policy_host_from_a_full_certificate() {
+    let many: Vec<String> = (0..MAX_NAMES).map(|n| format!("sts{n}")).collect();
+    let mut log = issued(&many.join(" "));
+    let order = sync(&mut log, &relay(2, &many.join(" "))).unwrap();
+    assert_eq!(order.due_names, ["mx2"]);
+    assert_eq!(order.names.len(), MAX_NAMES);
+    assert!(order.required_names.iter().all(|n| order.names.contains(n)));
 }

@@ -15,8 +15,8 @@ const MAX_NAME_DELAY_MS: u64 = 24 * HOUR_MS;
 const RESTART_DELAY_MS: u64 = HOUR_MS / 2;
 /// The longest Retry-After that is honoured.
 const MAX_RETRY_AFTER_MS: u64 = 7 * 24 * HOUR_MS;
-/// How often a name of the current certificate must have failed before a renewal may leave it out.
-/// A relay's restart or a lost DNS reply then does not cost a name.
+/// How often a policy host of the current certificate must have failed before an order may leave it
+/// out. A relay's restart or a lost DNS reply then does not cost a name.
 const GRACE_FAILURES: u32 = 2;
 
 /// Returns the order that is due for the `wanted` names, without its lease.
@@ -33,35 +33,57 @@ pub(super) fn due_order(
         let failing = state.failing_names.iter().find(|f| f.name == *name);
         failing.and_then(|f| f.backoff.as_ref())
     };
-    let mut seen = BTreeSet::new();
-    let distinct = wanted.iter().filter(|name| seen.insert(*name));
-    let (kept, added): (Vec<_>, Vec<_>) = distinct.partition(|name| covered.contains(name));
-    let added = added
-        .into_iter()
-        .filter(|name| !backoff(name).is_some_and(|b| is_waiting(b, now)));
-    // Covered names come first, so that a new name never displaces one.
-    let names = kept.iter().copied().chain(added).take(MAX_NAMES);
-    let names: Vec<String> = names.cloned().collect();
-
     let certificate = state.certificate.as_ref();
     let renews = certificate.is_none_or(|c| now >= c.renew_at_ms);
+    let presented = presented_names(state, now);
+    let is_host = |name: &String| state.hosts.iter().any(|host| host.name == *name);
+
+    let mut seen = BTreeSet::new();
+    let distinct = wanted.iter().filter(|name| seen.insert(*name));
+    let (kept, mut added): (Vec<&String>, Vec<&String>) =
+        distinct.partition(|name| presented.contains(name));
+    added.retain(|name| !backoff(name).is_some_and(|b| is_waiting(b, now)));
+    // The CA may have refused the last order because of a new name, without naming it.
+    if renews && state.backoff.is_some() && !kept.is_empty() {
+        added.clear();
+    }
+    // Only a renewal drops names. Otherwise relays with different revisions of the policy would
+    // keep replacing each other's certificate.
+    let unwanted = covered.iter().filter(|n| !renews && !wanted.contains(n));
+    let names = kept.iter().copied().chain(unwanted).chain(added);
+    let mut names: Vec<String> = names.cloned().collect();
+    // The sort is stable, so only a relay's name can displace one that the certificate has.
+    names.sort_by_key(|name| !is_host(name));
+    names.truncate(MAX_NAMES);
+
     let due = names.iter().filter(|n| renews || !covered.contains(n));
     let due_names: Vec<String> = due.cloned().collect();
     let can_wait =
         certificate.is_some_and(|c| c.not_after_ms.saturating_sub(now) > MAX_ORDER_DELAY_MS);
-    let required = kept
+    let has_grace = |name: &String| backoff(name).is_none_or(|b| b.failures < GRACE_FAILURES);
+    let required_names: Vec<String> = kept
         .into_iter()
-        .filter(|name| can_wait && backoff(name).is_none_or(|b| b.failures < GRACE_FAILURES));
+        .filter(|name| can_wait && names.contains(name) && (is_host(name) || has_grace(name)))
+        .cloned()
+        .collect();
     (!due_names.is_empty()).then(|| v1::AcmeOrder {
         names,
-        required_names: required.cloned().collect(),
+        required_names,
         due_names,
         ..Default::default()
     })
 }
 
+/// Returns the names that have an unexpired certificate from any CA.
+pub(super) fn presented_names(state: &v1::AcmeState, now: u64) -> &[String] {
+    match &state.certificate {
+        Some(c) if now < c.not_after_ms => &c.names,
+        _ => &[],
+    }
+}
+
 /// Returns the names that have an unexpired certificate from the CA in use.
-pub(super) fn covered_names(state: &v1::AcmeState, now: u64) -> &[String] {
+fn covered_names(state: &v1::AcmeState, now: u64) -> &[String] {
     match &state.certificate {
         Some(c) if c.directory == state.directory && now < c.not_after_ms => &c.names,
         _ => &[],
@@ -77,7 +99,7 @@ pub(super) fn renewal_time(certificate: &v1::AcmeCertificate, now: u64) -> u64 {
 }
 
 /// A failure in the future was recorded by a wrong clock, and must not stop renewals.
-fn is_waiting(backoff: &v1::AcmeBackoff, now: u64) -> bool {
+pub(super) fn is_waiting(backoff: &v1::AcmeBackoff, now: u64) -> bool {
     now < backoff.retry_at_ms && backoff.failed_at_ms <= now.saturating_add(HOUR_MS)
 }
 
