@@ -6,7 +6,7 @@ use crate::{
 use sealane_wire::v1::{self, acme_client::AcmeClient as Calls};
 use std::time::Duration;
 
-/// Timeout for reading a challenge from one node.
+/// Timeout for reading the challenges from one node.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A client for the `Acme` service. Every node has a replica, so any node can be asked.
@@ -37,11 +37,17 @@ impl AcmeClient {
         reply.await.map(drop)
     }
 
-    /// Returns the pending challenge for `name`. A node that has none may lag, so the next is asked.
-    pub async fn challenge(&self, name: &str) -> anyhow::Result<v1::AcmeChallenge> {
+    /// Returns all pending challenges. A node that has none may lag, so the next is asked, and the
+    /// call fails if no node has any.
+    pub async fn challenges(&self) -> anyhow::Result<Vec<v1::AcmeChallenge>> {
         let reply = self.0.ask(READ_TIMEOUT, |channel| async move {
-            let request = v1::GetChallengeRequest { name: name.into() };
-            Calls::new(channel).get_challenge(request).await
+            let record = Calls::new(channel).sync(v1::AcmeSync::default()).await?;
+            let order = record.into_inner().state.and_then(|state| state.order);
+            let challenges = order.map(|order| order.challenges).unwrap_or_default();
+            if challenges.is_empty() {
+                return Err(tonic::Status::not_found("no challenge is pending"));
+            }
+            Ok(tonic::Response::new(challenges))
         });
         reply.await
     }

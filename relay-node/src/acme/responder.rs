@@ -5,15 +5,26 @@ use rcgen::{CertificateParams, CustomExtension, KeyPair};
 use rustls::{ServerConfig, server::ClientHello, sign::SingleCertAndKey};
 use sealane_client::AcmeClient;
 use sealane_runtime::identity;
-use std::sync::Arc;
-use tokio::sync::Semaphore;
+use sealane_wire::v1;
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep_until},
+};
 
 /// The ALPN protocol of a validation (RFC 8737 section 6.2).
 const PROTOCOL: &[u8] = b"acme-tls/1";
 /// Length of the SHA-256 digest of a key authorization, in bytes.
 const DIGEST_BYTES: usize = 32;
-/// Maximum number of concurrent look-ups, which anybody can cause. Further ones wait their turn.
-const MAX_LOOKUPS: usize = 8;
+/// Minimum time between two look-ups, which anybody can cause.
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The last look-up of the pending challenges.
+#[derive(Debug)]
+struct Lookup {
+    started: Instant,
+    challenges: Vec<v1::AcmeChallenge>,
+}
 
 /// The source of the certificates that answer challenges.
 #[derive(Debug)]
@@ -21,7 +32,8 @@ pub(crate) struct ChallengeResponder {
     cluster: AcmeClient,
     /// The key of those certificates. It proves nothing, so any key will do.
     key: KeyPair,
-    lookups: Semaphore,
+    /// Locked during a look-up, so that all handshakes that wait for it share the next one.
+    lookup: Mutex<Lookup>,
 }
 
 impl ChallengeResponder {
@@ -29,7 +41,10 @@ impl ChallengeResponder {
         Ok(Self {
             cluster,
             key: KeyPair::generate()?,
-            lookups: Semaphore::new(MAX_LOOKUPS),
+            lookup: Mutex::new(Lookup {
+                started: Instant::now(),
+                challenges: Vec::new(),
+            }),
         })
     }
 
@@ -41,14 +56,32 @@ impl ChallengeResponder {
         Some(name.to_ascii_lowercase())
     }
 
-    /// Returns the TLS configuration that answers the pending challenge for `name`. The challenge is
-    /// fetched each time, because a CA connects moments after it was published.
+    /// Returns the pending challenge for `name`, from a look-up that began after this call did,
+    /// because a CA connects moments after the challenge was published.
+    async fn challenge(&self, name: &str) -> Option<v1::AcmeChallenge> {
+        let arrived = Instant::now();
+        let mut last = self.lookup.lock().await;
+        if last.started <= arrived {
+            sleep_until(last.started + LOOKUP_INTERVAL).await;
+            let started = Instant::now();
+            let challenges = self.cluster.challenges().await.unwrap_or_else(|e| {
+                tracing::debug!(error = format!("{e:#}"), "ACME: no challenges were found");
+                Vec::new()
+            });
+            *last = Lookup {
+                started,
+                challenges,
+            };
+        }
+        last.challenges.iter().find(|c| c.name == name).cloned()
+    }
+
+    /// Returns the TLS configuration that answers the pending challenge for `name`.
     ///
     /// # Cancel safety
     /// Cancel safe.
     pub(crate) async fn config(&self, name: &str) -> anyhow::Result<Arc<ServerConfig>> {
-        let _permit = self.lookups.acquire().await?;
-        let challenge = self.cluster.challenge(name).await.context("look-up")?;
+        let challenge = self.challenge(name).await.context("no challenge")?;
         ensure!(challenge.digest.len() == DIGEST_BYTES, "malformed digest");
         let mut params = CertificateParams::new([name.to_owned()])?;
         params.custom_extensions = vec![CustomExtension::new_acme_identifier(&challenge.digest)];
