@@ -189,6 +189,10 @@ impl Driver {
     fn install(&mut self, state: &v1::AcmeState, keys: &v1::AcmeKeys) -> anyhow::Result<()> {
         match (&self.installed, &state.certificate) {
             (Installed::Issued(old), Some(new)) if new.chain_pem == old.chain_pem => {}
+            // A lagging node reports an earlier certificate. The CA's clock must agree, so that a
+            // wrong clock in the cluster cannot keep a renewed certificate out.
+            (Installed::Issued(old), Some(new))
+                if new.issued_at_ms < old.issued_at_ms && new.not_before_ms <= old.not_before_ms => {}
             (Installed::Issued(_), None) => {}
             (Installed::SelfSigned(key), None) if *key == state.public_key => {}
             (_, Some(new)) => {
