@@ -26,7 +26,7 @@ use sealane_admin::NodeChannel;
 use sealane_backup::{Archive, Catalog, Message, Table};
 use sealane_types::MessageId;
 use sealane_wire::v1::{
-    self, admin_client::AdminClient, backup_client::BackupClient, dedupe_record::Fate,
+    self, acme_client::AcmeClient, admin_client::AdminClient, backup_client::BackupClient, dedupe_record::Fate,
     restore_cluster_op::Step, restore_frame::Frame, restore_record::State,
     restore_reply::Frame as Reply,
 };
@@ -101,6 +101,16 @@ pub(crate) async fn run(
         .await?;
     let shards = status.groups.iter().map(|g| g.group).max().unwrap_or(0);
     check(header, &status, shards)?;
+    if summary.acme.is_some() {
+        // A node that does not know ACME would drop the key from the request, and report success.
+        let state = connection.first(|c| async move {
+            let request = v1::GetAcmeStateRequest {};
+            AcmeClient::new(c).get_state(request).await
+        });
+        state.await.context(
+            "not restored: the backup has an ACME key, which needs cluster version 6, and the node did not answer an ACME call; upgrade it if it is older",
+        )?;
+    }
     if !args.yes {
         confirm(&summary, &status, &hold)?;
     }
