@@ -78,11 +78,11 @@ pub(crate) fn records(name: &str, hosts: &[Host], policy: &Policy<'_>, today: Da
     let keys = keys.iter().filter(|key| !is_obsolete(key, today));
     all.extend(keys.map(|key| dkim(name, key)));
     let dmarc = Data::Txt("v=DMARC1; p=none".to_owned());
-    let note = "p=reject once all your mail passes SPF or DKIM";
+    let note = "only if the domain has none; p=reject once all your mail passes SPF or DKIM";
     all.push(Record::new(Purpose::Dmarc, &format!("_dmarc.{name}"), dmarc).noting(note));
     if let Some(served) = served {
         all.extend(mta_sts(served, hosts));
-        all.push(tls_reports(served));
+        all.push(tls_reports(served).noting("only if the domain has none"));
     }
     all
 }

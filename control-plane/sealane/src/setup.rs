@@ -25,6 +25,7 @@ use clap::Args;
 use files::{FileOutcome, FileSet, Files, Owner};
 use plan::{CA, FirstPolicy, Machine, PKI, POLICY, PORT};
 use rand::Rng;
+use sealane_dns_records::Purpose;
 use sealane_runtime::{identity::Role, pem::PemFile};
 use sealane_types::DomainName;
 use sealane_wire::v1::{self, admin_client::AdminClient};
@@ -338,11 +339,15 @@ pub(crate) async fn run(
         // The key is not final yet, so `sealane dns records` prints the TLSA record later.
         keys: Vec::new(),
     };
+    let today = crate::dkim::today();
+    let mut records = sealane_dns_records::records(&[host], &domains, &documents, today);
+    // The domain may have these already, and a second record would invalidate the first.
+    records.retain(|r| !matches!(r.purpose, Purpose::Dmarc | Purpose::TlsReports));
     let summary = SetupSummary {
         outcomes,
         stage,
         dry_run: site.dry_run,
-        records: sealane_dns_records::records(&[host], &domains, &documents, crate::dkim::today()),
+        records,
         login: plan::password(&policy).map(|password| (args.submitter.clone(), password)),
         sender: domains
             .first()
