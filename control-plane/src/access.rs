@@ -89,7 +89,6 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("/sealane.v1.Transport/PutStsPolicy", &[Relay]),
     ("/sealane.v1.Acme/Sync", &[Relay]),
     ("/sealane.v1.Acme/PublishChallenges", &[Relay]),
-    ("/sealane.v1.Acme/GetChallenge", &[Relay]),
     ("/sealane.v1.Acme/FinishOrder", &[Relay]),
     ("/sealane.v1.Acme/GetState", &[Admin, Viewer]),
     ("/sealane.v1.Acme/Renew", &[Admin]),

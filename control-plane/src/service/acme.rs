@@ -66,17 +66,6 @@ impl Acme for AcmeRpc {
         Ok(Response::new(v1::PublishChallengesReply {}))
     }
 
-    async fn get_challenge(
-        &self,
-        request: Request<v1::GetChallengeRequest>,
-    ) -> Result<Response<v1::AcmeChallenge>, Status> {
-        let order = self.stored()?.state.and_then(|state| state.order);
-        let mut challenges = order.into_iter().flat_map(|order| order.challenges);
-        let found = challenges.find(|c| c.name == request.get_ref().name);
-        let found = found.ok_or_else(|| Status::not_found("no challenge for this name"));
-        found.map(Response::new)
-    }
-
     async fn finish_order(
         &self,
         request: Request<v1::AcmeOrderResult>,
