@@ -12,6 +12,9 @@ use tokio::time::Instant;
 
 /// The longest header that can be staged, in bytes. A typical header has a few KiB.
 const MAX_HEADER: usize = 1 << 20;
+/// A message that is needed whole takes no staging quota up to this many bytes, so that small
+/// messages never wait behind large ones. It is small because slow clients do not give it up.
+const QUOTA_FREE_BYTES: usize = 64 << 10;
 /// How long a message is staged for checks that can do without its body.
 const MAX_OPTIONAL_TIME: Duration = Duration::from_secs(60);
 /// The buffer doubles up to this many bytes. Beyond, it grows by a quarter, so that a large message
@@ -93,13 +96,17 @@ impl Staging {
             if length > limit {
                 return Err(too_long("Message", limit));
             }
-            self.grow_body(length, limit, budget, budget.timeout)
-                .await?;
+            if length <= QUOTA_FREE_BYTES {
+                self.grow_without_quota(length, budget).await?;
+            } else {
+                self.grow_body(length, limit, budget, budget.timeout)
+                    .await?;
+            }
         } else if !self.has_header {
             if length > MAX_HEADER {
                 return Err(too_long("Header", MAX_HEADER));
             }
-            self.grow_header(length, budget).await?;
+            self.grow_without_quota(length, budget).await?;
         } else {
             // The body is optional, so it gets only memory that is free now.
             let limit = budget.staging_quota() / 4;
@@ -158,7 +165,7 @@ impl Staging {
         }
     }
 
-    async fn grow_header(&mut self, length: usize, budget: &Budget) -> Result<(), Refused> {
+    async fn grow_without_quota(&mut self, length: usize, budget: &Budget) -> Result<(), Refused> {
         if let Some(capacity) = self.next_capacity(length, MAX_HEADER) {
             let reservation = budget.reserve(capacity - self.buffer.capacity()).await?;
             self.buffer.grow(capacity, reservation);
@@ -217,6 +224,18 @@ mod tests {
     use super::*;
     use prometheus_client::metrics::gauge::Gauge;
     use tokio::time::advance;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_small_message_is_staged_whole_while_the_quota_is_exhausted() {
+        let budget = Budget::new(8 << 20, Duration::ZERO, Gauge::default());
+        let all = budget.reserve_staging(budget.staging_quota(), Duration::ZERO);
+        let _all = all.await.unwrap();
+        let mut staging = Staging::new(Needs::WholeBody).unwrap();
+        let bytes = vec![b'x'; QUOTA_FREE_BYTES];
+        let pushed = staging.push(&bytes, true, &budget).await;
+        assert!(matches!(pushed, Ok(Pushed::Staged)));
+        assert!(staging.push(b"x", true, &budget).await.is_err());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_message_whose_body_is_optional_streams_on_under_contention() {

@@ -15,6 +15,11 @@ async fn staged(bytes: usize) -> (Fixture, Transaction) {
     (fixture, transaction)
 }
 
+/// Returns a message that is too large to be staged without quota.
+fn needing_quota() -> String {
+    format!("{HEADER}{}", lines(512 << 10))
+}
+
 async fn skip(duration: Duration) {
     time::pause();
     time::advance(duration).await;
@@ -34,8 +39,7 @@ async fn a_slow_message_of_42_mib_leaves_room_for_others() {
     let (fixture, mut slow) = staged(42 << 20).await;
     trickle(&mut slow).await;
     let mut other = fixture.data(mx_client(), TO).await;
-    let written = write(&mut other, HEADER).now_or_never();
-    assert!(written.is_some(), "it does not wait for memory");
+    write(&mut other, needing_quota()).await;
     assert_eq!(finish(other).await, 250);
 }
 
@@ -47,10 +51,10 @@ async fn a_slow_message_is_deferred_only_when_another_lacks_its_memory() {
     assert!(in_use.get() > 60 << 20, "it stays while it is alone");
 
     let mut other = fixture.data(mx_client(), TO).await;
-    let mut writing = Box::pin(write(&mut other, HEADER));
+    let mut writing = Box::pin(write(&mut other, needing_quota()));
     assert!(writing.as_mut().now_or_never().is_none());
     trickle(&mut slow).await;
-    assert!(writing.now_or_never().is_some());
+    writing.await;
     assert_eq!(finish(other).await, 250);
     assert_eq!(finish(slow).await, 452);
     assert_eq!(in_use.get(), 0);
@@ -60,10 +64,11 @@ async fn a_slow_message_is_deferred_only_when_another_lacks_its_memory() {
 async fn a_silent_client_gives_way_too() {
     let (fixture, mut silent) = staged(60 << 20).await;
     let mut other = fixture.data(mx_client(), TO).await;
-    let mut writing = Box::pin(write(&mut other, HEADER));
+    let mut writing = Box::pin(write(&mut other, needing_quota()));
     assert!(writing.as_mut().now_or_never().is_none());
     skip(silent.release_timeout().unwrap()).await;
     silent.release_memory().await;
-    assert!(writing.now_or_never().is_some());
+    writing.await;
+    assert_eq!(finish(other).await, 250);
     assert_eq!(finish(silent).await, 452);
 }
