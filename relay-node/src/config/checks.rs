@@ -46,12 +46,14 @@ pub struct HookConfig {
     /// The part of the message that a JSON hook receives. Default header.
     #[serde(default)]
     pub send: HookSend,
-    /// The timeout for the hook's response. Default 10s.
-    #[serde(default = "timeout")]
-    pub timeout: ConfigSpan,
-    /// What happens to a message if the hook fails or times out. Default accept.
+    /// The timeout for the hook's response. Default 60s for a milter, and 10s for the other
+    /// protocols.
     #[serde(default)]
-    pub on_failure: OnFailure,
+    pub timeout: Option<ConfigSpan>,
+    /// What happens to a message if the hook fails or times out. Default tempfail for a milter, and
+    /// accept for the other protocols.
+    #[serde(default)]
+    pub on_failure: Option<OnFailure>,
     /// Whether the hook also filters submissions. Default false.
     #[serde(default)]
     pub submissions: bool,
@@ -90,18 +92,13 @@ pub enum HookSend {
 }
 
 /// The action for a message when a hook fails or times out.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnFailure {
     /// Accept the message.
-    #[default]
     Accept,
     /// Defer the message with 451.
     Tempfail,
-}
-
-fn timeout() -> ConfigSpan {
-    ConfigSpan(Duration::from_secs(10))
 }
 
 fn yes() -> bool {
@@ -110,6 +107,13 @@ fn yes() -> bool {
 
 impl HookConfig {
     fn settings(&self) -> Settings {
+        // A milter is often a virus scanner, which a message that is slow to scan must not avoid.
+        let (timeout, on_failure) = match self.protocol {
+            HookProtocol::Milter => (Duration::from_secs(60), OnFailure::Tempfail),
+            HookProtocol::Rspamd | HookProtocol::Json => {
+                (Duration::from_secs(10), OnFailure::Accept)
+            }
+        };
         Settings {
             name: self.name.clone(),
             url: self.url.clone(),
@@ -123,8 +127,8 @@ impl HookConfig {
                 HookSend::Header => Sent::Header,
                 HookSend::Content => Sent::Content,
             },
-            timeout: self.timeout.0,
-            fails_open: self.on_failure == OnFailure::Accept,
+            timeout: self.timeout.map_or(timeout, |span| span.0),
+            fails_open: self.on_failure.unwrap_or(on_failure) == OnFailure::Accept,
             edits: self.edit.unwrap_or(self.protocol == HookProtocol::Milter),
         }
     }
@@ -149,7 +153,8 @@ impl ChecksConfig {
         let spans = self
             .hooks
             .iter()
-            .map(|hook| ("checks.hooks.timeout", hook.timeout));
+            .filter_map(|hook| hook.timeout)
+            .map(|span| ("checks.hooks.timeout", span));
         for (field, span) in spans.chain([("checks.timeout", self.timeout)]) {
             if span.0.is_zero() || span.0 > Duration::from_secs(60) {
                 return Err(ConfigError::field(

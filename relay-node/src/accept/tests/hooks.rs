@@ -158,12 +158,12 @@ async fn a_message_whose_body_a_milter_would_replace_is_held_unchanged() {
 }
 
 #[tokio::test]
-async fn a_dead_milter_follows_the_failure_setting() {
+async fn a_dead_milter_defers_mail_unless_it_is_set_to_accept() {
     let hook = milter(&[]).await;
-    let queued = through(hook.clone(), MESSAGE).await;
+    let queued = through(with(hook.clone(), "onFailure", "accept".into()), MESSAGE).await;
     assert_eq!(queued.entry.checks[0].result, "temperror");
 
-    let fixture = fixture(with(hook, "onFailure", "tempfail".into()), Vec::new()).await;
+    let fixture = fixture(hook, Vec::new()).await;
     let transaction = written(&fixture, mx_client(), MESSAGE).await;
     assert_eq!(finish(transaction).await, 451);
 }
