@@ -78,6 +78,15 @@ async fn connect_tcp(address: &std::net::SocketAddr) -> io::Result<TcpStream> {
 async fn converse(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     mut conversation: Conversation<'_>,
+    deadline: Deadline,
+) -> Result<Answer, HookError> {
+    let result = exchange(stream, &mut conversation, deadline).await;
+    result.or_else(|e| conversation.answer_after_failure().ok_or(e))
+}
+
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    conversation: &mut Conversation<'_>,
     mut deadline: Deadline,
 ) -> Result<Answer, HookError> {
     let mut stream = BufReader::new(stream);

@@ -143,6 +143,20 @@ impl<'a> Conversation<'a> {
         Ok(())
     }
 
+    /// Returns the refusal or quarantine that the milter gave before it failed, if any. Its header
+    /// changes may be incomplete, so they are dropped.
+    pub(super) fn answer_after_failure(self) -> Option<Answer> {
+        if let Some(reply) = self.refused_recipient {
+            return Some(Answer::refusal(reply));
+        }
+        Some(Answer {
+            action: Action::Hold,
+            text: self.quarantine?,
+            score: None,
+            changes: Changes::default(),
+        })
+    }
+
     /// Records the refusal of a recipient, which the client has been told is accepted. The other
     /// recipients are still sent, so that a milter that greylists sees them all in one attempt. A
     /// rejection takes precedence over a deferral, because no retry could succeed.

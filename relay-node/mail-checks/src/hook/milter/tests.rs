@@ -284,6 +284,14 @@ async fn an_unsupported_request_is_no_failure_and_does_not_hide_a_rejection() {
 }
 
 #[tokio::test]
+async fn a_refusal_or_quarantine_stands_if_the_milter_then_fails() {
+    let responses: [&[u8]; 4] = [b"c", b"c", b"c", b"y550 5.1.1 No\0"];
+    let (answer, _) = run(&mail(), negotiation(6, 0), &responses).await;
+    assert!(reply(&answer.unwrap()).starts_with("550 5.1.1 No"));
+    assert_eq!(at_end(0, &[b"qvirus\0"]).await.action, Action::Hold);
+}
+
+#[tokio::test]
 async fn a_milter_that_breaks_the_protocol_has_failed() {
     for (first, responses, expected) in [
         (negotiation(1, 0), vec![], "version 1 is too old"),
