@@ -305,6 +305,23 @@ fn main() -> ExitCode {
     }
 }
 
+/// A mistake in the command line that is found only after it has been parsed.
+#[derive(Debug)]
+struct UsageError(String);
+
+impl UsageError {
+    /// The exit code, which is the one that clap uses.
+    const EXIT_CODE: u8 = 2;
+}
+
+impl std::fmt::Display for UsageError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for UsageError {}
+
 fn exit_code(error: &anyhow::Error) -> u8 {
     if error.is::<sealane_policy::PolicyError>()
         || error.is::<sealane_postfix_import::ImportError>()
@@ -312,6 +329,8 @@ fn exit_code(error: &anyhow::Error) -> u8 {
         sealane_runtime::exit_code::CONFIG
     } else if error.is::<connect::Unreachable>() || error.is::<kubernetes::Unavailable>() {
         sealane_runtime::exit_code::UNAVAILABLE
+    } else if error.is::<UsageError>() {
+        UsageError::EXIT_CODE
     } else {
         1
     }

@@ -1,7 +1,7 @@
 //! `policy explain`.
 use super::{apply, current, history};
-use crate::{Connection, Output, show::print};
-use anyhow::{Context, anyhow, ensure};
+use crate::{Connection, Output, UsageError, show::print};
+use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
 use sealane_policy::{ListenerRole, PolicySnapshot, Question, ReceivedMessage, document_key};
 use sealane_types::{DomainName, Mailbox, ReversePath};
@@ -90,6 +90,23 @@ fn completed(text: &str, default_domain: Option<&DomainName>) -> String {
     }
 }
 
+/// Returns the sender and the recipient, completed with the submitter's default domain.
+fn addresses(
+    from: &str,
+    to: &str,
+    domain: Option<&DomainName>,
+) -> Result<(ReversePath, Mailbox), UsageError> {
+    let incomplete = |option: &str, why: String| {
+        UsageError(format!(
+            "{option}: {why}: write user@domain, or name a submitter with a defaultDomain"
+        ))
+    };
+    Ok((
+        sender(&completed(from, domain)).map_err(|e| incomplete("--from", e))?,
+        recipient(&completed(to, domain)).map_err(|e| incomplete("--to", e))?,
+    ))
+}
+
 fn field(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once(':').ok_or("write \"Name: value\"")?;
     Ok((name.trim().to_owned(), value.to_owned()))
@@ -148,6 +165,10 @@ pub(super) async fn run(
     connection: &Connection,
     output: Output,
 ) -> anyhow::Result<()> {
+    if args.user.is_none() && args.client.is_none() {
+        // No submitter can supply a domain, so report the mistake without asking the cluster.
+        addresses(&args.from, &args.to, None)?;
+    }
     let (name, set) = policy(&args, connection).await?;
     let snapshot = PolicySnapshot::new(set.revision, set.documents).context("the policy")?;
     let message = message(&args);
@@ -157,13 +178,11 @@ pub(super) async fn run(
     });
     let (_, submitter) = snapshot.identify(listener_role, args.user.as_deref(), args.client);
     let domain = submitter.and_then(|name| snapshot.default_domain(name));
-    let incomplete = |option: &str, why: String| {
-        anyhow!("{option}: {why}: write user@domain, or name a submitter with a defaultDomain")
-    };
+    let (from, to) = addresses(&args.from, &args.to, domain)?;
     let question = Question {
-        from: sender(&completed(&args.from, domain)).map_err(|e| incomplete("--from", e))?,
+        from,
         author: args.header_from,
-        to: recipient(&completed(&args.to, domain)).map_err(|e| incomplete("--to", e))?,
+        to,
         client: args.client,
         client_name: args.client_name,
         helo: args.helo,
@@ -201,6 +220,14 @@ mod tests {
         );
         assert!(sender("<>").unwrap().mailbox().is_none());
         assert!(recipient("nobody at all").is_err());
+    }
+
+    #[test]
+    fn a_local_name_without_a_default_domain_exits_with_2() {
+        for (from, to) in [("root", "a@b.example"), ("a@b.example", "root")] {
+            let error = addresses(from, to, None).unwrap_err();
+            assert_eq!(crate::exit_code(&error.into()), 2);
+        }
     }
 
     #[test]
