@@ -25,7 +25,7 @@ use ownership::Ownership;
 use sealane_crd::{RelayCluster, RelayPolicy, RelayPolicyStatus};
 use sealane_plan::{
     conditions::{self, PolicyState},
-    policy::{self, PolicyInput, Verifiers},
+    policy::{self, PolicyFault, PolicyInput, Verifiers},
 };
 use sealane_wire::v1;
 use std::{
@@ -37,6 +37,21 @@ use std::{
 
 /// The interval between checks of whether a RelayPolicy's cluster exists.
 const ORPHAN_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Why the merged policy is not in effect.
+#[derive(Debug)]
+enum ApplyError {
+    /// The control plane refused a document of the RelayPolicy `name`, which has to be corrected.
+    Invalid { name: String, fault: PolicyFault },
+    /// A later attempt may succeed. The text gives the reason for the delay.
+    Pending(String),
+}
+
+impl From<String> for ApplyError {
+    fn from(why: String) -> Self {
+        Self::Pending(why)
+    }
+}
 
 /// Hashes the metadata that changes when a user edits or deletes the policy, so that status updates
 /// can be filtered out.
@@ -114,7 +129,7 @@ pub(crate) async fn sync(
         })
         .collect();
     let verifiers = verifiers(context, &namespace, &inputs).await?;
-    let merged = policy::merge(&inputs, &verifiers);
+    let mut merged = policy::merge(&inputs, &verifiers);
     let state = match (control, &merged.documents) {
         (_, None) => {
             if let Some(control) = control {
@@ -129,7 +144,11 @@ pub(crate) async fn sync(
         (Some(control), Some(wanted)) => {
             match apply_differences(context, cluster, control, &inputs, wanted).await {
                 Ok(revision) => PolicyState::Live { merged, revision },
-                Err(why) => PolicyState::Pending { merged, why },
+                Err(ApplyError::Invalid { name, fault }) => {
+                    merged.add_fault(&name, fault);
+                    PolicyState::Refused(merged)
+                }
+                Err(ApplyError::Pending(why)) => PolicyState::Pending { merged, why },
             }
         }
     };
@@ -169,7 +188,7 @@ async fn apply_differences(
     control: &ControlPlane,
     inputs: &[PolicyInput],
     wanted: &[v1::Document],
-) -> Result<u64, String> {
+) -> Result<u64, ApplyError> {
     let mut ownership = Ownership::read(control, cluster.spec.policy_ownership, inputs).await?;
     let mut live = control.policy().await.map_err(|e| {
         context.metrics.control_plane_error("Policy/Get");
@@ -201,7 +220,7 @@ async fn apply(
     control: &ControlPlane,
     inputs: &[PolicyInput],
     mut request: v1::PolicyApplyRequest,
-) -> Result<u64, String> {
+) -> Result<u64, ApplyError> {
     let mut reply = control.apply_policy(request.clone()).await;
     if request.dry_run && reply.as_ref().is_ok_and(|r| !r.updated.is_empty()) {
         request.dry_run = false;
@@ -211,10 +230,14 @@ async fn apply(
         context.metrics.control_plane_error("Policy/Apply");
         match e {
             CallError::Refused(why) => {
-                let why = policy::redacted_refusal(&why, &request.documents, inputs);
-                CallError::Refused(why).to_string()
+                let sent = &request.documents;
+                if let Some((name, fault)) = policy::refused_document(&why, sent, inputs) {
+                    return ApplyError::Invalid { name, fault };
+                }
+                let why = policy::redacted_refusal(&why, sent, inputs);
+                ApplyError::Pending(CallError::Refused(why).to_string())
             }
-            other => other.to_string(),
+            other => ApplyError::Pending(other.to_string()),
         }
     })?;
     if !request.dry_run {

@@ -13,7 +13,7 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 
-pub use redaction::redacted_refusal;
+pub use redaction::{redacted_refusal, refused_document};
 
 use route::route;
 use sealane_crd::{PolicyDocument, RelayPolicySpec, SecretKey};
@@ -101,6 +101,14 @@ pub struct Merged {
 }
 
 impl Merged {
+    /// Records a fault that the control plane has found in the RelayPolicy `name`.
+    pub fn add_fault(&mut self, name: &str, fault: PolicyFault) {
+        if let Some(verdict) = self.verdicts.iter_mut().find(|v| v.name == name) {
+            verdict.faults.push(fault);
+            self.documents = None;
+        }
+    }
+
     /// Describes all faults, with the names of their RelayPolicies. Returns `None` if there are
     /// none.
     pub fn refusal(&self) -> Option<String> {

@@ -7,7 +7,7 @@
 //!
 //! A route's password and a password verifier are not handled here. They are secret wherever they
 //! come from, so the parser never quotes them.
-use super::{PolicyInput, Verifiers, convert, key_of, label_of, secrets};
+use super::{PolicyFault, PolicyInput, Verifiers, convert, key_of, label_of, secrets};
 use sealane_crd::{PolicyDocument, SecretKey};
 use sealane_policy::document_key;
 use sealane_records::v1;
@@ -38,20 +38,47 @@ pub(super) fn conversion_error(d: &PolicyDocument, values: &Verifiers, why: Stri
 /// Returns the control plane's refusal of the documents `sent`, which come from `policies`, in a
 /// form that tells nothing of a Secret's value.
 pub fn redacted_refusal(refusal: &str, sent: &[v1::Document], policies: &[PolicyInput]) -> String {
-    let Some((subject, reason)) = refusal.split_once(": ") else {
+    let Some((key, reason)) = split_refusal(refusal, sent) else {
         return refusal.to_owned();
     };
-    // A refusal names its document as "documents[3]" or as "Kind/name".
-    let number = subject.strip_prefix("documents[");
-    let number = number.and_then(|n| n.strip_suffix(']')?.parse::<usize>().ok());
-    let key = number.and_then(|n| sent.get(n)).map(document_key);
-    let key = key.as_deref().unwrap_or(subject);
     let mut all = policies.iter().flat_map(|p| &p.spec.documents);
     let source = all.find(|d| key_of(d) == key);
     match source.map(|d| (d, secrets::references_of(d))) {
         Some((d, references)) if !references.is_empty() => without_reason(d, &references, reason),
         _ => refusal.to_owned(),
     }
+}
+
+/// Returns the name of the RelayPolicy whose document the control plane has refused, and the fault
+/// without any Secret's value. Returns `None` if the refusal names no document of `policies`.
+pub fn refused_document(
+    refusal: &str,
+    sent: &[v1::Document],
+    policies: &[PolicyInput],
+) -> Option<(String, PolicyFault)> {
+    let (key, reason) = split_refusal(refusal, sent)?;
+    policies.iter().find_map(|p| {
+        let mut documents = p.spec.documents.iter().enumerate();
+        let (n, d) = documents.find(|(_, d)| key_of(d) == key)?;
+        let references = secrets::references_of(d);
+        let why = if references.is_empty() {
+            format!("{}: {reason}", label_of(d))
+        } else {
+            without_reason(d, &references, reason)
+        };
+        let fault = PolicyFault::Invalid(format!("documents[{n}]: {why}"));
+        Some((p.name.clone(), fault))
+    })
+}
+
+/// Splits a refusal into its subject, which is "Kind/name" for a document, and its reason.
+fn split_refusal<'a>(refusal: &'a str, sent: &[v1::Document]) -> Option<(String, &'a str)> {
+    let (subject, reason) = refusal.split_once(": ")?;
+    // A refusal names its document as "documents[3]" or as "Kind/name".
+    let number = subject.strip_prefix("documents[");
+    let number = number.and_then(|n| n.strip_suffix(']')?.parse::<usize>().ok());
+    let key = number.and_then(|n| sent.get(n)).map(document_key);
+    Some((key.unwrap_or_else(|| subject.to_owned()), reason))
 }
 
 /// Describes the fault of `d` by its field alone. `reason` begins with the field's path.

@@ -176,3 +176,25 @@ fn a_refusal_by_the_control_plane_loses_its_reason_if_the_document_has_a_referen
     let other = "documents: the policy would have 65.0 MiB";
     assert_eq!(redacted("recipientsSecretRef", other), other);
 }
+
+#[test]
+fn a_refusal_by_the_control_plane_is_a_fault_of_the_policy_that_has_the_document() {
+    let document =
+        json!({ "kind": "Domain", "name": "a.example", "recipientsSecretRef": reference() });
+    let input = input(document).unwrap();
+    let valid = merge(&input, &values("any"));
+    let sent = valid.documents.clone().unwrap();
+    for refusal in ["documents[0]: qzx7", "Domain/a.example: qzx7"] {
+        let (name, fault) = refused_document(refusal, &sent, &input).unwrap();
+        let mut merged = valid.clone();
+        merged.add_fault(&name, fault);
+        assert_eq!(merged.documents, None);
+        let shown = merged.refusal().unwrap();
+        let begins = "RelayPolicy \"p\": documents[0]: Domain \"a.example\": is not valid";
+        assert!(shown.starts_with(begins), "{shown}");
+        assert!(!shown.contains(MARK), "{shown}");
+    }
+    for other in ["permission denied", "Domain/b.example: is wrong"] {
+        assert_eq!(refused_document(other, &sent, &input), None);
+    }
+}
