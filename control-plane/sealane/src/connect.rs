@@ -62,7 +62,12 @@ impl Connection {
             }
             entries.push(channel.into());
         }
-        let direct = grpc::channel(&node.address, &self.identity()?)?.into();
+        let identity = self.identity()?;
+        let direct: NodeChannel = grpc::channel(&node.address, &identity)?.into();
+        // No node forwards this role's calls, so a probe would only be refused and logged.
+        if !grpc::FORWARDED_ROLES.contains(&identity.workload().role) {
+            return Ok(direct);
+        }
         Ok(NodeChannel::discover(node.node_id, entries, direct))
     }
 
