@@ -11,11 +11,17 @@ pub(crate) fn parse(text: &str) -> Option<Network> {
     }
 }
 
-/// Parses the key of an indexed table, which is an address or its first bytes, as in `192.0.2`.
+/// Parses the key of an indexed table, which is an address or its first bytes, as in `192.0.2`
+/// and `2001:db8:1`.
 pub(crate) fn parse_key(key: &str) -> Option<Network> {
     match key.split('.').count() {
         _ if key.contains('/') => None,
-        _ if key.contains(':') => parse(key),
+        _ if key.contains(':') => parse(key).or_else(|| {
+            // Postfix compares text, in which no group has a leading zero.
+            let is_group = |group: &str| group == "0" || !group.starts_with('0');
+            let bits = key.split(':').count() * 16;
+            parse(&format!("{key}::/{bits}")).filter(|_| key.split(':').all(is_group))
+        }),
         bytes @ 1..=4 => parse(&format!("{key}{}/{}", ".0".repeat(4 - bytes), bytes * 8)),
         _ => None,
     }

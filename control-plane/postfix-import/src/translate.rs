@@ -1,6 +1,7 @@
 //! Turns settings and tables into documents. Each step records the outcome of what it reads, and
 //! `remaining` accounts for the rest.
 mod access;
+mod canonical;
 mod flow;
 mod listeners;
 mod matching;

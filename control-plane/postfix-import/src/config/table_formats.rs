@@ -99,8 +99,16 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn networks(&mut self, lines: &Lines) {
+        // Postfix skips a rule without a result.
+        let (lines, bare): (Vec<_>, Vec<_>) = lines.iter().cloned().partition(|(_, text)| {
+            let text = text.trim_ascii();
+            text.contains([' ', '\t'])
+                || strip_keyword(text, "if").is_some()
+                || strip_keyword(text, "endif").is_some()
+        });
+        bare.iter().for_each(|(line, _)| self.malformed(*line));
         self.ordered(
-            lines,
+            &lines,
             |text| {
                 let (key, rest) = text.split_once([' ', '\t']).unwrap_or((text, ""));
                 let network = networks::parse(key.trim_start_matches('!'))?;

@@ -47,6 +47,12 @@ fn mynetworks_relays_only_where_postfix_certainly_lets_it() {
         "default_transport = uucp",
         "inet_interfaces = loopback-only",
         "mynetworks = 0.0.0.0/0",
+        "mynetworks = cidr:{ {10.0.0.0/24} }",
+        "master_service_disable = inet",
+        "master_service_disable = !submission/inet, smtp/inet",
+        "smtpd_restriction_classes = check_apps\n\
+         check_apps = check_client_access inline:{10.0.0.6=OK}\n\
+         smtpd_client_restrictions = check_apps, reject",
         "mynetworks = !mysql:/etc/postfix/guests, 10.0.0.0/24",
         "mynetworks = !guest.clinic.example, 10.0.0.0/24",
         "mynetworks = inline:{ 10.0.0.0/24=OK }",
@@ -168,4 +174,37 @@ fn a_long_table_becomes_few_rules() {
     let policy = import_files(&files, Passwords::Omit).unwrap().policy;
     assert_eq!(policy.matches("then: reject").count(), 3);
     assert_eq!(policy.matches("@spam.example").count(), 25_000);
+}
+
+#[test]
+fn a_refused_client_is_cut_out_of_its_submitter() {
+    let imported = imported(
+        "smtpd_client_restrictions = cidr:/etc/postfix/c",
+        &[("c", "10.0.0.9 OK\n10.0.0.8/29 REJECT\n")],
+    );
+    assert!(!imported.accepts("10.0.0.8", "a@b.example", "postmaster@far.example"));
+    assert!(imported.relays_for("10.0.0.9") && imported.relays_for(INSIDE));
+}
+
+#[test]
+fn the_first_groups_of_an_ipv6_address_are_a_network() {
+    let imported = imported(
+        "mynetworks = [2001:db8:1::]/64 [2001:db8:2::]/64\n\
+         smtpd_client_restrictions = hash:/etc/postfix/c",
+        &[("c", "2001:db8:1 REJECT\n")],
+    );
+    assert!(!imported.relays_for("2001:db8:1::5") && imported.relays_for("2001:db8:2::5"));
+}
+
+#[test]
+fn reject_unlisted_recipient_turns_the_check_on() {
+    let imported = imported(
+        "relay_domains = clinic.example\nrelayhost = [smart.example]\n\
+         relay_recipient_maps = inline:{ ann@clinic.example=x }\n\
+         smtpd_reject_unlisted_recipient = no\n\
+         smtpd_recipient_restrictions = permit_mynetworks, reject_unlisted_recipient",
+        &[],
+    );
+    assert!(imported.accepts(OUTSIDE, "a@b.example", "ann@clinic.example"));
+    assert!(!imported.accepts(OUTSIDE, "a@b.example", "bob@clinic.example"));
 }

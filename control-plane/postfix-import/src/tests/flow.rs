@@ -89,3 +89,25 @@ fn a_transport_by_sender_leaves_served_domains_alone() {
         "x@clinic.example smart.example:25"
     );
 }
+
+#[test]
+fn a_canonical_table_for_senders_makes_no_alias() {
+    let imported = imported(
+        "relay_domains = clinic.example\nrelayhost = [smart.example]\n\
+         canonical_maps = inline:{ ann@clinic.example=bounces@clinic.example }\n\
+         canonical_classes = envelope_sender",
+        &[],
+    );
+    assert!(!imported.result.policy.contains("aliases"));
+    assert_eq!(imported.outcome("canonical_classes"), Outcome::NotPossible);
+}
+
+#[test]
+fn the_recipient_side_of_a_generic_table_is_reported() {
+    let imported = imported(
+        "smtp_generic_maps = hash:/etc/postfix/g",
+        &[("g", "root@web1.lan admin@corp.example\n")],
+    );
+    imported.assert_has("rewriteFrom");
+    assert_eq!(imported.outcome("root@web1.lan"), Outcome::NotPossible);
+}

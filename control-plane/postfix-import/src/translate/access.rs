@@ -11,6 +11,8 @@ mod rules;
 mod transports;
 mod vocabulary;
 
+pub(super) use restrictions::rejects_unlisted_recipients;
+
 use super::{
     listeners::{Listener, Listeners, MX, SUBMISSION},
     matching::{Condition, Field, RuleSet, literal},
@@ -207,6 +209,25 @@ impl<'a> Clients<'a> {
         if narrow.is_empty() {
             return;
         }
+        // An Access rule cannot refuse mail to a postmaster, so a refused client must not be in the
+        // Submitter. This follows the test of width, which the pieces of a network would pass.
+        let whole: Vec<Network> = narrow.iter().copied().copied().collect();
+        let refused = networks::intersect(&rules::refused_clients(&evaluation.rules), &whole);
+        let allowed = networks::subtract(&whole, &refused);
+        let allowed: Vec<&Network> = allowed.iter().collect();
+        if allowed.is_empty() {
+            let note = "The restrictions refuse these clients, so they get no Submitter.";
+            report.not_needed(origin, note);
+            return;
+        }
+        let narrow = if refused.is_empty() || document(&allowed).check().is_ok() {
+            allowed
+        } else {
+            let note = "Too many clients are refused to cut them out of the Submitter, so they can \
+                        still send to any postmaster. Name only the networks that may relay.";
+            report.not_possible(origin, note);
+            narrow
+        };
         let document = document(&narrow)
             .with("listener", Value::list(roles.iter().copied()))
             .with_some("defaultDomain", self.site.origin.as_ref());
@@ -220,6 +241,11 @@ impl<'a> Clients<'a> {
             let note =
                 format!("The Submitter {name}. Its clients need STARTTLS, and may use any sender.");
             report.translated(origin, &note);
+            if rules.iter().any(|rule| rule.verdict != Verdict::Permit) {
+                let note = "Unlike in Postfix, no rule refuses their mail to a postmaster of any \
+                            domain, and no rule on the sender refuses the null sender.";
+                report.translated(origin, note);
+            }
             self.submitters.push(document);
             return;
         }

@@ -8,6 +8,7 @@ mod header_pattern;
 mod routes;
 
 use super::{
+    canonical,
     listeners::{Listeners, MX, SUBMISSION},
     matching::{Condition, Field, Lookup, RuleSet, Selection, merged, select},
     routing::{Domains, Router},
@@ -140,7 +141,17 @@ fn rewritten_senders(site: &Site<'_>, flow: &mut Flow<'_>) {
             let note = "If that is postsrsd, write `srs: true` in each Domain instead.";
             flow.report.not_possible(&parameter.origin, note);
         }
-        let tables = site.main.tables(name, note);
+        let tables = if name == "smtp_generic_maps" {
+            let tables = site.main.tables(name, note);
+            let note = "Only senders are rewritten, whereas Postfix also rewrites recipients. If \
+                        mail is sent to this address, add an alias or correct it at its source.";
+            for entry in tables.entries() {
+                flow.report.not_possible(&entry.origin, note);
+            }
+            tables
+        } else {
+            canonical::tables(site.main, name, "envelope_sender", note)
+        };
         for line in merged(select(site, &tables, Lookup::Address(Field::From)))
             .iter()
             .rev()

@@ -24,6 +24,20 @@ impl<'a> Listeners<'a> {
             service.kind == "inet" && ["smtpd", "postscreen"].contains(&service.command.as_str())
         };
         let mut servers: Vec<&Service> = main.postfix.services.iter().filter(is_server).collect();
+        let disabled = main.get("master_service_disable");
+        servers.retain(|server| {
+            if !is_disabled(&disabled.words(), server) {
+                return true;
+            }
+            let note = "A disabled SMTP server gets no listener and no Submitter.";
+            main.report.translated(&disabled.origin, note);
+            let overrides = server.overrides.values().map(|setting| &setting.origin);
+            for origin in overrides.chain([&server.origin]) {
+                main.report
+                    .not_needed(origin, "master_service_disable turns it off.");
+            }
+            false
+        });
         // A server on another port counts only if the standard ports leave its role free.
         servers.sort_by_key(|server| !matches!(port(&server.name), Some(25 | 465 | 587)));
         let mut listeners: Vec<Listener<'a>> = Vec::new();
@@ -67,6 +81,18 @@ impl<'a> Listeners<'a> {
     pub(super) fn submission(&self) -> impl Iterator<Item = &Listener<'a>> {
         self.0.iter().filter(|listener| listener.name != MX)
     }
+}
+
+/// Whether the first of the `patterns` of `master_service_disable` that matches turns a service off.
+fn is_disabled(patterns: &[&str], service: &Service) -> bool {
+    let fits = |pattern: &str, text: &str| pattern == "*" || pattern.eq_ignore_ascii_case(text);
+    let first = patterns.iter().find(|pattern| {
+        let pattern = pattern.trim_start_matches('!');
+        // Older versions of Postfix separate the name from the type with a dot.
+        let (name, kind) = pattern.rsplit_once(['/', '.']).unwrap_or(("*", pattern));
+        fits(name, &service.name) && fits(kind, &service.kind)
+    });
+    first.is_some_and(|pattern| !pattern.starts_with('!'))
 }
 
 fn report_extra_server(main: Scope<'_>, server: &Service) {

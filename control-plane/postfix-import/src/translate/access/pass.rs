@@ -42,7 +42,8 @@ impl Pass<'_, '_> {
             return Vec::new();
         }
         let (mut steps, mut is_reached) = (Vec::new(), true);
-        for restriction in vocabulary::parse(list, implied) {
+        let classes = self.scope.get("smtpd_restriction_classes");
+        for restriction in vocabulary::parse(list, implied, &classes.words()) {
             let origin = origin.part(&restriction.label());
             if !is_reached {
                 let note = "An earlier restriction always decides.";

@@ -3,6 +3,7 @@
 use super::{
     pass::Pass,
     rules::{Rule, TooManyRules, Verdict, chain, is_exhaustive},
+    vocabulary,
 };
 use crate::{
     config::Scope,
@@ -26,6 +27,20 @@ const LISTS: [(&str, &str); 7] = [
     ("smtpd_data_restrictions", "table"),
     ("smtpd_end_of_data_restrictions", "table"),
 ];
+
+/// Whether a restriction list or class of a listener has `reject_unlisted_recipient`.
+pub(crate) fn rejects_unlisted_recipients(scope: Scope<'_>) -> bool {
+    let classes = scope.get("smtpd_restriction_classes");
+    let classes = classes.words();
+    let has_it = |name: &str| {
+        let list = scope.get(name);
+        let restrictions = vocabulary::parse(&list.value, "table", &classes);
+        restrictions
+            .iter()
+            .any(|r| !r.only_warns && r.name.eq_ignore_ascii_case("reject_unlisted_recipient"))
+    };
+    LISTS.iter().any(|&(name, _)| has_it(name)) || classes.iter().any(|&name| has_it(name))
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Client {

@@ -5,10 +5,12 @@
 //! a rule that merely ends its list, it repeats the following rules, narrowed to that rule's mail.
 use crate::{
     config::Scope,
+    networks,
     report::{Origin, Report},
-    translate::matching::{Condition, RuleSet},
+    translate::matching::{Condition, Field, RuleSet},
     yaml::Fields,
 };
+use sealane_types::Network;
 use std::rc::Rc;
 
 /// Maximum number of rules for one kind of client. Chaining multiplies them.
@@ -81,6 +83,27 @@ impl Rule {
 /// Whether some rule matches all mail, so that nothing after these rules is reached.
 pub(super) fn is_exhaustive(rules: &[Rule]) -> bool {
     rules.last().is_some_and(|rule| rule.when.is_always())
+}
+
+/// Returns the networks whose mail the rules refuse whatever its sender and recipient.
+pub(super) fn refused_clients(rules: &[Rule]) -> Vec<Network> {
+    let (mut refused, mut permitted) = (Vec::new(), Vec::new());
+    for rule in rules {
+        let is_permit = matches!(rule.verdict, Verdict::Permit | Verdict::Dunno);
+        let Some(patterns) = rule.when.patterns(Field::Client) else {
+            if is_permit {
+                break;
+            }
+            continue;
+        };
+        let clients: Vec<Network> = patterns.iter().filter_map(|p| networks::parse(p)).collect();
+        if is_permit {
+            permitted.extend(clients);
+        } else if Condition::of(Field::Client, patterns.clone()).as_ref() == Some(&rule.when) {
+            refused.extend(networks::subtract(&clients, &permitted));
+        }
+    }
+    refused
 }
 
 /// Returns rules that act like `first`, and then like `second` for the mail that `first` does not

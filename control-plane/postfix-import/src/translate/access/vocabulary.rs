@@ -13,7 +13,7 @@ pub(super) struct Restriction<'a> {
     pub(super) name: &'a str,
     pub(super) argument: &'a str,
     /// Whether `warn_if_reject` precedes it.
-    only_warns: bool,
+    pub(super) only_warns: bool,
 }
 
 #[derive(Debug)]
@@ -34,8 +34,13 @@ pub(super) enum Meaning {
     Unknown(&'static str),
 }
 
-/// Splits a list into restrictions. A bare table is searched as `implied` says.
-pub(super) fn parse<'a>(list: &'a str, implied: &'static str) -> Vec<Restriction<'a>> {
+/// Splits a list into restrictions. A bare table is searched as `implied` says. The restriction
+/// `classes` take no argument, whatever their names.
+pub(super) fn parse<'a>(
+    list: &'a str,
+    implied: &'static str,
+    classes: &[&str],
+) -> Vec<Restriction<'a>> {
     let (mut words, mut all, mut only_warns) = (words(list).into_iter(), Vec::new(), false);
     while let Some(word) = words.next() {
         let takes_argument = word.starts_with("check_") && word != "check_relay_domains"
@@ -50,6 +55,7 @@ pub(super) fn parse<'a>(list: &'a str, implied: &'static str) -> Vec<Restriction
                 continue;
             }
             table if table.contains(':') => (implied, table),
+            name if classes.contains(&name) => (name, ""),
             name if takes_argument => (name, words.next().unwrap_or_default()),
             name => (name, ""),
         };
@@ -211,6 +217,8 @@ pub(super) fn action(value: &str) -> Action {
     let is_number = word.bytes().all(|b| b.is_ascii_digit());
     let text = reply_text(text);
     match word.to_ascii_uppercase().as_str() {
+        // Postfix treats an empty result as a configuration error, and defers the mail.
+        "" => Action::Decides(Verdict::Tempfail(text)),
         "OK" => Action::Decides(Verdict::Permit),
         _ if is_number && word == value => Action::Decides(Verdict::Permit),
         "DUNNO" | "WARN" | "INFO" => Action::Decides(Verdict::Dunno),

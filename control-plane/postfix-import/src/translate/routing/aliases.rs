@@ -12,10 +12,13 @@ const MAX_MEMBERS: usize = 1000;
 pub(super) fn read(site: &Site<'_>, router: &Router<'_>, domains: &mut Domains) {
     let (main, note) = (site.main, "aliases of a Domain.");
     let canonical = "aliases of a Domain. Recipients in the header are not rewritten.";
+    let canonical_tables = |name: &str| {
+        crate::translate::canonical::tables(main, name, "envelope_recipient", canonical)
+    };
     // Postfix applies the tables in this order, so the first to name an address decides.
     for tables in [
-        main.tables("recipient_canonical_maps", canonical),
-        main.tables("canonical_maps", canonical),
+        canonical_tables("recipient_canonical_maps"),
+        canonical_tables("canonical_maps"),
         main.tables("virtual_alias_maps", note),
     ] {
         // A whole address is looked up before a bare user name.

@@ -3,7 +3,7 @@ use super::{Class, Domains, Router, directory, domains::Recipients};
 use crate::{
     config::{Key, Tables},
     names,
-    translate::site::Site,
+    translate::{access::rejects_unlisted_recipients, listeners::Listeners, site::Site},
     yaml::PolicyFile,
 };
 use std::collections::BTreeMap;
@@ -21,7 +21,10 @@ pub(super) fn read(
     policy: &mut PolicyFile,
 ) {
     let (main, note) = (site.main, "recipients of a Domain.");
-    let is_checked = main.take("smtpd_reject_unlisted_recipient", note).is_yes();
+    let is_checked = main.take("smtpd_reject_unlisted_recipient", note).is_yes()
+        || Listeners::find(main)
+            .mx()
+            .is_some_and(|mx| rejects_unlisted_recipients(mx.scope));
     for (class, list) in LISTS {
         let parameter = main.get(list);
         let needs_list =

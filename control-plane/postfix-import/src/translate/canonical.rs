@@ -1,0 +1,34 @@
+//! Which addresses the tables of canonical(5) apply to.
+use crate::config::{Scope, Tables};
+
+/// Opens the tables of the parameter `name`, such as `canonical_maps`. Returns none if its
+/// `*_classes` parameter leaves out `class`, such as `envelope_sender`.
+pub(super) fn tables(main: Scope<'_>, name: &str, class: &str, note: &str) -> Tables {
+    let classes = main.get(&name.replace("_maps", "_classes"));
+    let parameter = main.get(name);
+    if classes.origin.is_default() || parameter.value.is_empty() {
+        return main.tables(name, note);
+    }
+    let words = classes.words();
+    let has = |class: &str| words.iter().any(|word| word.eq_ignore_ascii_case(class));
+    if has("envelope_sender") == has("header_sender")
+        && has("envelope_recipient") == has("header_recipient")
+    {
+        let note = "It selects whether the tables become aliases or Flow rules.";
+        main.report.translated(&classes.origin, note);
+    } else {
+        let note = "rewriteFrom replaces both the envelope sender and From, and an alias only the \
+                    envelope recipient. Only the envelope classes are translated: review the result.";
+        main.report.not_possible(&classes.origin, note);
+    }
+    if has(class) {
+        return main.tables(name, note);
+    }
+    let unused = Tables::open_quietly(main.postfix, &parameter.origin, &parameter.words());
+    let lines = unused.entries().map(|entry| &entry.origin);
+    for origin in lines.chain([&parameter.origin]) {
+        let note = format!("{} leaves out {class}.", classes.origin.item);
+        main.report.not_needed(origin, &note);
+    }
+    Tables::default()
+}
