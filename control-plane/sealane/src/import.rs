@@ -2,10 +2,10 @@
 mod files;
 mod report;
 
-use crate::Output;
+use crate::{Output, show::now_ms};
 use clap::{Args, Subcommand};
 use files::PostfixFiles;
-use sealane_postfix_import::Passwords;
+use sealane_postfix_import::{Finding, Outcome, Passwords};
 use std::{io::Write, path::PathBuf};
 
 #[derive(Subcommand, Debug)]
@@ -45,11 +45,29 @@ pub(crate) fn run(command: ImportCommand, requested_output: Option<Output>) -> a
         false => Passwords::Omit,
     };
     let read = |path: &str| files.read(path);
-    let import = sealane_postfix_import::import(&files.directory(), &read, passwords)?;
+    let mut import = sealane_postfix_import::import(&files.directory(), &read, passwords)?;
+    import.findings.extend(lint(&import.policy)?);
     if requested_output == Some(Output::Json) {
         say!("{}", report::json(&import));
         return Ok(());
     }
     say!("{}", import.policy.trim_end());
     Ok(std::io::stderr().write_all(report::text(&import).as_bytes())?)
+}
+
+/// Returns a finding for each document that `policy lint` and `policy apply` would refuse.
+fn lint(policy: &str) -> anyhow::Result<Vec<Finding>> {
+    let (documents, _) = sealane_policy::parse_with_passwords(policy, "policy")?;
+    let refused = documents.iter().filter_map(|document| {
+        let error = sealane_policy_check::check(document, &[], now_ms() / 1000).err()?;
+        let note = format!("The policy cannot be applied until you correct this: {error}");
+        Some(Finding {
+            file: "policy".to_owned(),
+            line: 0,
+            item: sealane_policy::document_key(document),
+            outcome: Outcome::NotPossible,
+            note: note.replace(char::is_control, " "),
+        })
+    });
+    Ok(refused.collect())
 }

@@ -46,6 +46,7 @@ pub(super) fn text(import: &Import) -> String {
         // Neighbours with the same note share it.
         for group in all.chunk_by(|a, b| a.note == b.note) {
             text.extend(group.iter().map(|finding| match finding.line {
+                0 if finding.file == "policy" => format!("  policy  {}\n", finding.item),
                 0 => format!("  {} (default)  {}\n", finding.file, finding.item),
                 line => format!("  {}:{line}  {}\n", finding.file, finding.item),
             }));
