@@ -151,6 +151,38 @@ fn the_tls_level_of_a_next_hop_applies_to_the_domains_that_use_it() {
 }
 
 #[test]
+fn a_tls_requirement_that_is_weakened_is_reported() {
+    let pinned = format!("[bulk.example] fingerprint match={}", "ab".repeat(32));
+    let imported = imported(
+        "smtp_tls_policy_maps = hash:/etc/postfix/p regexp:/etc/postfix/r\n\
+         smtp_tls_mandatory_protocols = >=TLSv1.3\nsmtp_tls_protocols = >=TLSv1.2\n\
+         transport_maps = hash:/etc/postfix/t\nsmtp_sasl_auth_enable = yes\n\
+         smtp_sasl_password_maps = inline:{ bulk.example=u:x }\n\
+         sender_dependent_relayhost_maps = inline:{ @shop.example=[bulk.example] }",
+        &[
+            ("t", "two.example smtp:[a.example],[b.example]"),
+            ("r", "/bank/ secure"),
+            (
+                "p",
+                &format!(
+                    "[b.example] secure\nca.example secure tafile=/ca.pem\n\
+                     new.example secure protocols=TLSv1.3\n{pinned}"
+                ),
+            ),
+        ],
+    );
+    let findings = imported.result.findings.iter();
+    let lines = findings.filter(|f| f.file.ends_with("/p") || f.file.ends_with("/r"));
+    let outcomes: Vec<Outcome> = lines.map(|f| f.outcome).collect();
+    assert_eq!(outcomes, [Outcome::NotPossible; 5]);
+    assert_eq!(
+        imported.outcome("smtp_tls_mandatory_protocols"),
+        Outcome::NotPossible
+    );
+    assert_eq!(imported.outcome("smtp_tls_protocols"), Outcome::NotNeeded);
+}
+
+#[test]
 fn senders_keep_their_logins() {
     let imported = imported(
         "relayhost = [smart.example]:587\nsmtp_sasl_auth_enable = yes\nsmtp_sender_dependent_authentication = yes\n\

@@ -41,7 +41,11 @@ pub(super) fn translate(main: Scope<'_>, listeners: &Listeners<'_>) -> Fields {
         "smtpd_client_connection_count_limit",
         "connectionsPerAddress",
     );
-    let cas = main.take("smtp_tls_CAfile", "trustedCas in the relay configuration.");
+    let cas = main.take(
+        "smtp_tls_CAfile",
+        "trustedCas in the relay configuration. Mozilla's CAs are trusted too, unless a \
+         Destination has tls.rootsPem.",
+    );
     let hooks = milters::hooks(main, listeners);
     let checks =
         Fields::default().with_some("hooks", (!hooks.is_empty()).then(|| Value::list(hooks)));

@@ -5,7 +5,10 @@ use crate::{
     names,
     translate::{
         matching::{Condition, Field, Lookup, Selection, merged, select},
-        routing::{Class, Delivery, Domains, Hop, Router, mailbox_hops, tls_requirement},
+        routing::{
+            Class, Delivery, Domains, Hop, Router, mailbox_hops, sets_tls, tls_policy_line,
+            tls_requirement,
+        },
         site::Site,
     },
     yaml::{Fields, Value},
@@ -16,6 +19,8 @@ struct Routes<'r, 'a> {
     domains: &'r Domains,
     router: &'r Router<'r>,
     flow: &'r mut Flow<'a>,
+    /// Whether a login implies the level `secure`, as it does if no Destination sets `tls`.
+    logins_are_secure: bool,
 }
 
 /// Adds the rules in rising precedence: `relayhost` by sender, `default_transport` by sender, and
@@ -26,6 +31,7 @@ pub(super) fn add(site: &Site<'_>, domains: &Domains, router: &Router<'_>, flow:
         domains,
         router,
         flow,
+        logins_are_secure: !sets_tls(router, domains),
     };
     routes.by_relayhost();
     routes.by_default_transport();
@@ -112,9 +118,15 @@ impl Routes<'_, '_> {
         };
         let required = tls_requirement(self.router, hop);
         let usual = tls_requirement(self.router, &self.router.hop(self.domains, "*"));
-        if required.is_some() && required != usual && !route.has_field("login") {
-            let note = "The rule's host gets the TLS level of the recipient's Destination, not its \
-                        own. Set that level in the Destination.";
+        let is_implied = self.logins_are_secure
+            && route.has_field("login")
+            && required == Some(Fields::default().with("level", "secure"));
+        if required.is_some() && required != usual && !is_implied {
+            let note = "The rule's host gets the tls of the recipient's Destination, not its own \
+                        level, names or pins. Set them in the Destination.";
+            if let Some(origin) = tls_policy_line(self.router, hop) {
+                self.site.main.report.not_possible(&origin, note);
+            }
             self.flow.not_possible(&line.origins, note);
         }
         self.flow.add(

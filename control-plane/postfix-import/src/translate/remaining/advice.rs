@@ -1,6 +1,6 @@
 //! What to say about the parameters that are not translated. In the tables, names are separated by
 //! white space, `*` stands for any text, and the first row that matches counts.
-use crate::Outcome;
+use crate::{Outcome, translate::routing::requires_tls_1_3};
 
 pub(super) const UNKNOWN: &str =
     "The importer does not know this setting. Check in postconf(5) whether you still need it.";
@@ -189,6 +189,10 @@ const NOT_NEEDED: &[(&str, &str)] = &[
 ];
 
 pub(super) fn find(name: &str, value: &str) -> Option<(Outcome, &'static str)> {
+    if matches("*_tls_*protocols", name) && requires_tls_1_3(value) {
+        let note = "TLS 1.2 is allowed too. Switch it off at the clients and next hops.";
+        return Some((Outcome::NotPossible, note));
+    }
     let row = |table: &[(&str, &'static str)]| {
         let has_name = |names: &str| {
             names

@@ -21,7 +21,13 @@ struct Sections {
     egress: Option<Fields>,
 }
 
-pub(crate) fn write(router: &Router<'_>, domains: &Domains, policy: &mut PolicyFile) {
+/// Whether any Destination has the section `tls`.
+pub(crate) fn sets_tls(router: &Router<'_>, domains: &Domains) -> bool {
+    let all = sections_by_name(router, domains);
+    all.values().any(|sections| sections.tls.is_some())
+}
+
+fn sections_by_name(router: &Router<'_>, domains: &Domains) -> BTreeMap<String, Sections> {
     let policies = tls::policies(router.main);
     let with_tls = policies.entries().filter_map(|entry| match &entry.key {
         Key::Exact(key) => names::domain_pattern(key),
@@ -35,6 +41,11 @@ pub(crate) fn write(router: &Router<'_>, domains: &Domains, policy: &mut PolicyF
         .collect();
     // The retry schedule needs this document even if the default transport delivers nothing.
     all.entry("*".to_owned()).or_default();
+    all
+}
+
+pub(crate) fn write(router: &Router<'_>, domains: &Domains, policy: &mut PolicyFile) {
+    let all = sections_by_name(router, domains);
     let defaults = Sections::default();
     for (name, own) in &all {
         let mut wider = names::parents(name).chain(["*"]).filter(|w| w != name);

@@ -184,6 +184,13 @@ impl<'a> Router<'a> {
             report.otherwise(&entry.origin, Outcome::NotPossible, note);
         }
         for entry in super::tls::policies(self.main).entries() {
+            if matches!(&entry.key, Key::Pattern(tests) if !tests.is_empty())
+                || matches!(entry.key, Key::Networks(_))
+            {
+                let note = "A Destination has a name, not a pattern. Add one with tls for each \
+                            domain that this line matches.";
+                report.not_possible(&entry.origin, note);
+            }
             let note = "No mail has this next hop.";
             report.otherwise(&entry.origin, Outcome::NotNeeded, note);
         }

@@ -1,7 +1,7 @@
 //! Translates the security level that Postfix requires of a next hop (TLS_README).
 use super::{Hop, Router};
 use crate::{
-    config::{Scope, Tables, words},
+    config::{Scope, Tables, assignment, unbraced, words},
     names,
     report::Origin,
     yaml::{Fields, Value},
@@ -17,21 +17,60 @@ pub(crate) fn requirement(router: &Router<'_>, hop: &Hop) -> Option<Fields> {
         return None;
     }
     let scope = router.scope(hop);
-    let nexthop = words(&hop.nexthop).first().copied().unwrap_or(&hop.domain);
+    let first = first_nexthop(hop);
+    let (origin, tls) = of_nexthop(scope, first, hop.nexthop.is_empty());
+    let fallback = scope.get("smtp_fallback_relay");
+    let others = words(&hop.nexthop).into_iter().skip(1);
+    for other in others.chain(fallback.words()) {
+        if of_nexthop(scope, other, false).1 != tls {
+            let note = format!(
+                "All hosts of a route share one tls, so {other} gets that of {first}. Choose one \
+                 that suits both in the Destination."
+            );
+            let line = lookup(scope, other).map_or_else(|| origin.clone(), |(line, _)| line);
+            scope.report.not_possible(&line, &note);
+        }
+    }
+    tls
+}
+
+/// Returns the line of the policy table that applies to a hop's first host.
+pub(crate) fn policy_line(router: &Router<'_>, hop: &Hop) -> Option<Origin> {
+    lookup(router.scope(hop), first_nexthop(hop)).map(|(origin, _)| origin)
+}
+
+/// Whether a list of protocols, as in `smtp_tls_mandatory_protocols`, leaves only TLS 1.3.
+pub(crate) fn requires_tls_1_3(protocols: &str) -> bool {
+    let protocols = protocols.to_ascii_lowercase().replace(':', " ");
+    let protocols = words(&protocols);
+    let has = |word: &str| protocols.contains(&word);
+    let exclusions = ["!tlsv1.2", ">=tlsv1.3", ">=0x0304", ">=0304", ">=304"];
+    exclusions.into_iter().any(has) || (has("tlsv1.3") && !has("tlsv1.2"))
+}
+
+fn first_nexthop(hop: &Hop) -> &str {
+    words(&hop.nexthop).first().copied().unwrap_or(&hop.domain)
+}
+
+/// Returns the origin and the value of the policy table's line for a next hop.
+fn lookup(scope: Scope<'_>, nexthop: &str) -> Option<(Origin, String)> {
     let policies = policies(scope);
     let parents = || names::parents(nexthop).find_map(|parent| policies.find_exact(parent));
-    let (origin, policy) = match policies.find(nexthop).or_else(parents) {
-        Some(entry) => (entry.origin.clone(), entry.value.clone()),
-        None => {
-            let level = scope.get("smtp_tls_security_level");
-            (level.origin, level.value)
-        }
-    };
+    let entry = policies.find(nexthop).or_else(parents)?;
+    Some((entry.origin.clone(), entry.value.clone()))
+}
+
+/// Translates the requirement for one next hop, and returns it with the line that states it.
+fn of_nexthop(scope: Scope<'_>, nexthop: &str, is_mx: bool) -> (Origin, Option<Fields>) {
+    let (origin, policy) = lookup(scope, nexthop).unwrap_or_else(|| {
+        let level = scope.get("smtp_tls_security_level");
+        (level.origin, level.value)
+    });
     let words = words(&policy);
+    report_attributes(scope, &origin, &words);
     let matches = words.iter().filter_map(|word| word.strip_prefix("match="));
     let matches: Vec<&str> = matches.collect();
     let level = |name: &str| Fields::default().with("level", name);
-    let is_mx = hop.nexthop.is_empty();
     let (tls, note) = match words.first().map(|w| w.to_ascii_lowercase()).as_deref() {
         None | Some("none" | "may") => (
             None,
@@ -54,11 +93,28 @@ pub(crate) fn requirement(router: &Router<'_>, hop: &Hop) -> Option<Fields> {
             let note = "The level became secure. For fingerprint, give the SHA-256 of the public \
                         key in tls.pins.";
             scope.report.not_possible(&origin, note);
-            return Some(level("secure"));
+            return (origin, Some(level("secure")));
         }
     };
     scope.report.translated(&origin, note);
-    tls
+    (origin, tls)
+}
+
+/// Reports the attributes of a policy without which the requirement is weaker.
+fn report_attributes(scope: Scope<'_>, origin: &Origin, words: &[&str]) {
+    for (name, value) in words.iter().filter_map(|word| assignment(unbraced(word))) {
+        let note = match name.to_ascii_lowercase().as_str() {
+            "tafile" => {
+                "The public CAs are trusted instead of tafile. Put its certificates into \
+                 tls.rootsPem of the Destination."
+            }
+            "protocols" if requires_tls_1_3(value) => {
+                "TLS 1.2 is allowed too. Switch it off at the next hop."
+            }
+            _ => continue,
+        };
+        scope.report.not_possible(origin, note);
+    }
 }
 
 fn certificate_names(scope: Scope<'_>, origin: &Origin, matches: &[&str]) -> Option<Value> {
