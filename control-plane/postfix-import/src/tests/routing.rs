@@ -69,6 +69,46 @@ fn a_local_domain_keeps_its_aliases_and_reports_its_mailboxes() {
 }
 
 #[test]
+fn aliases_lead_to_the_mailboxes_that_postfix_delivers_to() {
+    let imported = imported(
+        "mydestination = clinic.example, localhost\nvirtual_alias_domains = shop.example\n\
+         virtual_alias_maps = hash:/etc/postfix/v",
+        &[
+            (
+                "/etc/aliases",
+                "root: admin@a.example\nboard: \"Smith, Ann\" <smith@a.example>\n",
+            ),
+            (
+                "v",
+                "root@clinic.example root\n@shop.example owner@a.example\n\
+                 info@shop.example bob@localhost\n",
+            ),
+        ],
+    );
+    for (to, expected) in [
+        ("root@clinic.example", "admin@a.example mx"),
+        ("board@clinic.example", "smith@a.example mx"),
+        ("postmaster@shop.example", "owner@a.example mx"),
+    ] {
+        assert_eq!(imported.deliveries(ANN, to), expected);
+    }
+    assert_eq!(imported.outcome("info@shop.example"), Outcome::NotPossible);
+}
+
+#[test]
+fn a_mailbox_with_its_own_transport_is_served_in_a_refused_domain() {
+    let imported = imported(
+        "relay_domains = clinic.example\ntransport_maps = hash:/etc/postfix/t",
+        &[(
+            "t",
+            "ann@clinic.example smtp:[imap.example]\nclinic.example error:5.1.1 No such user\n",
+        )],
+    );
+    assert!(imported.accepts(OUTSIDE, "", ANN));
+    assert!(!imported.accepts(OUTSIDE, "", "bob@clinic.example"));
+}
+
+#[test]
 fn no_domain_is_served_that_postfix_did_not_serve() {
     let imported = imported(
         "relay_domains = !old.clinic.example, clinic.example, com\nvirtual_alias_maps = hash:/etc/postfix/v",

@@ -3,7 +3,7 @@ use super::{Domains, Router};
 use crate::{
     config::{Entry, Key, logical_lines, words},
     names,
-    translate::site::Site,
+    translate::site::{Site, is_placeholder},
 };
 
 /// Maximum number of members of an alias.
@@ -35,9 +35,15 @@ pub(super) fn read(site: &Site<'_>, router: &Router<'_>, domains: &mut Domains) 
         main.report.not_needed(&main.get("alias_maps").origin, note);
         return;
     }
-    for entry in super::recipients::local_aliases(site).entries() {
+    let tables = super::recipients::local_aliases(site);
+    for entry in tables.entries() {
+        let is_shadowed = |user: &str| {
+            let first = tables.find_exact(user);
+            first.is_some_and(|first| first.origin != entry.origin)
+        };
         let added = match &entry.key {
-            Key::Exact(user) => add(site, domains, user, &local, &entry.value),
+            Key::Exact(user) if is_shadowed(user) => Ok(false),
+            Key::Exact(user) => local_alias(site, domains, user, &local, &entry.value),
             _ => Err(PATTERN.to_owned()),
         };
         report(site, entry, added);
@@ -88,6 +94,35 @@ fn virtual_alias(site: &Site<'_>, entry: &Entry, domains: &mut Domains) -> Added
     add(site, domains, user, &names, &entry.value)
 }
 
+/// Adds a line of aliases(5). local(8) also applies it to the mail that a virtual alias of the same
+/// name leaves at its own address.
+fn local_alias(
+    site: &Site<'_>,
+    domains: &mut Domains,
+    user: &str,
+    names: &[String],
+    value: &str,
+) -> Added {
+    let members = members(site, user, value)?;
+    let mut is_used = false;
+    for name in names {
+        let address = format!("{user}@{name}");
+        if let Some(domain) = domains.get_mut(name)
+            && let Some(known) = domain.aliases.get_mut(user)
+            && let Some(at) = known.iter().position(|m| m.eq_ignore_ascii_case(&address))
+        {
+            if known.len() - 1 + members.len() > MAX_MEMBERS {
+                return Err(size_limit());
+            }
+            known.remove(at);
+            known.retain(|member| !members.contains(member));
+            known.extend_from_slice(&members);
+            is_used = true;
+        }
+    }
+    Ok(add(site, domains, user, names, value)? || is_used)
+}
+
 /// Adds the alias `user`, or the catch-all if that is empty, to those of `names` that are served.
 fn add(site: &Site<'_>, domains: &mut Domains, user: &str, names: &[String], value: &str) -> Added {
     if !user.is_empty() && !names::is_local_part(user) {
@@ -117,12 +152,13 @@ fn add(site: &Site<'_>, domains: &mut Domains, user: &str, names: &[String], val
 
 fn members(site: &Site<'_>, user: &str, value: &str) -> Result<Vec<String>, String> {
     let mut text = String::new();
-    for word in words(value) {
+    let value = without_display_names(value);
+    for word in words(&value) {
         match word.trim_matches('"').strip_prefix(":include:") {
             Some(path) => {
                 let unreadable = |why| format!("{why}. Make the file readable, and import again.");
                 let lines = logical_lines(&site.main.postfix.text(path).map_err(unreadable)?);
-                text.extend(lines.into_iter().map(|(_, line)| line + ","));
+                text.extend(lines.iter().map(|(_, line)| without_display_names(line)));
             }
             None => text.extend([word, ","]),
         }
@@ -139,7 +175,10 @@ fn members(site: &Site<'_>, user: &str, value: &str) -> Result<Vec<String>, Stri
             true => site.qualify(&format!("{user}{word}")),
             false => site.qualify(word.trim_start_matches('\\')),
         };
-        address.ok_or_else(|| format!("{word:?} is not a full address. Write user@domain."))
+        // Sealane would send mail for a name such as `localhost` to the default route.
+        address
+            .filter(|address| !address.rsplit('@').next().is_some_and(is_placeholder))
+            .ok_or_else(|| format!("{word:?} is not a full address. Write user@domain."))
     };
     let members: Vec<String> = words(&text)
         .into_iter()
@@ -147,8 +186,32 @@ fn members(site: &Site<'_>, user: &str, value: &str) -> Result<Vec<String>, Stri
         .collect::<Result<_, _>>()?;
     match members.len() {
         1..=MAX_MEMBERS => Ok(members),
-        _ => Err(format!(
-            "An alias has 1 to {MAX_MEMBERS} members. Use a list server."
-        )),
+        _ => Err(size_limit()),
     }
+}
+
+fn size_limit() -> String {
+    format!("An alias has 1 to {MAX_MEMBERS} members. Use a list server.")
+}
+
+/// Reduces each `Ann Smith <ann@example.org>` in a list to its address, and ends each member with a
+/// comma.
+fn without_display_names(list: &str) -> String {
+    let mut is_quoted = false;
+    let members = list.split(|c: char| {
+        is_quoted ^= c == '"';
+        c == ',' && !is_quoted
+    });
+    let is_name = |text: &str| {
+        let start = text.trim_start_matches([' ', '\t', '"']);
+        !text.contains('@') && !start.starts_with(['|', '/', ':'])
+    };
+    let mut text = String::new();
+    for member in members {
+        match member.split_once('<') {
+            Some((name, address)) if is_name(name) => text.extend(["<", address, ","]),
+            _ => text.extend([member, ","]),
+        }
+    }
+    text
 }

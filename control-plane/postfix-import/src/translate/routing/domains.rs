@@ -71,6 +71,13 @@ impl Domains {
             domains.get_mut(&name);
         }
         aliases::read(site, router, &mut domains);
+        // Postfix's catch-all covers the postmaster, and Sealane's does not.
+        for domain in domains.all.values_mut() {
+            if let Some(members) = domain.aliases.get("*").cloned() {
+                let postmaster = domain.aliases.entry("postmaster".to_owned());
+                postmaster.or_insert(members);
+            }
+        }
         recipients::read(site, router, &mut domains, policy);
         domains
     }
@@ -95,9 +102,30 @@ impl Domains {
         self.all.keys()
     }
 
+    /// Returns, by domain, the users who have a next hop of their own in the transport table.
+    fn routed_mailboxes(&self, router: &Router<'_>) -> BTreeMap<String, BTreeSet<String>> {
+        let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for entry in router.transports.entries() {
+            if let Key::Exact(key) = &entry.key
+                && let Some((user, name)) = key.rsplit_once('@')
+                && let Some(name) = names::domain(name)
+                && names::is_local_part(user)
+                && self.class(&name) != Class::VirtualAlias
+            {
+                let hop = router.class_hop(self.class(&name), &name);
+                let hop = hop.redirect(&entry.value, &[]);
+                if matches!(router.command(&hop), "smtp" | "lmtp") {
+                    found.entry(name).or_default().insert(user.to_owned());
+                }
+            }
+        }
+        found
+    }
+
     /// Adds the Domain documents. With `verifies`, Postfix asks the next hop about recipients.
     pub(crate) fn write(&self, router: &Router<'_>, verifies: bool, policy: &mut PolicyFile) {
         let report = router.main.report;
+        let mut routed = self.routed_mailboxes(router);
         for (name, domain) in &self.all {
             let document = Fields::document("Domain", name);
             let aliases = domain.aliases.iter();
@@ -128,8 +156,10 @@ impl Domains {
             };
             let has_mailboxes = matches!(delivery, Delivery::Route(_) | Delivery::Mx);
             let nobody = Recipients::Listed(BTreeSet::new());
+            let exceptions = Recipients::Listed(routed.remove(name).unwrap_or_default());
             let recipients = match has_mailboxes {
                 true => &domain.recipients,
+                false if delivery == Delivery::Refused => &exceptions,
                 false => &nobody,
             };
             let serves_nobody = *recipients == nobody && domain.aliases.is_empty();
