@@ -69,6 +69,46 @@ fn a_local_domain_keeps_its_aliases_and_reports_its_mailboxes() {
 }
 
 #[test]
+fn aliases_lead_to_the_mailboxes_that_postfix_delivers_to() {
+    let imported = imported(
+        "mydestination = clinic.example, localhost\nvirtual_alias_domains = shop.example\n\
+         virtual_alias_maps = hash:/etc/postfix/v",
+        &[
+            (
+                "/etc/aliases",
+                "root: admin@a.example\nboard: \"Smith, Ann\" <smith@a.example>\n",
+            ),
+            (
+                "v",
+                "root@clinic.example root\n@shop.example owner@a.example\n\
+                 info@shop.example bob@localhost\n",
+            ),
+        ],
+    );
+    for (to, expected) in [
+        ("root@clinic.example", "admin@a.example mx"),
+        ("board@clinic.example", "smith@a.example mx"),
+        ("postmaster@shop.example", "owner@a.example mx"),
+    ] {
+        assert_eq!(imported.deliveries(ANN, to), expected);
+    }
+    assert_eq!(imported.outcome("info@shop.example"), Outcome::NotPossible);
+}
+
+#[test]
+fn a_mailbox_with_its_own_transport_is_served_in_a_refused_domain() {
+    let imported = imported(
+        "relay_domains = clinic.example\ntransport_maps = hash:/etc/postfix/t",
+        &[(
+            "t",
+            "ann@clinic.example smtp:[imap.example]\nclinic.example error:5.1.1 No such user\n",
+        )],
+    );
+    assert!(imported.accepts(OUTSIDE, "", ANN));
+    assert!(!imported.accepts(OUTSIDE, "", "bob@clinic.example"));
+}
+
+#[test]
 fn no_domain_is_served_that_postfix_did_not_serve() {
     let imported = imported(
         "relay_domains = !old.clinic.example, clinic.example, com\nvirtual_alias_maps = hash:/etc/postfix/v",
@@ -148,6 +188,38 @@ fn the_tls_level_of_a_next_hop_applies_to_the_domains_that_use_it() {
     }
     imported.assert_has("tls: { level: secure, names: [mx.a.example] }");
     assert_eq!(imported.outcome("old.example"), Outcome::NotPossible);
+}
+
+#[test]
+fn a_tls_requirement_that_is_weakened_is_reported() {
+    let pinned = format!("[bulk.example] fingerprint match={}", "ab".repeat(32));
+    let imported = imported(
+        "smtp_tls_policy_maps = hash:/etc/postfix/p regexp:/etc/postfix/r\n\
+         smtp_tls_mandatory_protocols = >=TLSv1.3\nsmtp_tls_protocols = >=TLSv1.2\n\
+         transport_maps = hash:/etc/postfix/t\nsmtp_sasl_auth_enable = yes\n\
+         smtp_sasl_password_maps = inline:{ bulk.example=u:x }\n\
+         sender_dependent_relayhost_maps = inline:{ @shop.example=[bulk.example] }",
+        &[
+            ("t", "two.example smtp:[a.example],[b.example]"),
+            ("r", "/bank/ secure"),
+            (
+                "p",
+                &format!(
+                    "[b.example] secure\nca.example secure tafile=/ca.pem\n\
+                     new.example secure protocols=TLSv1.3\n{pinned}"
+                ),
+            ),
+        ],
+    );
+    let findings = imported.result.findings.iter();
+    let lines = findings.filter(|f| f.file.ends_with("/p") || f.file.ends_with("/r"));
+    let outcomes: Vec<Outcome> = lines.map(|f| f.outcome).collect();
+    assert_eq!(outcomes, [Outcome::NotPossible; 5]);
+    assert_eq!(
+        imported.outcome("smtp_tls_mandatory_protocols"),
+        Outcome::NotPossible
+    );
+    assert_eq!(imported.outcome("smtp_tls_protocols"), Outcome::NotNeeded);
 }
 
 #[test]
