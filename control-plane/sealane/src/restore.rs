@@ -26,8 +26,8 @@ use sealane_admin::NodeChannel;
 use sealane_backup::{Archive, Catalog, Message, Table};
 use sealane_types::MessageId;
 use sealane_wire::v1::{
-    self, acme_client::AcmeClient, admin_client::AdminClient, backup_client::BackupClient, dedupe_record::Fate,
-    restore_cluster_op::Step, restore_frame::Frame, restore_record::State,
+    self, acme_client::AcmeClient, admin_client::AdminClient, backup_client::BackupClient,
+    dedupe_record::Fate, restore_cluster_op::Step, restore_frame::Frame, restore_record::State,
     restore_reply::Frame as Reply,
 };
 use serde_json::json;

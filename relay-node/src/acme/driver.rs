@@ -192,7 +192,8 @@ impl Driver {
             // A lagging node reports an earlier certificate. The CA's clock must agree, so that a
             // wrong clock in the cluster cannot keep a renewed certificate out.
             (Installed::Issued(old), Some(new))
-                if new.issued_at_ms < old.issued_at_ms && new.not_before_ms <= old.not_before_ms => {}
+                if new.issued_at_ms < old.issued_at_ms
+                    && new.not_before_ms <= old.not_before_ms => {}
             (Installed::Issued(_), None) => {}
             (Installed::SelfSigned(key), None) if *key == state.public_key => {}
             (_, Some(new)) => {

@@ -106,7 +106,10 @@ async fn records_are_found(cluster: &Cluster, nsd: &Nsd, folder: &Path, key: &st
         let failure = "mta-sts.not-in-dns.example was not validated";
         ensure!(text.contains(failure), "{text}");
         let missing = format!("it lacks {}, the host name of a relay", RELAYS[1]);
-        ensure!(text.contains(&missing) && !output.status.success(), "{text}");
+        ensure!(
+            text.contains(&missing) && !output.status.success(),
+            "{text}"
+        );
         Ok(())
     })
     .await

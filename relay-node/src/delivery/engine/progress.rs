@@ -124,7 +124,10 @@ impl<'a> Progress<'a> {
         mut outcomes: Vec<RecipientOutcome>,
     ) -> Vec<RecipientOutcome> {
         if let Some(failure) = &self.login_failure {
-            for outcome in outcomes.iter_mut().filter(|o| o.kind == OutcomeKind::Failed) {
+            for outcome in outcomes
+                .iter_mut()
+                .filter(|o| o.kind == OutcomeKind::Failed)
+            {
                 *outcome = failure.for_recipient(outcome.number);
             }
         }

@@ -169,7 +169,10 @@ async fn an_outsider_gets_no_srs_address_for_an_author_of_ours() {
         ("From: Eve <eve@origin.example>", true),
         ("From: ceo@SERVED.example", false),
         ("From: ceo@board.served.example", false),
-        ("From: eve@origin.example\r\nFrom: ceo@served.example", false),
+        (
+            "From: eve@origin.example\r\nFrom: ceo@served.example",
+            false,
+        ),
         ("From: ceo", false),
     ] {
         let mut client = relay.unauthenticated_client("10.0.0.7").await;
