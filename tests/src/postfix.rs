@@ -43,6 +43,20 @@ scache unix - - n - 1 scache
 tlsproxy unix - - n - 0 tlsproxy
 ";
 
+/// Returns `main` without the settings that `extra` has too, followed by `extra`. Postfix warns of
+/// each repeated setting, and its `postlogd` blocks for good if it has too much to log to itself.
+fn overridden(main: &str, extra: &str) -> String {
+    let name = |line: &str| {
+        line.split_once('=')
+            .map(|(name, _)| name.trim_end().to_owned())
+    };
+    let is_kept = |line: &&str| extra.lines().all(|other| name(other) != name(line));
+    main.split_inclusive('\n')
+        .filter(is_kept)
+        .collect::<String>()
+        + extra
+}
+
 /// A Postfix of this test's own; stopped when dropped.
 #[derive(Debug)]
 pub struct Postfix {
@@ -95,10 +109,8 @@ impl Postfix {
         fs::write(config.join("tls.pem"), format!("{key}{certificate}"))?;
         let address = ports::free()?;
         let root = folder.display();
-        fs::write(
-            config.join("main.cf"),
-            format!(
-                "compatibility_level = 3.6\nqueue_directory = {root}/queue\ndata_directory = {root}/data\n\
+        let main = format!(
+            "compatibility_level = 3.6\nqueue_directory = {root}/queue\ndata_directory = {root}/data\n\
                  command_directory = /usr/sbin\ndaemon_directory = /usr/lib/postfix/sbin\nshlib_directory = /usr/lib/postfix\n\
                  mail_owner = postfix\nsetgid_group = postdrop\nmyhostname = postfix.example\nmydestination =\n\
                  inet_interfaces = 127.0.0.1\ninet_protocols = ipv4\nmynetworks = 127.0.0.0/8\nalias_maps =\nalias_database =\n\
@@ -107,11 +119,11 @@ impl Postfix {
                  smtpd_tls_security_level = encrypt\nsmtpd_tls_loglevel = 1\nsmtpd_tls_received_header = yes\n\
                  smtpd_tls_chain_files = {root}/etc/tls.pem\nsmtpd_relay_restrictions = permit_mynetworks, reject\n\
                  virtual_mailbox_domains = postfix.example\nvirtual_mailbox_base = {root}/mail\nvirtual_mailbox_maps = static:inbox/\n\
-                 virtual_uid_maps = static:{id}\nvirtual_gid_maps = static:{id}\nminimal_backoff_time = 2s\nqueue_run_delay = 2s\n{extra}",
-                relay_to.ip(),
-                relay_to.port()
-            ),
-        )?;
+                 virtual_uid_maps = static:{id}\nvirtual_gid_maps = static:{id}\nminimal_backoff_time = 2s\nqueue_run_delay = 2s\n",
+            relay_to.ip(),
+            relay_to.port()
+        );
+        fs::write(config.join("main.cf"), overridden(&main, extra))?;
         fs::write(
             config.join("master.cf"),
             format!("{address} inet n - n - - smtpd\n{SERVICES}{services}"),

@@ -212,7 +212,10 @@ async fn an_imported_policy_gives_the_replies_next_hops_and_edits_of_postfix() -
     for name in NEXT_HOPS {
         let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));
         let config = SinkConfig::at(anywhere, cluster.layout.root.join(name));
-        sinks.insert(name, Sink::start(config).await?);
+        let sink = Sink::start(config).await?;
+        // Without this extension, Sealane sends its copies from `<>`.
+        sink.script().offer(&["DSN"]);
+        sinks.insert(name, sink);
     }
     let folder = cluster.layout.root.join("postfix");
     let postfix = start_postfix(&folder, &sinks)?;
