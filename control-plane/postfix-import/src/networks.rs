@@ -39,6 +39,11 @@ fn covers(outer: &Network, inner: &Network) -> bool {
     outer.prefix() <= inner.prefix() && outer.contains(inner.base())
 }
 
+/// Whether both sets have the same addresses, however they are divided into networks.
+pub(crate) fn are_equal(left: &[Network], right: &[Network]) -> bool {
+    subtract(left, right).is_empty() && subtract(right, left).is_empty()
+}
+
 /// Returns the addresses that are in both sets.
 pub(crate) fn intersect(left: &[Network], right: &[Network]) -> Vec<Network> {
     let narrower = |a: &Network, b: &Network| match (covers(a, b), covers(b, a)) {

@@ -44,9 +44,10 @@ impl<'a> Reader<'a> {
 
     /// Reports a line without quoting it, because it may be a stray password.
     fn malformed(&self, line: usize) {
-        let note = "The line lacks a key or a value, so Postfix ignores it too.";
+        let note = "The line lacks a key or a value, so Postfix ignores it too. Separate them \
+                    with plain spaces, or remove the line.";
         self.report
-            .not_needed(&(self.place)(line, "(malformed)"), note);
+            .not_possible(&(self.place)(line, "(malformed)"), note);
     }
 
     pub(super) fn constant(&mut self, origin: Origin, value: &str) {

@@ -134,7 +134,9 @@ impl<'a> Clients<'a> {
         };
         let mut roles = vec![role];
         match relaying.next() {
-            Some((role, same, other)) if same == networks && other.is_like(&evaluation) => {
+            Some((role, same, other))
+                if networks::are_equal(&same, &networks) && other.is_like(&evaluation) =>
+            {
                 roles.push(role);
             }
             Some(_) => {

@@ -73,6 +73,12 @@ impl Pass<'_, '_> {
     ) -> Vec<Rule> {
         let (scope, client) = (self.scope, self.client);
         let classes = scope.take("smtpd_restriction_classes", "Access rules.");
+        for class in classes.words() {
+            let note = "No restriction that a client reaches uses this class.";
+            scope
+                .report
+                .otherwise(&scope.get(class).origin, Outcome::NotNeeded, note);
+        }
         if classes.words().contains(&restriction.name) {
             scope.report.translated(origin, RULE);
             let class = scope.take(restriction.name, "Access rules.");
