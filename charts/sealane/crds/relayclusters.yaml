@@ -1087,17 +1087,53 @@ spec:
                     - message: "bodyBudget: write it as 256MiB or 1GiB"
                       rule: self.matches('^[1-9][0-9]{0,14}(B|KiB|MiB|GiB)?$')
                   certificate:
-                    description: "The server certificate for the SMTP listeners: a Secret of type kubernetes.io/tls. It is reloaded when the Secret changes, without closing connections."
+                    description: "The server certificate for the listeners: from a Secret, or by ACME."
                     properties:
+                      acme:
+                        description: >-
+                          The relay nodes obtain and renew the certificate themselves. This needs
+                          listeners.https, and agrees to the CA's terms of service.
+                        properties:
+                          caSecret:
+                            description: A Secret whose key `ca.crt` holds the CAs of a private directory's server.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          directory:
+                            description: The https URL of the CA's directory.
+                            maxLength: 2048
+                            minLength: 9
+                            pattern: ^https://
+                            type: string
+                          email:
+                            description: The contact address of the account.
+                            maxLength: 254
+                            minLength: 3
+                            type: string
+                          names:
+                            description: Names for the certificate besides hostname and the MTA-STS policy hosts.
+                            items:
+                              maxLength: 253
+                              minLength: 3
+                              type: string
+                            maxItems: 99
+                            type: array
+                        required:
+                        - directory
+                        type: object
                       secretName:
-                        description: Name of the Secret; it has the keys tls.crt and tls.key.
+                        description: >-
+                          Name of a Secret of type kubernetes.io/tls. The certificate is reloaded when
+                          the Secret changes, without closing connections.
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
-                    required:
-                    - secretName
                     type: object
+                    x-kubernetes-validations:
+                    - message: "certificate: give either secretName or acme"
+                      rule: has(self.secretName) != has(self.acme)
                   config:
                     description: "Additional relay-node configuration, as described in docs/configuration.md: maxMessageSize, login, checks, sessions, delivery, resolver and so on. Fields that the operator sets are rejected here. In place of a file's path, write {secretKeyRef: {name, key}} or {configMapKeyRef: {name, key}}."
                     type: object
@@ -1151,6 +1187,11 @@ spec:
                       nodePorts:
                         description: Fixed node ports for the Service.
                         properties:
+                          https:
+                            description: The node port for port 443.
+                            maximum: 65535.0
+                            minimum: 1.0
+                            type: integer
                           mx:
                             description: The node port for port 25.
                             maximum: 65535.0
@@ -1241,6 +1282,9 @@ spec:
                       submissions: true
                     description: The SMTP listeners to enable. At least one is required.
                     properties:
+                      https:
+                        description: "Port 443: the MTA-STS policies of the served domains, and ACME challenges. Off unless it is set."
+                        type: boolean
                       mx:
                         default: true
                         description: "Port 25: incoming mail for the served domains. STARTTLS is required."
@@ -1489,6 +1533,12 @@ spec:
                 - fieldPath: .expose.clientAddress
                   message: "expose.clientAddress: Lost is not possible with listeners.smtpsRelay, which checks clients' addresses as mx does. Use Local or ProxyProtocol"
                   rule: "!(has(self.listeners.smtpsRelay) && self.listeners.smtpsRelay && self.expose.clientAddress == 'Lost')"
+                - fieldPath: .listeners
+                  message: "certificate.acme needs listeners.https: the CA validates each name on port 443"
+                  rule: "!has(self.certificate.acme) || (has(self.listeners.https) && self.listeners.https)"
+                - fieldPath: .additionalCertificates
+                  message: "additionalCertificates: not possible with certificate.acme: put further names into its names"
+                  rule: "!has(self.certificate.acme) || !has(self.additionalCertificates) || self.additionalCertificates.size() == 0"
                 - fieldPath: .autoscaling
                   message: "autoscaling: with expose.type HostPort each node of Kubernetes takes one relay node: a HorizontalPodAutoscaler would make pods that find no place"
                   rule: "!(self.expose.type == 'HostPort' && has(self.autoscaling))"

@@ -64,10 +64,10 @@ spec:
                   The policy documents, in the format of `sealane policy`. Each has a kind, a
                   name, and the fields described in docs/policy.md.
                 items:
-                  description: "One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access, Flow: order, rules. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key."
+                  description: "One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access, Flow: order, rules. Directory: url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem}, filters, attributes, timeout, cache. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key."
                   properties:
                     kind:
-                      description: "Domain: a domain whose mail is accepted on port 25. Submitter: a user or application that may submit mail. Destination: how mail is delivered to a domain. Content: which mail must be signed or encrypted. Protection: what the relays sign, encrypt and decrypt for a domain. Access: which clients are rejected, throttled or admitted. Flow: which mail is copied, edited, held or routed."
+                      description: "Domain: a domain whose mail is accepted on port 25. Submitter: a user or application that may submit mail. Destination: how mail is delivered to a domain. Content: which mail must be signed or encrypted. Protection: what the relays sign, encrypt and decrypt for a domain. Access: which clients are rejected, throttled or admitted. Flow: which mail is copied, edited, held or routed. Directory: an LDAP directory that knows recipients and users."
                       enum:
                       - Domain
                       - Submitter
@@ -77,9 +77,10 @@ spec:
                       - DkimKey
                       - Access
                       - Flow
+                      - Directory
                       type: string
                     name:
-                      description: "Domain: a domain name. Submitter: the user name. Destination: a domain, \".domain\" for its subdomains, or \"*\" for the default. Protection: a domain. Other kinds: any name."
+                      description: "Domain: a domain, or \".domain\" for its subdomains. Submitter: the user name. Destination: a domain, \".domain\", or \"*\" for the default. Protection: a domain. Other kinds: any name."
                       maxLength: 255
                       minLength: 1
                       type: string
@@ -119,11 +120,159 @@ spec:
                       - name
                       type: object
                     route:
-                      description: "Domain, Destination: the next hop, {host, port, implicitTls, login}."
+                      description: "Domain, Destination: the next hop: {host, port, implicitTls, lmtp, login}, {socket}, {mx: true}, or {list} with several of these."
                       properties:
+                        list:
+                          description: >-
+                            Several next hops, which are tried in order. A route with a list has no other
+                            field.
+                          items:
+                            description: "One next hop in a list: {host, port, implicitTls, lmtp, login}, {socket} or {mx: true}."
+                            properties:
+                              login:
+                                description: The credentials with which the relay authenticates to this next hop.
+                                properties:
+                                  oauth:
+                                    description: "The OAuth 2 client whose access tokens take the place of a password: {tokenUrl, clientId, clientSecretSecretRef, scope, refreshTokenSecretRef}."
+                                    properties:
+                                      clientSecret:
+                                        description: Not allowed. Use clientSecretSecretRef.
+                                        type: string
+                                      clientSecretSecretRef:
+                                        description: The Secret in this namespace that holds the client secret.
+                                        properties:
+                                          key:
+                                            description: The key within the Secret.
+                                            maxLength: 253
+                                            minLength: 1
+                                            type: string
+                                          name:
+                                            description: Name of the Secret.
+                                            maxLength: 253
+                                            minLength: 1
+                                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                            type: string
+                                        required:
+                                        - key
+                                        - name
+                                        type: object
+                                      refreshToken:
+                                        description: Not allowed. Use refreshTokenSecretRef.
+                                        type: string
+                                      refreshTokenSecretRef:
+                                        description: The Secret in this namespace that holds the refresh token.
+                                        properties:
+                                          key:
+                                            description: The key within the Secret.
+                                            maxLength: 253
+                                            minLength: 1
+                                            type: string
+                                          name:
+                                            description: Name of the Secret.
+                                            maxLength: 253
+                                            minLength: 1
+                                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                            type: string
+                                        required:
+                                        - key
+                                        - name
+                                        type: object
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                    x-kubernetes-validations:
+                                    - message: "clientSecret, refreshToken: a RelayPolicy takes no secret: everybody who may read it would have it. Put it in a Secret and name that with clientSecretSecretRef or refreshTokenSecretRef"
+                                      reason: FieldValueForbidden
+                                      rule: "!has(self.clientSecret) && !has(self.refreshToken)"
+                                  password:
+                                    description: Not allowed. Use passwordSecretRef.
+                                    maxLength: 1024
+                                    type: string
+                                  passwordSecretRef:
+                                    description: The Secret in this namespace that holds the password.
+                                    properties:
+                                      key:
+                                        description: The key within the Secret.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                      name:
+                                        description: Name of the Secret.
+                                        maxLength: 253
+                                        minLength: 1
+                                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                        type: string
+                                    required:
+                                    - key
+                                    - name
+                                    type: object
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                                x-kubernetes-validations:
+                                - fieldPath: .password
+                                  message: "password: a RelayPolicy takes no password: everybody who may read it, and every backup of Kubernetes, would have it. Put it in a Secret and name that with passwordSecretRef"
+                                  reason: FieldValueForbidden
+                                  rule: "!has(self.password)"
+                                - message: "passwordSecretRef: a login needs a Secret that has its password"
+                                  rule: has(self.password) || has(self.passwordSecretRef) || has(self.oauth)
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 10
+                          minItems: 1
+                          type: array
                         login:
-                          description: "The credentials with which the relay authenticates to the next hop: {username, passwordSecretRef}."
+                          description: "The credentials with which the relay authenticates to the next hop: {username, passwordSecretRef} or {username, oauth}."
                           properties:
+                            oauth:
+                              description: "The OAuth 2 client whose access tokens take the place of a password: {tokenUrl, clientId, clientSecretSecretRef, scope, refreshTokenSecretRef}."
+                              properties:
+                                clientSecret:
+                                  description: Not allowed. Use clientSecretSecretRef.
+                                  type: string
+                                clientSecretSecretRef:
+                                  description: The Secret in this namespace that holds the client secret.
+                                  properties:
+                                    key:
+                                      description: The key within the Secret.
+                                      maxLength: 253
+                                      minLength: 1
+                                      type: string
+                                    name:
+                                      description: Name of the Secret.
+                                      maxLength: 253
+                                      minLength: 1
+                                      pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                      type: string
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                                refreshToken:
+                                  description: Not allowed. Use refreshTokenSecretRef.
+                                  type: string
+                                refreshTokenSecretRef:
+                                  description: The Secret in this namespace that holds the refresh token.
+                                  properties:
+                                    key:
+                                      description: The key within the Secret.
+                                      maxLength: 253
+                                      minLength: 1
+                                      type: string
+                                    name:
+                                      description: Name of the Secret.
+                                      maxLength: 253
+                                      minLength: 1
+                                      pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                      type: string
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                              x-kubernetes-validations:
+                              - message: "clientSecret, refreshToken: a RelayPolicy takes no secret: everybody who may read it would have it. Put it in a Secret and name that with clientSecretSecretRef or refreshTokenSecretRef"
+                                reason: FieldValueForbidden
+                                rule: "!has(self.clientSecret) && !has(self.refreshToken)"
                             password:
                               description: Not allowed. Use passwordSecretRef.
                               maxLength: 1024
@@ -154,11 +303,11 @@ spec:
                             reason: FieldValueForbidden
                             rule: "!has(self.password)"
                           - message: "passwordSecretRef: a login needs a Secret that has its password"
-                            rule: has(self.password) || has(self.passwordSecretRef)
+                            rule: has(self.password) || has(self.passwordSecretRef) || has(self.oauth)
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     senders:
-                      description: "Submitter: the allowed sender addresses: user@domain, @domain, or \"*\" for any."
+                      description: "Submitter: the allowed sender addresses: user@domain, @domain, @.domain, or \"*\" for any."
                       items:
                         maxLength: 320
                         minLength: 1
