@@ -38,6 +38,8 @@ fn fits(all: &Value, schema: &Value, value: &Value) -> bool {
         "enum" => rule.as_array().unwrap().contains(value),
         "minimum" => value.as_f64().is_none_or(|n| n >= rule.as_f64().unwrap()),
         "maximum" => value.as_f64().is_none_or(|n| n <= rule.as_f64().unwrap()),
+        "minItems" => (value.as_array()).is_none_or(|a| Some(a.len() as u64) >= rule.as_u64()),
+        "maxItems" => (value.as_array()).is_none_or(|a| Some(a.len() as u64) <= rule.as_u64()),
         "items" => value
             .as_array()
             .is_none_or(|items| items.iter().all(|item| fits(all, rule, item))),
@@ -75,7 +77,7 @@ fn the_schema_knows_every_kind_and_field() {
         ("kind: Domain\nname: a.example\nrecipients: any\n", true),
         ("kind: Domain\nname: a.example\nroute: b.example:25\n", true),
         (
-            "kind: Domain\nname: a.example\nroute: { port: 25 }\n",
+            "kind: Domain\nname: a.example\nroute: { hots: b.example }\n",
             false,
         ),
         ("kind: Domain\nname: a.example\ncolour: red\n", false),
