@@ -80,9 +80,12 @@ fn unknown(rule: &FlowRule, message: &ReceivedMessage) -> Option<String> {
 }
 
 fn step(found: &Match) -> FlowStep {
+    let routes = !found.recipients.is_empty();
+    let actions = found.rule.actions();
+    let taken = actions.filter(|a| routes || !matches!(a, crate::flow::Action::Route(_)));
     FlowStep {
         rule: found.rule.key().to_owned(),
-        actions: found.rule.actions().map(|a| a.to_string()).collect(),
+        actions: taken.map(|a| a.to_string()).collect(),
     }
 }
 

@@ -1,5 +1,5 @@
 //! Finds the Flow rules that match a message: first by its envelope, then by its content.
-use super::FlowRule;
+use super::{Action, FlowRule};
 use crate::{
     CanonicalAddress, Facts, Findings, Lookup, PolicySnapshot,
     access::{Addresses, Pending, comparable},
@@ -61,7 +61,8 @@ impl ReceivedMessage {
 #[derive(Debug)]
 pub struct Candidate {
     rule: Arc<FlowRule>,
-    /// The positions of the recipients, grouped by what `if` can read of them.
+    /// The matching recipients, grouped by what `if` can read of them. Each group has the positions
+    /// of the mailboxes that the rule would route, which may be none.
     groups: Vec<(Pending, Vec<u32>)>,
 }
 
@@ -118,7 +119,7 @@ impl Candidate {
         let combinations = message.combinations(rule.fields());
         let combinations = combinations.ok_or(Undecided::RepeatedFields)?;
         let size = message.size.unwrap_or(0);
-        let mut recipients = Vec::new();
+        let mut recipients: Option<Vec<u32>> = None;
         for (pending, positions) in &self.groups {
             for fields in &combinations {
                 let holds = rule.selector.holds(pending, fields, size, results);
@@ -127,12 +128,12 @@ impl Candidate {
                     why,
                 };
                 if holds.map_err(undecided)? {
-                    recipients.extend(positions);
+                    recipients.get_or_insert_default().extend(positions);
                     break;
                 }
             }
         }
-        Ok((!recipients.is_empty()).then(|| Match {
+        Ok(recipients.map(|recipients| Match {
             rule: rule.clone(),
             recipients,
         }))
@@ -174,8 +175,8 @@ impl PolicySnapshot {
     /// Returns the Flow rules that may match a message, in their order. `named` are its recipients
     /// as the client gave them, and `mailboxes` those that they expand to. `facts.to` is ignored.
     ///
-    /// A rule with a route is matched against each mailbox, because the members of an alias may be
-    /// at different hosts. Any other rule also matches through aliases, as an Access rule does.
+    /// A route is matched against each mailbox, because the members of an alias may be at different
+    /// hosts. All other actions also match through aliases, as an Access rule does.
     pub fn flow_candidates(
         &self,
         facts: &Facts<'_>,
@@ -197,19 +198,25 @@ impl PolicySnapshot {
             if !rule.may_match(facts, from.as_ref()) || !rule.selector.fields_match(findings) {
                 continue;
             }
-            let recipients = match rule.route() {
-                Some(_) => mailboxes.iter().zip(alone.iter()),
-                None => named.iter().zip(behind.iter()),
-            };
             let mut groups: Vec<(Pending, Vec<u32>)> = Vec::new();
-            for (position, (to, addresses)) in (0..).zip(recipients) {
-                let facts = Facts { to, ..*facts };
-                let Some(pending) = rule.selector.select(&facts, findings, addresses) else {
-                    continue;
-                };
-                match groups.last_mut() {
-                    Some((last, positions)) if *last == pending => positions.push(position),
-                    _ => groups.push((pending, vec![position])),
+            let mut add = |pending: Pending, position: Option<u32>| match groups.last_mut() {
+                Some((last, positions)) if *last == pending => positions.extend(position),
+                _ => groups.push((pending, Vec::from_iter(position))),
+            };
+            if rule.route().is_some() {
+                for (position, (to, addresses)) in (0..).zip(mailboxes.iter().zip(alone.iter())) {
+                    let facts = Facts { to, ..*facts };
+                    if let Some(pending) = rule.selector.select(&facts, findings, addresses) {
+                        add(pending, Some(position));
+                    }
+                }
+            }
+            if rule.actions().any(|a| !matches!(a, Action::Route(_))) {
+                for (to, addresses) in named.iter().zip(behind.iter()) {
+                    let facts = Facts { to, ..*facts };
+                    if let Some(pending) = rule.selector.select(&facts, findings, addresses) {
+                        add(pending, None);
+                    }
                 }
             }
             if !groups.is_empty() {

@@ -105,6 +105,16 @@ next hop   MX records of vault.example (default)"
 }
 
 #[test]
+fn a_rule_for_an_alias_holds_the_message_but_routes_no_mailbox() {
+    let rule = "name: r, to: ward@clinic.example, hold: x, route: other.example";
+    let answer = crate::explain(&policy(&flow(&[rule])), &inbound("ward@clinic.example"));
+    assert_eq!(answer.flow.len(), 1);
+    assert_eq!(answer.flow[0].actions.len(), 1);
+    assert!(answer.flow[0].actions[0].starts_with("hold"));
+    assert!(!answer.to_string().contains("other.example"));
+}
+
+#[test]
 fn conditions_ignore_case_and_hold_if_any_repeated_field_fits() {
     let mut message = ReceivedMessage::default();
     message.size = Some(2000);
