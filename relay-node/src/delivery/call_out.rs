@@ -5,7 +5,7 @@ use super::{
     ControlPlane, DeliveryEngine, Lease, LeaseClock, ledger::Ledger, metrics::OutcomeKind,
 };
 use sealane_runtime::panics::{Scope, contain};
-use sealane_types::{Mailbox, Reply};
+use sealane_types::{EnhancedStatus, Mailbox, Reply};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -29,6 +29,8 @@ pub(crate) enum CalloutResult {
     Accepted,
     /// The next hop rejected the mailbox permanently, with this reply.
     Rejected(Reply),
+    /// The address needs SMTPUTF8, which the next hop does not offer.
+    NeedsSmtpUtf8,
     /// The next hop deferred the recipient or could not be asked, for this reason.
     Unknown(String),
     /// The callout timed out.
@@ -124,6 +126,9 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             // Only a reply from the server counts. A local failure (code 0), such as a wrong route,
             // says nothing about the mailbox.
             OutcomeKind::Failed if result.reply.code != 0 => CalloutResult::Rejected(result.reply),
+            OutcomeKind::Failed if matches!(result.reply.enhanced, Some(EnhancedStatus(5, 6, 7))) => {
+                CalloutResult::NeedsSmtpUtf8
+            }
             _ => CalloutResult::Unknown(format!("{} {}", result.remote, result.reply)),
         }
     }

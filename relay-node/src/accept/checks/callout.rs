@@ -125,6 +125,14 @@ impl RecipientVerifier {
                 self.remember(identity, Some(reply));
                 Err(no)
             }
+            // Not cached, because an ASCII spelling of the address may have the same identity.
+            CalloutResult::NeedsSmtpUtf8 => {
+                let text = "The mailbox server does not accept non-ASCII addresses";
+                Err(Refused {
+                    reply: Reply::new(553, (5, 6, 7), text),
+                    why: Refusal::Recipient,
+                })
+            }
             CalloutResult::Unknown(_) | CalloutResult::TimedOut => {
                 let why = match result {
                     CalloutResult::Unknown(why) => why,
@@ -271,5 +279,9 @@ mod tests {
         set_result.send_replace(CalloutResult::Accepted);
         assert_eq!(check("eve").await, Ok(()), "somebody made it");
         assert_eq!(*asked.borrow(), 7);
+
+        set_result.send_replace(CalloutResult::NeedsSmtpUtf8);
+        let result = check("j\u{fc}rgen").await.unwrap_err();
+        assert!(result.starts_with("553 5.6.7 "), "{result}");
     }
 }
