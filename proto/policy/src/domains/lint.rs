@@ -6,7 +6,16 @@ use sealane_types::Mailbox;
 pub(crate) fn hints(document: &v1::DomainDocument, policy: &PolicySnapshot) -> Vec<String> {
     let mut out = caught_members(document, policy);
     out.extend(about_target(&document.alias_of, policy));
+    out.extend(about_catch_all(document));
     out
+}
+
+/// Warns if a catch-all takes the mail of every mailbox at the domain's route.
+fn about_catch_all(document: &v1::DomainDocument) -> Option<String> {
+    let has_catch_all = document.aliases.iter().any(|a| a.local_part == CATCH_ALL);
+    let knows_mailboxes = !document.recipients.is_empty() || !document.directory.is_empty();
+    let text = "aliases: \"*\" also gets the mail of every mailbox at the route: list them in `recipients`";
+    (has_catch_all && document.route.is_some() && !knows_mailboxes).then(|| text.to_owned())
 }
 
 /// Finds the members of aliases whose mail a catch-all would take.
