@@ -37,6 +37,7 @@ enum Entry {
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(extend("anyOf" = [{ "required": ["host"] }, { "required": ["socket"] }]))]
 struct Fields {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     host: Option<String>,

@@ -80,6 +80,10 @@ fn the_schema_knows_every_kind_and_field() {
             "kind: Domain\nname: a.example\nroute: { hots: b.example }\n",
             false,
         ),
+        (
+            "kind: Domain\nname: a.example\nroute: { port: 25 }\n",
+            false,
+        ),
         ("kind: Domain\nname: a.example\ncolour: red\n", false),
         ("kind: Domain\nname: a.example\nsenders: ['*']\n", false),
         (
