@@ -97,6 +97,16 @@ fn is_within(dn: &str, base: &str) -> bool {
     base.is_empty() || plain(dn).ends_with(&plain(base))
 }
 
+/// Returns a `uniqueMember` value without its optional UID, such as `#'0101'B` (RFC 4517 section
+/// 3.3.21).
+fn without_uid(value: &str) -> &str {
+    let parts = value.strip_suffix("'B").and_then(|v| v.rsplit_once("#'"));
+    match parts {
+        Some((dn, bits)) if bits.bytes().all(|bit| matches!(bit, b'0' | b'1')) => dn,
+        _ => value,
+    }
+}
+
 fn is_restricted(entry: &Entry) -> bool {
     let mut values = RESTRICTIONS.iter().flat_map(|name| entry.values(name));
     values.any(|value| value != "FALSE")
@@ -163,8 +173,13 @@ impl GroupExpansion<'_> {
     }
 
     fn add_members(&mut self, group: &Entry, attribute: &str) -> Result<(), Stop> {
+        let may_have_uid = attribute.eq_ignore_ascii_case("uniqueMember");
+        let members = group.values(attribute).map(|value| match may_have_uid {
+            true => without_uid(value),
+            false => value,
+        });
         // Some groups have an empty member, because their class demands at least one.
-        for member in group.values(attribute).filter(|member| !member.is_empty()) {
+        for member in members.filter(|member| !member.is_empty()) {
             if !self.seen.insert(member.to_lowercase()) {
                 continue;
             }
@@ -245,5 +260,18 @@ impl GroupExpansion<'_> {
             }
         }
         Ok(all)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_uid;
+
+    #[test]
+    fn only_a_bit_string_is_stripped_from_a_unique_member() {
+        assert_eq!(without_uid("cn=ann,dc=a#'0101'B"), "cn=ann,dc=a");
+        for plain in ["cn=ann,dc=a", "cn=a#'2'B", "cn=a#'01'B,dc=a"] {
+            assert_eq!(without_uid(plain), plain);
+        }
     }
 }
