@@ -107,7 +107,8 @@ impl Signing {
     /// Returns the signers of the first author whose domain has active keys, or `None` if there is
     /// no such author. Unless the cluster generated the message, the submitter must be allowed to
     /// send from the domains of all authors, or a Flow rule must have written the author. Mail that
-    /// the submitter only forwards is never signed, because an outsider chose its From field.
+    /// the submitter only forwards is signed only in the latter case, because otherwise an outsider
+    /// chose its From address.
     fn choose_signers(
         &self,
         lease: &Lease,
