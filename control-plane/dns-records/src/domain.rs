@@ -7,6 +7,7 @@ use sealane_records::v1::{
     self,
     dkim_key::{Algorithm, State},
     document::Kind,
+    mta_sts::Mode,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,13 +66,16 @@ pub(crate) fn records(name: &str, hosts: &[Host], policy: &Policy<'_>, today: Da
     let served = policy.domain(name);
     let mut all = Vec::new();
     if let Some(served) = served {
-        let note = if policy.has_route(served) {
-            ""
-        } else {
-            "only when the policy has a route to your mailbox server"
+        let note = |host: &Host| match (policy.has_route(served), mta_sts_permits(served, host)) {
+            (true, true) => "",
+            (false, true) => "only when the policy has a route to your mailbox server",
+            (true, false) => "add it to mtaSts.mx first: senders that enforce MTA-STS skip it",
+            (false, false) => {
+                "only when the policy has a route to your mailbox server, and mtaSts.mx lists it"
+            }
         };
         let mx = |host: &Host| Record::new(Purpose::Mx, name, Data::Mx(host.name.clone()));
-        all.extend(hosts.iter().map(|host| mx(host).noting(note)));
+        all.extend(hosts.iter().map(|host| mx(host).noting(note(host))));
     }
     if !hosts.is_empty() {
         let senders: String = hosts.iter().map(|h| format!("a:{} ", h.name)).collect();
@@ -96,6 +100,17 @@ pub(crate) fn records(name: &str, hosts: &[Host], policy: &Policy<'_>, today: Da
         all.push(tls_reports(name, served).noting("only if the domain has none"));
     }
     all
+}
+
+/// Returns whether senders that enforce the domain's MTA-STS policy, if it has one, may deliver to
+/// `host` (RFC 8461 section 4.1).
+fn mta_sts_permits(domain: &v1::DomainDocument, host: &Host) -> bool {
+    let permits = |pattern: &String| match pattern.strip_prefix("*.") {
+        Some(parent) => host.name.split_once('.').is_some_and(|(_, p)| p == parent),
+        None => *pattern == host.name,
+    };
+    let field = domain.mta_sts.as_ref();
+    field.is_none_or(|field| field.mode() == Mode::None || field.mx.iter().any(permits))
 }
 
 fn dkim(domain: &str, key: &v1::DkimKey) -> Record {

@@ -77,6 +77,19 @@ fn a_domain_that_only_sends_gets_no_mx_record_and_a_placeholder_is_a_comment() {
 }
 
 #[test]
+fn an_mx_record_that_mta_sts_does_not_allow_has_a_note() {
+    for (mx, is_noted) in [("*.example.org", false), ("old.example.org", true)] {
+        let yaml =
+            format!("kind: Domain\nname: example.org\nmtaSts: {{ mode: enforce, mx: '{mx}' }}\n");
+        let domain = sealane_policy::parse_yaml(yaml.as_str(), "f", &mut || [0; 16]).unwrap();
+        let policy = [domain[0].wire().clone()];
+        let all = records(&[host(&[])], &["example.org".into()], &policy, TODAY);
+        let has_note = |r: &Record| r.note.contains("mtaSts.mx");
+        assert_eq!(all.iter().any(has_note), is_noted, "{mx}");
+    }
+}
+
+#[test]
 fn a_long_text_is_split_into_strings() {
     let text = Data::Txt("x".repeat(256)).to_string();
     assert_eq!(text, format!("\"{}\" \"x\"", "x".repeat(255)));

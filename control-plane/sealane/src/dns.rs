@@ -46,10 +46,20 @@ pub(crate) async fn run(
     requested_output: Option<Output>,
 ) -> anyhow::Result<()> {
     let domain = stored(args.domain.trim().trim_end_matches('.'));
-    let names = args.hostname.iter().map(|n| full_name("--hostname", n));
+    ensure!(
+        !domain.starts_with('.'),
+        "{domain} stands for subdomains and has no records of its own: name a subdomain, such as \
+         sub{domain}"
+    );
+    let host_name = |n: &String| full_name("--hostname", &stored(n.trim().trim_end_matches('.')));
+    let names = args.hostname.iter().map(host_name);
     let names = names.collect::<anyhow::Result<Vec<_>>>()?;
     let policy = current(connection).await?;
-    if !domains(&policy).contains(&domain) {
+    let covers = |document: &v1::Document| match &document.kind {
+        Some(Kind::Domain(d)) => d.name.starts_with('.') && domain.ends_with(d.name.as_str()),
+        _ => false,
+    };
+    if !domains(&policy).contains(&domain) && !policy.documents.iter().any(covers) {
         bail!("{domain} has no Domain or DkimKey document: sealane policy get lists them");
     }
     let relay = args.relay_node.exists();
