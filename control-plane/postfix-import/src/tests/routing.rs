@@ -164,6 +164,23 @@ fn an_ldap_table_of_recipients_becomes_a_directory() {
 }
 
 #[test]
+fn an_ldap_setting_that_limits_recipients_is_not_dropped_silently() {
+    use Outcome::{NotNeeded, NotPossible, Translated};
+    let main = "relay_domains = clinic.example\nrelay_recipient_maps = ldap:/etc/postfix/l.cf";
+    for (key, value, expected) in [
+        ("scope", "sub", NotNeeded),
+        ("scope", "one", NotPossible),
+        ("domain", "clinic.example", NotPossible),
+        ("query_filter", "(&(sn=a)(|(mail=%s)(cn=%s)))", Translated),
+        ("query_filter", "(|(&(mail=%s)(sn=a))(cn=%s))", NotPossible),
+    ] {
+        let table = format!("server_host = dc.example\nsearch_base = dc=a\n{key} = {value}\n");
+        let directory = imported(main, &[("l.cf", table.as_str())]);
+        assert_eq!(directory.outcome(key), expected, "{value}");
+    }
+}
+
+#[test]
 fn the_tls_level_of_a_next_hop_applies_to_the_domains_that_use_it() {
     let imported = imported(
         "smtp_tls_security_level = secure\nrelay_domains = clinic.example\nrelay_transport = relay:[imap.example]\n\

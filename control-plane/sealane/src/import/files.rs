@@ -17,6 +17,8 @@ pub(super) struct PostfixFiles {
     directory: PathBuf,
     /// The directory that stands for `/`. `None` for a copy of only the configuration directory.
     root: Option<PathBuf>,
+    /// Whether `directory` stands for the `ORIGINALS`, instead of having its own place in a system.
+    is_copy: bool,
 }
 
 impl PostfixFiles {
@@ -31,7 +33,16 @@ impl PostfixFiles {
         let directory = directory.with_context(|| given.display().to_string())?;
         let is_live = SYSTEM_DIRECTORIES.iter().any(|d| directory.starts_with(d));
         let root = root.or_else(|| is_live.then(|| PathBuf::from("/")));
-        Ok(Self { directory, root })
+        // Below the root's /etc it may be a second instance, which shares files with the first.
+        let real_root = root.as_ref().and_then(|root| root.canonicalize().ok());
+        let below = real_root.and_then(|root| directory.strip_prefix(root).ok());
+        let place = Path::new("/").join(below.unwrap_or(directory.as_path()));
+        let is_copy = !is_live && !SYSTEM_DIRECTORIES.iter().any(|d| place.starts_with(d));
+        Ok(Self {
+            directory,
+            root,
+            is_copy,
+        })
     }
 
     /// Returns the value of `$config_directory`.
@@ -64,13 +75,14 @@ impl PostfixFiles {
         if let Ok(inside) = path.strip_prefix(self.directory()) {
             return Some(self.directory.join(inside));
         }
+        let inside = ORIGINALS.iter().find_map(|d| path.strip_prefix(d).ok());
+        if let Some(inside) = inside.filter(|_| self.is_copy) {
+            return Some(self.directory.join(inside));
+        }
         match (&self.root, path.strip_prefix("/")) {
             (_, Err(_)) => Some(self.directory.join(path)),
             (Some(root), Ok(below)) => Some(root.join(below)),
-            (None, Ok(_)) => {
-                let inside = ORIGINALS.iter().find_map(|d| path.strip_prefix(d).ok())?;
-                Some(self.directory.join(inside))
-            }
+            (None, Ok(_)) => None,
         }
     }
 }
@@ -89,6 +101,7 @@ mod tests {
             ("/copy", None, "/copy/a", Some("/copy/a")),
             ("/copy", None, "/etc/aliases", None),
             ("/copy", None, "/etc/postfix/../aliases", None),
+            ("/copy", Some("/"), "/etc/postfix/a", Some("/copy/a")),
             ("/copy", Some("/"), "/etc/aliases", Some("/etc/aliases")),
             (
                 "/old/etc/postfix",

@@ -31,9 +31,32 @@ pub(super) fn read(router: &Router<'_>, path: &str, name: &str) -> Result<Fields
         origins.push(origin);
     }
     let document = document(router, &settings, name);
+    let value = |key: &str| settings.get(key).map_or("", |(_, value)| value.as_str());
     for origin in &origins {
         let (outcome, note) = match origin.item.as_str() {
             _ if document.is_err() => (Outcome::NotPossible, "Write the Directory by hand."),
+            "query_filter" if is_widened(value("query_filter")) => (
+                Outcome::NotPossible,
+                "The filter was widened: a condition on one address attribute now lets the entry \
+                 receive mail at all of them. Check `filters` and `attributes` of the Directory.",
+            ),
+            "scope" if !["", "sub"].contains(&value("scope").to_ascii_lowercase().as_str()) => (
+                Outcome::NotPossible,
+                "A Directory searches the whole subtree, so deeper entries get mail too. Exclude \
+                 them with filters.recipients, or deny the bind account access to them.",
+            ),
+            "domain" if !value("domain").is_empty() => (
+                Outcome::NotPossible,
+                "The Directory is asked for every Domain that names it. Give the Domains that are \
+                 not listed here other `recipients`.",
+            ),
+            "search_base" | "query_filter" => (
+                Outcome::Translated,
+                "A Directory. Postfix only checked that a recipient exists, but a Directory \
+                 rewrites an entry's other addresses to its primary one, without +extension and \
+                 possibly into another domain. It also expands groups unless attributes.members \
+                 is empty.",
+            ),
             key if TRANSLATED.contains(&key) => {
                 (Outcome::Translated, "A Directory, always over TLS.")
             }
@@ -101,6 +124,31 @@ fn document(
         .with("filters", Fields::default().with("recipients", filter))
         .with("attributes", attributes);
     document.check().map(|()| document)
+}
+
+/// Returns whether `filter` compares several attributes with the address under different
+/// conditions. A Directory cannot express that, because it has one filter for all attributes.
+fn is_widened(filter: &str) -> bool {
+    // The open parentheses, each with its position and whether it starts a conjunction.
+    let mut open: Vec<(usize, bool)> = Vec::new();
+    // For each comparison, the position of the innermost operand of a conjunction that holds it.
+    let mut operands = BTreeSet::new();
+    for (at, character) in filter.char_indices() {
+        match character {
+            '(' => {
+                let rest = filter.get(at + 1..).unwrap_or_default();
+                open.push((at, rest.trim_start().starts_with('&')));
+            }
+            ')' => _ = open.pop(),
+            '%' => {
+                let conjunction = open.iter().rposition(|(_, is_and)| *is_and);
+                let operand = conjunction.and_then(|depth| open.get(depth + 1));
+                operands.insert(operand.map(|(position, _)| *position));
+            }
+            _ => {}
+        }
+    }
+    operands.len() > 1 && split_filter(filter).is_some_and(|(_, attributes)| attributes.len() > 1)
 }
 
 /// Returns the filter with a test for presence in place of each comparison with the address, and
