@@ -126,7 +126,9 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             // Only a reply from the server counts. A local failure (code 0), such as a wrong route,
             // says nothing about the mailbox.
             OutcomeKind::Failed if result.reply.code != 0 => CalloutResult::Rejected(result.reply),
-            OutcomeKind::Failed if matches!(result.reply.enhanced, Some(EnhancedStatus(5, 6, 7))) => {
+            OutcomeKind::Failed
+                if matches!(result.reply.enhanced, Some(EnhancedStatus(5, 6, 7))) =>
+            {
                 CalloutResult::NeedsSmtpUtf8
             }
             _ => CalloutResult::Unknown(format!("{} {}", result.remote, result.reply)),
