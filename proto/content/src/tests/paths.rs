@@ -229,7 +229,8 @@ fn naming_an_issuer_does_not_print_object_identifiers() {
         let issuer = certificate::Certificate::parse(&named(&openssl, &name, &name)).unwrap();
         allocation_counter::measure(|| drop(issuer.label())).bytes_total
     });
-    assert_eq!(small, large);
+    // The two certificates are random in other parts, which may cost a few bytes more or less.
+    assert!(small.abs_diff(large) < 100, "{small} and {large} bytes");
 }
 
 #[test]
