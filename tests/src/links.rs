@@ -129,7 +129,10 @@ async fn pass(
     peer: SocketAddr,
     to: SocketAddr,
 ) {
-    let from_name = opened_by(&shared, peer).unwrap_or_default();
+    let Ok(proxy) = stream.local_addr() else {
+        return;
+    };
+    let from_name = opened_by(&shared, peer, proxy.port()).unwrap_or_default();
     let Ok(onward) = TcpStream::connect(to).await else {
         return;
     };
@@ -182,17 +185,29 @@ async fn copy(
     }
 }
 
+/// Returns the inode of the loopback socket that is connected from one port to the other. Both
+/// ports are compared, because connections to different servers may share a source port.
+fn inode_of(from_port: u16, to_port: u16) -> Option<String> {
+    let (from, to) = (
+        format!("0100007F:{from_port:04X}"),
+        format!(":{to_port:04X}"),
+    );
+    let table = fs::read_to_string("/proc/net/tcp").ok()?;
+    table.lines().find_map(|line| {
+        let mut fields = line.split_whitespace().skip(1);
+        let is_match = fields.next()? == from && fields.next()?.ends_with(&to);
+        is_match.then(|| fields.nth(6).map(str::to_owned))?
+    })
+}
+
 /// The name of the process that has the other end of a loopback connection.
-fn opened_by(shared: &Shared, peer: SocketAddr) -> Option<String> {
+fn opened_by(shared: &Shared, peer: SocketAddr, proxy_port: u16) -> Option<String> {
     if let Some(name) = lock(&shared.names_by_address).get(&peer.ip()) {
         return Some(name.clone());
     }
-    let table = fs::read_to_string("/proc/net/tcp").ok()?;
-    let local = format!("0100007F:{:04X}", peer.port());
-    let line = table
-        .lines()
-        .find(|line| line.split_whitespace().nth(1) == Some(&local))?;
-    let socket = format!("socket:[{}]", line.split_whitespace().nth(9)?);
+    // The kernel may skip a line of the table if other sockets close while it is read.
+    let inode = (0..3).find_map(|_| inode_of(peer.port(), proxy_port))?;
+    let socket = format!("socket:[{inode}]");
     let pids = lock(&shared.pids).clone();
     pids.into_iter().find_map(|(pid, name)| {
         let open = fs::read_dir(format!("/proc/{pid}/fd")).ok()?;
