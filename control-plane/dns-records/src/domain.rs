@@ -104,7 +104,7 @@ pub(crate) fn records(name: &str, hosts: &[Host], policy: &Policy<'_>, today: Da
 
 /// Returns whether senders that enforce the domain's MTA-STS policy, if it has one, may deliver to
 /// `host` (RFC 8461 section 4.1).
-fn mta_sts_permits(domain: &v1::DomainDocument, host: &Host) -> bool {
+pub fn mta_sts_permits(domain: &v1::DomainDocument, host: &Host) -> bool {
     let permits = |pattern: &String| match pattern.strip_prefix("*.") {
         Some(parent) => host.name.split_once('.').is_some_and(|(_, p)| p == parent),
         None => *pattern == host.name,

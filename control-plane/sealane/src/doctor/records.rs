@@ -6,9 +6,9 @@ use super::{Finding, dns::query, ok, warn};
 use crate::{dkim::today, dns::domains};
 use futures_util::{StreamExt, stream};
 use hickory_resolver::proto::rr::{RData, RecordType};
-use sealane_dns_records::{Data, Host, Purpose, Record, records};
+use sealane_dns_records::{Data, Host, Purpose, Record, mta_sts_permits, records};
 use sealane_next_hop::Resolver;
-use sealane_wire::v1::{self, document::Kind, mta_sts::Mode};
+use sealane_wire::v1::{self, document::Kind};
 
 /// Maximum number of records that are checked at once.
 const CONCURRENCY: usize = 16;
@@ -130,16 +130,11 @@ fn finding(subject: &str, record: &Record, publication: Publication) -> Finding 
 
 /// Warns about MTA-STS policies that permit none of the relays.
 fn hosts_outside_mta_sts(hosts: &[Host], policy: &v1::PolicySet) -> Vec<Finding> {
-    let permits = |pattern: &String, host: &Host| match pattern.strip_prefix("*.") {
-        Some(parent) => host.name.split_once('.').is_some_and(|(_, p)| p == parent),
-        None => *pattern == host.name,
-    };
     let check = |document: &v1::Document| {
         let Some(Kind::Domain(domain)) = &document.kind else {
             return None;
         };
-        let field = domain.mta_sts.as_ref().filter(|f| f.mode() != Mode::None)?;
-        let is_permitted = |host: &Host| field.mx.iter().any(|mx| permits(mx, host));
+        let is_permitted = |host: &Host| mta_sts_permits(domain, host);
         let first = hosts.first().filter(|_| !hosts.iter().any(is_permitted))?;
         let text = format!("mtaSts.mx does not list {}", first.name);
         let help =
