@@ -2,7 +2,7 @@
 use super::{
     http::CaConnection,
     keys,
-    problem::{blamed_names, concerns_a_name, describe, rejection, remaining_names, safe_text},
+    problem::{blamed_names, describe, rejection, remaining_names, safe_text},
 };
 use crate::config::AcmeConfig;
 use anyhow::Context;
@@ -229,6 +229,7 @@ async fn request_validation(
     order: &mut Order,
     rejected: &mut Vec<v1::AcmeRejection>,
 ) -> Result<(), Error> {
+    let mut problems = Vec::new();
     let mut authorizations = order.authorizations();
     while let Some(mut authorization) = authorizations.next().await.transpose()? {
         let is_pending = authorization.status == AuthorizationStatus::Pending;
@@ -238,14 +239,31 @@ async fn request_validation(
             continue;
         };
         match challenge.set_ready().await {
-            // A CA may validate before it responds.
-            Err(Error::Api(problem)) if concerns_a_name(&problem) => {
-                rejected.push(rejection(&name, describe(&problem)));
-            }
+            Err(Error::Api(problem)) => problems.push((name, problem)),
             other => other?,
         }
     }
+    // A CA may validate before it responds. The library then returns the challenge's error like a
+    // refusal of the request, and the error's type need not tell which of the two it is.
+    for (name, problem) in problems {
+        if !has_failed_challenge(order, &name).await? {
+            return Err(Error::Api(problem));
+        }
+        rejected.push(rejection(&name, describe(&problem)));
+    }
     Ok(())
+}
+
+/// Asks the CA whether it has tried a challenge for `name`, and found it wrong.
+async fn has_failed_challenge(order: &mut Order, name: &str) -> Result<bool, Error> {
+    let mut authorizations = order.authorizations();
+    while let Some(mut authorization) = authorizations.next().await.transpose()? {
+        if authorization.identifier().to_string() == name {
+            let challenges = &authorization.refresh().await?.challenges;
+            return Ok(challenges.iter().any(|challenge| challenge.error.is_some()));
+        }
+    }
+    Ok(false)
 }
 
 /// Polls each authorization until it is decided. The order itself would not tell which name failed.

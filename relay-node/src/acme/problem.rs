@@ -34,7 +34,7 @@ pub(super) fn describe(problem: &Problem) -> &str {
     text.unwrap_or("the CA gave no reason")
 }
 
-pub(super) fn concerns_a_name(problem: &Problem) -> bool {
+fn concerns_a_name(problem: &Problem) -> bool {
     let kind = problem.r#type.as_deref().unwrap_or_default();
     let kind = kind.strip_prefix("urn:ietf:params:acme:error:");
     kind.is_some_and(|kind| NAME_ERRORS.contains(&kind))
