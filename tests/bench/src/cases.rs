@@ -11,6 +11,10 @@ pub(crate) enum Rules {
     Dkim,
     /// A Content rule that checks for a signature, and still delivers unsigned mail.
     Content,
+    /// Six Flow rules with conditions on the envelope, none of which fits the mail.
+    FlowIdle,
+    /// Flow rules that read the subject of every message, and edit its header.
+    FlowEdits,
 }
 
 /// The workload and cluster configuration of one benchmark case.
@@ -165,6 +169,18 @@ pub(crate) fn all() -> Vec<Case> {
             peer: false,
             ..BASE
         },
+        Case {
+            name: "flow-idle",
+            rules: Rules::FlowIdle,
+            peer: false,
+            ..BASE
+        },
+        Case {
+            name: "flow-edits",
+            rules: Rules::FlowEdits,
+            peer: false,
+            ..BASE
+        },
         SUBMITTED,
         Case {
             name: "16k-scattered",
@@ -287,6 +303,8 @@ impl Case {
                 Rules::Demo => "",
                 Rules::Dkim => ", signed with DKIM (RSA-2048)",
                 Rules::Content => ", a Content rule asks for signatures",
+                Rules::FlowIdle => ", Flow rules that do not fit",
+                Rules::FlowEdits => ", Flow rules edit every header",
             },
             if self.slow_host {
                 ", to a host that takes 2 s"

@@ -181,6 +181,8 @@ impl Testbed {
             .map(|n| format!("kind: Domain\nname: d{n}.more.example\nrecipients: any\n"));
         let rules = match case.rules {
             Rules::Demo => None,
+            Rules::FlowIdle => Some(include_str!("flow-idle.yaml").to_owned()),
+            Rules::FlowEdits => Some(include_str!("flow-edits.yaml").to_owned()),
             Rules::Dkim => Some(
                 "kind: DkimKey\nname: client.example\nkeys: [{ selector: bench, algorithm: rsa }]\n"
                     .to_owned(),
