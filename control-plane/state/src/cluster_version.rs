@@ -37,7 +37,7 @@ use sealane_records::v1;
 use std::iter::from_fn;
 
 /// The cluster version of this build.
-pub const CLUSTER_VERSION: u32 = 6;
+pub const CLUSTER_VERSION: u32 = 7;
 /// The number of the field `record_cluster_version` in `Command`.
 const RECORD_CLUSTER_VERSION: u32 = 83;
 
