@@ -1,6 +1,10 @@
 //! Sets of IP networks. The policy has no negation, so exclusions are computed.
+use crate::prefix_map::PrefixMap;
 use sealane_types::Network;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::{
+    collections::HashSet,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+};
 
 /// Parses an address or a network. IPv6 addresses may be in square brackets.
 pub(crate) fn parse(text: &str) -> Option<Network> {
@@ -41,8 +45,52 @@ pub(crate) fn loopback() -> Vec<Network> {
         .collect()
 }
 
-fn covers(outer: &Network, inner: &Network) -> bool {
-    outer.prefix() <= inner.prefix() && outer.contains(inner.base())
+/// Returns a network's key in a [`PrefixMap`]: its IP version, then a byte for each bit of its prefix.
+pub(crate) fn prefix_key(network: &Network) -> Vec<u8> {
+    let (version, bits): (u8, u128) = match network.base() {
+        IpAddr::V4(base) => (4, u128::from(base.to_bits()) << 96),
+        IpAddr::V6(base) => (6, base.to_bits()),
+    };
+    let prefix = (0..network.prefix()).map(|n| u8::from((bits << n).leading_zeros() == 0));
+    std::iter::once(version).chain(prefix).collect()
+}
+
+/// A set of networks in which a look-up takes logarithmic time.
+#[derive(Debug, Default)]
+pub(crate) struct NetworkSet(PrefixMap<()>);
+
+impl NetworkSet {
+    fn new(networks: &[Network]) -> Self {
+        Self(networks.iter().map(|n| (prefix_key(n), ())).collect())
+    }
+
+    pub(crate) fn insert_all(&mut self, networks: &[Network]) {
+        for network in networks {
+            self.0.insert(prefix_key(network), ());
+        }
+    }
+
+    fn covers(&self, network: &Network) -> bool {
+        self.0.covers(&prefix_key(network))
+    }
+
+    /// Returns the addresses of `networks` that are not in this set.
+    pub(crate) fn subtract_from(&self, networks: &[Network]) -> Vec<Network> {
+        let mut pending: Vec<Network> = networks.iter().rev().copied().collect();
+        let mut left = Vec::new();
+        while let Some(network) = pending.pop() {
+            let key = prefix_key(&network);
+            if self.0.covers(&key) {
+                continue;
+            }
+            if self.0.has_within(&key) {
+                pending.extend(halves(&network).into_iter().flatten());
+            } else {
+                left.push(network);
+            }
+        }
+        left
+    }
 }
 
 /// Whether both sets have the same addresses, however they are divided into networks.
@@ -52,30 +100,17 @@ pub(crate) fn are_equal(left: &[Network], right: &[Network]) -> bool {
 
 /// Returns the addresses that are in both sets.
 pub(crate) fn intersect(left: &[Network], right: &[Network]) -> Vec<Network> {
-    let narrower = |a: &Network, b: &Network| match (covers(a, b), covers(b, a)) {
-        (true, _) => Some(*b),
-        (_, true) => Some(*a),
-        _ => None,
-    };
-    let pairs = left.iter().flat_map(|a| right.iter().map(move |b| (a, b)));
-    pairs.filter_map(|(a, b)| narrower(a, b)).collect()
+    let (in_left, in_right) = (NetworkSet::new(left), NetworkSet::new(right));
+    let from_left = left.iter().filter(|network| in_right.covers(network));
+    let from_right = right.iter().filter(|network| in_left.covers(network));
+    let mut seen = HashSet::new();
+    let common = from_left.chain(from_right).copied();
+    common.filter(|network| seen.insert(*network)).collect()
 }
 
 /// Returns the addresses of `networks` that are not in `excluded`.
 pub(crate) fn subtract(networks: &[Network], excluded: &[Network]) -> Vec<Network> {
-    let mut pending: Vec<Network> = networks.iter().rev().copied().collect();
-    let mut left = Vec::new();
-    while let Some(network) = pending.pop() {
-        if excluded.iter().any(|hole| covers(hole, &network)) {
-            continue;
-        }
-        if excluded.iter().any(|hole| covers(&network, hole)) {
-            pending.extend(halves(&network).into_iter().flatten());
-        } else {
-            left.push(network);
-        }
-    }
-    left
+    NetworkSet::new(excluded).subtract_from(networks)
 }
 
 /// Returns the upper and the lower half of a network that has more than one address.

@@ -208,3 +208,50 @@ fn reject_unlisted_recipient_turns_the_check_on() {
     assert!(imported.accepts(OUTSIDE, "a@b.example", "ann@clinic.example"));
     assert!(!imported.accepts(OUTSIDE, "a@b.example", "bob@clinic.example"));
 }
+
+const TWO_TABLES: &str = "relay_domains = clinic.example\n\
+                          smtpd_client_restrictions = cidr:/etc/postfix/clients\n\
+                          smtpd_sender_restrictions = hash:/etc/postfix/senders\n";
+
+/// Returns a table whose lines `line` makes from their numbers.
+fn table(lines: u32, line: fn(u32) -> String) -> String {
+    (0..lines).map(line).collect()
+}
+
+#[test]
+fn a_large_table_with_many_changes_of_result_is_translated() {
+    let clients = table(10_000, |n| {
+        let result = if n.is_multiple_of(20) { "OK" } else { "REJECT" };
+        format!("20.{}.{}.0/24 {result}\n", n / 256, n % 256)
+    });
+    let senders = "spam.example REJECT\n";
+    let imported = imported(
+        TWO_TABLES,
+        &[("clients", clients.as_str()), ("senders", senders)],
+    );
+    for (client, from, accepted) in [
+        ("20.0.20.1", "a@b.example", true),
+        ("20.0.20.1", "a@spam.example", false),
+        ("20.0.21.1", "a@b.example", false),
+        ("20.39.15.1", "a@b.example", false),
+    ] {
+        let found = imported.accepts(client, from, "ann@clinic.example");
+        assert_eq!(found, accepted, "{client} {from}");
+    }
+    assert!(imported.relays_for(INSIDE));
+}
+
+#[test]
+fn exceptions_that_would_repeat_a_large_table_too_often_are_not_possible() {
+    let clients = table(200, |n| format!("20.0.{n}.1 OK\n20.0.{n}.0/24 REJECT\n"));
+    let senders = table(2000, |n| format!("s{n}.example REJECT\n"));
+    let imported = imported(
+        TWO_TABLES,
+        &[("clients", clients.as_str()), ("senders", senders.as_str())],
+    );
+    let finding = imported.finding("20.0.7.0/24");
+    assert_eq!(finding.outcome, Outcome::NotPossible);
+    assert!(finding.note.contains("500000 entries"), "{finding:?}");
+    assert!(!imported.accepts(OUTSIDE, "a@s7.example", "ann@clinic.example"));
+    assert!(!imported.relays_for(INSIDE));
+}

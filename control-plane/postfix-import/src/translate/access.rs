@@ -162,8 +162,8 @@ impl<'a> Clients<'a> {
         let evaluation = evaluator.evaluate(Client::Listed, &[mx]);
         let (mut listed, mut origin) = (Vec::new(), None);
         for permit in evaluator.relay_permits(&evaluation).unwrap_or_default() {
-            if let Some(patterns) = permit.when.patterns(Field::Client) {
-                listed.extend(patterns.iter().filter_map(|p| networks::parse(p)));
+            if let Some(clients) = permit.when.clients() {
+                listed.extend(clients);
                 origin = origin.or(permit.origins.first());
                 continue;
             }
@@ -237,7 +237,7 @@ impl<'a> Clients<'a> {
         // Rules about other networks can never match these clients.
         let inside = Condition::of(Field::Client, narrow.iter().map(ToString::to_string));
         let mut rules = evaluation.rules.clone();
-        rules.retain(|rule| inside.iter().all(|inside| rule.when.and(inside).is_some()));
+        rules.retain(|rule| inside.iter().all(|inside| rule.when.overlaps(inside)));
         let has_all_rules = self.add_rules(&format!("postfix-{name}"), &rules, &own);
         if has_all_rules && evaluation.doubts.is_empty() {
             let note =

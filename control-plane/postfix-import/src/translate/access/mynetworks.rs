@@ -1,7 +1,7 @@
 //! The networks that `permit_mynetworks` matches.
 use crate::{
     config::{Key, Scope, elements},
-    networks,
+    networks::{self, NetworkSet},
 };
 use sealane_types::Network;
 
@@ -18,7 +18,7 @@ pub(super) fn read(scope: Scope<'_>) -> Vec<Network> {
         }
         return networks::loopback();
     }
-    let (mut found, mut excluded) = (Vec::new(), Vec::new());
+    let (mut found, mut excluded) = (Vec::new(), NetworkSet::default());
     for element in elements(scope.postfix, &list.origin, &list.value) {
         let matched = match &element.key {
             Some(Key::Networks(all)) => Some(all.clone()),
@@ -35,8 +35,8 @@ pub(super) fn read(scope: Scope<'_>) -> Vec<Network> {
                 report.translated(&element.origin, "networks of a Submitter.");
             }
             match element.is_excluded {
-                true => excluded.extend(matched),
-                false => found.extend(networks::subtract(&matched, &excluded)),
+                true => excluded.insert_all(&matched),
+                false => found.extend(excluded.subtract_from(&matched)),
             }
             continue;
         }

@@ -8,13 +8,15 @@ use crate::{
     Outcome,
     config::{Scope, Tables},
     report::Origin,
-    translate::matching::{Condition, Field, Lookup, Selection, merged, select},
+    translate::matching::{Condition, Lookup, Selection, merged, select},
 };
 
 /// Maximum nesting of restriction classes and tables.
 const MAX_DEPTH: usize = 8;
 /// Maximum number of nested lists in one evaluation, because classes can refer to each other.
 const MAX_NESTED_LISTS: usize = 2000;
+/// Maximum number of table lines that they read together, because each can name the same table.
+const MAX_NESTED_LINES: usize = 500_000;
 
 const RULE: &str = "An Access rule.";
 
@@ -35,9 +37,12 @@ impl Pass<'_, '_> {
         depth: usize,
     ) -> Vec<Rule> {
         self.result.nested_lists += usize::from(depth > 0);
-        if depth > MAX_DEPTH || self.result.nested_lists > MAX_NESTED_LISTS {
-            let note =
-                "Restriction classes and tables are nested too deeply. Write the rules by hand.";
+        if depth > MAX_DEPTH
+            || self.result.nested_lists > MAX_NESTED_LISTS
+            || (depth > 0 && self.result.nested_lines > MAX_NESTED_LINES)
+        {
+            let note = "Restriction classes and tables are nested too deeply or too often. \
+                        Write the rules by hand.";
             self.result.doubt(self.scope, origin, note);
             return Vec::new();
         }
@@ -94,7 +99,7 @@ impl Pass<'_, '_> {
             }))
         };
         let only_if = |holds: bool| holds.then(Condition::default);
-        let served = || Condition::of(Field::To, self.evaluator.served.iter().cloned());
+        let served = || self.evaluator.served.clone();
         let is_stranger = client == Client::Unauthenticated;
         let (rules, note) = match restriction.meaning() {
             Meaning::Rule(when, verdict) => (rule(Some(when), verdict), RULE),
@@ -168,6 +173,9 @@ impl Pass<'_, '_> {
         );
         if !tables.is_complete() {
             self.result.doubts.push(origin.clone());
+        }
+        if depth > 0 {
+            self.result.nested_lines += tables.entries().count();
         }
         let mut rules = Vec::new();
         for Selection {

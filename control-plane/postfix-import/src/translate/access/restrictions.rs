@@ -2,7 +2,7 @@
 //! is known about the client decides at once, and the rest becomes rules.
 use super::{
     pass::Pass,
-    rules::{Rule, TooManyRules, Verdict, chain, is_exhaustive},
+    rules::{MAX_PATTERNS, MAX_RULES, Rule, TooManyRules, Verdict, chain, is_exhaustive},
     vocabulary,
 };
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
         site::Site,
     },
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 /// The restriction lists, each with the restriction that a bare table in it stands for.
 const LISTS: [(&str, &str); 7] = [
@@ -59,6 +59,8 @@ pub(super) struct Evaluation {
     pub(super) doubts: Vec<Origin>,
     pub(super) verifies_recipients: bool,
     pub(super) nested_lists: usize,
+    /// The number of table lines that the nested lists have read.
+    pub(super) nested_lines: usize,
 }
 
 impl Evaluation {
@@ -85,10 +87,20 @@ impl Evaluation {
         second: Vec<Rule>,
     ) -> Vec<Rule> {
         chain(first, proceed, &second).unwrap_or_else(|TooManyRules| {
-            let note = "It would take too many Access rules. Write fewer by hand, or use a hook.";
-            let lines = first.iter().flat_map(|rule| rule.origins.iter());
-            lines.for_each(|line| scope.report.not_possible(line, note));
-            self.doubt(scope, origin, note);
+            let note = format!(
+                "It would take more than {MAX_RULES} Access rules, or more than {MAX_PATTERNS} \
+                 entries in them. Write fewer by hand, or use a hook."
+            );
+            // The narrowed copies of a rule share its lines, which need reporting only once.
+            let mut seen = HashSet::new();
+            for rule in first {
+                if seen.insert(rule.origins.as_ptr()) {
+                    for line in rule.origins.iter() {
+                        scope.report.not_possible(line, &note);
+                    }
+                }
+            }
+            self.doubt(scope, origin, &note);
             second
         })
     }
@@ -101,8 +113,8 @@ impl Evaluation {
 
 pub(super) struct Evaluator<'a> {
     pub(super) site: &'a Site<'a>,
-    /// The patterns for the recipients in served domains.
-    pub(super) served: BTreeSet<String>,
+    /// The mail for served domains, if there are any.
+    pub(super) served: Option<Condition>,
     /// The refusals of the transport error(8), which apply to every client.
     transport_rules: Vec<Rule>,
 }
@@ -111,7 +123,7 @@ impl<'a> Evaluator<'a> {
     pub(super) fn new(site: &'a Site<'a>, domains: &Domains, router: &Router<'_>) -> Self {
         Self {
             site,
-            served: domains.names().map(|name| format!("@{name}")).collect(),
+            served: Condition::of(Field::To, domains.names().map(|name| format!("@{name}"))),
             transport_rules: super::transports::rules(site, domains, router),
         }
     }
@@ -162,10 +174,11 @@ impl<'a> Evaluator<'a> {
     /// Returns the rules that let mail pass to domains that are not served, or `None` if it passes
     /// without a rule.
     pub(super) fn relay_permits<'e>(&self, evaluation: &'e Evaluation) -> Option<Vec<&'e Rule>> {
-        let is_served =
-            |to: &BTreeSet<String>| to.iter().all(|p| Field::To.covers(&self.served, p));
+        let served = self.served.as_ref().and_then(|c| c.patterns(Field::To));
         let relays = |rule: &&Rule| {
-            rule.verdict == Verdict::Permit && !rule.when.patterns(Field::To).is_some_and(is_served)
+            let both = served.zip(rule.when.patterns(Field::To));
+            let is_served = both.is_some_and(|(served, to)| served.covers_all(to));
+            rule.verdict == Verdict::Permit && !is_served
         };
         is_exhaustive(&evaluation.rules).then(|| evaluation.rules.iter().filter(relays).collect())
     }

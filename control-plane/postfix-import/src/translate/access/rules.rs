@@ -5,16 +5,19 @@
 //! a rule that merely ends its list, it repeats the following rules, narrowed to that rule's mail.
 use crate::{
     config::Scope,
-    networks,
+    networks::NetworkSet,
     report::{Origin, Report},
-    translate::matching::{Condition, Field, RuleSet},
+    translate::matching::{Condition, Disjunction, RuleSet},
     yaml::Fields,
 };
 use sealane_types::Network;
 use std::rc::Rc;
 
 /// Maximum number of rules for one kind of client. Chaining multiplies them.
-const MAX_RULES: usize = 2000;
+pub(super) const MAX_RULES: usize = 2000;
+/// Maximum number of networks, names and addresses in those rules. An Access document has room for
+/// about as many.
+pub(super) const MAX_PATTERNS: usize = 500_000;
 /// Maximum bytes of the text in a reply.
 const MAX_TEXT_BYTES: usize = 300;
 
@@ -87,23 +90,44 @@ pub(super) fn is_exhaustive(rules: &[Rule]) -> bool {
 
 /// Returns the networks whose mail the rules refuse whatever its sender and recipient.
 pub(super) fn refused_clients(rules: &[Rule]) -> Vec<Network> {
-    let (mut refused, mut permitted) = (Vec::new(), Vec::new());
+    let (mut refused, mut decided) = (Vec::new(), NetworkSet::default());
     for rule in rules {
         let is_permit = matches!(rule.verdict, Verdict::Permit | Verdict::Dunno);
-        let Some(patterns) = rule.when.patterns(Field::Client) else {
+        let Some(clients) = rule.when.clients() else {
             if is_permit {
                 break;
             }
             continue;
         };
-        let clients: Vec<Network> = patterns.iter().filter_map(|p| networks::parse(p)).collect();
         if is_permit {
-            permitted.extend(clients);
-        } else if Condition::of(Field::Client, patterns.clone()).as_ref() == Some(&rule.when) {
-            refused.extend(networks::subtract(&clients, &permitted));
+            decided.insert_all(&clients);
+        } else if rule.when.is_simple() {
+            refused.extend(decided.subtract_from(&clients));
+            decided.insert_all(&clients);
         }
     }
     refused
+}
+
+fn pattern_count(rules: &[Rule]) -> usize {
+    rules.iter().map(|rule| rule.when.pattern_count()).sum()
+}
+
+/// Returns for each rule whether it is an exception: it has the verdict `proceed`, and takes some mail
+/// away from a later rule with another verdict.
+fn exceptions(rules: &[Rule], proceed: &Verdict) -> Vec<bool> {
+    let mut found = vec![false; rules.len()];
+    let mut later = Disjunction::default();
+    let start = rules.iter().position(|rule| rule.verdict == *proceed);
+    let candidates = rules.iter().zip(&mut found);
+    for (rule, is_exception) in candidates.skip(start.unwrap_or(rules.len())).rev() {
+        if rule.verdict == *proceed {
+            *is_exception = later.overlaps(&rule.when);
+        } else {
+            later.insert(&rule.when);
+        }
+    }
+    found
 }
 
 /// Returns rules that act like `first`, and then like `second` for the mail that `first` does not
@@ -113,7 +137,7 @@ pub(super) fn chain(
     proceed: &Verdict,
     second: &[Rule],
 ) -> Result<Vec<Rule>, TooManyRules> {
-    if first.len() > MAX_RULES {
+    if first.len() > MAX_RULES || pattern_count(first) > MAX_PATTERNS {
         return Err(TooManyRules);
     }
     let end = first.iter().position(|rule| rule.when.is_always());
@@ -121,17 +145,19 @@ pub(super) fn chain(
         .get(..end.map_or(first.len(), |at| at + 1))
         .unwrap_or_default();
     let mut chained = Vec::new();
-    for (at, rule) in first.iter().enumerate() {
-        let mut later = first.iter().skip(at + 1);
+    let mut patterns = pattern_count(second);
+    for (rule, is_exception) in first.iter().zip(exceptions(first, proceed)) {
+        let before = chained.len();
         if rule.verdict != *proceed {
             chained.push(rule.clone());
-        } else if later.any(|l| l.verdict != *proceed && l.when.and(&rule.when).is_some()) {
+        } else if is_exception {
             chained.extend(second.iter().filter_map(|next| next.narrowed(&rule.when)));
             if !is_exhaustive(second) {
                 chained.push(rule.clone());
             }
         }
-        if chained.len() + second.len() > MAX_RULES {
+        patterns += pattern_count(chained.get(before..).unwrap_or_default());
+        if chained.len() + second.len() > MAX_RULES || patterns > MAX_PATTERNS {
             return Err(TooManyRules);
         }
     }

@@ -1,10 +1,14 @@
 //! The conditions of a rule, in a form in which two can be intersected.
 use crate::{
-    names, networks,
+    networks,
+    prefix_map::PrefixMap,
     yaml::{Fields, Value},
 };
 use sealane_types::Network;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
 
 /// Maximum number of values in one field of a rule.
 const MAX_VALUES: usize = 10_000;
@@ -18,12 +22,14 @@ pub(crate) enum Field {
     To,
 }
 
-type Patterns = BTreeSet<String>;
+/// The values of one field, by their [`Field::prefix_key`].
+pub(super) type Patterns = PrefixMap<String>;
 
 /// A conjunction. The default matches all mail.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Condition {
-    fields: BTreeMap<Field, Patterns>,
+    /// The patterns are shared, because chaining repeats a large rule many times.
+    fields: BTreeMap<Field, Rc<Patterns>>,
     /// DNS lists that must all contain the client.
     lists: BTreeSet<Value>,
     /// Expressions in CEL.
@@ -42,36 +48,33 @@ impl Field {
         }
     }
 
-    /// Whether one of `patterns` matches everything that `pattern` does.
-    pub(crate) fn covers(self, patterns: &Patterns, pattern: &str) -> bool {
-        let has = |wider: &str| patterns.contains(wider);
-        has(pattern)
-            || match (self, pattern.rsplit_once('@')) {
-                (Self::Client, _) => networks::parse(pattern).is_some_and(|network| {
-                    let wider = (0..network.prefix()).map(|p| Network::around(network.base(), p));
-                    wider.flatten().any(|wider| has(&wider.to_string()))
-                }),
-                (Self::From | Self::To, Some((_, domain))) => std::iter::once(domain)
-                    .chain(names::parents(domain))
-                    .any(|wider| has(&format!("@{wider}"))),
-                _ => names::parents(pattern).any(has),
-            }
-    }
-
-    /// Two patterns are disjoint or one covers the other, so the narrower ones are the intersection.
-    fn intersect(self, left: &Patterns, right: &Patterns) -> Patterns {
-        let from_left = left.iter().filter(|pattern| self.covers(right, pattern));
-        let from_right = right.iter().filter(|pattern| self.covers(left, pattern));
-        from_left.chain(from_right).cloned().collect()
+    /// Returns a key that begins with the key of every pattern that matches all that `pattern` does.
+    fn prefix_key(self, pattern: &str) -> Vec<u8> {
+        if self == Self::Client
+            && let Some(network) = networks::parse(pattern)
+        {
+            return networks::prefix_key(&network);
+        }
+        // Names nest from their end. `@.example` covers more than what ends with it literally.
+        let domain = pattern.strip_prefix('@');
+        let suffix = domain.filter(|d| d.starts_with('.')).unwrap_or(pattern);
+        let mut key: Vec<u8> = suffix.bytes().rev().collect();
+        let is_parent = pattern.starts_with('.') && !pattern.contains('@');
+        if domain.is_none() && !is_parent {
+            // A whole address or host name covers only itself.
+            key.push(0);
+        }
+        key
     }
 }
 
 impl Condition {
     /// Returns `None` if there are no patterns, because such a condition matches nothing.
     pub(crate) fn of(field: Field, patterns: impl IntoIterator<Item = String>) -> Option<Self> {
-        let patterns: Patterns = patterns.into_iter().collect();
+        let entries = patterns.into_iter().map(|p| (field.prefix_key(&p), p));
+        let patterns: Patterns = entries.collect();
         (!patterns.is_empty()).then(|| Self {
-            fields: [(field, patterns)].into(),
+            fields: [(field, Rc::new(patterns))].into(),
             ..Self::default()
         })
     }
@@ -97,20 +100,51 @@ impl Condition {
     }
 
     pub(crate) fn patterns(&self, field: Field) -> Option<&Patterns> {
-        self.fields.get(&field)
+        self.fields.get(&field).map(Rc::as_ref)
+    }
+
+    /// Returns the networks of the field `client`, if the condition has it.
+    pub(crate) fn clients(&self) -> Option<Vec<Network>> {
+        let patterns = self.patterns(Field::Client)?.values();
+        Some(patterns.filter_map(|p| networks::parse(p)).collect())
+    }
+
+    /// Returns the condition's field, if it has exactly one.
+    pub(super) fn only_field(&self) -> Option<(Field, &Patterns)> {
+        let (field, patterns) = self.fields.first_key_value()?;
+        (self.fields.len() == 1).then_some((*field, Rc::as_ref(patterns)))
+    }
+
+    /// Whether the condition consists of one field and nothing else.
+    pub(crate) fn is_simple(&self) -> bool {
+        self.fields.len() == 1 && self.lists.is_empty() && self.tests.is_empty()
+    }
+
+    /// Returns the number of patterns in all fields.
+    pub(crate) fn pattern_count(&self) -> usize {
+        self.fields.values().map(|patterns| patterns.len()).sum()
+    }
+
+    /// Whether some mail may meet both conditions. Lists and tests are assumed to allow that.
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        self.fields.iter().all(|(field, own)| {
+            let patterns = other.patterns(*field);
+            patterns.is_none_or(|patterns| patterns.overlaps(own))
+        })
     }
 
     /// Returns the condition that both hold, or `None` if they exclude each other.
     pub(crate) fn and(&self, other: &Self) -> Option<Self> {
+        if !self.overlaps(other) {
+            return None;
+        }
         let mut both = self.clone();
         for (field, patterns) in &other.fields {
-            let common = match self.fields.get(field) {
-                Some(own) => field.intersect(own, patterns),
-                None => patterns.clone(),
+            // Two patterns are disjoint or one covers the other, so the narrower ones remain.
+            let common = match self.patterns(*field) {
+                Some(own) => Rc::new(own.intersection(patterns)),
+                None => Rc::clone(patterns),
             };
-            if common.is_empty() {
-                return None;
-            }
             both.fields.insert(*field, common);
         }
         both.lists.extend(other.lists.iter().cloned());
@@ -121,13 +155,12 @@ impl Condition {
 
     /// Widens this condition to match `other` too, if both consist of the same single field.
     pub(crate) fn absorb(&mut self, other: &Self) -> bool {
-        let is_simple = |c: &Self| c.fields.len() == 1 && c.lists.is_empty() && c.tests.is_empty();
-        if !is_simple(self) || !is_simple(other) {
+        if !self.is_simple() || !other.is_simple() {
             return false;
         }
         match self.fields.iter_mut().zip(&other.fields).next() {
             Some(((a, own), (b, more))) if a == b && own.len() + more.len() <= MAX_VALUES => {
-                own.extend(more.iter().cloned());
+                Rc::make_mut(own).insert_all(more);
                 true
             }
             _ => false,
@@ -145,7 +178,7 @@ impl Condition {
 
     /// Returns a condition on addresses as an expression in parentheses.
     fn expression(&self) -> String {
-        let field = |(field, patterns): (&Field, &Patterns)| {
+        let field = |(field, patterns): (&Field, &Rc<Patterns>)| {
             let name = field.name();
             let one = |pattern: &String| match pattern.strip_prefix('@') {
                 Some(parent) if parent.starts_with('.') => {
@@ -154,7 +187,7 @@ impl Condition {
                 Some(_) => format!("{name}.endsWith({})", literal(pattern)),
                 None => format!("{name} == {}", literal(pattern)),
             };
-            let any: Vec<String> = patterns.iter().map(one).collect();
+            let any: Vec<String> = sorted(patterns).into_iter().map(one).collect();
             format!("({})", any.join(" || "))
         };
         let tests = self.tests.iter().cloned();
@@ -169,7 +202,7 @@ impl Condition {
     pub(crate) fn to_fields(&self) -> Fields {
         let mut fields = Fields::default();
         for (field, patterns) in &self.fields {
-            fields = fields.with(field.name(), Value::list(patterns));
+            fields = fields.with(field.name(), Value::list(sorted(patterns)));
         }
         let lists = self.lists.len() as u64;
         fields
@@ -185,6 +218,11 @@ impl Condition {
     }
 }
 
+/// Returns the patterns in alphabetical order.
+fn sorted(patterns: &Patterns) -> BTreeSet<&String> {
+    patterns.values().collect()
+}
+
 /// Returns `text` as a string literal of CEL.
 pub(crate) fn literal(text: &str) -> String {
     let mut quoted = String::from("'");
@@ -196,4 +234,36 @@ pub(crate) fn literal(text: &str) -> String {
         }
     }
     quoted + "'"
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_two_patterns_the_narrower_remains_or_none() {
+        for (field, wider, narrower, is_covered) in [
+            (Field::Client, "10.0.0.0/8", "10.1.0.0/16", true),
+            (Field::Client, "10.0.0.0/16", "10.1.0.0/16", false),
+            (Field::Client, "2001:db8::/32", "2001:db8::1/128", true),
+            (Field::Client, "::/0", "10.0.0.0/8", false),
+            (Field::From, "@a.example", "ann@a.example", true),
+            (Field::From, "@a.example", "ann@b.a.example", false),
+            (Field::From, "@a.example", "@.a.example", false),
+            (Field::From, "@.a.example", "ann@b.a.example", true),
+            (Field::From, "@.a.example", "@.b.a.example", true),
+            (Field::From, "@.a.example", "@ba.example", false),
+            (Field::To, "ann@a.example", "ann@a.example", true),
+            (Field::To, "ann@a.example", "joann@a.example", false),
+            (Field::Helo, ".a.example", "mx.a.example", true),
+            (Field::Helo, "a.example", "mx.a.example", false),
+        ] {
+            let of = |pattern: &str| Condition::of(field, [pattern.to_owned()]).unwrap();
+            let (wider, narrower) = (of(wider), of(narrower));
+            let expected = is_covered.then(|| narrower.clone());
+            assert_eq!(wider.and(&narrower), expected, "{wider:?}");
+            assert_eq!(narrower.and(&wider), expected, "{wider:?}");
+        }
+    }
 }
