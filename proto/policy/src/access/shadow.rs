@@ -6,11 +6,13 @@ use crate::{
 };
 use sealane_records::v1::AccessRule;
 use sealane_types::{DomainName, Mailbox, Network};
+use std::cell::Cell;
 
 /// Returns warnings about the rules of one Access document.
 pub(crate) fn hints(document: &str, policy: &PolicySnapshot) -> Vec<String> {
     let rules = policy.access_rules();
     let mut out = Vec::new();
+    let budget = Cell::new(MAX_DOCUMENT_PAIRS);
     for (n, rule) in rules.iter().enumerate() {
         let own = rule.key().strip_prefix(document);
         let Some(name) = own.and_then(|rest| rest.strip_prefix('/')) else {
@@ -26,7 +28,7 @@ pub(crate) fn hints(document: &str, policy: &PolicySnapshot) -> Vec<String> {
                 && everywhere(ListenerRole::Submission)
                 && !exempts
                 && !is_limit(earlier.spec())
-                && covers(earlier.spec(), rule.spec())
+                && covers(earlier.spec(), rule.spec(), &budget)
         });
         if let Some(earlier) = earlier {
             out.push(format!(
@@ -61,11 +63,18 @@ fn names_postmaster(rule: &AccessRule) -> bool {
 
 /// Maximum pairs of entries to compare for one field. Longer lists are assumed not to overlap.
 const MAX_PAIRS: usize = 10_000;
+/// Maximum pairs of entries to compare for one document. It suffices for 1000 rules with one entry.
+const MAX_DOCUMENT_PAIRS: usize = 1_000_000;
 
-/// Whether rule `one` matches everything that `other` matches.
-fn covers(one: &AccessRule, other: &AccessRule) -> bool {
+/// Whether rule `one` matches everything that `other` matches. `budget` is the number of pairs that
+/// may still be compared. Once it is spent, lists are assumed not to overlap.
+fn covers(one: &AccessRule, other: &AccessRule, budget: &Cell<usize>) -> bool {
     let all = |one: &[String], other: &[String], covers: fn(&str, &str) -> bool| {
-        let covered = |o: &String| one.iter().any(|e| covers(e, o));
+        let covered = |o: &String| {
+            let left = budget.get().checked_sub(one.len());
+            budget.set(left.unwrap_or(0));
+            left.is_some() && one.iter().any(|e| covers(e, o))
+        };
         let short = one.len().saturating_mul(other.len()) <= MAX_PAIRS;
         one.is_empty() || (!other.is_empty() && short && other.iter().all(covered))
     };
@@ -102,5 +111,22 @@ fn address(one: &str, other: &str) -> bool {
         None => Mailbox::parse(other).is_ok_and(|m| {
             AddressPatterns::new(&[one]).matches(&CanonicalAddress::without_extensions(&m))
         }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn once_the_budget_is_spent_only_a_rule_without_lists_shadows_another() {
+        let rule = AccessRule {
+            client: vec!["10.0.0.0/8".into(), "192.0.2.0/24".into()],
+            ..Default::default()
+        };
+        let budget = Cell::new(5);
+        assert!(covers(&rule, &rule, &budget));
+        assert!(!covers(&rule, &rule, &budget));
+        assert!(covers(&AccessRule::default(), &rule, &budget));
     }
 }
