@@ -21,6 +21,7 @@ pub(crate) enum PolicyCommand {
     /// Apply policy documents atomically. Documents that are not in the file are kept.
     ///
     /// Prints each field that changes. A password equal to the stored one is not a change.
+    /// The warnings of `policy lint` go to standard error.
     ///
     ///   sealane policy apply -f policy.yaml --dry-run
     ///   sealane policy apply --remove Domain/old.example

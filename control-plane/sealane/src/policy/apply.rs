@@ -1,12 +1,12 @@
 //! `policy apply`.
-use super::{client, current, password, wait};
+use super::{client, current, expiring, password, wait};
 use crate::{Connection, Output};
 use anyhow::Context;
 use clap::Args;
 use sealane_policy::describe_change;
 use sealane_wire::v1;
 use serde_json::{Value, json};
-use std::io::Read;
+use std::io::{Read, Write};
 
 #[derive(Args, Debug)]
 pub(crate) struct ApplyArgs {
@@ -55,6 +55,14 @@ pub(super) async fn documents(
     Ok(documents)
 }
 
+/// Returns the warnings about the documents of a file, which are valid but probably a mistake.
+pub(super) fn warnings(documents: &[v1::Document]) -> Vec<String> {
+    let mut all = sealane_policy::hints(documents);
+    all.extend(expiring(documents));
+    all.extend(documents.iter().flat_map(sealane_policy_check::warnings));
+    all
+}
+
 pub(crate) async fn send(
     connection: &Connection,
     request: v1::PolicyApplyRequest,
@@ -76,6 +84,7 @@ pub(super) async fn run(
         Some(file) => documents(connection, &read(file)?, file).await?,
         None => Vec::new(),
     };
+    let warnings = warnings(&documents);
     let request = v1::PolicyApplyRequest {
         documents,
         expected_revision: args.expected_revision,
@@ -83,6 +92,10 @@ pub(super) async fn run(
         remove: args.remove.clone(),
     };
     let reply = send(connection, request).await?;
+    for warning in warnings {
+        // The policy has been accepted, so a closed standard error must not fail the command.
+        let _ = writeln!(std::io::stderr(), "sealane: {warning}");
+    }
     let missing = args.remove.into_iter();
     let missing: Vec<String> = missing.filter(|k| !reply.removed.contains(k)).collect();
     print_result(&reply, args.dry_run, &missing, output);

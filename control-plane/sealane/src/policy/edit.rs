@@ -21,9 +21,7 @@ pub(super) fn lint(file: &str, output: Output) -> anyhow::Result<()> {
         sealane_policy_check::check(document, &[], now_ms() / 1000)
             .map_err(|e| PolicyError::about(&text, file, n, &e))?;
     }
-    let mut hints = sealane_policy::hints(&documents);
-    hints.extend(super::expiring(&documents));
-    hints.extend(documents.iter().flat_map(sealane_policy_check::warnings));
+    let hints = apply::warnings(&documents);
     if output == Output::Json {
         say!(
             "{}",

@@ -79,6 +79,18 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
     let why = linted.err().context("a wrong field passes")?.to_string();
     ensure!(why.contains("recipents"), "{why}");
 
+    // The warnings of `lint` go to standard error, and standard output stays JSON.
+    let risky = cluster.layout.root.join("risky.yaml");
+    let text = "kind: Submitter\nname: lan\nnetworks: [10.0.0.0/24]\nsenders: ['*']\n";
+    std::fs::write(&risky, text)?;
+    let apply = ["policy", "apply", "--dry-run", "-o", "json", "-f"];
+    let warned = tools::run(cluster.layout.admin().args(apply).arg(risky))?;
+    let stderr = String::from_utf8_lossy(&warned.stderr);
+    let warning = "sealane: Submitter/lan: senders: everybody in these networks";
+    ensure!(stderr.contains(warning), "{stderr}");
+    let result: serde_json::Value = serde_json::from_slice(&warned.stdout)?;
+    has_fields(&result, &json!({ "dryRun": true }))?;
+
     let dry = cluster
         .admin_json(&["policy", "apply", "--dry-run", "-f", file])
         .await?;
