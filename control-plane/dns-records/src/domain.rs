@@ -9,6 +9,7 @@ use sealane_records::v1::{
     document::Kind,
     mta_sts::Mode,
 };
+use sealane_types::matches_mx_patterns;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The characters of a local part that are escaped in a `mailto` URI (RFC 6068 section 2).
@@ -105,12 +106,10 @@ pub(crate) fn records(name: &str, hosts: &[Host], policy: &Policy<'_>, today: Da
 /// Returns whether senders that enforce the domain's MTA-STS policy, if it has one, may deliver to
 /// `host` (RFC 8461 section 4.1).
 pub fn mta_sts_permits(domain: &v1::DomainDocument, host: &Host) -> bool {
-    let permits = |pattern: &String| match pattern.strip_prefix("*.") {
-        Some(parent) => host.name.split_once('.').is_some_and(|(_, p)| p == parent),
-        None => *pattern == host.name,
-    };
     let field = domain.mta_sts.as_ref();
-    field.is_none_or(|field| field.mode() == Mode::None || field.mx.iter().any(permits))
+    field.is_none_or(|field| {
+        field.mode() == Mode::None || matches_mx_patterns(&field.mx, &host.name)
+    })
 }
 
 fn dkim(domain: &str, key: &v1::DkimKey) -> Record {

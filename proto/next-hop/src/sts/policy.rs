@@ -1,5 +1,5 @@
 //! The policy file (RFC 8461 section 3.2). No I/O.
-use sealane_types::DomainName;
+use sealane_types::{DomainName, matches_mx_patterns};
 
 /// Longest `max_age`, in seconds: a year (RFC 8461 section 3.2).
 const MAX_AGE_LIMIT: u64 = 31_557_600;
@@ -133,12 +133,7 @@ impl StsPolicy {
 
     /// Whether a host is one of those that the policy names (RFC 8461 section 4.1).
     pub fn matches_host(&self, host: &str) -> bool {
-        let host = host.trim_end_matches('.').to_ascii_lowercase();
-        let parent = host.split_once('.').map(|(_, parent)| parent);
-        self.mx.iter().any(|mx| match mx.strip_prefix("*.") {
-            Some(rest) => parent == Some(rest),
-            None => *mx == host,
-        })
+        matches_mx_patterns(&self.mx, host)
     }
 
     /// Returns the policy's expiry time, in milliseconds since 1970.
