@@ -102,6 +102,10 @@ fn plan(folder: &RunFolder, args: &RunArgs) -> Result<State> {
             .next()
             .with_context(|| format!("--destination {text}: has no address"))?,
     };
+    let mut relay_lines = Settings::default().relay_lines;
+    if let Some(server) = args.name_server {
+        relay_lines += &format!("resolver: {{ nameservers: [\"{server}\"] }}\n");
+    }
     Ok(State {
         layout: Layout {
             root: folder.path.clone(),
@@ -112,6 +116,7 @@ fn plan(folder: &RunFolder, args: &RunArgs) -> Result<State> {
             relays,
             settings: Settings {
                 lease: "15s".to_owned(),
+                relay_lines,
                 otlp: args.otlp.clone(),
                 log_filter: args.log.clone(),
                 encryption: true,

@@ -121,8 +121,13 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
     for (flag, count) in PORTS {
         run.args([flag, &free_range(count)?.to_string()]);
     }
+    let name_server = tokio::net::UdpSocket::bind("127.0.0.1:0").await?;
+    run.args(["--name-server", &name_server.local_addr()?.to_string()]);
     let stdout = tools::run(&mut run)?;
     let _stop = StopGuard(&folder);
+    let mut query = [0; 512];
+    let probe = tokio::time::timeout(Duration::from_secs(10), name_server.recv_from(&mut query));
+    probe.await.context("no relay probed the name server")??;
     let stdout = String::from_utf8_lossy(&stdout.stdout).into_owned();
     ensure!(
         stdout.contains("swaks --server") && stdout.contains("demo-secret"),
