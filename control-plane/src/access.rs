@@ -54,7 +54,12 @@ pub const TABLE: &[(&str, &[Role])] = &[
         &[Admin, Viewer],
     ),
     ("/sealane.v1.ClusterAdmin/SummarizeTls", &[Admin, Viewer]),
+    (
+        "/sealane.v1.ClusterAdmin/SummarizeTraffic",
+        &[Admin, Viewer],
+    ),
     ("/sealane.v1.ClusterAdmin/ListAudit", &[Admin, Viewer]),
+    ("/sealane.v1.History/GetTraffic", &[Admin, Viewer]),
     ("/sealane.v1.History/Find", &[Admin, Viewer]),
     ("/sealane.v1.History/SummarizeTls", &[Admin, Viewer]),
     ("/sealane.v1.Transport/CountTlsSessions", &[Relay]),

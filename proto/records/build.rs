@@ -10,6 +10,7 @@ const PROTOS: &[&str] = &[
     "state",
     "backup",
     "history",
+    "traffic",
     "transport",
     "evidence",
     "certified",

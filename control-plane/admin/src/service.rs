@@ -148,6 +148,14 @@ impl ClusterAdmin for ClusterAdminRpc {
         Ok(Response::new(cluster.summarize_tls(&request).await?))
     }
 
+    async fn summarize_traffic(
+        &self,
+        request: Request<v1::SummarizeTrafficRequest>,
+    ) -> Reply<v1::TrafficSummary> {
+        let (cluster, request) = self.parts(request)?;
+        Ok(Response::new(cluster.summarize_traffic(&request).await?))
+    }
+
     async fn list_audit(&self, request: Request<v1::AuditTrailRequest>) -> Reply<v1::AuditTrail> {
         let (cluster, request) = self.parts(request)?;
         let limit = or_default(request.limit).min(MAX_AUDIT_RECORDS);

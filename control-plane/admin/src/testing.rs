@@ -13,7 +13,7 @@ use tonic::{Code, Status, body::Body};
 /// Bytes of the prefix of a gRPC message.
 const PREFIX: usize = 5;
 
-fn reply(message: &impl Message) -> Response<Body> {
+pub(crate) fn reply(message: &impl Message) -> Response<Body> {
     let mut bytes = vec![0];
     bytes.put_u32(u32::try_from(message.encoded_len()).unwrap());
     message.encode(&mut bytes).unwrap();

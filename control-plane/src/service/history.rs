@@ -1,7 +1,7 @@
 //! The `History` gRPC service, which answers queries on the message history from this node's state.
 use crate::raft::Groups;
 use sealane_runtime::blocking;
-use sealane_state::{Deliveries, history};
+use sealane_state::{Deliveries, history, traffic};
 use sealane_types::{GroupId, MessageId, ShardId};
 use sealane_wire::v1::{self, history_server::History as HistoryService};
 use std::sync::Arc;
@@ -25,6 +25,24 @@ impl HistoryRpc {
         let all = self.groups.iter().map(|g| g.id());
         let held = all.filter(|g| *g != GroupId::META && self.groups.holds(*g));
         held.filter(|g| wanted.is_none_or(|w| w == *g)).collect()
+    }
+
+    /// Reads the counts of mail from group 0 and from the shards that this node holds.
+    fn traffic(&self) -> Result<v1::GetTrafficReply, Status> {
+        let held = [GroupId::META].into_iter().chain(self.shards(None));
+        let mut groups = Vec::new();
+        for group in held.filter_map(|id| self.groups.group(id)) {
+            let applied_index = group.view().applied;
+            let buckets = traffic::buckets(&group.store().reader())
+                .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+            groups.extend(buckets.map(|buckets| v1::GroupTraffic {
+                group: group.id().0,
+                applied_index,
+                buckets,
+            }));
+        }
+        let now_ms = self.groups.clock().wall_ms();
+        Ok(v1::GetTrafficReply { groups, now_ms })
     }
 
     /// Summarises the TLS of past deliveries, over those requested shards that this node holds.
@@ -80,6 +98,13 @@ impl HistoryRpc {
 
 #[tonic::async_trait]
 impl HistoryService for HistoryRpc {
+    async fn get_traffic(
+        &self,
+        _: Request<v1::GetTrafficRequest>,
+    ) -> Result<Response<v1::GetTrafficReply>, Status> {
+        blocking::in_place(|| self.traffic()).map(Response::new)
+    }
+
     async fn find(
         &self,
         request: Request<v1::MessageHistoryRequest>,

@@ -13,6 +13,7 @@ use crate::{
     restore,
     step::{ApplyContext, Effect, HandlerResult, audit, refused},
     tables::{Table, TableError, WriteTables},
+    traffic,
 };
 use prost::Message;
 use sealane_mutants::mutant;
@@ -49,6 +50,7 @@ pub fn apply(
             let mail = matches!(op, Op::Enqueue(_) | Op::Results(_) | Op::ResultsBatch(_));
             if !mail {
                 cluster_version::reach(tables, cluster_version::needed_by(header))?;
+                traffic::enable(tables)?;
             }
             let latest = advance_clock(tables, group, now_ms, witness(&op))?;
             let mut step = ApplyContext {
@@ -64,8 +66,11 @@ pub fn apply(
                 bytes: header.len(),
                 body_len,
                 effects,
+                traffic: v1::TrafficBucket::default(),
             };
-            run(&mut step, op)?
+            let outcome = run(&mut step, op)?;
+            traffic::store(&mut step)?;
+            outcome
         }
     };
     if body_len > 0 && !keeps_body {

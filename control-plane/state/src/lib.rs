@@ -17,6 +17,7 @@
 //!  restore             restoring policy and mail from a backup
 //!  evidence/           signed traces: keys and log in group 0, batches in shards
 //!  queue/    cluster/  shards: messages, leases, results │ group 0: policy, nodes, placement
+//!  traffic             the counts of mail over the last day
 //!  queries   step      read-only access to the state │ the context shared by all commands
 //!  cluster_version     the cluster version that each command needs
 //!  records             keys and typed records
@@ -40,6 +41,7 @@ mod tables;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 mod tests;
+pub mod traffic;
 
 pub use apply::apply;
 pub use cluster::{acme, placement, policy_owners, policy_secrets, revocations};

@@ -23,6 +23,8 @@ pub(crate) struct ApplyContext<'a, T> {
     pub(crate) bytes: usize,
     pub(crate) body_len: usize,
     pub(crate) effects: &'a mut Vec<Effect>,
+    /// The mail that this entry has counted. It is stored once the handler has returned.
+    pub(crate) traffic: v1::TrafficBucket,
 }
 
 /// A handler's reply, and whether the state now refers to the entry's body.

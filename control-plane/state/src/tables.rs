@@ -67,11 +67,13 @@ pub enum Table {
     CertifiedEnd = 31,
     /// empty key → `RevocationList`
     Revocation = 32,
+    /// number of the five-minute interval within its day (u64 BE) → `TrafficBucket`
+    Traffic = 38,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 28] = [
+    pub const ALL: [Table; 29] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -100,6 +102,7 @@ impl Table {
         Table::Checkpoint,
         Table::CertifiedEnd,
         Table::Revocation,
+        Table::Traffic,
     ];
 
     /// Returns the table with this on-disk number.

@@ -37,6 +37,7 @@ mod sweep;
 mod throttle;
 mod tls_refusals;
 mod tls_reports;
+mod traffic;
 mod walk;
 mod warm_up;
 

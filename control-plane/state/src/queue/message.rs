@@ -11,6 +11,7 @@ use crate::{
     },
     step::{ApplyContext, Effect, HandlerResult, parse_id, refused},
     tables::{Table, TableError, WriteTables},
+    traffic,
 };
 use sealane_mutants::mutant;
 use sealane_records::v1::{
@@ -168,6 +169,7 @@ fn store_message<T: WriteTables>(
     history::list(s, id, &record);
     batches::add(s, id, &record);
     count(s, 1, 0)?;
+    traffic::count_accepted(s, &record);
     s.effects.push(match lease {
         Some((epoch, until_ms)) => Effect::Leased {
             id,
@@ -222,6 +224,7 @@ pub(crate) fn abort<T: WriteTables>(
                 }
                 return Ok(Answer::Enqueued(duplicate()));
             }
+            traffic::subtract_withdrawn(s, &m)?;
             erase(s, id, &m)?;
             history::unlist(s, id, &m);
         }

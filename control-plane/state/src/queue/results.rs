@@ -10,6 +10,7 @@ use crate::{
     records::{get, put, recipient_count, recipient_key},
     step::{ApplyContext, Effect, HandlerResult, parse_id, refused},
     tables::{Table, TableError, WriteTables},
+    traffic,
 };
 use sealane_mutants::mutant;
 use sealane_records::v1::{
@@ -64,6 +65,7 @@ pub(crate) fn results<T: WriteTables>(
     let mut history_rows = history::Results::new(dsn.as_ref());
     let mut settled = Vec::with_capacity(current.len());
     for (n, (mut r, result)) in current {
+        traffic::count_result(s, &m, &r, &result);
         let relay = std::mem::take(&mut r.holder);
         record_result(s.now, &m, &mut r, result);
         if !matches!(r.state(), State::Waiting | State::Held) {

@@ -122,8 +122,26 @@ fn records_are_encoded_as_ever() {
         finished: 3,
         claimed_ms: 4,
         swept_to: Bytes::from_static(b"k"),
+        traffic: None,
     };
     check(&record, CLOCK);
+    let record = v1::ClockRecord {
+        traffic: Some(v1::TrafficBucket {
+            start_ms: 1,
+            accepted: 2,
+            delivered: 3,
+            deferred: 4,
+            bounced: 5,
+            refused: 6,
+            tls_dane: 7,
+            tls_ca: 8,
+            tls_pinned: 9,
+            tls_unverified: 10,
+            local: 11,
+        }),
+        ..Default::default()
+    };
+    check(&record, CLOCK_WITH_TRAFFIC);
     let record = v1::ClusterRecord {
         cluster_id: "c-1".into(),
         cluster_name: "c".into(),
@@ -231,7 +249,7 @@ fn keys_are_made_as_ever() {
         numbers,
         [
             1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 23, 24, 25,
-            27, 29, 31, 32
+            27, 29, 31, 32, 38
         ]
     );
 }
@@ -243,6 +261,7 @@ const RETURNED: &str = "5a01686801";
 const DEDUPE: &str = "0803100218ac02";
 const UPLOAD: &str = "0a0508ac0210051002";
 const CLOCK: &str = "08011002180320042a016b";
+const CLOCK_WITH_TRAFFIC: &str = "820f16080110021803200428053006380740084809500a580b";
 const CLUSTER: &str = "0a03632d3112016318082003";
 const CLUSTER_OF_TODAY: &str = "0a03632d3112016318082003e00305e80301";
 const NODE: &str = "08ac0212016e1a03613a312204010101012805";

@@ -97,6 +97,7 @@ impl Groups {
         op.id = bytes_of(id);
         op.expires_at_ms = self.now + 5 * DAY;
         op.entry = Some(v1::EntryRecord {
+            peer: "192.0.2.1:4000".into(),
             message_id: format!("<{}@b.example>", self.index),
             relay_trace: Some(v1::RelayTrace {
                 hashes: trace_hashes(id).into(),
