@@ -80,14 +80,23 @@ impl Cluster {
     }
 
     /// Makes `call` on one node after another, as [`first_within`] does.
-    pub(crate) async fn ask_first<T, F>(
+    pub async fn ask_first<T, F>(&self, call: impl Fn(NodeChannel) -> F) -> Result<T, CallError>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        first_within(NODE_TIMEOUT, self.nodes.clone(), call).await
+    }
+
+    /// Like [`Self::ask_first`], with another timeout for each node.
+    pub async fn ask_first_within<T, F>(
         &self,
+        timeout: Duration,
         call: impl Fn(NodeChannel) -> F,
     ) -> Result<T, CallError>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        first_within(NODE_TIMEOUT, self.nodes.clone(), call).await
+        first_within(timeout, self.nodes.clone(), call).await
     }
 }
 

@@ -1,13 +1,35 @@
 //! Checks the certificate that the relays obtain by ACME.
 use super::{Finding, fail, ok, warn};
-use crate::{certificate::describe, show::age};
+use sealane_admin::Cluster;
+use sealane_admin_client::{
+    acme::{Usage, describe, in_use},
+    text::age,
+    unreached,
+};
 use sealane_policy::mta_sts_host;
+use sealane_runtime::world::now_ms;
 use sealane_wire::v1::{self, document::Kind};
 
 const SUBJECT: &str = "ACME certificate";
 const RETRY: &str = "it is retried automatically; sealane certificate renew retries now, but counts against the CA's rate limits";
 
-pub(super) fn evaluate(state: &v1::AcmeState, policy: &v1::PolicySet, now: u64) -> Vec<Finding> {
+/// Checks the certificate if the relays use ACME, and then also returns its state.
+pub async fn check(
+    cluster: &Cluster,
+    policy: &v1::PolicySet,
+    usage: Usage,
+) -> (Vec<Finding>, Option<v1::AcmeState>) {
+    match in_use(cluster, usage).await {
+        Ok(Some(state)) => (evaluate(&state, policy, now_ms()), Some(state)),
+        Ok(None) => (Vec::new(), None),
+        Err(e) => {
+            let finding = warn(SUBJECT, unreached::describe(&e), "try again");
+            (vec![finding], None)
+        }
+    }
+}
+
+fn evaluate(state: &v1::AcmeState, policy: &v1::PolicySet, now: u64) -> Vec<Finding> {
     let mut all = vec![validity(state, now)];
     if let Some(backoff) = &state.backoff {
         let text = format!("the last order failed: {}", describe(backoff));
@@ -61,7 +83,7 @@ fn validity(state: &v1::AcmeState, now: u64) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Severity;
+    use crate::Severity;
 
     #[test]
     fn only_an_expired_certificate_fails() {

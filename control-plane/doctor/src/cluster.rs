@@ -1,42 +1,54 @@
 //! Checks the health of the cluster, as its nodes report it.
-use super::{Finding, Severity, fail, held, ok, revoked, routes, warn, zones};
-use crate::{
-    Connection,
-    node::fetch_nodes,
-    reachability::{self, PeerReports, Reachability, describe},
-    show::{self, now_ms, placed},
+use super::{Finding, Severity, fail, held, next_hops, ok, revoked, routes, warn, zones};
+use sealane_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability};
+use sealane_admin_client::{
+    nodes::{describe, list as list_nodes},
+    policy::{current_within, expiring},
+    status::{ClusterView, gather, group_name as name, placed},
 };
-use sealane_policy::MAX_RESPONSE_BYTES;
-use sealane_wire::v1::{self, node_info::Kind, policy_client::PolicyClient};
+use sealane_runtime::world::now_ms;
+use sealane_wire::v1::{self, node_info::Kind};
 
 /// Maximum tolerated difference between a node's clock and this machine's, in milliseconds.
 const MAX_CLOCK_SKEW_MS: u64 = 5_000;
 /// The first advice for an unreachable node.
 const REVIVE: &str = "start it, or repair its network";
 
-/// Runs the cluster checks. Also returns the current policy, if it could be fetched.
-pub(super) async fn check(connection: &Connection) -> (Vec<Finding>, Option<v1::PolicySet>) {
-    let view = match show::gather(connection).await {
+/// The findings about a cluster, and what was fetched for them.
+#[derive(Debug, Default)]
+pub struct ClusterReport {
+    pub findings: Vec<Finding>,
+    /// The current policy, if it could be fetched.
+    pub policy: Option<v1::PolicySet>,
+    /// The nodes and shards that the search for held mail did not reach.
+    pub held_mail_gaps: Option<v1::Gaps>,
+}
+
+/// Returns the finding for a cluster that could not be asked at all, for the reason `cause`.
+pub fn no_cluster(cause: String) -> Finding {
+    let help = "is a control-plane node running, and are address and identity right? sealane --help says how they \
+                are given";
+    fail("cluster", cause, help)
+}
+
+/// Checks the nodes, the Raft groups, the queue and the policy.
+pub async fn check(cluster: &Cluster) -> ClusterReport {
+    let view = match gather(cluster).await {
         Ok(view) => view,
         Err(e) => {
-            let help = "is a control-plane node running, and are address and identity right? sealane --help says how they \
-                        are given";
-            return (vec![fail("cluster", format!("{e:#}"), help)], None);
+            return ClusterReport {
+                findings: vec![no_cluster(e.to_string())],
+                ..ClusterReport::default()
+            };
         }
     };
-    let policy = connection.first(|c| async move {
-        PolicyClient::new(c)
-            .max_decoding_message_size(MAX_RESPONSE_BYTES)
-            .get(v1::PolicyGetRequest {})
-            .await
-    });
     // Ask concurrently, because a node that hangs costs each of these a timeout.
-    let (nodes, reports, held, routes, policy) = tokio::join!(
-        Box::pin(fetch_nodes(connection)),
-        Box::pin(reachability::gather(connection)),
-        Box::pin(held::check(connection)),
-        Box::pin(routes::check(connection, &view.groups)),
-        Box::pin(policy)
+    let (nodes, reports, (held, held_mail_gaps), routes, policy) = tokio::join!(
+        Box::pin(list_nodes(cluster)),
+        Box::pin(cluster.peer_reports()),
+        Box::pin(held::check(cluster)),
+        Box::pin(routes::check(cluster, &view.groups)),
+        Box::pin(current_within(cluster, NODE_TIMEOUT))
     );
     let zones = nodes.as_ref().ok().and_then(zones::check);
     let nodes = nodes.ok().map(|reply| reply.nodes);
@@ -47,10 +59,20 @@ pub(super) async fn check(connection: &Connection) -> (Vec<Finding>, Option<v1::
     let is_unreachable =
         |n: &&v1::NodeInfo| matches!(reports.of(n), Some(Reachability::Unreachable { .. }));
     let unreachable: Vec<_> = members.iter().filter(is_unreachable).collect();
-    all.extend(Box::pin(revoked::check(connection, &unreachable)).await);
+    all.extend(Box::pin(revoked::check(cluster, &unreachable)).await);
     all.extend(held);
     all.extend(routes);
-    (all, policy.ok())
+    let policy = policy.ok();
+    if let Some(policy) = &policy {
+        let renew = |what: String| warn("policy", what, "renew it: sealane policy apply");
+        all.extend(expiring(&policy.documents).into_iter().map(renew));
+        all.extend(next_hops::check(policy));
+    }
+    ClusterReport {
+        findings: all,
+        policy,
+        held_mail_gaps,
+    }
 }
 
 fn relays(nodes: &[v1::NodeInfo]) -> Finding {
@@ -60,13 +82,6 @@ fn relays(nodes: &[v1::NodeInfo]) -> Finding {
         fail("relay nodes", "none is connected", help)
     } else {
         ok("relay nodes", format!("{relays} connected"))
-    }
-}
-
-fn name(group: &v1::GroupStatus) -> String {
-    match group.group {
-        0 => "meta".to_owned(),
-        n => format!("shard {n}"),
     }
 }
 
@@ -90,7 +105,7 @@ fn missing_replicas(groups: &[v1::GroupStatus], unreachable: &[u64]) -> Option<F
 }
 
 fn evaluate(
-    view: &show::ClusterView,
+    view: &ClusterView,
     nodes: &[v1::NodeInfo],
     reports: &PeerReports,
     now: u64,
@@ -212,7 +227,31 @@ fn evaluate(
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::reachability::tests::{node, reply};
+
+    fn node(id: u64) -> v1::NodeInfo {
+        v1::NodeInfo {
+            kind: v1::node_info::Kind::ControlPlane.into(),
+            node_id: id,
+            name: format!("n{id}"),
+            address: format!("a{id}:1"),
+            state: "active".into(),
+            ..Default::default()
+        }
+    }
+
+    /// Builds a reply from the id, last answer and first miss of each peer.
+    fn reply(by: u64, peers: &[(u64, u64, u64)]) -> v1::ListPeersReply {
+        let peer = |&(node_id, last_answer_ms, first_miss_ms)| v1::PeerStatus {
+            node_id,
+            last_answer_ms,
+            first_miss_ms,
+            unreachable: false,
+        };
+        v1::ListPeersReply {
+            answered_by: by,
+            peers: peers.iter().map(peer).collect(),
+        }
+    }
 
     fn group(group: u32, quorum: bool) -> v1::GroupStatus {
         v1::GroupStatus {
@@ -224,8 +263,8 @@ mod tests {
         }
     }
 
-    fn healthy() -> show::ClusterView {
-        show::ClusterView {
+    fn healthy() -> ClusterView {
+        ClusterView {
             head: v1::ClusterStatusReply {
                 replicas: 1,
                 policy_revision: 4,
@@ -238,7 +277,7 @@ mod tests {
         }
     }
 
-    fn severity(view: &show::ClusterView, subject: &str) -> (Severity, String) {
+    fn severity(view: &ClusterView, subject: &str) -> (Severity, String) {
         let all = evaluate(view, &[], &PeerReports::default(), 1_000_000);
         let found = all.iter().find(|f| f.subject == subject).unwrap();
         (found.severity, found.text.clone())
@@ -282,7 +321,7 @@ mod tests {
             voters: vec![1, 2, 3],
             ..group(7, false)
         });
-        let advises_a_start = |view: &show::ClusterView| {
+        let advises_a_start = |view: &ClusterView| {
             let all = evaluate(view, &[1, 2, 3].map(node), &PeerReports(vec![]), 0);
             let finding = all.iter().find(|f| f.subject == "quorum");
             format!("{finding:?}").contains("start the nodes")

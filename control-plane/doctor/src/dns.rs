@@ -9,6 +9,15 @@ use std::net::{IpAddr, SocketAddr};
 /// The records that a DNS query found, possibly none. `Err` means that the lookup itself failed.
 type Answer = Result<Vec<RData>, String>;
 
+/// Returns a resolver with an empty cache, which asks this server or else those of the system.
+pub(super) fn resolver(name_server: Option<SocketAddr>) -> Result<Resolver, String> {
+    let options = ResolverOptions {
+        nameservers: name_server.into_iter().collect(),
+        ..ResolverOptions::default()
+    };
+    Resolver::new(options).map_err(|e| e.to_string())
+}
+
 pub(super) async fn query(resolver: &Resolver, name: &str, kind: RecordType) -> Answer {
     let name = name.trim_end_matches('.');
     match resolver.records(name, kind).await {
@@ -37,22 +46,19 @@ struct Domain {
     has_route: bool,
 }
 
-/// `hostname` is that of this machine's relay, and `hosts` are all that are known.
-pub(super) async fn check(
+/// Checks the records of the relays and of the policy's domains, at `name_server` or else at the
+/// system's servers. `hostname` is that of this machine's relay, and `hosts` are all that are known.
+pub async fn check(
     name_server: Option<SocketAddr>,
     hostname: Option<&str>,
     hosts: &[sealane_dns_records::Host],
     policy: Option<&v1::PolicySet>,
 ) -> Vec<Finding> {
-    let options = ResolverOptions {
-        nameservers: name_server.into_iter().collect(),
-        ..ResolverOptions::default()
-    };
-    let resolver = match Resolver::new(options) {
+    let resolver = match resolver(name_server) {
         Ok(resolver) => resolver,
         Err(e) => {
             let help = "name a server in /etc/resolv.conf, or use --no-dns";
-            return vec![fail("DNS", e.to_string(), help)];
+            return vec![fail("DNS", e, help)];
         }
     };
     let mut all = Vec::new();
@@ -105,7 +111,22 @@ fn served(policy: &v1::PolicySet) -> Vec<Domain> {
     kinds().filter_map(domain).collect()
 }
 
-fn text(name: &Name) -> String {
+/// Returns the text of each TXT record, with its strings joined.
+pub(super) fn texts(records: &[RData]) -> Vec<String> {
+    let texts = records.iter().filter_map(|data| match data {
+        RData::TXT(txt) => Some(String::from_utf8_lossy(&txt.txt_data.concat()).into_owned()),
+        _ => None,
+    });
+    texts.collect()
+}
+
+/// An SPF record starts with the version, followed by a space or nothing (RFC 7208 section 4.5).
+pub(super) fn is_spf(text: &str) -> bool {
+    text == "v=spf1" || text.starts_with("v=spf1 ")
+}
+
+/// Returns a host name in lower case, with A-labels and without the trailing dot.
+pub(super) fn text(name: &Name) -> String {
     name.to_ascii().trim_end_matches('.').to_ascii_lowercase()
 }
 
@@ -116,7 +137,8 @@ async fn host(resolver: &Resolver, name: &str) -> Result<Host, String> {
     };
     for kind in [RecordType::A, RecordType::AAAA] {
         let found = query(resolver, name, kind).await?;
-        for address in found.iter().filter_map(RData::ip_addr) {
+        let addresses: Vec<IpAddr> = found.iter().filter_map(RData::ip_addr).collect();
+        for address in addresses {
             let back = query(resolver, &reverse(&address), RecordType::PTR).await?;
             let names = back.iter().filter_map(|data| match data {
                 RData::PTR(name) => Some(text(&name.0)),
@@ -130,20 +152,14 @@ async fn host(resolver: &Resolver, name: &str) -> Result<Host, String> {
 
 async fn domain(resolver: &Resolver, mut domain: Domain) -> Result<Domain, String> {
     let found = query(resolver, &domain.name, RecordType::MX).await?;
-    let exchanges = found.iter().filter_map(|data| match data {
-        RData::MX(mx) => Some(text(&mx.exchange)),
-        _ => None,
-    });
-    domain.exchanges = exchanges.collect();
+    for data in &found {
+        if let RData::MX(mx) = data {
+            domain.exchanges.push(text(&mx.exchange));
+        }
+    }
     let found = query(resolver, &domain.name, RecordType::TXT).await?;
-    let texts = found.iter().filter_map(|data| match data {
-        RData::TXT(txt) => Some(String::from_utf8_lossy(&txt.txt_data.concat()).into_owned()),
-        _ => None,
-    });
-    // An SPF record starts with the version, followed by a space or nothing (RFC 7208 section 4.5).
-    domain.spf = texts
-        .filter(|t| t == "v=spf1" || t.starts_with("v=spf1 "))
-        .collect();
+    domain.spf = texts(&found);
+    domain.spf.retain(|text| is_spf(text));
     Ok(domain)
 }
 
@@ -216,7 +232,7 @@ fn evaluate_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::doctor::Severity;
+    use crate::Severity;
 
     fn severities(found: &[Finding]) -> Vec<Severity> {
         found.iter().map(|f| f.severity).collect()

@@ -1,7 +1,6 @@
 //! Checks for messages that are held because relay nodes died while delivering them.
 use super::{Finding, warn};
-use crate::{Connection, queue::find};
-use sealane_admin::NODE_TIMEOUT;
+use sealane_admin::{Cluster, NODE_TIMEOUT};
 use sealane_wire::{
     RELAY_DEATH_HOLD,
     v1::{self, queued_recipient::Reason},
@@ -12,24 +11,28 @@ const MAX_LISTED_MESSAGES: usize = 20;
 const SUBJECT: &str = "held mail";
 const LIST: &str = "sealane queue list --reason held";
 
-/// Returns a warning for each of the oldest messages that are held because of relay deaths.
-pub(super) async fn check(connection: &Connection) -> Vec<Finding> {
+/// Returns a warning for each of the oldest messages that are held because of relay deaths, and
+/// what the search did not reach.
+pub(super) async fn check(cluster: &Cluster) -> (Vec<Finding>, Option<v1::Gaps>) {
     let filter = v1::ListQueueRequest {
         reason: Reason::Held.into(),
         hold: RELAY_DEATH_HOLD.to_owned(),
         ..Default::default()
     };
     // Filter here as well, because older nodes ignore the `hold` filter.
-    let search = find(connection, filter, MAX_LISTED_MESSAGES + 1, |m| {
-        reason(m).is_some()
-    });
+    let search = cluster.find_queued(&filter, MAX_LISTED_MESSAGES + 1, is_held_for_deaths);
     // Allow twice the per-node timeout, because the search may spend one on an unresponsive node.
     let why = match tokio::time::timeout(2 * NODE_TIMEOUT, search).await {
-        Ok(Ok(reply)) => return evaluate(&reply.messages),
-        Ok(Err(e)) => format!("{e:#}"),
+        Ok(Ok(reply)) => return (evaluate(&reply.messages), reply.gaps),
+        Ok(Err(e)) => e.to_string(),
         Err(_) => "no answer".to_owned(),
     };
-    vec![warn(SUBJECT, format!("not checked: {why}"), LIST)]
+    let finding = warn(SUBJECT, format!("not checked: {why}"), LIST);
+    (vec![finding], None)
+}
+
+fn is_held_for_deaths(message: &v1::QueuedMessage) -> bool {
+    reason(message).is_some()
 }
 
 /// Why the message is held, if that is because of relay deaths.

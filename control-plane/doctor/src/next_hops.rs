@@ -1,19 +1,15 @@
-//! Lists the routes that are more than one SMTP host with a password, and checks the Unix sockets
-//! among them. No server is contacted.
-use super::{Finding, ok, warn};
+//! Lists the routes that are more than one SMTP host with a password. No server is contacted.
+use super::{Finding, ok};
 use sealane_policy::{Destination, NextHop};
 use sealane_wire::v1::{self, document::Kind};
-use std::{collections::BTreeSet, fs, os::unix::fs::FileTypeExt, path::Path};
+use std::collections::BTreeSet;
 
 /// Maximum number of routes that are listed individually.
 const MAX_LISTED_ROUTES: usize = 20;
 const SUBJECT: &str = "route";
-/// The folders that the packaged systemd unit hides from the relay node.
-const HIDDEN_FOLDERS: [&str; 5] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"];
 
-/// Returns the findings about the policy's routes. Sockets are checked only if a relay node is
-/// configured on this machine.
-pub(super) fn check(policy: &v1::PolicySet, has_relay: bool) -> Vec<Finding> {
+/// Returns the findings about the policy's routes.
+pub(super) fn check(policy: &v1::PolicySet) -> Vec<Finding> {
     let routes: Vec<_> = policy.documents.iter().flat_map(routes_of).collect();
     let mut notable = routes.iter().filter(|(_, route)| is_notable(route));
     let listed = notable.by_ref().take(MAX_LISTED_ROUTES);
@@ -23,13 +19,15 @@ pub(super) fn check(policy: &v1::PolicySet, has_relay: bool) -> Vec<Finding> {
     if let more @ 1.. = notable.count() {
         all.push(ok(SUBJECT, format!("and {more} more: sealane policy get")));
     }
-    if has_relay {
-        let entries = routes.iter().flat_map(|(_, route)| route.entries());
-        let paths = entries.map(|entry| entry.socket.as_str());
-        let paths: BTreeSet<_> = paths.filter(|path| !path.is_empty()).collect();
-        all.extend(paths.into_iter().flat_map(|path| socket(Path::new(path))));
-    }
     all
+}
+
+/// Returns the paths of the Unix sockets that the policy's routes name.
+pub fn socket_paths(policy: &v1::PolicySet) -> BTreeSet<String> {
+    let routes = policy.documents.iter().flat_map(routes_of);
+    let entries = routes.flat_map(|(_, route)| route.entries());
+    let paths = entries.map(|entry| entry.socket.clone());
+    paths.filter(|path| !path.is_empty()).collect()
 }
 
 /// Returns the routes of a document, each with the name of its document or rule.
@@ -62,34 +60,17 @@ fn describe(place: &str, route: &v1::Route) -> Finding {
     ok(SUBJECT, format!("{place}: {entries}"))
 }
 
-fn socket(path: &Path) -> Option<Finding> {
-    let start = "start the LMTP server on this machine, or correct the path in the route";
-    let (problem, help) = match fs::metadata(path) {
-        Err(error) => (format!("cannot be examined: {error}"), start),
-        Ok(file) if !file.file_type().is_socket() => ("is not a socket".to_owned(), start),
-        Ok(_) if HIDDEN_FOLDERS.iter().any(|folder| path.starts_with(folder)) => (
-            "is in a folder that the systemd unit hides from the relay node".to_owned(),
-            "put the socket below /run",
-        ),
-        Ok(_) => return None,
-    };
-    Some(warn(SUBJECT, format!("{} {problem}", path.display()), help))
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use std::os::unix::net::UnixListener;
 
-    fn texts(yaml: &str, has_relay: bool) -> Vec<String> {
+    fn policy(yaml: &str) -> v1::PolicySet {
         let (documents, _) = sealane_policy::parse_with_passwords(yaml, "t").unwrap();
-        let policy = v1::PolicySet {
+        v1::PolicySet {
             revision: 1,
             documents,
-        };
-        let findings = check(&policy, has_relay).into_iter();
-        findings.map(|finding| finding.text).collect()
+        }
     }
 
     #[test]
@@ -101,21 +82,10 @@ mod tests {
             "Domain/a.example: unix:/no/such/lmtp, LMTP",
             "Flow/f: r: MX records of the domain\nthen smtp.example:25",
         ];
-        assert_eq!(texts(yaml, false), expected);
-        assert!(texts(yaml, true)[2].starts_with("/no/such/lmtp cannot be examined"));
-    }
-
-    #[test]
-    fn a_socket_that_the_relay_node_cannot_use_gets_a_warning() {
-        let folder = tempfile::tempdir_in("/var/tmp").unwrap();
-        let path = folder.path().join("lmtp");
-        let _listener = UnixListener::bind(&path).unwrap();
-        assert!(socket(&path).unwrap().text.contains("systemd unit hides"));
-        assert!(
-            socket(folder.path())
-                .unwrap()
-                .text
-                .ends_with("is not a socket")
-        );
+        let findings = check(&policy(yaml));
+        let texts: Vec<&str> = findings.iter().map(|f| f.text.as_str()).collect();
+        assert_eq!(texts, expected);
+        let paths = Vec::from_iter(socket_paths(&policy(yaml)));
+        assert_eq!(paths, ["/no/such/lmtp"]);
     }
 }

@@ -1,14 +1,14 @@
 //! Tells which unreachable nodes are revoked, because no repair of their network brings them back.
 use super::{Finding, warn};
-use crate::Connection;
+use sealane_admin::Cluster;
 use sealane_wire::v1::{self, pki_client::PkiClient};
 
 /// Returns a finding for each of the `unreachable` nodes whose identity has a revocation.
-pub(super) async fn check(connection: &Connection, unreachable: &[&v1::NodeInfo]) -> Vec<Finding> {
+pub(super) async fn check(cluster: &Cluster, unreachable: &[&v1::NodeInfo]) -> Vec<Finding> {
     if unreachable.is_empty() {
         return Vec::new();
     }
-    let listed = connection.first(|c| async move {
+    let listed = cluster.ask_first(|c| async move {
         let request = v1::ListRevocationsRequest {};
         PkiClient::new(c).list_revocations(request).await
     });

@@ -2,8 +2,8 @@
 //!
 //! The findings are warnings, because the mail is safe in the queue and is retried.
 use super::{Finding, warn};
-use crate::{Connection, show::date};
-use sealane_admin::merge_failing_routes;
+use sealane_admin::{Cluster, merge_failing_routes};
+use sealane_admin_client::text::date;
 use sealane_types::sanitize;
 use sealane_wire::v1::{self, failing_route::Cause};
 
@@ -18,8 +18,7 @@ const SUBJECT: &str = "delivery";
 const SUMMARY: &str = "sealane queue summary";
 
 /// Returns a warning for each failing route. `groups` shows which shards have mail.
-pub(super) async fn check(connection: &Connection, groups: &[v1::GroupStatus]) -> Vec<Finding> {
-    let cluster = connection.cluster().await.unwrap_or_default();
+pub(super) async fn check(cluster: &Cluster, groups: &[v1::GroupStatus]) -> Vec<Finding> {
     evaluate(cluster.failing_routes_by_node().await.replies, groups)
 }
 

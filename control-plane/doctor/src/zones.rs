@@ -17,7 +17,7 @@ pub(super) fn check(nodes: &v1::ListNodesReply) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Severity;
+    use crate::Severity;
 
     #[test]
     fn only_a_cluster_that_has_zones_gets_a_finding() {

@@ -1,20 +1,17 @@
 //! `sealane certificate`: the certificate that the relays obtain by ACME.
 use crate::{
     Connection, Output,
+    connect::call_error,
     local_config::RelayConfig,
-    show::{date, now_ms, print},
+    show::{date, print},
 };
 use anyhow::ensure;
 use clap::Subcommand;
 use data_encoding::HEXLOWER;
+use sealane_admin_client::acme::{self, Usage, describe};
 use sealane_wire::v1::{self, acme_client::AcmeClient};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use tonic::{Code, Response};
-
-/// How long after the last announcement the cluster still counts as using ACME, in milliseconds.
-/// Announcements are recorded once an hour.
-const IN_USE_MS: u64 = 3 * 3_600_000;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum CertificateCommand {
@@ -36,7 +33,8 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     match command {
         CertificateCommand::Show => {
-            let state = fetch(connection).await?;
+            let entries = connection.entries()?;
+            let state = acme::state(&entries).await.map_err(call_error)?;
             ensure!(
                 state != v1::AcmeState::default(),
                 "no relay has asked for a certificate: that needs certificate.acme in its configuration, and a policy"
@@ -55,40 +53,13 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Returns the state, which is empty if the cluster has never used ACME.
-async fn fetch(connection: &Connection) -> anyhow::Result<v1::AcmeState> {
-    let state = connection.first(|c| async move {
-        let request = v1::GetAcmeStateRequest {};
-        match AcmeClient::new(c).get_state(request).await {
-            // An older node has no access rule for the call.
-            Err(s) if matches!(s.code(), Code::Unimplemented | Code::PermissionDenied) => {
-                Ok(Response::new(v1::AcmeState::default()))
-            }
-            other => other,
-        }
-    });
-    state.await
-}
-
-/// Returns the state if the relays use ACME. The configuration of this machine's `relay` decides
-/// that, if there is one.
-pub(crate) async fn in_use(
-    connection: &Connection,
-    relay: Option<&RelayConfig>,
-) -> anyhow::Result<Option<v1::AcmeState>> {
-    if relay.is_some_and(|relay| relay.certificate.acme().is_none()) {
-        return Ok(None);
+/// Returns what the configuration of this machine's `relay`, if there is one, says about ACME.
+pub(crate) fn usage(relay: Option<&RelayConfig>) -> Usage {
+    match relay.map(|relay| relay.certificate.acme()) {
+        None => Usage::Unknown,
+        Some(None) => Usage::Off,
+        Some(Some(_)) => Usage::On,
     }
-    let state = fetch(connection).await?;
-    let is_announced = now_ms().abs_diff(state.directory_seen_ms) < IN_USE_MS;
-    Ok((relay.is_some() || is_announced).then_some(state))
-}
-
-/// Describes the last failure, and when the next attempt is.
-pub(crate) fn describe(backoff: &v1::AcmeBackoff) -> String {
-    let (error, failures) = (&backoff.error, backoff.failures);
-    let retry = date(backoff.retry_at_ms / 1000 * 1000);
-    format!("{error} (failure {failures}; next attempt at {retry})")
 }
 
 fn key_digest(state: &v1::AcmeState) -> Option<String> {

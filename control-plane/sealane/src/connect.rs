@@ -1,21 +1,17 @@
 //! Connects to the control plane, trying its nodes in turn and reporting one error if none answers.
-use crate::{Connection, states::NodeState};
+use crate::{Connection, node::fetch_nodes, states::NodeState};
 use anyhow::{Context, bail};
 use sealane_admin::{CallError, Cluster, NodeChannel};
+pub(crate) use sealane_admin_client::unreached::{Unreachable, cause, causes};
 use sealane_runtime::{
     grpc,
     identity::{Identity, IdentityConfig},
 };
-use sealane_wire::v1::{self, admin_client::AdminClient};
+use sealane_wire::v1;
 use std::{future::Future, time::Duration};
 use tonic::{Status, transport::Channel};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The error when no node accepted or refused a request, so that a retry may succeed.
-#[derive(Debug, thiserror::Error)]
-#[error("no control-plane node answered, or none can serve the request now:\n{0}")]
-pub(crate) struct Unreachable(pub(crate) String);
 
 impl Connection {
     pub(crate) fn identity(&self) -> anyhow::Result<Identity> {
@@ -52,6 +48,13 @@ impl Connection {
             .collect()
     }
 
+    /// Returns only the configured nodes, for the calls that any node answers.
+    pub(crate) fn entries(&self) -> anyhow::Result<Cluster> {
+        let configured = self.channels()?.into_iter();
+        let nodes = configured.map(|(address, channel)| (address, channel.into()));
+        Ok(Cluster::new(nodes.collect()))
+    }
+
     /// Returns a channel to a member of the cluster, whether or not this machine can reach the
     /// address that it advertises.
     pub(crate) fn member(&self, node: &v1::NodeInfo) -> anyhow::Result<NodeChannel> {
@@ -73,12 +76,7 @@ impl Connection {
 
     /// Returns the control-plane nodes, except those that are lost or removed.
     pub(crate) async fn members(&self) -> anyhow::Result<Vec<v1::NodeInfo>> {
-        let asked = self.first(|c| async move {
-            AdminClient::new(c)
-                .list_nodes(v1::ListNodesRequest {})
-                .await
-        });
-        let mut nodes = asked.await?.nodes;
+        let mut nodes = fetch_nodes(self).await?.nodes;
         nodes.retain(|node| node.node_id != 0 && !NodeState::of(node).is_gone());
         Ok(nodes)
     }
@@ -131,20 +129,8 @@ impl Connection {
 pub(crate) fn call_error(error: CallError) -> anyhow::Error {
     match error {
         CallError::Refused(_) => error.into(),
-        CallError::Unreachable(nodes) => Unreachable(causes(&nodes).join("\n")).into(),
+        CallError::Unreachable(nodes) => Unreachable::new(&nodes).into(),
     }
-}
-
-/// Returns an indented line for each node, with its address and why it was not reached.
-pub(crate) fn causes(nodes: &[v1::UnreachedNode]) -> Vec<String> {
-    let line = |node: &v1::UnreachedNode| {
-        format!(
-            "  {}: {}",
-            node.address,
-            explain_tls_alert(node.cause.clone())
-        )
-    };
-    nodes.iter().map(line).collect()
 }
 
 /// Names the nodes that were not reached on standard error.
@@ -164,43 +150,4 @@ pub(crate) fn report_gaps(gaps: Option<&v1::Gaps>) {
 
 pub(crate) fn missing_shards(gaps: Option<&v1::Gaps>) -> &[u32] {
     gaps.map_or(&[], |gaps| &gaps.missing_shards)
-}
-
-/// Returns the text of the innermost error, which tonic wraps in several layers.
-pub(crate) fn cause(s: &Status) -> String {
-    explain_tls_alert(sealane_admin::cause(s))
-}
-
-/// Translates a TLS alert about our client certificate into advice. In TLS 1.3, such an alert
-/// arrives only after the handshake.
-fn explain_tls_alert(text: String) -> String {
-    let Some((_, alert)) = text.split_once("received fatal alert: ") else {
-        return text;
-    };
-    let why = match alert {
-        "CertificateExpired" => {
-            "your certificate has expired: make a new one with sealane pki issue --force"
-        }
-        "UnknownCA" | "DecryptError" | "BadCertificate" | "CertificateUnknown" => {
-            "your certificate is of another CA than that of this cluster"
-        }
-        _ => return text,
-    };
-    format!("{why} ({alert})")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::explain_tls_alert;
-
-    #[test]
-    fn a_tls_alert_is_translated_into_certificate_advice() {
-        let advice = |alert: &str| explain_tls_alert(format!("received fatal alert: {alert}"));
-        assert!(advice("UnknownCA").starts_with("your certificate is of another CA"));
-        assert!(advice("CertificateExpired").contains("pki issue --force"));
-        assert_eq!(
-            advice("InternalError"),
-            "received fatal alert: InternalError"
-        );
-    }
 }

@@ -8,7 +8,6 @@ use crate::{
 use anyhow::{Context, bail};
 use clap::{Subcommand, ValueEnum};
 use sealane_content::{Encrypted, Finding, MAX_MESSAGE_BYTES, Signed, SignerRule, Trust};
-use sealane_wire::v1;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -161,21 +160,6 @@ fn table_of(findings: &[Finding]) -> String {
     t.to_string()
 }
 
-/// What a Content document found: "court: smime signed by ann@law.example, encrypted".
-pub(crate) fn content_check_text(c: &v1::ContentCheck) -> String {
-    let mut found = Vec::new();
-    match c.signed.as_str() {
-        "pass" => found.push(format!("{} signed by {}", c.kind, c.signer)),
-        "none" if c.encrypted => {}
-        "none" => found.push(c.reason.clone()),
-        result => found.push(format!("{} signature: {result}, {}", c.kind, c.reason)),
-    }
-    if c.encrypted {
-        found.push(format!("{} encrypted", c.kind));
-    }
-    format!("{}: {}", c.rule, found.join(", "))
-}
-
 fn status(findings: &[Finding]) -> u8 {
     let fails = |f: &Finding| {
         let refused = matches!(f.signed, Signed::Fail | Signed::Permerror | Signed::Policy);
@@ -195,32 +179,6 @@ fn status(findings: &[Finding]) -> u8 {
 mod tests {
     use super::*;
     use sealane_content::ContentFormat;
-
-    #[test]
-    fn what_a_rule_found_is_one_line() {
-        let found = |signed: &str, encrypted| {
-            content_check_text(&v1::ContentCheck {
-                rule: "court".to_owned(),
-                kind: "smime".to_owned(),
-                signed: signed.to_owned(),
-                signer: "ann@law.example".to_owned(),
-                encrypted,
-                reason: "why".to_owned(),
-            })
-        };
-        for (signed, encrypted, expected) in [
-            (
-                "pass",
-                true,
-                "court: smime signed by ann@law.example, smime encrypted",
-            ),
-            ("none", true, "court: smime encrypted"),
-            ("none", false, "court: why"),
-            ("policy", false, "court: smime signature: policy, why"),
-        ] {
-            assert_eq!(found(signed, encrypted), expected);
-        }
-    }
 
     #[test]
     fn the_manual_has_a_row_for_each_result_in_the_words_of_the_command() {

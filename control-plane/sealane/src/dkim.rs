@@ -9,9 +9,10 @@ use crate::{
 };
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, ValueEnum};
-use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
+use jiff::ToSpan;
 use publication::PublicationStatus;
 use rotation::{begin, switch};
+use sealane_admin_client::dns::{stored, today};
 use sealane_dns_records::is_obsolete;
 use sealane_wire::v1::{
     self,
@@ -84,10 +85,6 @@ impl From<KeyKind> for Algorithm {
     }
 }
 
-pub(crate) fn today() -> Date {
-    Timestamp::now().to_zoned(TimeZone::UTC).date()
-}
-
 fn keys_of(document: v1::Document) -> Option<v1::DkimKeyDocument> {
     match document.kind {
         Some(Kind::DkimKey(x)) => Some(x),
@@ -104,13 +101,6 @@ async fn documents(
     let all = set.documents.into_iter().filter_map(keys_of);
     let all = all.filter(|d| wanted.as_ref().is_none_or(|name| *name == d.name));
     Ok((set.revision, all.collect()))
-}
-
-/// Normalizes a domain to the form in which the policy stores it: lower case, with A-labels.
-pub(crate) fn stored(domain: &str) -> String {
-    let key = sealane_policy::stored_key(&format!("DkimKey/{domain}"));
-    let name = key.strip_prefix("DkimKey/").unwrap_or(&key);
-    name.trim_end_matches('.').to_ascii_lowercase()
 }
 
 /// The state of a DKIM key. A stored key without a state is active.

@@ -1,7 +1,7 @@
 //! `sealane dns`: the DNS records to publish.
 use crate::{
     Connection, Output, certificate,
-    dkim::{stored, today},
+    connect::call_error,
     local_config::{self, RelayConfig},
     policy::current,
     setup::{RELAY_CONFIG, full_name, public_addresses},
@@ -9,9 +9,12 @@ use crate::{
 };
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
+use sealane_admin_client::{
+    acme,
+    dns::{has_records, hosts, stored, today},
+};
 use sealane_dns_records::{Host, PublicKey, Record, records, zone};
 use sealane_runtime::pem::PemFile;
-use sealane_wire::v1::{self, document::Kind};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -55,18 +58,16 @@ pub(crate) async fn run(
     let names = args.hostname.iter().map(host_name);
     let names = names.collect::<anyhow::Result<Vec<_>>>()?;
     let policy = current(connection).await?;
-    let covers = |document: &v1::Document| match &document.kind {
-        Some(Kind::Domain(d)) => d.name.starts_with('.') && domain.ends_with(d.name.as_str()),
-        _ => false,
-    };
-    if !domains(&policy).contains(&domain) && !policy.documents.iter().any(covers) {
+    if !has_records(&policy, &domain) {
         bail!("{domain} has no Domain or DkimKey document: sealane policy get lists them");
     }
     let relay = args.relay_node.exists();
     let relay = relay.then(|| local_config::read::<RelayConfig>(&args.relay_node));
     let relay = relay.transpose()?;
-    let acme = certificate::in_use(connection, relay.as_ref()).await?;
-    let hosts = hosts(names, relay.as_ref(), acme.as_ref());
+    let (entries, usage) = (connection.entries()?, certificate::usage(relay.as_ref()));
+    let acme = acme::in_use(&entries, usage).await.map_err(call_error)?;
+    let local = relay.as_ref().map(local_host);
+    let hosts = hosts(names, local.as_ref(), acme.as_ref());
     ensure!(
         !hosts.is_empty(),
         "the relays' host name is not known on this machine: add --hostname mx.example.org"
@@ -90,48 +91,13 @@ pub(crate) fn as_json(records: &[Record]) -> Vec<Value> {
     records.iter().map(one).collect()
 }
 
-/// Returns the domains that the policy serves or signs for, in order. A pattern for subdomains has
-/// no records of its own.
-pub(crate) fn domains(policy: &v1::PolicySet) -> Vec<String> {
-    let name = |document: &v1::Document| match &document.kind {
-        Some(Kind::Domain(d)) => Some(d.name.clone()),
-        Some(Kind::DkimKey(d)) => Some(d.name.clone()),
-        _ => None,
-    };
-    let mut names: Vec<String> = policy.documents.iter().filter_map(name).collect();
-    names.retain(|name| !name.starts_with('.'));
-    names.sort();
-    names.dedup();
-    names
-}
-
-/// Returns what is known about the hosts in `names` or, if that is empty, about all known hosts.
-pub(crate) fn hosts(
-    mut names: Vec<String>,
-    relay: Option<&RelayConfig>,
-    acme: Option<&v1::AcmeState>,
-) -> Vec<Host> {
-    let own_name = relay.map(|r| r.hostname.trim_end_matches('.').to_ascii_lowercase());
-    if names.is_empty() {
-        let announced = acme.iter().flat_map(|state| &state.hosts);
-        names.extend(announced.filter(|h| h.is_hostname).map(|h| h.name.clone()));
-        names.extend(own_name.clone().filter(|own| !names.contains(own)));
+/// Returns the host of this machine's relay.
+pub(crate) fn local_host(relay: &RelayConfig) -> Host {
+    Host {
+        name: relay.hostname.trim_end_matches('.').to_ascii_lowercase(),
+        addresses: Some(public_addresses()),
+        keys: keys_in_files(relay),
     }
-    let shared_key = acme.filter(|state| !state.public_key.is_empty());
-    let shared_key = shared_key.map(|state| PublicKey {
-        spki: state.public_key.to_vec(),
-        is_kept: true,
-    });
-    let host = |name: String| {
-        let local = relay.filter(|_| own_name.as_ref() == Some(&name));
-        let keys = local.into_iter().flat_map(keys_in_files);
-        Host {
-            addresses: local.map(|_| public_addresses()),
-            keys: keys.chain(shared_key.clone()).collect(),
-            name,
-        }
-    };
-    names.into_iter().map(host).collect()
 }
 
 /// Returns the keys of the relay's certificate files. It returns none if one is unreadable, because

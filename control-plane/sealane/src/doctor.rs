@@ -1,24 +1,24 @@
 //! `sealane doctor`: checks an installation for problems and suggests fixes.
-mod acme;
+//!
+//! The checks of this machine are here. Those of the cluster and of DNS are in `sealane-doctor`.
 mod certificates;
-mod cluster;
-mod dns;
-mod held;
-mod next_hops;
 mod processes;
-mod records;
-mod revoked;
-mod routes;
+mod sockets;
 mod telemetry;
-mod zones;
 
 use crate::{
-    Connection, Output, local_config,
-    policy::expiring,
-    show::{now_ms, print, table},
+    Connection, Output, certificate,
+    connect::report_gaps,
+    dns::local_host,
+    local_config,
+    show::{print, table},
 };
 use anyhow::bail;
 use clap::Args;
+use sealane_admin_client::dns::hosts;
+use sealane_doctor::{
+    Finding, Severity, check_acme, check_cluster, check_dns, fail, no_cluster, ok, warn,
+};
 use serde_json::json;
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -36,60 +36,6 @@ pub(crate) struct DoctorArgs {
     /// Configuration of this machine's relay node.
     #[arg(long, value_name = "FILE", default_value = crate::setup::RELAY_CONFIG)]
     relay_node: PathBuf,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Severity {
-    Ok,
-    /// Mail is flowing, but less reliably or securely than it could.
-    Warn,
-    /// Mail is not flowing, or will stop soon.
-    Fail,
-}
-
-impl Severity {
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Warn => "warn",
-            Self::Fail => "FAIL",
-        }
-    }
-}
-
-/// The result of one check.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Finding {
-    severity: Severity,
-    subject: String,
-    text: String,
-    /// The suggested fix. Empty if none is needed.
-    help: String,
-}
-
-fn ok(subject: &str, text: impl Into<String>) -> Finding {
-    Finding {
-        severity: Severity::Ok,
-        subject: subject.to_owned(),
-        text: text.into(),
-        help: String::new(),
-    }
-}
-
-fn warn(subject: &str, text: impl Into<String>, help: impl Into<String>) -> Finding {
-    Finding {
-        severity: Severity::Warn,
-        help: help.into(),
-        ..ok(subject, text)
-    }
-}
-
-fn fail(subject: &str, text: impl Into<String>, help: impl Into<String>) -> Finding {
-    Finding {
-        severity: Severity::Fail,
-        help: help.into(),
-        ..ok(subject, text)
-    }
 }
 
 pub(crate) async fn run(
@@ -116,30 +62,31 @@ pub(crate) async fn run(
         all.extend(processes::ports(&relay.listeners).await);
         all.extend(telemetry::check("relay-node", relay.telemetry.as_ref()));
     }
-    let (findings, policy) = cluster::check(connection).await;
-    all.extend(findings);
-    let ends = policy.iter().flat_map(|p| expiring(&p.documents));
-    let renew = "renew it: sealane policy apply";
-    all.extend(ends.map(|what| warn("policy", what, renew)));
-    all.extend(
-        policy
-            .iter()
-            .flat_map(|p| next_hops::check(p, relay.is_some())),
-    );
-    let hostname = relay.as_ref().map(|r| r.hostname.as_str());
-    let mut acme_state = None;
-    // Without a policy the cluster did not answer, which is reported already.
-    if let Some(policy) = &policy {
-        match Box::pin(crate::certificate::in_use(connection, relay.as_ref())).await {
-            Ok(state) => acme_state = state,
-            Err(e) => all.push(warn("ACME certificate", format!("{e:#}"), "try again")),
+    let (mut policy, mut acme_state) = (None, None);
+    match connection.cluster().await {
+        Ok(cluster) => {
+            let report = Box::pin(check_cluster(&cluster)).await;
+            report_gaps(report.held_mail_gaps.as_ref());
+            all.extend(report.findings);
+            // Without a policy the cluster did not answer, which is reported already.
+            if let Some(policy) = &report.policy {
+                if relay.is_some() {
+                    all.extend(sockets::check(policy));
+                }
+                let usage = certificate::usage(relay.as_ref());
+                let (findings, state) = Box::pin(check_acme(&cluster, policy, usage)).await;
+                all.extend(findings);
+                acme_state = state;
+            }
+            policy = report.policy;
         }
-        let evaluate = |state| acme::evaluate(state, policy, now_ms());
-        all.extend(acme_state.iter().flat_map(evaluate));
+        Err(e) => all.push(no_cluster(format!("{e:#}"))),
     }
     if !args.no_dns {
-        let hosts = crate::dns::hosts(Vec::new(), relay.as_ref(), acme_state.as_ref());
-        let checks = dns::check(args.name_server, hostname, &hosts, policy.as_ref());
+        let hostname = relay.as_ref().map(|r| r.hostname.as_str());
+        let local = relay.as_ref().map(local_host);
+        let hosts = hosts(Vec::new(), local.as_ref(), acme_state.as_ref());
+        let checks = check_dns(args.name_server, hostname, &hosts, policy.as_ref());
         all.extend(Box::pin(checks).await);
     }
     show(&all, output);
@@ -172,7 +119,7 @@ fn show(all: &[Finding], output: Output) {
     let checks = all.iter().map(|f| {
         json!({ "level": f.severity.as_str().to_lowercase(), "subject": f.subject, "text": f.text, "help": f.help })
     });
-    let worst = all.iter().map(|f| f.severity).max().unwrap_or(Severity::Ok);
+    let worst = Severity::worst(all);
     let value =
         json!({ "level": worst.as_str().to_lowercase(), "checks": checks.collect::<Vec<_>>() });
     print(output, &value, || {

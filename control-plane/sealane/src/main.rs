@@ -36,14 +36,12 @@ mod pki;
 mod policy;
 mod proof;
 mod queue;
-mod reachability;
 mod restore;
 mod setup;
 mod show;
 mod tls_learn;
 mod tls_refused;
 mod tls_report;
-mod tls_text;
 mod trace;
 mod x509;
 

@@ -2,17 +2,21 @@
 use crate::{
     Connection, Output,
     connect::report_gaps,
-    content,
-    show::{date, print, table},
+    show::{date, last_reply, print, table},
 };
 use anyhow::bail;
 use clap::Subcommand;
 use comfy_table::{Table, presets::NOTHING};
 use sealane_admin::received_ms;
-use sealane_types::{MessageId, message_id_field};
-use sealane_wire::v1::{self, recipient_record::State};
+use sealane_admin_client::{
+    message::{
+        AttemptOutcome, bounce_id, id_text, mailbox, parts, recipients, request, reverse_path,
+        summary, tls_text,
+    },
+    text::{content_check_text, mail_check_text},
+};
+use sealane_wire::v1;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum MessageCommand {
@@ -73,17 +77,7 @@ pub(crate) async fn run(
 
 /// Looks up a message by queue id or Message-ID.
 pub(crate) async fn find(connection: &Connection, id: &str) -> anyhow::Result<v1::FoundMessages> {
-    let own = id.trim().parse::<MessageId>().ok();
-    let request = match own {
-        Some(id) => v1::MessageHistoryRequest {
-            id: id.to_string(),
-            message_id: String::new(),
-        },
-        None => v1::MessageHistoryRequest {
-            id: String::new(),
-            message_id: message_id_field(id.as_bytes()),
-        },
-    };
+    let request = request(id);
     if request.id.is_empty() && request.message_id.is_empty() {
         bail!("the id is empty: give the 26 characters of the log, or a Message-ID");
     }
@@ -92,160 +86,13 @@ pub(crate) async fn find(connection: &Connection, id: &str) -> anyhow::Result<v1
     Ok(found)
 }
 
-fn id_text(id: &[u8]) -> String {
-    MessageId::from_slice(id).map_or_else(|_| String::new(), |id| id.to_string())
-}
-
 /// Formats a time in milliseconds, or returns an empty string for 0, which means never.
 fn when(ms: u64) -> String {
     if ms == 0 { String::new() } else { date(ms) }
 }
 
-/// The state of a recipient in a message's history.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum DeliveryState {
-    Delivered,
-    Failed,
-    Expired,
-    /// The message was deleted before this recipient had a final outcome.
-    Deleted,
-    Leased,
-    Held,
-    Waiting,
-}
-
-impl DeliveryState {
-    fn of(m: &v1::MessageHistory, state: State) -> Self {
-        match state {
-            State::Delivered => Self::Delivered,
-            State::Failed => Self::Failed,
-            State::Expired => Self::Expired,
-            _ if m.ended_at_ms > 0 => Self::Deleted,
-            State::Leased => Self::Leased,
-            State::Held => Self::Held,
-            State::Waiting | State::Unspecified => Self::Waiting,
-        }
-    }
-
-    /// Returns the keyword in tables and JSON. These keywords are stable across versions.
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Delivered => "delivered",
-            Self::Failed => "failed",
-            Self::Expired => "expired",
-            Self::Deleted => "deleted",
-            Self::Leased => "leased",
-            Self::Held => "held",
-            Self::Waiting => "waiting",
-        }
-    }
-}
-
-/// The outcome of an unsuccessful delivery attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum AttemptOutcome {
-    Failed,
-    Expired,
-    Deferred,
-}
-
-impl AttemptOutcome {
-    fn of(state: State) -> Self {
-        match state {
-            State::Failed => Self::Failed,
-            State::Expired => Self::Expired,
-            _ => Self::Deferred,
-        }
-    }
-
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Failed => "failed",
-            Self::Expired => "expired",
-            Self::Deferred => "deferred",
-        }
-    }
-}
-
-/// Returns the history step in which recipient `n` failed, which has the id of the DSN.
-fn failure(m: &v1::MessageHistory, n: u32) -> Option<&v1::MessageHistoryStep> {
-    m.steps.iter().find(|s| {
-        let failed = |p: &&v1::MessageHistoryPart| {
-            matches!(p.state(), State::Failed | State::Expired) && p.recipients.contains(&n)
-        };
-        s.parts.iter().any(|p| failed(&p))
-    })
-}
-
-/// Describes the state of recipient `n` for the table, with the id of its DSN if it bounced.
-fn describe_state(m: &v1::MessageHistory, p: &v1::MessageHistoryPart, n: u32) -> String {
-    let bounced = |why: &str| match failure(m, n) {
-        Some(s) if !s.report.is_empty() => {
-            format!("returned{why}, report {}", id_text(&s.report))
-        }
-        _ => format!("failed{why}, without a report"),
-    };
-    match DeliveryState::of(m, p.state()) {
-        DeliveryState::Failed => bounced(""),
-        DeliveryState::Expired if m.returned => bounced(" by an administrator"),
-        DeliveryState::Expired => bounced(": out of time"),
-        DeliveryState::Deleted => {
-            let by = m.ended_by.as_ref().map(|a| format!(" by {}", a.actor));
-            format!("deleted{}", by.unwrap_or_default())
-        }
-        DeliveryState::Leased => format!("being delivered by {}", p.holder),
-        DeliveryState::Held => format!("held: {}", m.hold),
-        other => other.as_str().to_owned(),
-    }
-}
-
-fn mailbox(m: &v1::MessageHistory, n: u32) -> &str {
-    let recipient = (m.envelope.as_ref()).and_then(|e| e.recipients.get(usize::try_from(n).ok()?));
-    recipient.map_or("", |r| r.mailbox.as_str())
-}
-
-fn tls_text(tls: Option<&v1::TlsFacts>, reply: Option<&v1::Reply>) -> String {
-    let row = reply.map_or("", |r| r.tls_row.as_str());
-    let (version, verification) = tls.map_or(("", ""), |t| (&t.version, &t.verification));
-    let tls = match reply.is_some_and(v1::Reply::is_from_unix_socket) {
-        true => "none (Unix socket)".to_owned(),
-        false => crate::tls_text::session(version, row, verification),
-    };
-    match reply.map_or("", |r| r.protection.as_str()) {
-        "" => tls,
-        protection => format!("{tls}; {protection}"),
-    }
-}
-
 fn reply_text(reply: Option<&v1::Reply>) -> String {
-    let Some(r) = reply else {
-        return String::new();
-    };
-    let code = if r.code == 0 {
-        String::new()
-    } else {
-        r.code.to_string()
-    };
-    let words = [code.as_str(), &r.enhanced, &r.text];
-    let words = words.iter().filter(|w| !w.is_empty());
-    words.copied().collect::<Vec<_>>().join(" ")
-}
-
-/// Summarizes the states of all recipients, such as "2 delivered, 1 failed".
-fn summary(m: &v1::MessageHistory) -> String {
-    let mut words: BTreeMap<&str, usize> = BTreeMap::new();
-    for p in &m.recipients {
-        *words
-            .entry(DeliveryState::of(m, p.state()).as_str())
-            .or_default() += p.recipients.len();
-    }
-    match words.len() {
-        1 => words.into_keys().collect(),
-        _ => {
-            let parts = words.into_iter().map(|(word, n)| format!("{n} {word}"));
-            parts.collect::<Vec<_>>().join(", ")
-        }
-    }
+    reply.map(last_reply).unwrap_or_default()
 }
 
 fn list(all: &[v1::MessageHistory], more: bool) -> String {
@@ -268,10 +115,6 @@ fn list(all: &[v1::MessageHistory], more: bool) -> String {
     format!(
         "{t}\n\nSeveral messages have this Message-ID.{cut} Run sealane message show ID for the details of one."
     )
-}
-
-fn reverse_path(m: &v1::MessageHistory) -> &str {
-    m.envelope.as_ref().map_or("", |e| e.reverse_path.as_str())
 }
 
 /// Formats one message's history as text.
@@ -310,13 +153,9 @@ fn format_text(m: &v1::MessageHistory) -> String {
         "sent as",
         entry.original_sender().unwrap_or_default().to_owned(),
     );
-    let check = |c: &v1::MailCheck| match c.about.as_str() {
-        "" => format!("{} {}", c.method, c.result),
-        about => format!("{} {} ({about})", c.method, c.result),
-    };
-    let checks: Vec<String> = entry.checks.iter().map(check).collect();
+    let checks: Vec<String> = entry.checks.iter().map(mail_check_text).collect();
     fact("checks", checks.join(", "));
-    let content = entry.content.iter().map(content::content_check_text);
+    let content = entry.content.iter().map(content_check_text);
     fact("content", content.collect::<Vec<_>>().join("\n"));
     fact("state", summary(m));
     fact("ended", when(m.ended_at_ms));
@@ -327,23 +166,21 @@ fn format_text(m: &v1::MessageHistory) -> String {
 
 /// Formats the table of recipients and the table of unsuccessful attempts.
 pub(crate) fn deliveries(m: &v1::MessageHistory) -> String {
-    let mut recipients = table(&["TO", "STATE", "TRIES", "LAST TRY", "HOST", "TLS", "REPLY"]);
-    for p in &m.recipients {
-        for n in &p.recipients {
-            let reply = p.reply.as_ref();
-            recipients.add_row([
-                mailbox(m, *n).to_owned(),
-                describe_state(m, p, *n),
-                p.attempts.to_string(),
-                when(p.last_attempt_ms),
-                reply.map(|r| r.remote.clone()).unwrap_or_default(),
-                tls_text(p.tls.as_ref(), reply),
-                reply_text(reply),
-            ]);
-        }
+    let mut states = table(&["TO", "STATE", "TRIES", "LAST TRY", "HOST", "TLS", "REPLY"]);
+    for r in recipients(m) {
+        let (p, reply) = (r.part, r.part.reply.as_ref());
+        states.add_row([
+            r.mailbox.to_owned(),
+            r.description,
+            p.attempts.to_string(),
+            when(p.last_attempt_ms),
+            reply.map(|r| r.remote.clone()).unwrap_or_default(),
+            tls_text(p.tls.as_ref(), reply),
+            reply_text(reply),
+        ]);
     }
     if m.steps.is_empty() {
-        return recipients.to_string();
+        return states.to_string();
     }
     let mut steps = table(&["WHEN", "RELAY", "TO", "HOST", "TLS", "REPLY", "NEXT TRY"]);
     for (s, p) in parts(m) {
@@ -364,15 +201,7 @@ pub(crate) fn deliveries(m: &v1::MessageHistory) -> String {
         ]);
     }
     let cut = if m.more_steps { ", some left out" } else { "" };
-    format!("{recipients}\n\nWhat did not deliver{cut}:\n{steps}")
-}
-
-fn parts(
-    m: &v1::MessageHistory,
-) -> impl Iterator<Item = (&v1::MessageHistoryStep, &v1::MessageHistoryPart)> {
-    m.steps
-        .iter()
-        .flat_map(|s| s.parts.iter().map(move |p| (s, p)))
+    format!("{states}\n\nWhat did not deliver{cut}:\n{steps}")
 }
 
 fn reply_json(reply: Option<&v1::Reply>) -> Value {
@@ -391,22 +220,17 @@ fn tls_json(tls: Option<&v1::TlsFacts>) -> Value {
 
 pub(crate) fn to_json(m: &v1::MessageHistory) -> Value {
     let entry = m.entry.clone().unwrap_or_default();
-    let recipients = m.recipients.iter().flat_map(|p| {
-        p.recipients.iter().map(move |n| {
-            json!({ "mailbox": mailbox(m, *n), "state": DeliveryState::of(m, p.state()).as_str(), "attempts": p.attempts,
-                "lastAttemptAt": when(p.last_attempt_ms), "dueAt": when(p.due_ms), "relay": p.holder,
-                "reply": reply_json(p.reply.as_ref()), "tls": tls_json(p.tls.as_ref()),
-                "report": failure(m, *n).map(|s| id_text(&s.report)).unwrap_or_default() })
-        })
+    let recipients = recipients(m).into_iter().map(|r| {
+        let p = r.part;
+        json!({ "mailbox": r.mailbox, "state": r.state.as_str(), "attempts": p.attempts,
+            "lastAttemptAt": when(p.last_attempt_ms), "dueAt": when(p.due_ms), "relay": p.holder,
+            "reply": reply_json(p.reply.as_ref()), "tls": tls_json(p.tls.as_ref()),
+            "report": r.bounce_id.unwrap_or_default() })
     });
     let attempts = parts(m).map(|(s, p)| {
         let to = p.recipients.iter().map(|n| mailbox(m, *n));
         let outcome = AttemptOutcome::of(p.state());
-        let dsn_id = if outcome == AttemptOutcome::Deferred {
-            String::new()
-        } else {
-            id_text(&s.report)
-        };
+        let dsn_id = bounce_id(s, p).unwrap_or_default();
         json!({ "at": when(s.at_ms), "relay": s.relay, "recipients": to.collect::<Vec<_>>(),
             "outcome": outcome.as_str(), "nextTryAt": when(p.due_ms), "report": dsn_id,
             "reply": reply_json(p.reply.as_ref()), "tls": tls_json(p.tls.as_ref()) })
@@ -435,6 +259,7 @@ pub(crate) fn to_json(m: &v1::MessageHistory) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sealane_wire::v1::recipient_record::State;
 
     fn part(n: u32, state: State) -> v1::MessageHistoryPart {
         v1::MessageHistoryPart {
@@ -481,10 +306,7 @@ mod tests {
     #[test]
     fn each_recipient_shows_its_outcome_and_failures_name_the_dsn() {
         let m = ended();
-        let ends: Vec<String> = (0..)
-            .zip(&m.recipients)
-            .map(|(n, p)| describe_state(&m, p, n))
-            .collect();
+        let ends: Vec<String> = recipients(&m).into_iter().map(|r| r.description).collect();
         let dsn_id = id_text(&[2; 16]);
         assert_eq!(
             ends,

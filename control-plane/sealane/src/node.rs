@@ -2,11 +2,13 @@
 //! factor.
 use crate::{
     Connection, Output, Wait,
+    connect::call_error,
     policy::with_revisions,
-    reachability::{self, PeerReports, Reachability, describe},
     show::{date, now_ms, print, table},
     states::NodeState,
 };
+use sealane_admin::{PeerReports, Reachability};
+use sealane_admin_client::nodes::{self, describe};
 use sealane_wire::v1::{self, admin_client::AdminClient, change_node_request::Action};
 use serde_json::{Value, json};
 use std::{io::IsTerminal, time::Duration};
@@ -26,13 +28,14 @@ fn zone(n: &v1::NodeInfo) -> Option<&str> {
 }
 
 pub(crate) async fn fetch_nodes(connection: &Connection) -> anyhow::Result<v1::ListNodesReply> {
-    connection
-        .first(|c| async move {
-            AdminClient::new(c)
-                .list_nodes(v1::ListNodesRequest {})
-                .await
-        })
-        .await
+    let entries = connection.entries()?;
+    nodes::list(&entries).await.map_err(call_error)
+}
+
+/// Asks all nodes about their peers. There are no reports if no node answers.
+async fn peer_reports(connection: &Connection) -> PeerReports {
+    let cluster = connection.cluster().await.unwrap_or_default();
+    cluster.peer_reports().await
 }
 
 fn as_json(reply: &v1::ListNodesReply, reports: &PeerReports) -> Value {
@@ -54,7 +57,7 @@ pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Res
     let nodes = fetch_nodes(connection).await?;
     let (reply, reports) = tokio::join!(
         Box::pin(with_revisions(connection, nodes)),
-        Box::pin(reachability::gather(connection))
+        Box::pin(peer_reports(connection))
     );
     print(output, &as_json(&reply, &reports), || {
         let mut notes = String::new();

@@ -1,19 +1,16 @@
 //! `sealane policy`: applies, inspects and rolls back the cluster's policy.
 pub(crate) mod apply;
 mod edit;
-mod expiry;
 mod explain;
 mod history;
 mod owners;
 mod password;
 mod wait;
 
-use crate::{Connection, Output};
+use crate::{Connection, Output, connect::call_error};
 use clap::Subcommand;
-pub(crate) use expiry::expiring;
-use sealane_policy::{MAX_POLICY, MAX_RESPONSE_BYTES};
-use sealane_wire::v1::{self, policy_client::PolicyClient};
-use tonic::transport::Channel;
+pub(crate) use sealane_admin_client::policy::expiring;
+use sealane_wire::v1;
 pub(crate) use wait::with_revisions;
 
 #[derive(Subcommand, Debug)]
@@ -77,16 +74,10 @@ pub(crate) enum PolicyCommand {
     Verifier,
 }
 
-fn client(channel: Channel) -> PolicyClient<Channel> {
-    PolicyClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
-}
-
 pub(crate) async fn current(connection: &Connection) -> anyhow::Result<v1::PolicySet> {
-    connection
-        .first_with(MAX_POLICY, |c| async move {
-            client(c).get(v1::PolicyGetRequest {}).await
-        })
-        .await
+    let entries = connection.entries()?;
+    let set = sealane_admin_client::policy::current(&entries).await;
+    set.map_err(call_error)
 }
 
 /// Prints a policy as YAML unless JSON was requested. YAML is the default even in a pipe, so that

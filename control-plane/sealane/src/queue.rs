@@ -5,13 +5,10 @@ mod list;
 mod show;
 mod summary;
 
-pub(crate) use list::find;
-
 use crate::{Connection, Output};
 use clap::{Args, Subcommand};
-use sealane_wire::v1::{
-    change_messages_request::Action, queued_recipient::Reason, read_message_request::Part,
-};
+use sealane_admin_client::queue::reason_name;
+use sealane_wire::v1::{change_messages_request::Action, read_message_request::Part};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum QueueCommand {
@@ -124,15 +121,6 @@ pub(crate) async fn run(
         },
     };
     change.run(connection, output).await
-}
-
-/// Returns the keyword for a reason in JSON and in `--reason`. Empty if an older control plane gave
-/// no reason.
-fn reason_name(reason: Reason) -> String {
-    match reason {
-        Reason::Unspecified => String::new(),
-        known => known.as_str_name().to_ascii_lowercase(),
-    }
 }
 
 /// Truncates text to `max_chars` characters for a table cell, marking the cut with an ellipsis.

@@ -339,7 +339,7 @@ pub(crate) async fn run(
         // The key is not final yet, so `sealane dns records` prints the TLSA record later.
         keys: Vec::new(),
     };
-    let today = crate::dkim::today();
+    let today = sealane_admin_client::dns::today();
     let mut records = sealane_dns_records::records(&[host], &domains, &documents, today);
     // The domain may have these already, and a second record would invalidate the first.
     records.retain(|r| !matches!(r.purpose, Purpose::Dmarc | Purpose::TlsReports));

@@ -1,36 +1,15 @@
 //! `sealane cluster status`, and output formatting for all commands.
-use crate::{
-    Connection, Output,
-    connect::{Unreachable, causes},
-};
+use crate::{Connection, Output};
 use comfy_table::{Table, presets::NOTHING};
-use sealane_wire::v1;
+use sealane_admin_client::status::{ClusterView, gather, group_name, placed};
+pub(crate) use sealane_admin_client::text::{age, date, last_reply};
 use serde_json::{Value, json};
-use std::{io::Write as _, time::Duration};
-
-/// Timeout for one node's status.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+use std::io::Write as _;
 
 pub(crate) fn table(header: &[&str]) -> Table {
     let mut t = Table::new();
     t.load_preset(NOTHING).set_header(header);
     t
-}
-
-pub(crate) fn age(ms: u64) -> String {
-    match ms / 1000 {
-        s @ 0..=119 => format!("{s}s"),
-        s @ 120..=7199 => format!("{}m", s / 60),
-        s @ 7200..=172_799 => format!("{}h", s / 3600),
-        s => format!("{}d", s / 86_400),
-    }
-}
-
-pub(crate) fn date(ms: u64) -> String {
-    let at = i64::try_from(ms)
-        .ok()
-        .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    at.map(|t| t.to_string()).unwrap_or_default()
 }
 
 pub(crate) fn now_ms() -> u64 {
@@ -61,61 +40,13 @@ pub(crate) fn print(output: Output, json: &Value, table: impl FnOnce() -> String
     }
 }
 
-/// Formats a next hop's reply, or a local error, which has no SMTP code.
-pub(crate) fn last_reply(reply: &v1::Reply) -> String {
-    let code = match reply.code {
-        0 => String::new(),
-        code => code.to_string(),
-    };
-    let words = [code.as_str(), &reply.enhanced, &reply.text];
-    let parts: Vec<&str> = words.into_iter().filter(|w| !w.is_empty()).collect();
-    parts.join(" ")
-}
-
-/// Whether a group's voters are exactly those that the placement assigns to it.
-pub(crate) fn placed(g: &v1::GroupStatus) -> bool {
-    g.voters.len() == g.wanted.len() && g.wanted.iter().all(|n| g.voters.contains(n))
-}
-
-/// The cluster's status, merged from all reachable nodes.
-#[derive(Debug)]
-pub(crate) struct ClusterView {
-    /// The reply of the first node that answered.
-    pub(crate) head: v1::ClusterStatusReply,
-    /// The most authoritative status of each Raft group.
-    pub(crate) groups: Vec<v1::GroupStatus>,
-    /// The unreachable nodes, each with its error.
-    pub(crate) causes: Vec<String>,
-    /// Each node's address, and how far its clock is from this machine's, in milliseconds. Older
-    /// nodes do not report their time, and are left out.
-    pub(crate) clock_skews: Vec<(String, u64)>,
-    /// The nodes that refuse new mail because their volume is full.
-    pub(crate) full: Vec<String>,
-}
-
-/// Queries every node.
-pub(crate) async fn gather(connection: &Connection) -> anyhow::Result<ClusterView> {
-    let survey = connection.cluster().await?.survey(STATUS_TIMEOUT).await;
-    let causes = causes(&survey.unreached);
-    let Some(head) = survey.status() else {
-        return Err(Unreachable(causes.join("\n")).into());
-    };
-    Ok(ClusterView {
-        groups: head.groups.clone(),
-        head,
-        causes,
-        clock_skews: survey.clock_skews(),
-        full: survey.full(),
-    })
-}
-
 pub(crate) async fn cluster_status(connection: &Connection, output: Output) -> anyhow::Result<()> {
     let ClusterView {
         head,
         groups,
         causes,
         ..
-    } = gather(connection).await?;
+    } = gather(&connection.cluster().await?).await?;
     for c in &causes {
         eprintln!("not reached: {}", c.trim_start());
     }
@@ -135,14 +66,9 @@ pub(crate) async fn cluster_status(connection: &Connection, output: Output) -> a
             "WAITING", "OLDEST",
         ]);
         for g in &groups {
-            let name = if g.group == 0 {
-                "meta".to_owned()
-            } else {
-                format!("shard {}", g.group)
-            };
             let list = |l: &[u64]| l.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
             t.add_row([
-                name,
+                group_name(g),
                 if g.leader == 0 {
                     "none".into()
                 } else {
@@ -178,21 +104,4 @@ pub(crate) async fn cluster_status(connection: &Connection, output: Output) -> a
         )
     });
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_local_error_is_shown_without_an_smtp_code() {
-        let mut reply = v1::Reply {
-            enhanced: "4.4.1".into(),
-            text: "connection refused".into(),
-            ..Default::default()
-        };
-        assert_eq!(last_reply(&reply), "4.4.1 connection refused");
-        reply.code = 451;
-        assert_eq!(last_reply(&reply), "451 4.4.1 connection refused");
-    }
 }

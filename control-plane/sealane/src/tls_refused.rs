@@ -1,13 +1,12 @@
 //! `sealane tls refused`: lists clients that could not submit mail because they lack working TLS.
 use crate::{
     Connection, Output,
+    connect::call_error,
     show::{date, print, table},
 };
-use sealane_wire::v1::{self, transport_client::TransportClient};
+use sealane_admin_client::tls::refusals;
+use sealane_wire::v1;
 use serde_json::{Value, json};
-
-/// Maximum size of the response, in bytes, which may list a thousand clients.
-const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 fn as_json(client: &v1::TlsRefusal) -> Value {
     json!({
@@ -45,14 +44,8 @@ fn listed(clients: &[v1::TlsRefusal]) -> String {
 }
 
 pub(crate) async fn run(connection: &Connection, output: Output) -> anyhow::Result<()> {
-    let ask = |channel| async move {
-        let client = TransportClient::new(channel);
-        let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
-        client
-            .list_tls_refusals(v1::ListTlsRefusalsRequest {})
-            .await
-    };
-    let clients = connection.first(ask).await?.clients;
+    let entries = connection.entries()?;
+    let clients = refusals(&entries).await.map_err(call_error)?;
     let value: Vec<Value> = clients.iter().map(as_json).collect();
     print(output, &json!({ "clients": value }), || listed(&clients));
     Ok(())

@@ -2,17 +2,15 @@
 //! our mail servers.
 use crate::{
     Connection, Output,
+    connect::call_error,
     show::{print, table},
     tls_learn::{self, LearnArgs},
     tls_refused,
 };
 use clap::Subcommand;
-use jiff::Timestamp;
-use sealane_wire::v1::{self, tls_policy_sessions::PolicyType, transport_client::TransportClient};
+use sealane_admin_client::tls::reports::{causes, date, failed, kind, list};
+use sealane_wire::v1;
 use serde_json::{Value, json};
-
-/// Maximum number of failure types per table row. JSON output has all of them.
-const MAX_FAILURE_TYPES: usize = 3;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum TlsCommand {
@@ -37,48 +35,6 @@ pub(crate) enum TlsCommand {
     /// Each address has one row, which is dropped 30 days after its last attempt. No setting admits
     /// clients without TLS.
     Refused,
-}
-
-fn date(day: u32) -> String {
-    let at = Timestamp::from_second(i64::from(day) * 86_400);
-    at.map(|t| t.strftime("%Y-%m-%d").to_string())
-        .unwrap_or_default()
-}
-
-fn kind(policy: &v1::TlsPolicySessions) -> &'static str {
-    match policy.r#type() {
-        PolicyType::NoPolicyFound => "none",
-        PolicyType::Tlsa => "DANE",
-        PolicyType::Sts => "MTA-STS",
-    }
-}
-
-fn failed(policy: &v1::TlsPolicySessions) -> u64 {
-    let sum = |sum: u64, f: &v1::TlsFailures| sum.saturating_add(f.sessions);
-    policy.failures.iter().fold(0, sum)
-}
-
-/// Lists a policy's most frequent failures, such as "certificate-expired at mx1.example (3)".
-fn causes(policy: &v1::TlsPolicySessions) -> String {
-    let one = |f: &v1::TlsFailures| {
-        let at = if f.mx_host.is_empty() {
-            String::new()
-        } else {
-            format!(" at {}", f.mx_host)
-        };
-        format!("{}{at} ({})", f.result, f.sessions)
-    };
-    let mut by_frequency: Vec<&v1::TlsFailures> = policy.failures.iter().collect();
-    by_frequency.sort_by_key(|f| std::cmp::Reverse(f.sessions));
-    let mut parts: Vec<String> = by_frequency
-        .iter()
-        .take(MAX_FAILURE_TYPES)
-        .map(|f| one(f))
-        .collect();
-    if by_frequency.len() > MAX_FAILURE_TYPES {
-        parts.push(format!("{} more", by_frequency.len() - MAX_FAILURE_TYPES));
-    }
-    parts.join(", ")
 }
 
 fn as_json(report: &v1::ReceivedTlsReport) -> Value {
@@ -112,22 +68,9 @@ pub(crate) async fn run(
         TlsCommand::Learn(args) => return tls_learn::run(args, connection, requested_output).await,
         TlsCommand::Refused => return tls_refused::run(connection, output).await,
     };
-    let domain = domain.map(|d| {
-        let key = sealane_policy::stored_key(&format!("Domain/{d}"));
-        key.trim_start_matches("Domain/").to_ascii_lowercase()
-    });
-    let request = v1::ListTlsReportsRequest {
-        domain: domain.unwrap_or_default(),
-    };
-    let ask = |channel| {
-        let request = request.clone();
-        async move {
-            TransportClient::new(channel)
-                .list_tls_reports(request)
-                .await
-        }
-    };
-    let reports = connection.first(ask).await?.reports;
+    let entries = connection.entries()?;
+    let reports = list(&entries, domain.as_deref()).await;
+    let reports = reports.map_err(call_error)?;
     let value: Vec<Value> = reports.iter().map(as_json).collect();
     print(output, &json!({ "reports": value }), || {
         let mut t = table(&[
@@ -150,34 +93,4 @@ pub(crate) async fn run(
         t.to_string()
     });
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_most_frequent_causes_come_first() {
-        let failure = |mx: &str, sessions| v1::TlsFailures {
-            result: "certificate-expired".into(),
-            mx_host: mx.into(),
-            sessions,
-            ..Default::default()
-        };
-        let policy = v1::TlsPolicySessions {
-            failures: vec![
-                failure("", 1),
-                failure("m1", 5),
-                failure("m2", 2),
-                failure("m3", 1),
-            ],
-            ..Default::default()
-        };
-        let expected = "certificate-expired at m1 (5), certificate-expired at m2 (2), certificate-expired (1), 1 more";
-        assert_eq!(causes(&policy), expected);
-        assert_eq!(
-            (failed(&policy), date(20_000)),
-            (9, "2024-10-04".to_owned())
-        );
-    }
 }

@@ -44,6 +44,8 @@ const DRIVERS: &[&str] = &[
     "sealane-admin",
     "sealane-store",
     "sealane-backup-file",
+    "sealane-admin-client",
+    "sealane-doctor",
     "sealane-policy-check",
 ];
 

@@ -1,9 +1,9 @@
 //! Finds certificates, revocation lists and keys in the policy that have expired or will soon.
-use crate::show::now_ms;
+use sealane_runtime::world::now_ms;
 use sealane_wire::v1;
 
 /// Returns one warning per expiring item, prefixed with its document and field.
-pub(crate) fn expiring(documents: &[v1::Document]) -> Vec<String> {
+pub fn expiring(documents: &[v1::Document]) -> Vec<String> {
     let texts = sealane_policy::pem_texts(documents);
     let ends = texts.into_iter().flat_map(|(field, text)| {
         let ends = sealane_content::expiring(text.as_bytes(), now_ms() / 1000);

@@ -1,15 +1,15 @@
-//! Describes the TLS of a delivery attempt in text output. JSON output has the recorded values.
+//! Describes the TLS of a delivery attempt in words.
 use sealane_tls_policy::DecidedBy;
 
 /// Returns the name of the TLS rule with the recorded `code`, or the code if it is unknown.
-pub(crate) fn rule(code: &str) -> String {
+pub fn rule(code: &str) -> String {
     code.parse()
         .map_or_else(|_| code.to_owned(), DecidedBy::name)
 }
 
 /// Describes a session: its TLS version, the rule that applied, and the certificate check's result.
 /// Any of the three may be empty.
-pub(crate) fn session(version: &str, code: &str, verification: &str) -> String {
+pub fn session(version: &str, code: &str, verification: &str) -> String {
     let parts = [version.to_owned(), rule(code), check(code, verification)];
     let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     parts.join(", ")

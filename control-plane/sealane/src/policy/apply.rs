@@ -1,8 +1,9 @@
 //! `policy apply`.
-use super::{client, current, password, wait};
-use crate::{Connection, Output};
+use super::{current, wait};
+use crate::{Connection, Output, connect::call_error};
 use anyhow::Context;
 use clap::Args;
+use sealane_admin_client::policy::{self, Draft};
 use sealane_policy::describe_change;
 use sealane_wire::v1;
 use serde_json::{Value, json};
@@ -40,31 +41,26 @@ pub(super) fn read(file: &str) -> anyhow::Result<Vec<u8>> {
 }
 
 /// Parses a policy file, replaces its passwords with verifiers, and checks its size.
-pub(super) async fn documents(
+async fn documents(
     connection: &Connection,
     text: &[u8],
     file: &str,
 ) -> anyhow::Result<Vec<v1::Document>> {
-    let (mut documents, passwords) = sealane_policy::parse_with_passwords(text, file)?;
-    if !passwords.is_empty() {
-        let stored = current(connection).await?.documents;
-        let verifiers = password::verifiers(&passwords, &stored)?;
-        sealane_policy::set_verifiers(&mut documents, verifiers);
-    }
-    sealane_policy::check_size([], &documents, &[]).with_context(|| file.to_owned())?;
-    Ok(documents)
+    let draft = Draft::parse(text, file)?;
+    let stored = if draft.has_passwords() {
+        current(connection).await?.documents
+    } else {
+        Vec::new()
+    };
+    Ok(draft.into_documents(&stored)?)
 }
 
 pub(crate) async fn send(
     connection: &Connection,
     request: v1::PolicyApplyRequest,
 ) -> anyhow::Result<v1::PolicyApplyReply> {
-    connection
-        .first_with(sealane_policy::size(&request.documents), |c| {
-            let request = request.clone();
-            async move { client(c).apply(request).await }
-        })
-        .await
+    let entries = connection.entries()?;
+    policy::apply(&entries, request).await.map_err(call_error)
 }
 
 pub(super) async fn run(

@@ -2,7 +2,8 @@
 use super::{apply, current};
 use crate::{Connection, Output, show::now_ms};
 use anyhow::{Context, ensure};
-use sealane_policy::{PolicyError, document_key};
+use sealane_admin_client::policy::{Draft, Scope};
+use sealane_policy::PolicyError;
 use sealane_wire::v1;
 use std::{
     fs,
@@ -76,15 +77,7 @@ async fn apply_text(
     path: &Path,
 ) -> anyhow::Result<v1::PolicyApplyReply> {
     let file = path.display().to_string();
-    let documents = apply::documents(connection, text, &file).await?;
-    let named: Vec<String> = documents.iter().map(document_key).collect();
-    let gone = set.documents.iter().map(document_key);
-    let request = v1::PolicyApplyRequest {
-        remove: gone.filter(|key| !named.contains(key)).collect(),
-        documents,
-        expected_revision: set.revision,
-        dry_run: false,
-    };
+    let request = Draft::parse(text, &file)?.into_request(set, &Scope::WholePolicy)?;
     apply::send(connection, request).await
 }
 

@@ -1,10 +1,13 @@
 //! `policy explain`.
 use super::{apply, current, history};
 use crate::{Connection, Output, UsageError, show::print};
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use clap::{Args, ValueEnum};
-use sealane_policy::{ListenerRole, PolicySnapshot, Question, ReceivedMessage, document_key};
-use sealane_types::{DomainName, Mailbox, ReversePath};
+use sealane_admin_client::policy::explain::{
+    ExplainError, Inquiry, addresses, explain, or_local_name, recipient, sender,
+};
+use sealane_policy::{ListenerRole, ReceivedMessage, document_key};
+use sealane_types::Mailbox;
 use sealane_wire::v1;
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -58,53 +61,14 @@ enum Listener {
     Submission,
 }
 
-/// Strips the angle brackets from an address such as `<a@b.example>`, as copied from logs and
-/// headers.
-fn bare(text: &str) -> &str {
-    let text = text.trim();
-    let inner = text.strip_prefix('<').and_then(|t| t.strip_suffix('>'));
-    inner.unwrap_or(text)
-}
-
-fn sender(text: &str) -> Result<ReversePath, String> {
-    ReversePath::parse(bare(text)).map_err(|e| e.to_string())
-}
-
-fn recipient(text: &str) -> Result<Mailbox, String> {
-    Mailbox::parse(bare(text)).map_err(|e| e.to_string())
-}
-
-/// Checks an address with `parse`. It may lack its domain, which the policy may supply.
-fn or_local_name<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<String, String> {
-    let any_domain = DomainName::parse("example").ok();
-    parse(&completed(text, any_domain.as_ref())).map(|_| text.to_owned())
-}
-
-/// Adds the submitter's default domain to an address that has none.
-fn completed(text: &str, default_domain: Option<&DomainName>) -> String {
-    match (bare(text), default_domain) {
-        (name, Some(domain)) if !name.is_empty() && !name.contains('@') => {
-            format!("{name}@{domain}")
-        }
-        (address, _) => address.to_owned(),
-    }
-}
-
-/// Returns the sender and the recipient, completed with the submitter's default domain.
-fn addresses(
-    from: &str,
-    to: &str,
-    domain: Option<&DomainName>,
-) -> Result<(ReversePath, Mailbox), UsageError> {
-    let incomplete = |option: &str, why: String| {
-        UsageError(format!(
-            "{option}: {why}: write user@domain, or name a submitter with a defaultDomain"
-        ))
+/// Converts an error so that it names the option, and decides the exit code.
+fn explain_error(error: ExplainError) -> anyhow::Error {
+    let (option, why) = match error {
+        ExplainError::Policy(error) => return anyhow::Error::new(error).context("the policy"),
+        ExplainError::Sender(why) => ("--from", why),
+        ExplainError::Recipient(why) => ("--to", why),
     };
-    Ok((
-        sender(&completed(from, domain)).map_err(|e| incomplete("--from", e))?,
-        recipient(&completed(to, domain)).map_err(|e| incomplete("--to", e))?,
-    ))
+    UsageError(format!("{option}: {why}")).into()
 }
 
 fn field(text: &str) -> Result<(String, String), &'static str> {
@@ -167,29 +131,26 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     if args.user.is_none() && args.client.is_none() {
         // No submitter can supply a domain, so report the mistake without asking the cluster.
-        addresses(&args.from, &args.to, None)?;
+        addresses(&args.from, &args.to, None).map_err(explain_error)?;
     }
     let (name, set) = policy(&args, connection).await?;
-    let snapshot = PolicySnapshot::new(set.revision, set.documents).context("the policy")?;
     let message = message(&args);
     let listener_role = args.listener.map(|l| match l {
         Listener::Mx => ListenerRole::Mx,
         Listener::Submission => ListenerRole::Submission,
     });
-    let (_, submitter) = snapshot.identify(listener_role, args.user.as_deref(), args.client);
-    let domain = submitter.and_then(|name| snapshot.default_domain(name));
-    let (from, to) = addresses(&args.from, &args.to, domain)?;
-    let question = Question {
-        from,
+    let inquiry = Inquiry {
+        from: args.from,
         author: args.header_from,
-        to,
+        to: args.to,
         client: args.client,
         client_name: args.client_name,
         helo: args.helo,
         user: args.user,
         listener_role,
+        message,
     };
-    let answer = sealane_policy::explain_message(&snapshot, &question, &message);
+    let answer = explain(set, inquiry).map_err(explain_error)?;
     let mut value = serde_json::to_value(&answer)?;
     value["policy"] = name.as_str().into();
     print(output, &value, || format!("policy     {name}\n{answer}"));
@@ -213,30 +174,10 @@ mod tests {
     }
 
     #[test]
-    fn addresses_may_be_copied_with_their_brackets() {
-        assert_eq!(
-            recipient("<a@b.example>").unwrap(),
-            recipient("a@b.example").unwrap()
-        );
-        assert!(sender("<>").unwrap().mailbox().is_none());
-        assert!(recipient("nobody at all").is_err());
-    }
-
-    #[test]
     fn a_local_name_without_a_default_domain_exits_with_2() {
         for (from, to) in [("root", "a@b.example"), ("a@b.example", "root")] {
             let error = addresses(from, to, None).unwrap_err();
-            assert_eq!(crate::exit_code(&error.into()), 2);
-        }
-    }
-
-    #[test]
-    fn a_local_name_waits_for_the_default_domain() {
-        assert!(or_local_name("<root>", recipient).is_ok());
-        assert!(or_local_name("nobody at all", recipient).is_err());
-        let domain = DomainName::parse("a.example").ok();
-        for (text, whole) in [("<root>", "root@a.example"), ("<>", ""), ("a@b", "a@b")] {
-            assert_eq!(completed(text, domain.as_ref()), whole);
+            assert_eq!(crate::exit_code(&explain_error(error)), 2);
         }
     }
 }

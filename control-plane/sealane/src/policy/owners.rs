@@ -1,15 +1,16 @@
 //! `policy owners`: which RelayPolicy each document comes from.
-use super::client;
 use crate::{
     Connection, Output,
+    connect::call_error,
     show::{print, table},
 };
-use sealane_wire::v1::{self, policy_owners::Scope};
+use sealane_admin_client::policy;
+use sealane_wire::v1::policy_owners::Scope;
 use serde_json::{Value, json};
 
 pub(super) async fn run(connection: &Connection, output: Output) -> anyhow::Result<()> {
-    let ask = |c| async move { client(c).get_owners(v1::PolicyOwnersRequest {}).await };
-    let record = connection.first(ask).await?;
+    let entries = connection.entries()?;
+    let record = policy::owners(&entries).await.map_err(call_error)?;
     let (scope, meaning) = match record.scope() {
         Scope::Nothing => ("nothing", "No operator enforces a RelayPolicy at present."),
         Scope::Listed => ("listed", "You may change all other documents."),

@@ -5,12 +5,12 @@ use crate::{
     connect::{call_error, report_gaps},
     show::print,
 };
-use anyhow::{Context, bail};
-use sealane_admin::{self as admin, Cluster};
-use sealane_wire::v1::{self, admin_client::AdminClient, change_messages_request::Action};
+use anyhow::bail;
+use sealane_admin as admin;
+use sealane_admin_client::queue::{self, Interrupted};
+use sealane_wire::v1::{self, change_messages_request::Action};
 use serde_json::json;
 use std::io::{BufRead, IsTerminal, Write};
-use tonic::{Code, Response};
 
 #[derive(Debug)]
 pub(super) struct Change {
@@ -26,7 +26,7 @@ pub(super) struct Change {
 impl Change {
     pub(super) async fn run(self, connection: &Connection, output: Output) -> anyhow::Result<()> {
         let destination = self.which.destination.clone().unwrap_or_default();
-        let destination = destination.trim_end_matches('.').to_ascii_lowercase();
+        let destination = queue::destination(&destination);
         let all = self.which.all || !destination.is_empty();
         let mut held = Vec::new();
         if self.new || (all && self.action == Action::Release) {
@@ -50,7 +50,8 @@ impl Change {
         if self.confirm_first {
             confirm(&selection)?;
         }
-        let done = apply(&cluster, &change, &selection).await?;
+        let done = queue::apply(&cluster, &change, &selection).await;
+        let done = done.map_err(interrupted)?;
         let value = json!({
             "changed": done.changed, "missing": done.missing, "delivering": done.delivering, "destinations": held,
             "shardsMissing": selection.gaps.missing_shards,
@@ -68,28 +69,13 @@ impl Change {
         connection: &Connection,
         destination: &str,
     ) -> anyhow::Result<Vec<String>> {
-        let releases = self.action == Action::Release;
-        let request = v1::HoldDestinationRequest {
-            destination: destination.to_owned(),
-            reason: self.reason.clone(),
+        let entries = connection.entries()?;
+        let changed = if self.action == Action::Release {
+            queue::release_destination(&entries, destination).await
+        } else {
+            queue::hold_destination(&entries, destination, &self.reason).await
         };
-        let reply = connection.first(|c| {
-            let request = request.clone();
-            async move {
-                match AdminClient::new(c).hold_destination(request).await {
-                    // An older control plane cannot hold destinations, so there is nothing to
-                    // release.
-                    Err(s)
-                        if releases
-                            && matches!(s.code(), Code::Unimplemented | Code::PermissionDenied) =>
-                    {
-                        Ok(Response::new(v1::HoldDestinationReply::default()))
-                    }
-                    answer => answer,
-                }
-            }
-        });
-        Ok(reply.await?.changed)
+        changed.map_err(call_error)
     }
 
     /// Formats the result as text.
@@ -99,13 +85,7 @@ impl Change {
         held: &[String],
         destination: &str,
     ) -> String {
-        let verb = match self.action {
-            Action::Hold => "held",
-            Action::Release => "released",
-            Action::Retry => "due now",
-            Action::Delete => "deleted",
-            Action::Return | Action::Unspecified => "returned",
-        };
+        let verb = queue::outcome_text(self.action);
         let each = |ids: &[String], what: &str| -> Vec<String> {
             ids.iter().map(|id| format!("{id}  {what}")).collect()
         };
@@ -145,26 +125,15 @@ impl Change {
     }
 }
 
-async fn apply(
-    cluster: &Cluster,
-    change: &admin::Change,
-    selection: &admin::Selection,
-) -> anyhow::Result<v1::ChangeMessagesReply> {
-    let mut done = v1::ChangeMessagesReply::default();
-    for batch in selection.batches() {
-        let reply = cluster.change(change, &batch).await.map_err(call_error);
-        let reply = match done.changed.len() {
-            0 => reply?,
-            before => reply.with_context(|| {
-                let number = selection.ids().count();
-                format!("{before} of {number} messages were changed; run it again for the others")
-            })?,
-        };
-        done.changed.extend(reply.changed);
-        done.missing.extend(reply.missing);
-        done.delivering.extend(reply.delivering);
+/// Converts the error so that it decides the exit code, and says how far the change got.
+fn interrupted(error: Interrupted) -> anyhow::Error {
+    let cause = call_error(error.cause);
+    match (error.changed, error.selected) {
+        (0, _) => cause,
+        (before, number) => cause.context(format!(
+            "{before} of {number} messages were changed; run it again for the others"
+        )),
     }
-    Ok(done)
 }
 
 fn confirm(selection: &admin::Selection) -> anyhow::Result<()> {

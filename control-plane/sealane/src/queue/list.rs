@@ -1,11 +1,12 @@
-//! `queue list`, and the queue search that other commands share.
+//! `queue list`.
 use super::{reason_name, truncate};
 use crate::{
     Connection, Output,
     connect::{missing_shards, report_gaps},
-    show::{age, date, last_reply, now_ms, print, table},
+    show::{age, date, now_ms, print, table},
 };
 use clap::{Args, ValueEnum};
+use sealane_admin_client::queue::wait_reason;
 use sealane_runtime::config::ConfigSpan;
 use sealane_wire::v1::{self, queued_recipient::Reason};
 use serde_json::{Value, json};
@@ -78,20 +79,6 @@ impl From<WaitReason> for Reason {
     }
 }
 
-/// Returns the oldest `limit` messages that match `filter` and `wanted`, and the total number of
-/// queued messages.
-pub(crate) async fn find(
-    connection: &Connection,
-    filter: v1::ListQueueRequest,
-    limit: usize,
-    wanted: impl Fn(&v1::QueuedMessage) -> bool + Sync,
-) -> anyhow::Result<v1::QueuePage> {
-    let cluster = connection.cluster().await?;
-    let found = cluster.find_queued(&filter, limit, wanted).await?;
-    report_gaps(found.gaps.as_ref());
-    Ok(found)
-}
-
 pub(super) fn message_json(m: &v1::QueuedMessage) -> Value {
     json!({
         "id": m.id, "reversePath": m.reverse_path, "size": m.size, "acceptedAt": date(m.accepted_at_ms),
@@ -106,15 +93,6 @@ pub(super) fn message_json(m: &v1::QueuedMessage) -> Value {
                 "tlsRow": l.tls_row })),
         })).collect::<Vec<_>>(),
     })
-}
-
-/// Returns why a recipient is waiting. Older control planes give no reason, so the last reply is
-/// used instead.
-fn why(r: &v1::QueuedRecipient) -> String {
-    match &r.last_reply {
-        Some(l) if r.reason.is_empty() => last_reply(l),
-        _ => r.reason.clone(),
-    }
 }
 
 /// Formats the summary line below the table.
@@ -148,7 +126,9 @@ pub(super) async fn run(
         ..Default::default()
     };
     let filtered = filter != v1::ListQueueRequest::default();
-    let reply = find(connection, filter, limit, |_| true).await?;
+    let cluster = connection.cluster().await?;
+    let reply = cluster.find_queued(&filter, limit, |_| true).await?;
+    report_gaps(reply.gaps.as_ref());
     let value = json!({
         "totalWaiting": reply.total_waiting, "shardsMissing": missing_shards(reply.gaps.as_ref()),
         "messages": reply.messages.iter().map(message_json).collect::<Vec<_>>(),
@@ -167,7 +147,7 @@ pub(super) async fn run(
                     r.mailbox.clone(),
                     r.state.clone(),
                     r.attempts.to_string(),
-                    truncate(&why(r), MAX_REASON_CHARS),
+                    truncate(&wait_reason(r), MAX_REASON_CHARS),
                 ]);
             }
         }

@@ -7,6 +7,7 @@ use crate::{
     states::RecipientState,
 };
 use comfy_table::{Table, presets::NOTHING};
+use sealane_admin_client::tls::text::rule as rule_name;
 use sealane_wire::v1;
 use serde_json::json;
 
@@ -109,7 +110,7 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
     let mut recipients = table(&["TO", "STATE", "TRIES", "REASON", "LAST REPLY"]);
     for r in &message.recipients {
         let mut last = r.last_reply.as_ref().map_or(String::new(), |l| {
-            let rule = crate::tls_text::rule(&l.tls_row);
+            let rule = rule_name(&l.tls_row);
             let about = [("", &l.remote), ("TLS rule ", &rule)];
             let about = about.iter().filter(|(_, value)| !value.is_empty());
             let about: Vec<_> = about

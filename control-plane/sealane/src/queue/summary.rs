@@ -7,6 +7,7 @@ use crate::{
 };
 use anyhow::bail;
 use clap::Args;
+use sealane_admin_client::queue::NextAttempt;
 use sealane_wire::v1;
 use serde_json::json;
 use std::{io::IsTerminal, time::Duration};
@@ -66,21 +67,14 @@ fn format_text(s: &v1::QueueSummary) -> String {
     let now = now_ms();
     for d in &s.destinations {
         let dash = || "-".to_owned();
-        let (oldest, next) = match (d.oldest_at_ms, d.next_try_at_ms) {
-            _ if d.waiting == 0 => (dash(), dash()),
-            (0, _) => (dash(), "now".to_owned()),
-            (at, 0) => (age(now.saturating_sub(at)), "now".to_owned()),
-            (at, next) => (
-                age(now.saturating_sub(at)),
-                format!("in {}", age(next.saturating_sub(now))),
-            ),
+        let oldest = match d.oldest_at_ms {
+            at if at > 0 && d.waiting > 0 => age(now.saturating_sub(at)),
+            _ => dash(),
         };
-        // Show no next try for held mail, or for due mail that something else blocks.
-        let held = d.reason_kind() == v1::queued_recipient::Reason::Held;
-        let next = if held || (d.next_try_at_ms == 0 && !d.reason.is_empty()) {
-            dash()
-        } else {
-            next
+        let next = match NextAttempt::of(d) {
+            NextAttempt::Unscheduled => dash(),
+            NextAttempt::Now => "now".to_owned(),
+            NextAttempt::At(next) => format!("in {}", age(next.saturating_sub(now))),
         };
         t.add_row([
             d.destination.clone(),

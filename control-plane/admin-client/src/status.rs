@@ -1,0 +1,52 @@
+//! The status of the cluster's Raft groups, clocks and volumes.
+use crate::unreached::{Unreachable, causes};
+use sealane_admin::Cluster;
+use sealane_wire::v1;
+use std::time::Duration;
+
+/// Timeout for one node's status.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the name of a group: "meta", or such as "shard 3".
+pub fn group_name(group: &v1::GroupStatus) -> String {
+    match group.group {
+        0 => "meta".to_owned(),
+        n => format!("shard {n}"),
+    }
+}
+
+/// Whether a group's voters are exactly those that the placement assigns to it.
+pub fn placed(g: &v1::GroupStatus) -> bool {
+    g.voters.len() == g.wanted.len() && g.wanted.iter().all(|n| g.voters.contains(n))
+}
+
+/// The cluster's status, merged from all reachable nodes.
+#[derive(Debug)]
+pub struct ClusterView {
+    /// The reply of the first node that answered.
+    pub head: v1::ClusterStatusReply,
+    /// The most authoritative status of each Raft group.
+    pub groups: Vec<v1::GroupStatus>,
+    /// The unreachable nodes, each with its error.
+    pub causes: Vec<String>,
+    /// Each node's address, and how far its clock is from this machine's, in milliseconds. Older
+    /// nodes do not report their time, and are left out.
+    pub clock_skews: Vec<(String, u64)>,
+    /// The nodes that refuse new mail because their volume is full.
+    pub full: Vec<String>,
+}
+
+/// Queries every node. It needs no quorum, and fails only if no node answers.
+pub async fn gather(cluster: &Cluster) -> Result<ClusterView, Unreachable> {
+    let survey = cluster.survey(STATUS_TIMEOUT).await;
+    let Some(head) = survey.status() else {
+        return Err(Unreachable::new(&survey.unreached));
+    };
+    Ok(ClusterView {
+        groups: head.groups.clone(),
+        head,
+        causes: causes(&survey.unreached),
+        clock_skews: survey.clock_skews(),
+        full: survey.full(),
+    })
+}
