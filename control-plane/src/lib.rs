@@ -17,7 +17,6 @@
 //! The control plane does not speak SMTP; only relay nodes do.
 #![forbid(unsafe_code)]
 
-pub mod access;
 pub mod config;
 mod destinations;
 mod evidence;

@@ -9,10 +9,11 @@
 //! The metadata group allocates node ids, using the log index of the allocation. An id is stored on
 //! the volume and never reused, so a node with a wiped volume is a new node.
 use super::{cluster_client, proposer::Proposer};
-use crate::{access, config::ControlPlaneConfig, raft::Groups, registry::Registry};
+use crate::{config::ControlPlaneConfig, raft::Groups, registry::Registry};
 use anyhow::Context;
 use bytes::Bytes;
 use rand::RngCore;
+use sealane_admin::access;
 use sealane_runtime::{grpc, identity::Identity, world::Listener};
 use sealane_store::{NodeIdentity, Store};
 use sealane_types::GroupId;

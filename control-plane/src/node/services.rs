@@ -4,7 +4,6 @@ use super::{
     tasks::Tasks,
 };
 use crate::{
-    access,
     evidence::{CertifiedRpc, EvidenceRpc},
     queue::{
         deliver::DeliverStreams,
@@ -18,7 +17,7 @@ use crate::{
         transport::TransportRpc,
     },
 };
-use sealane_admin::Gateway;
+use sealane_admin::{Gateway, access};
 use sealane_runtime::{grpc, world::Listener};
 use sealane_wire::v1::{
     acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer,

@@ -1,10 +1,10 @@
 //! Tests that run a real leader against a fake member.
 use super::{Group, Groups, GroupsConfig, ProposeError, types::TypeConfig};
-use crate::access;
 use bytes::Bytes;
 use futures_util::{StreamExt, future::join_all, stream::unfold};
 use openraft::RaftMetrics;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType};
+use sealane_admin::access;
 use sealane_runtime::{
     clock::Clock,
     grpc,

@@ -4,8 +4,8 @@ use sealane_runtime::identity::Role::{self, Admin, Backup, Control, Operator, Re
 
 /// The path of a method whose request may carry a whole policy, and so gets a larger size limit.
 /// `RESTORE_POLICY` is the other one; a service can have only one.
-pub(crate) const APPLY_POLICY: &str = "/sealane.v1.Policy/Apply";
-pub(crate) const RESTORE_POLICY: &str = "/sealane.v1.Backup/RestoreCluster";
+pub const APPLY_POLICY: &str = "/sealane.v1.Policy/Apply";
+pub const RESTORE_POLICY: &str = "/sealane.v1.Backup/RestoreCluster";
 
 /// gRPC method path and the roles that may call it.
 pub const TABLE: &[(&str, &[Role])] = &[
