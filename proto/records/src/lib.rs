@@ -170,6 +170,7 @@ mod flow;
 mod revocations;
 mod route;
 mod timing;
+mod visibility;
 pub use convert::{FieldError, domain_of, message_id};
 
 /// The encoded `FileDescriptorSet` of package `sealane.v1`, services included.

@@ -4,6 +4,7 @@
 //! valid; text from outside is parsed once, here.
 #![forbid(unsafe_code)]
 
+mod access_scope;
 mod address;
 mod ids;
 mod message_id_field;
@@ -13,6 +14,7 @@ mod notify;
 mod reply;
 mod tls;
 
+pub use access_scope::{AccessScope, ScopeError};
 pub use address::{AddressError, DomainName, Mailbox, ReversePath};
 pub use ids::{GroupId, IdError, MessageId, NodeId, ShardId};
 pub use message_id_field::message_id_field;
