@@ -1,14 +1,30 @@
-//! The gRPC authorization table, which lists the roles that may call each method. A method that is
-//! missing from it is refused, and a test fails with its name.
-use sealane_runtime::identity::Role::{self, Admin, Backup, Control, Operator, Relay, Viewer};
+//! The gRPC authorization table, which lists the roles that may call each method, and what a method
+//! does for a caller with limits. A method that is missing from it is refused, and a test fails with
+//! its name.
+mod ability;
+mod limits;
+
+pub use ability::{Ability, check_action, may, may_call};
+
+use sealane_runtime::{
+    grpc::AccessTable,
+    identity::Role::{self, Admin, Backup, Control, Helpdesk, Operator, Relay, Viewer},
+};
+
+/// The rules that every node enforces.
+pub const TABLE: AccessTable = AccessTable {
+    roles: ROLES,
+    limits: limits::LIMITS,
+};
 
 /// The path of a method whose request may carry a whole policy, and so gets a larger size limit.
 /// `RESTORE_POLICY` is the other one; a service can have only one.
 pub const APPLY_POLICY: &str = "/sealane.v1.Policy/Apply";
 pub const RESTORE_POLICY: &str = "/sealane.v1.Backup/RestoreCluster";
 
-/// gRPC method path and the roles that may call it.
-pub const TABLE: &[(&str, &[Role])] = &[
+/// gRPC method path and the roles that may call it. The role `console` has no row: it takes the role
+/// of the person for whom it calls.
+const ROLES: &[(&str, &[Role])] = &[
     ("/sealane.v1.Queue/Submit", &[Relay]),
     ("/sealane.v1.Queue/Deliver", &[Relay]),
     ("/sealane.v1.Queue/FetchBody", &[Relay]),
@@ -24,38 +40,69 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("/sealane.v1.Policy/Rollback", &[Admin]),
     (
         "/sealane.v1.Admin/ClusterStatus",
-        &[Admin, Viewer, Operator],
+        &[Admin, Viewer, Helpdesk, Operator],
     ),
     (
         "/sealane.v1.Admin/ListNodes",
-        &[Admin, Viewer, Operator, Backup],
+        &[Admin, Viewer, Helpdesk, Operator, Backup],
     ),
-    ("/sealane.v1.Admin/ListPeers", &[Admin, Viewer]),
-    ("/sealane.v1.Admin/ListFailingRoutes", &[Admin, Viewer]),
-    ("/sealane.v1.Admin/ListQueue", &[Admin, Viewer]),
-    ("/sealane.v1.Admin/ShowMessage", &[Admin, Viewer]),
-    ("/sealane.v1.Admin/ChangeMessages", &[Admin]),
-    ("/sealane.v1.Admin/SummarizeQueue", &[Admin, Viewer]),
+    ("/sealane.v1.Admin/ListPeers", &[Admin, Viewer, Helpdesk]),
+    (
+        "/sealane.v1.Admin/ListFailingRoutes",
+        &[Admin, Viewer, Helpdesk],
+    ),
+    ("/sealane.v1.Admin/ListQueue", &[Admin, Viewer, Helpdesk]),
+    ("/sealane.v1.Admin/ShowMessage", &[Admin, Viewer, Helpdesk]),
+    ("/sealane.v1.Admin/ChangeMessages", &[Admin, Helpdesk]),
+    (
+        "/sealane.v1.Admin/SummarizeQueue",
+        &[Admin, Viewer, Helpdesk],
+    ),
     ("/sealane.v1.Admin/HoldDestination", &[Admin]),
     ("/sealane.v1.Admin/ReadMessage", &[Admin]),
     ("/sealane.v1.Admin/ListAudit", &[Admin, Viewer]),
     ("/sealane.v1.Admin/ChangeNode", &[Admin, Operator]),
-    ("/sealane.v1.ClusterAdmin/GetStatus", &[Admin, Viewer]),
-    ("/sealane.v1.ClusterAdmin/ListNodes", &[Admin, Viewer]),
-    ("/sealane.v1.ClusterAdmin/ListQueue", &[Admin, Viewer]),
-    ("/sealane.v1.ClusterAdmin/SummarizeQueue", &[Admin, Viewer]),
-    ("/sealane.v1.ClusterAdmin/ShowMessage", &[Admin, Viewer]),
+    (
+        "/sealane.v1.ClusterAdmin/GetCaller",
+        &[Admin, Viewer, Helpdesk],
+    ),
+    (
+        "/sealane.v1.ClusterAdmin/GetStatus",
+        &[Admin, Viewer, Helpdesk],
+    ),
+    (
+        "/sealane.v1.ClusterAdmin/ListNodes",
+        &[Admin, Viewer, Helpdesk],
+    ),
+    (
+        "/sealane.v1.ClusterAdmin/ListQueue",
+        &[Admin, Viewer, Helpdesk],
+    ),
+    (
+        "/sealane.v1.ClusterAdmin/SummarizeQueue",
+        &[Admin, Viewer, Helpdesk],
+    ),
+    (
+        "/sealane.v1.ClusterAdmin/ShowMessage",
+        &[Admin, Viewer, Helpdesk],
+    ),
     ("/sealane.v1.ClusterAdmin/ReadMessage", &[Admin]),
-    ("/sealane.v1.ClusterAdmin/ChangeQueue", &[Admin]),
-    ("/sealane.v1.ClusterAdmin/FindMessage", &[Admin, Viewer]),
-    ("/sealane.v1.ClusterAdmin/OpenEvidence", &[Admin, Viewer]),
+    ("/sealane.v1.ClusterAdmin/ChangeQueue", &[Admin, Helpdesk]),
+    (
+        "/sealane.v1.ClusterAdmin/FindMessage",
+        &[Admin, Viewer, Helpdesk],
+    ),
+    (
+        "/sealane.v1.ClusterAdmin/OpenEvidence",
+        &[Admin, Viewer, Helpdesk],
+    ),
     (
         "/sealane.v1.ClusterAdmin/ListFailingRoutes",
-        &[Admin, Viewer],
+        &[Admin, Viewer, Helpdesk],
     ),
     ("/sealane.v1.ClusterAdmin/SummarizeTls", &[Admin, Viewer]),
     ("/sealane.v1.ClusterAdmin/ListAudit", &[Admin, Viewer]),
-    ("/sealane.v1.History/Find", &[Admin, Viewer]),
+    ("/sealane.v1.History/Find", &[Admin, Viewer, Helpdesk]),
     ("/sealane.v1.History/SummarizeTls", &[Admin, Viewer]),
     ("/sealane.v1.Transport/CountTlsSessions", &[Relay]),
     ("/sealane.v1.Transport/TakeTlsReport", &[Relay]),
@@ -71,9 +118,15 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("/sealane.v1.Encryption/GetEncryption", &[Admin]),
     ("/sealane.v1.Encryption/RotateEncryption", &[Admin]),
     ("/sealane.v1.Evidence/SigningKey", &[Relay]),
-    ("/sealane.v1.Evidence/ListTraceKeys", &[Admin, Viewer]),
+    (
+        "/sealane.v1.Evidence/ListTraceKeys",
+        &[Admin, Viewer, Helpdesk],
+    ),
     ("/sealane.v1.Evidence/RotateTraceKey", &[Admin]),
-    ("/sealane.v1.Evidence/OpenEvidence", &[Admin, Viewer]),
+    (
+        "/sealane.v1.Evidence/OpenEvidence",
+        &[Admin, Viewer, Helpdesk],
+    ),
     ("/sealane.v1.Certified/Offer", &[Relay]),
     ("/sealane.v1.Certified/Follow", &[Relay]),
     ("/sealane.v1.Certified/Answer", &[Relay]),
@@ -121,7 +174,7 @@ mod tests {
 
     #[test]
     fn relays_reach_neither_raft_nor_admin() {
-        for (path, roles) in TABLE {
+        for (path, roles) in ROLES {
             let private = [".Raft/", "Admin/", ".Cluster/", ".Backup/", ".History/"];
             let long = *path == APPLY_POLICY;
             if long || private.iter().any(|service| path.contains(service)) {
@@ -135,7 +188,7 @@ mod tests {
     #[test]
     fn a_node_may_call_nothing_that_it_forwards() {
         use sealane_runtime::grpc::FORWARDED_ROLES;
-        for (path, roles) in TABLE.iter().filter(|(_, roles)| roles.contains(&Control)) {
+        for (path, roles) in ROLES.iter().filter(|(_, roles)| roles.contains(&Control)) {
             assert!(!FORWARDED_ROLES.iter().any(|r| roles.contains(r)), "{path}");
         }
     }
@@ -156,7 +209,7 @@ mod tests {
         let looks = |method: &str| {
             method == "OpenEvidence" || QUESTIONS.iter().any(|word| method.starts_with(word))
         };
-        for (path, roles) in TABLE {
+        for (path, roles) in ROLES {
             let method = path.rsplit('/').next().unwrap_or_default();
             if roles.contains(&Viewer) {
                 assert!(looks(method) && roles.contains(&Admin), "{path}");
@@ -164,9 +217,27 @@ mod tests {
         }
     }
 
+    /// `check_action` confines its changes to retries and releases.
+    #[test]
+    fn a_helpdesk_reaches_no_content_policy_backup_or_audit_trail_and_changes_only_the_queue() {
+        let private = [".Policy/", ".Backup/", "/ReadMessage", "/ListAudit"];
+        for (path, roles) in ROLES.iter().filter(|(_, roles)| roles.contains(&Helpdesk)) {
+            assert!(!private.iter().any(|part| path.contains(part)), "{path}");
+            let changes = path.ends_with("/ChangeMessages") || path.ends_with("/ChangeQueue");
+            assert!(changes || roles.contains(&Viewer), "{path}");
+        }
+    }
+
+    #[test]
+    fn a_console_may_call_nothing_in_its_own_name() {
+        for (path, roles) in ROLES {
+            assert!(!roles.contains(&Role::Console), "{path}");
+        }
+    }
+
     #[test]
     fn a_backup_job_only_finds_the_nodes_and_exports() {
-        let rules = TABLE.iter().filter(|(_, roles)| roles.contains(&Backup));
+        let rules = ROLES.iter().filter(|(_, roles)| roles.contains(&Backup));
         let may: Vec<&str> = rules.map(|(path, _)| *path).collect();
         assert_eq!(
             may,
@@ -177,7 +248,7 @@ mod tests {
     /// The Kubernetes operator manages nodes and policy, and has no access to mail.
     #[test]
     fn an_operator_reaches_nodes_and_policy_and_no_mail() {
-        let may: Vec<&str> = TABLE
+        let may: Vec<&str> = ROLES
             .iter()
             .filter(|(_, roles)| roles.contains(&Operator))
             .map(|(path, _)| *path)

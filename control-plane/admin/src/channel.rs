@@ -2,6 +2,7 @@
 use crate::cause;
 use futures_util::{FutureExt, future::BoxFuture};
 use http::{HeaderMap, Request, Response};
+use sealane_runtime::identity::{PERSON_KEY, Person};
 use std::{
     fmt,
     sync::Arc,
@@ -30,6 +31,16 @@ impl NodeChannel {
 
     pub(crate) fn send(&self, request: Request<Body>) -> Call {
         (self.0)(request)
+    }
+
+    /// Returns a channel on which a console calls in the name of `person`. It shares the connection
+    /// of `self`, and is cheap enough to be made for each request.
+    pub fn acting_for(&self, person: &Person) -> Self {
+        let (channel, person) = (self.clone(), person.header_value());
+        Self::from_fn(move |mut request| {
+            request.headers_mut().insert(PERSON_KEY, person.clone());
+            channel.send(request)
+        })
     }
 
     /// Returns a channel to node `target`, to which the node at the end of `self` forwards.

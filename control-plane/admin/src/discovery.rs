@@ -9,10 +9,12 @@ use futures_util::{
     future::{Either, select},
     stream::FuturesUnordered,
 };
+use http::HeaderMap;
+use sealane_runtime::identity::PERSON_KEY;
 use sealane_wire::v1::{self, admin_client::AdminClient};
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::{sync::OnceCell, time::timeout};
-use tonic::{Request, Status};
+use tonic::{Request, Status, metadata::MetadataMap};
 
 /// How long to wait for a forwarded answer before the advertised address is tried as well.
 const HEAD_START: Duration = Duration::from_millis(500);
@@ -24,24 +26,37 @@ impl NodeChannel {
         let state = Arc::new((OnceCell::new(), entries, direct));
         Self::from_fn(move |request| {
             let state = state.clone();
+            // A console may probe only in a person's name. The way that it finds serves everybody.
+            let mut caller = HeaderMap::new();
+            if let Some(person) = request.headers().get(PERSON_KEY) {
+                caller.insert(PERSON_KEY, person.clone());
+            }
             async move {
                 let (found, entries, direct) = &*state;
-                let channel = found.get_or_try_init(|| find(target, entries, direct));
+                let channel = found.get_or_try_init(|| find(target, entries, direct, &caller));
                 channel.await?.send(request).await
             }
         })
     }
 }
 
+/// Returns a request for a node's status, with `caller` as its metadata.
+fn status_request(caller: &HeaderMap) -> Request<v1::ClusterStatusRequest> {
+    let mut request = Request::new(v1::ClusterStatusRequest {});
+    *request.metadata_mut() = MetadataMap::from_headers(caller.clone());
+    request
+}
+
 async fn find(
     target: u64,
     entries: &[NodeChannel],
     direct: &NodeChannel,
+    caller: &HeaderMap,
 ) -> Result<NodeChannel, Status> {
-    let mut forwarded = pin!(probe_entries(target, entries));
+    let mut forwarded = pin!(probe_entries(target, entries, caller));
     let direct = pin!(async {
         let mut client = AdminClient::new(direct.clone());
-        match client.cluster_status(v1::ClusterStatusRequest {}).await {
+        match client.cluster_status(status_request(caller)).await {
             Err(status) if is_transient(&status) => Err(status),
             // A refusal also shows that the node answers, and the real call may be allowed.
             _ => Ok(direct.clone()),
@@ -66,10 +81,11 @@ async fn find(
 async fn probe_entries(
     target: u64,
     entries: &[NodeChannel],
+    caller: &HeaderMap,
 ) -> Result<NodeChannel, Option<Status>> {
     let mut probes = FuturesUnordered::new();
     for entry in entries {
-        probes.push(probe(target, entry.clone()));
+        probes.push(probe(target, entry.clone(), status_request(caller)));
     }
     let mut failure = None;
     while let Some(outcome) = probes.next().await {
@@ -81,8 +97,11 @@ async fn probe_entries(
     Err(failure)
 }
 
-async fn probe(target: u64, entry: NodeChannel) -> Result<NodeChannel, Option<Status>> {
-    let mut request = Request::new(v1::ClusterStatusRequest {});
+async fn probe(
+    target: u64,
+    entry: NodeChannel,
+    mut request: Request<v1::ClusterStatusRequest>,
+) -> Result<NodeChannel, Option<Status>> {
     request.metadata_mut().insert(NODE_KEY, target.into());
     match AdminClient::new(entry.clone())
         .cluster_status(request)
@@ -130,7 +149,27 @@ mod tests {
     #[tokio::test]
     async fn a_caller_who_may_not_ask_for_the_status_connects_directly() {
         let node = || refusing(Code::PermissionDenied);
-        assert!(find(2, &[node()], &node()).await.is_ok());
+        assert!(find(2, &[node()], &node(), &HeaderMap::new()).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_console_finds_the_way_in_the_name_of_a_person_and_shares_it() {
+        let named = Arc::new(std::sync::Mutex::new(Vec::new()));
+        let seen = named.clone();
+        let entry = NodeChannel::from_fn(move |request| {
+            let person = request.headers()[PERSON_KEY].clone();
+            seen.lock().unwrap().push(person);
+            new_node(&[2]).send(request)
+        });
+        let shared = NodeChannel::discover(2, vec![entry], dead());
+        for person in ["admin/ann", "viewer/bob"] {
+            let channel = shared.acting_for(&person.parse().unwrap());
+            assert_eq!(answered_by(channel).await.unwrap(), 2);
+        }
+        assert_eq!(
+            *named.lock().unwrap(),
+            ["admin/ann", "admin/ann", "viewer/bob"]
+        );
     }
 
     #[tokio::test]

@@ -57,7 +57,7 @@ impl Gateway {
         let Some(named) = request.headers().get(NODE_KEY).cloned() else {
             return routes.oneshot(request).await;
         };
-        let routed = caller(request.extensions()).and_then(|caller| {
+        let routed = Peer::of(request.extensions()).and_then(|caller| {
             let target = target(self.node_id, caller.workload.role, request.headers())?;
             Ok((caller, target))
         });
@@ -137,12 +137,6 @@ impl fmt::Debug for Gateway {
             .field("node_id", &self.node_id)
             .finish_non_exhaustive()
     }
-}
-
-/// Returns the caller that the server has authorised.
-pub(crate) fn caller(extensions: &http::Extensions) -> Result<Arc<Peer>, Status> {
-    let caller = extensions.get::<Arc<Peer>>().cloned();
-    caller.ok_or_else(|| Status::unauthenticated("no workload identity"))
 }
 
 /// Decides which node answers a call that names one, and that has arrived at node `own`.

@@ -1,7 +1,8 @@
 //! The `ClusterAdmin` gRPC service, which runs the operations of [`Cluster`] in its caller's name.
-use crate::{Change, Cluster, Gateway, Selection, gateway::caller, queue::parse_id};
+use crate::{Change, Cluster, Gateway, Selection, access, queue::parse_id};
 use futures_util::{StreamExt, stream, stream::BoxStream};
 use prost::Message;
+use sealane_runtime::grpc::Peer;
 use sealane_wire::v1::{self, change_messages_request::Action, cluster_admin_server::ClusterAdmin};
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
@@ -21,7 +22,7 @@ pub(crate) struct ClusterAdminRpc(pub(crate) Arc<Gateway>);
 impl ClusterAdminRpc {
     /// Splits a request into the cluster as its caller reaches it, and its message.
     fn parts<T>(&self, request: Request<T>) -> Result<(Cluster, T), Status> {
-        let cluster = self.0.cluster(&caller(request.extensions())?);
+        let cluster = self.0.cluster(&Peer::of(request.extensions())?);
         Ok((cluster, request.into_inner()))
     }
 }
@@ -34,6 +35,22 @@ fn or_default(limit: u32) -> u32 {
 impl ClusterAdmin for ClusterAdminRpc {
     type ReadMessageStream = Streaming<v1::ContentPiece>;
     type ChangeQueueStream = BoxStream<'static, Result<v1::ChangeQueueReply, Status>>;
+
+    async fn get_caller(&self, request: Request<v1::GetCallerRequest>) -> Reply<v1::Caller> {
+        let caller = Peer::of(request.extensions())?;
+        let (name, console) = match caller.person() {
+            Some(person) => (person.name(), caller.certificate.identity.as_str()),
+            None => (caller.workload.name.as_str(), ""),
+        };
+        Ok(Response::new(v1::Caller {
+            cluster: caller.workload.cluster.clone(),
+            role: caller.workload.role.as_str().to_owned(),
+            name: name.to_owned(),
+            domains: caller.scope().domains().map(str::to_owned).collect(),
+            submitters: caller.scope().submitters().map(str::to_owned).collect(),
+            console: console.to_owned(),
+        }))
+    }
 
     async fn get_status(
         &self,
@@ -86,8 +103,10 @@ impl ClusterAdmin for ClusterAdminRpc {
         &self,
         request: Request<v1::ChangeQueueRequest>,
     ) -> Reply<Self::ChangeQueueStream> {
+        let role = Peer::of(request.extensions())?.workload.role;
         let (cluster, request) = self.parts(request)?;
         let change = change(&request)?;
+        access::check_action(role, change.action)?;
         let selection = if request.ids.is_empty() {
             cluster.select(&change).await?
         } else {

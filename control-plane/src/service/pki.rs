@@ -40,9 +40,7 @@ impl From<Refusal> for Status {
 
 /// Splits a request into its caller and its message.
 fn parts<T>(request: Request<T>) -> Result<(Arc<Peer>, T), Status> {
-    let caller = request.extensions().get::<Arc<Peer>>().cloned();
-    let caller = caller.ok_or_else(|| Status::unauthenticated("no workload identity"))?;
-    Ok((caller, request.into_inner()))
+    Ok((Peer::of(request.extensions())?, request.into_inner()))
 }
 
 impl PkiRpc {

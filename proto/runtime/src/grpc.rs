@@ -1,10 +1,12 @@
 //! gRPC over mTLS: serving, authorizing, dialling.
+mod access;
 mod aligned;
 mod batch;
 mod failure;
 mod forwarded;
 mod peer;
 
+pub use access::{AccessTable, Denial, Limited};
 pub use batch::{batched, batched_for};
 pub use forwarded::{CALLER_KEY, FORWARDED_ROLES};
 pub use peer::Peer;
@@ -44,9 +46,6 @@ use tower::{
     util::{BoxCloneSyncService, MapRequestLayer},
 };
 
-/// Method path and the roles that may call it.
-pub type AccessTable = &'static [(&'static str, &'static [Role])];
-
 /// A service that answers the calls which the server has authorised.
 pub type Handler = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
 
@@ -70,8 +69,8 @@ const MAX_STREAMS: u32 = 1024;
 const MAX_PENDING_RESETS: usize = MAX_STREAMS as usize;
 
 /// Serves `routes` until `stop` is cancelled. Refuses callers that lack a certificate of this
-/// cluster, whose certificate is revoked, or whose role `table` does not allow for the
-/// method.
+/// cluster, whose certificate is revoked, or whose role or limits `table` does not allow for
+/// the method.
 pub async fn serve(
     listener: Listener,
     routes: Routes,
@@ -194,20 +193,6 @@ struct Authorize<S> {
     identity: Identity,
 }
 
-/// Whether `role` may call the method at `path`. Methods without a rule are denied, except for
-/// health checks and reflection.
-fn permitted(table: AccessTable, path: &str, role: Role) -> bool {
-    const OPEN_SERVICES: [&str; 3] = [
-        "/grpc.health.v1.Health/",
-        "/grpc.reflection.v1.ServerReflection/",
-        "/grpc.reflection.v1alpha.ServerReflection/",
-    ];
-    OPEN_SERVICES.iter().any(|open| path.starts_with(open))
-        || table
-            .iter()
-            .any(|(p, roles)| *p == path && roles.contains(&role))
-}
-
 /// Authorises a call, and returns the caller's identity. For a relay that sent an instance name, it
 /// is the identity of that instance.
 fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<WorkloadId, Status> {
@@ -221,13 +206,11 @@ fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<WorkloadI
             peer.certificate.identity
         )));
     }
+    let allowed = table.check(path, peer.workload.role, peer.scope());
     let peer = &peer.workload;
-    if !permitted(table, path, peer.role) {
+    if let Err(denial) = allowed {
         tracing::info!(%peer, %path, "call refused: role");
-        return Err(Status::permission_denied(format!(
-            "role {} may not call {path}",
-            peer.role.as_str()
-        )));
+        return Err(Status::permission_denied(denial.explain(peer.role, path)));
     }
     let mut values = request.headers().get_all(INSTANCE_KEY).iter();
     let Some(instance) = values.next() else {
@@ -251,7 +234,8 @@ fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<WorkloadI
 }
 
 /// Authorises a request whose extensions hold its [`Peer`], and adds the caller's [`WorkloadId`] to
-/// them. If another node has forwarded the request, its caller takes the place of that node.
+/// them. If another node has forwarded the request, its caller takes the place of that node. If a
+/// console names a person, that person takes the place of the console.
 pub fn authorize<B>(
     table: AccessTable,
     identity: &Identity,
@@ -261,6 +245,11 @@ pub fn authorize<B>(
         && let Some(named) = peer.named_caller(request.headers(), identity.revocations())?
     {
         request.extensions_mut().insert(Arc::new(named));
+    }
+    if let Some(peer) = request.extensions().get::<Arc<Peer>>()
+        && let Some(person) = peer.named_person(request.headers())?
+    {
+        request.extensions_mut().insert(Arc::new(person));
     }
     let workload = caller(table, request)?;
     request.extensions_mut().insert(workload);
@@ -359,7 +348,7 @@ pub fn uncovered(descriptors: &[u8], table: AccessTable) -> Vec<String> {
         for service in &file.service {
             for method in &service.method {
                 let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
-                if !table.iter().any(|(p, _)| *p == path) {
+                if !table.roles.iter().any(|(p, _)| *p == path) {
                     missing.push(path);
                 }
             }

@@ -1,4 +1,9 @@
 //! Workload identity: who a process is, by certificate.
+pub(crate) mod limits;
+mod person;
+
+pub use person::{PERSON_KEY, Person, PersonError};
+
 use crate::{
     config::ConfigError,
     pem::{self, PemFile},
@@ -15,6 +20,7 @@ use rustls::{
     sign::SingleCertAndKey,
 };
 use sealane_records::v1::CertificateFacts;
+use sealane_types::AccessScope;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use std::{
@@ -54,17 +60,23 @@ pub enum Role {
     Viewer,
     /// A job that makes backups. It reads the whole queue, and changes nothing.
     Backup,
+    /// A person who finds, retries and releases mail, and sees neither content nor policy.
+    Helpdesk,
+    /// The web console as a service. It may call only in the name of a [`Person`].
+    Console,
 }
 
 impl Role {
     /// All roles.
-    pub const ALL: [Role; 6] = [
+    pub const ALL: [Role; 8] = [
         Role::Relay,
         Role::Control,
         Role::Operator,
         Role::Admin,
         Role::Viewer,
         Role::Backup,
+        Role::Helpdesk,
+        Role::Console,
     ];
     /// Returns the role's name as it appears in a certificate's URI.
     pub fn as_str(self) -> &'static str {
@@ -75,7 +87,13 @@ impl Role {
             Role::Admin => "admin",
             Role::Viewer => "viewer",
             Role::Backup => "backup",
+            Role::Helpdesk => "helpdesk",
+            Role::Console => "console",
         }
+    }
+    /// Whether this is a role of people, which can be limited to domains or submitters.
+    pub fn is_personal(self) -> bool {
+        matches!(self, Role::Admin | Role::Viewer | Role::Helpdesk)
     }
 }
 
@@ -219,6 +237,7 @@ pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
 /// The identity and TLS configurations built from one version of the files.
 struct Material {
     workload: WorkloadId,
+    scope: AccessScope,
     certificate: CertificateFacts,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
@@ -241,7 +260,7 @@ impl Material {
             anyhow::bail!("an identity is of three files");
         };
         let own = Arc::new(certificate.with_key(key)?);
-        let (workload, certificate) = peer_certificate(&own.cert)?;
+        let (workload, scope, certificate) = peer_certificate(&own.cert)?;
         let mut roots = RootCertStore::empty();
         let mut ca_ends = i64::MAX;
         for ca in ca.certificates()? {
@@ -283,6 +302,7 @@ impl Material {
         client.resumption = Resumption::disabled();
         Ok(Self {
             workload,
+            scope,
             certificate,
             server: Arc::new(server),
             client: Arc::new(client),
@@ -338,6 +358,10 @@ impl Identity {
     pub fn workload(&self) -> &WorkloadId {
         &self.workload
     }
+    /// Returns the limits in the certificate that new connections present.
+    pub fn scope(&self) -> AccessScope {
+        self.live.current().scope.clone()
+    }
     /// Returns the facts of the certificate that new connections present.
     pub fn certificate(&self) -> CertificateFacts {
         self.live.current().certificate.clone()
@@ -374,11 +398,11 @@ impl Identity {
     }
 }
 
-/// Returns the workload named in the URI SAN of a chain's end-entity certificate, and the facts
-/// that decide whether that certificate is revoked.
+/// Returns the workload named in the URI SAN of a chain's end-entity certificate, its limits, and
+/// the facts that decide whether that certificate is revoked.
 pub fn peer_certificate(
     chain: &[CertificateDer<'_>],
-) -> anyhow::Result<(WorkloadId, CertificateFacts)> {
+) -> anyhow::Result<(WorkloadId, AccessScope, CertificateFacts)> {
     let leaf = chain
         .first()
         .ok_or_else(|| anyhow::anyhow!("no certificate"))?;
@@ -387,12 +411,12 @@ pub fn peer_certificate(
     let san = cert
         .subject_alternative_name()?
         .ok_or_else(|| anyhow::anyhow!("certificate without names"))?;
-    let workload: WorkloadId = san
+    let (workload, scope) = san
         .value
         .general_names
         .iter()
         .find_map(|n| match n {
-            GeneralName::URI(u) => u.parse().ok(),
+            GeneralName::URI(u) => WorkloadId::from_uri(u).ok(),
             _ => None,
         })
         .ok_or_else(|| anyhow::anyhow!("certificate without a spiffe:// workload name"))?;
@@ -402,7 +426,7 @@ pub fn peer_certificate(
         key: Sha256::digest(cert.public_key().raw).to_vec().into(),
         not_before_ms: not_before.saturating_mul(1000),
     };
-    Ok((workload, facts))
+    Ok((workload, scope, facts))
 }
 
 #[cfg(test)]

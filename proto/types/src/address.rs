@@ -219,6 +219,17 @@ fn is_hidden(c: char) -> bool {
     !c.is_ascii() && (odd || c.is_control() || c.is_whitespace())
 }
 
+/// Returns a person's name, or other free text, as one line that is safe to display. All white
+/// space becomes a blank, and control and invisible characters become U+FFFD.
+pub fn displayable(text: &str) -> String {
+    let replace = |c: char| match c {
+        _ if c.is_whitespace() => ' ',
+        _ if c.is_control() || is_hidden(c) => char::REPLACEMENT_CHARACTER,
+        _ => c,
+    };
+    text.chars().map(replace).collect()
+}
+
 /// Index just behind the closing quote of a quoted local part.
 fn quoted_end(s: &str) -> Result<usize, AddressError> {
     let b = s.as_bytes();

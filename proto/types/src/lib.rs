@@ -15,7 +15,7 @@ mod reply;
 mod tls;
 
 pub use access_scope::{AccessScope, ScopeError};
-pub use address::{AddressError, DomainName, Mailbox, ReversePath};
+pub use address::{AddressError, DomainName, Mailbox, ReversePath, displayable};
 pub use ids::{GroupId, IdError, MessageId, NodeId, ShardId};
 pub use message_id_field::message_id_field;
 pub use milter_address::MilterAddress;

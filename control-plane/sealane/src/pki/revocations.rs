@@ -99,7 +99,7 @@ fn short_name(name: &str) -> String {
 }
 
 fn read(file: &Path) -> anyhow::Result<v1::CertificateFacts> {
-    let (_, facts) = peer_certificate(&certificates(file)?)
+    let (_, _, facts) = peer_certificate(&certificates(file)?)
         .with_context(|| format!("{} is not an identity's certificate", file.display()))?;
     Ok(facts)
 }

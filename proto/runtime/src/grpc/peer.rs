@@ -1,12 +1,13 @@
 //! A TLS connection to an authenticated peer, which ends when the peer is revoked or reinstated.
 use crate::{
-    identity::{Identity, WorkloadId, peer_certificate},
+    identity::{Identity, Person, WorkloadId, peer_certificate},
     read_ahead::ReadAhead,
     world::Socket,
 };
 use anyhow::{Context as _, ensure};
 use futures_util::{FutureExt, future::Fuse, future::FusedFuture};
 use sealane_records::v1::CertificateFacts;
+use sealane_types::AccessScope;
 use std::{
     io,
     pin::Pin,
@@ -17,19 +18,41 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::oneshot,
 };
-use tonic::transport::server::Connected;
+use tonic::{Status, transport::server::Connected};
 
 type TlsStream = tokio_rustls::TlsStream<ReadAhead<Socket>>;
 
 /// The authenticated peer of a connection. Every request has it as an extension, in an [`Arc`].
-/// A request that another node has forwarded has the original caller instead.
+/// A request that another node has forwarded has the original caller instead, and one from a
+/// console has the person for whom it acts.
 #[derive(Debug)]
 pub struct Peer {
-    /// The identity in its certificate.
+    /// The identity in its certificate. For a person at a console, it has the person's role, and a
+    /// name that gives both the person and the console.
     pub workload: WorkloadId,
     /// The parts of its certificate that a revocation refers to.
     pub certificate: CertificateFacts,
+    pub(super) scope: AccessScope,
+    pub(super) person: Option<Person>,
     pub(super) is_revoked: bool,
+}
+
+impl Peer {
+    /// Returns the caller that the server has authorised, from the extensions of a request.
+    pub fn of(extensions: &http::Extensions) -> Result<Arc<Self>, Status> {
+        let caller = extensions.get::<Arc<Self>>().cloned();
+        caller.ok_or_else(|| Status::unauthenticated("no workload identity"))
+    }
+
+    /// Returns the mail that the caller may see and change.
+    pub fn scope(&self) -> &AccessScope {
+        &self.scope
+    }
+
+    /// Returns the person for whom the call is made, if `certificate` is that of a console.
+    pub fn person(&self) -> Option<&Person> {
+        self.person.as_ref()
+    }
 }
 
 pub(super) struct PeerConnection {
@@ -44,7 +67,7 @@ impl PeerConnection {
     /// Identifies the peer after the handshake. Fails unless it is a workload of our cluster.
     pub(super) fn new(stream: TlsStream, identity: &Identity) -> anyhow::Result<Self> {
         let chain = stream.get_ref().1.peer_certificates();
-        let (workload, certificate) = peer_certificate(chain.context("no certificate")?)?;
+        let (workload, scope, certificate) = peer_certificate(chain.context("no certificate")?)?;
         ensure!(
             workload.cluster == identity.workload().cluster,
             "{workload} belongs to another cluster"
@@ -55,6 +78,8 @@ impl PeerConnection {
             peer: Arc::new(Peer {
                 workload,
                 certificate,
+                scope,
+                person: None,
                 is_revoked: verdict.is_revoked,
             }),
             outdated: verdict.outdated.fuse(),

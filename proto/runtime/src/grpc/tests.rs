@@ -19,13 +19,18 @@ use tower::ServiceExt;
 
 const CONTROL: &str = "spiffe://c/control/node-1";
 const RELAY: &str = "spiffe://c/relay/mail-relay";
-const TABLE: AccessTable = &[("/q/Deliver", &[Role::Relay, Role::Control])];
+const TABLE: AccessTable = AccessTable {
+    roles: &[("/q/Deliver", &[Role::Relay, Role::Control])],
+    limits: &[],
+};
 
 fn request(peer: &str, instances: &[&[u8]]) -> http::Request<()> {
     let mut request = http::Request::builder().uri("/q/Deliver").body(()).unwrap();
     request.extensions_mut().insert(Arc::new(Peer {
         workload: peer.parse().unwrap(),
         certificate: CertificateFacts::default(),
+        scope: sealane_types::AccessScope::UNLIMITED,
+        person: None,
         is_revoked: false,
     }));
     for instance in instances {
