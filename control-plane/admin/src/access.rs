@@ -101,7 +101,12 @@ const ROLES: &[(&str, &[Role])] = &[
         &[Admin, Viewer, Helpdesk],
     ),
     ("/sealane.v1.ClusterAdmin/SummarizeTls", &[Admin, Viewer]),
+    (
+        "/sealane.v1.ClusterAdmin/SummarizeTraffic",
+        &[Admin, Viewer],
+    ),
     ("/sealane.v1.ClusterAdmin/ListAudit", &[Admin, Viewer]),
+    ("/sealane.v1.History/GetTraffic", &[Admin, Viewer]),
     ("/sealane.v1.History/Find", &[Admin, Viewer, Helpdesk]),
     ("/sealane.v1.History/SummarizeTls", &[Admin, Viewer]),
     ("/sealane.v1.Transport/CountTlsSessions", &[Relay]),

@@ -170,6 +170,7 @@ mod flow;
 mod revocations;
 mod route;
 mod timing;
+mod traffic;
 mod visibility;
 pub use convert::{FieldError, domain_of, message_id};
 
