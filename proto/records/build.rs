@@ -10,6 +10,7 @@ const PROTOS: &[&str] = &[
     "state",
     "backup",
     "history",
+    "search",
     "traffic",
     "transport",
     "evidence",

@@ -36,10 +36,11 @@ use tonic::{Request, Response, Status, Streaming};
 /// so history and counters are omitted. So are the evidence keys and records, so that a leaked
 /// backup can neither sign as the cluster nor decrypt unaccepted certified mail, and the policy
 /// history, which holds old keys.
-const EXCLUDED_TABLES: [Table; 13] = [
+const EXCLUDED_TABLES: [Table; 14] = [
     Table::PolicyHistory,
     Table::History,
     Table::HistoryIndex,
+    Table::Refusal,
     Table::TraceKey,
     Table::TraceBatch,
     Table::TraceLog,

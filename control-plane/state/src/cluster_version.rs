@@ -188,6 +188,8 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (100, 5, &ONE),            // erase_policy_secrets
     (110, 5, &ONE),            // set_policy_owners
     (200, 6, &ONE),            // acme
+    (220, 7, &ONE),            // record_refusals
+    (221, 7, &ONE),            // forget_records
 ];
 
 /// Returns the field numbers in `COMMAND`.

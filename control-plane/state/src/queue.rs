@@ -8,11 +8,14 @@
 //! ```
 pub(crate) mod body;
 pub(crate) mod fates;
+pub(crate) mod forget;
 pub(crate) mod history;
 pub(crate) mod hold;
 pub(crate) mod leases;
+pub mod mail_records;
 pub(crate) mod message;
 pub(crate) mod notices;
+pub mod refusals;
 pub(crate) mod results;
 pub(crate) mod steer;
 pub(crate) mod sweep;

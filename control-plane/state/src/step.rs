@@ -49,6 +49,10 @@ pub enum Effect {
     Retried(MessageId),
     /// The message left the queue: it was delivered, bounced, deleted or aborted.
     Gone(MessageId),
+    /// A refusal was stored under this id.
+    Refused(MessageId),
+    /// A finished message left the history, or a refusal was deleted.
+    Forgotten(MessageId),
     /// There is a new policy revision.
     Policy(u64),
     /// The node registry, the placement or a group's reported membership changed.

@@ -67,13 +67,15 @@ pub enum Table {
     CertifiedEnd = 31,
     /// empty key → `RevocationList`
     Revocation = 32,
+    /// id → `RefusalRecord`; empty key → `RefusalCounts`
+    Refusal = 33,
     /// number of the five-minute interval within its day (u64 BE) → `TrafficBucket`
     Traffic = 38,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 29] = [
+    pub const ALL: [Table; 30] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -102,6 +104,7 @@ impl Table {
         Table::Checkpoint,
         Table::CertifiedEnd,
         Table::Revocation,
+        Table::Refusal,
         Table::Traffic,
     ];
 

@@ -169,6 +169,7 @@ mod convert;
 mod flow;
 mod revocations;
 mod route;
+mod search;
 mod timing;
 mod traffic;
 mod visibility;

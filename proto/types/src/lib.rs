@@ -12,6 +12,7 @@ mod milter_address;
 mod network;
 mod notify;
 mod reply;
+mod subject;
 mod tls;
 
 pub use access_scope::{AccessScope, ScopeError};
@@ -22,6 +23,7 @@ pub use milter_address::MilterAddress;
 pub use network::Network;
 pub use notify::{Notify, Returned};
 pub use reply::{EnhancedStatus, Reply, sanitize};
+pub use subject::{MAX_SUBJECT_BYTES, subject_text};
 pub use tls::{TlsFacts, TraceContext};
 
 /// Maximum number of recipients of one message, in all components.

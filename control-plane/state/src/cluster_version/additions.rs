@@ -77,6 +77,13 @@ const ADDITIONS: &[Addition] = &[
     optional(6, &[21, 4, 3, 2, 180]), // restore.message.record.entry.user
     optional(6, &[24, 1, 4, 3, 180]), // return_recipients.results.dsn.entry.user
     optional(6, &[57, 3, 3, 180]),    // notice.report.entry.user
+    // The subject in the entry record.
+    optional(7, &[10, 3, 220]),       // enqueue.entry.subject
+    optional(7, &[15, 4, 3, 220]),    // results.dsn.entry.subject
+    optional(7, &[18, 1, 4, 3, 220]), // results_batch.items.dsn.entry.subject
+    optional(7, &[21, 4, 3, 2, 220]), // restore.message.record.entry.subject
+    optional(7, &[24, 1, 4, 3, 220]), // return_recipients.results.dsn.entry.subject
+    optional(7, &[57, 3, 3, 220]),    // notice.report.entry.subject
     // MTA-STS policies, and the keys and certificate of ACME.
     required(6, &[42, 1, 1, 200]), // apply_policy.documents.domain.mta_sts
     required(6, &[47, 5, 1, 200]), // restore_cluster.documents.domain.mta_sts

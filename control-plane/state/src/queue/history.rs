@@ -16,7 +16,7 @@ pub(crate) mod tls;
 
 use crate::{
     records::{clock, decode, get, prefix_end, put},
-    step::ApplyContext,
+    step::{ApplyContext, Effect},
     tables::{ReadTables, Table, TableError, WriteTables},
 };
 use sealane_records::v1::{self, recipient_record::State};
@@ -255,6 +255,7 @@ pub(crate) fn sweep<T: WriteTables>(
             break;
         }
         s.tables.delete(Table::HistoryIndex, &key);
+        s.effects.push(Effect::Forgotten(id));
         last = Some(key);
     }
     if let Some(key) = last {
@@ -313,6 +314,45 @@ fn forget<T: WriteTables>(
     }
     *room -= rows.len();
     Ok(*room > 0)
+}
+
+/// The outcome of [`remove`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Removal {
+    Removed,
+    NotFound,
+    /// The budget ran out. The message's record goes last, so a later call finds the rest.
+    Incomplete,
+}
+
+/// Deletes the history of one finished message ahead of its time, even if it is retained for its
+/// trace record. Subtracts the number of rows from the budget `room`, which must not be 0.
+pub(crate) fn remove<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    id: MessageId,
+    room: &mut usize,
+) -> Result<Removal, TableError> {
+    let Some(m) = get::<v1::MessageHistory>(s.tables, Table::History, id.as_bytes())? else {
+        return Ok(Removal::NotFound);
+    };
+    let key = index_key(BY_END, m.log_index, id);
+    if let Some(end) = get::<v1::MessageHistoryEnd>(s.tables, Table::HistoryIndex, &key)? {
+        if !forget(s, id, &end, true, room)? {
+            return Ok(Removal::Incomplete);
+        }
+        s.tables.delete(Table::HistoryIndex, &key);
+    }
+    s.tables.delete(Table::History, id.as_bytes());
+    s.effects.push(Effect::Forgotten(id));
+    Ok(Removal::Removed)
+}
+
+/// Returns the range of the keys in the index that list the finished messages. Each of these keys
+/// ends with the message id.
+pub(crate) fn finished_keys(t: &impl ReadTables) -> Result<(Vec<u8>, Vec<u8>), TableError> {
+    let cursor: v1::MessageHistoryCursor = get(t, Table::HistoryIndex, CURSOR)?.unwrap_or_default();
+    let start = cursor.swept_to.to_vec().max(vec![BY_END]);
+    Ok((start, vec![BY_END + 1]))
 }
 
 /// Deletes the `MessageHistory` that [`sweep`] retained for a message. Does nothing if the sweep

@@ -16,6 +16,9 @@ use sealane_records::v1::{
 };
 use sealane_types::MessageId;
 
+/// The text of the reply that a recipient gets when it is deleted from a message that stays queued.
+pub const DELETED_BY_ADMINISTRATOR: &str = "deleted by an administrator";
+
 fn is_open(r: &v1::RecipientRecord) -> bool {
     matches!(r.state(), State::Waiting | State::Leased | State::Held)
 }
@@ -128,7 +131,7 @@ fn change(action: Action, r: &mut v1::RecipientRecord, now: u64, due: u64) {
             r.holder.clear();
             r.lease_until_ms = 0;
             r.last_reply = Some(v1::Reply {
-                text: "deleted by an administrator".into(),
+                text: DELETED_BY_ADMINISTRATOR.into(),
                 ..Default::default()
             });
         }

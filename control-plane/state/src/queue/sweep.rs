@@ -3,7 +3,7 @@ use crate::{
     evidence::batches,
     queue::{
         fates::{DEDUPE_WINDOW_MS, exists, fate, set_fate},
-        history,
+        history, refusals,
     },
     records::{clock, decode, put},
     step::ApplyContext,
@@ -12,9 +12,9 @@ use crate::{
 use sealane_records::v1::{self, command_reply::Result as Answer, dedupe_record::Fate};
 use sealane_types::MessageId;
 
-/// Deletes abandoned uploads, old deduplication records, old history and old trace batches. The
-/// cut-off times are capped by the group's time, whatever the leader's clock says. Examines at most
-/// `limit` uploads and `limit` deduplication records, oldest ids first.
+/// Deletes abandoned uploads, old deduplication records, old history, old refusals and old trace
+/// batches. The cut-off times are capped by the group's time, whatever the leader's clock says.
+/// Examines at most `limit` uploads and `limit` deduplication records, oldest ids first.
 pub(crate) fn sweep<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     o: v1::SweepOp,
@@ -29,7 +29,8 @@ pub(crate) fn sweep<T: WriteTables>(
     let history_rows = history::sweep(s, before, messages, limit, stays)?;
     let proven = sweep_batches(s, &o)?;
     let effective = uploads.saturating_add(fates).saturating_add(history_rows);
-    let effective = effective.saturating_add(proven);
+    let refused = refusals::sweep(s, before, limit)?;
+    let effective = effective.saturating_add(proven).saturating_add(refused);
     Ok(Answer::Counted(v1::Counted {
         effective,
         accepted: Vec::new(),

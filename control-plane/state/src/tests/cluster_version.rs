@@ -346,6 +346,26 @@ fn route_lists_mx_lmtp_and_oauth_are_refused_below_version_6_wherever_they_stand
 }
 
 #[test]
+fn mail_flows_without_its_subject_below_version_7_and_refusals_wait() {
+    let message = |subject: &str| {
+        let Op::Enqueue(mut op) = enqueue(1, 1, 5, 0) else {
+            panic!()
+        };
+        op.entry = Some(v1::EntryRecord {
+            subject: subject.into(),
+            ..Default::default()
+        });
+        Op::Enqueue(op)
+    };
+    for version in 1..7 {
+        assert_eq!(cut_for(version, message("Lunch")), Ok(message("")));
+        let refusals = Op::RecordRefusals(v1::RecordRefusalsOp::default());
+        assert_eq!(cut_for(version, refusals), Err(NeedsUpgrade));
+    }
+    assert_eq!(cut_for(7, message("Lunch")), Ok(message("Lunch")));
+}
+
+#[test]
 fn from_strict_is_refused_below_version_3() {
     let strict = Kind::Submitter(v1::SubmitterDocument {
         author_check: v1::submitter_document::AuthorCheck::Strict.into(),

@@ -43,7 +43,7 @@ pub fn message(
     Ok(Some(found))
 }
 
-fn of_waiting(m: queries::StoredMessage) -> v1::MessageHistory {
+pub(crate) fn of_waiting(m: queries::StoredMessage) -> v1::MessageHistory {
     v1::MessageHistory {
         recipients: parts(&m.recipients),
         envelope: m.record.envelope,

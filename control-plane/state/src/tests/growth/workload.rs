@@ -78,6 +78,7 @@ impl Workload {
             match hour {
                 9 => self.administer(),
                 12 => self.throttle_clients(),
+                13 => self.refuse_mail(),
                 15 => self.report_tls(),
                 18 => self.deliver_certified(),
                 24 => self.troubled_mail(),
@@ -199,6 +200,19 @@ impl Workload {
         self.groups.commit(0, Op::OfferMessage(offer));
         self.groups.commit(0, Op::AnswerOffer(answer));
         self.counts.certified_deliveries += 1;
+    }
+
+    fn refuse_mail(&mut self) {
+        let refusal = v1::RefusalRecord {
+            id: self.groups.new_message(1).1.id,
+            ..Default::default()
+        };
+        let batch = v1::RecordRefusalsOp {
+            refusals: vec![refusal],
+            dropped: 0,
+            max_records: 20,
+        };
+        self.groups.commit(1, Op::RecordRefusals(batch));
     }
 
     fn throttle_clients(&mut self) {

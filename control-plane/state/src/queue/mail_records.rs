@@ -1,0 +1,122 @@
+//! Read access to a shard's queued, finished and refused mail as one set, for searches.
+use crate::{
+    queries,
+    queue::{
+        history::{self, look_up::of_waiting},
+        refusals,
+    },
+    records::{decode, get},
+    tables::{ReadTables, Table, TableError},
+};
+use bytes::Bytes;
+use sealane_records::v1;
+use sealane_types::MessageId;
+
+/// Number of rows that are read at a time.
+const PAGE: usize = 500;
+/// Bytes of a message id.
+const ID_BYTES: usize = 16;
+
+/// Returns the history of a finished or queued message, without its id and its steps.
+pub fn message(
+    t: &impl ReadTables,
+    id: MessageId,
+) -> Result<Option<v1::MessageHistory>, TableError> {
+    // Most messages have finished, and then take one look-up.
+    if let Some(finished) = get(t, Table::History, id.as_bytes())? {
+        return Ok(Some(finished));
+    }
+    match queries::message(t, id)? {
+        Some(queued) => Ok(Some(of_waiting(queued))),
+        // It may have finished since the first look-up.
+        None => get(t, Table::History, id.as_bytes()),
+    }
+}
+
+/// Returns the ids of all queued messages, finished messages and refusals, in no order. Messages
+/// that are retained only for their trace records are left out, since nothing limits their number.
+pub fn ids(t: &impl ReadTables) -> Result<Vec<MessageId>, TableError> {
+    let (finished_start, finished_end) = history::finished_keys(t)?;
+    let mut ids = Vec::new();
+    for (table, mut start, end) in [
+        (Table::Message, Vec::new(), Vec::new()),
+        (Table::HistoryIndex, finished_start, finished_end),
+        (Table::Refusal, refusals::FIRST_KEY.to_vec(), Vec::new()),
+    ] {
+        loop {
+            let rows = t.scan(table, &start, &end, PAGE)?;
+            for (key, _) in &rows {
+                ids.push(id_at_end(table, key)?);
+            }
+            match next_start(&rows) {
+                Some(next) => start = next,
+                None => break,
+            }
+        }
+    }
+    Ok(ids)
+}
+
+/// Returns the key at which a scan continues after `rows`, or `None` if they were the last.
+fn next_start(rows: &[(Bytes, Bytes)]) -> Option<Vec<u8>> {
+    let (last, _) = rows.last().filter(|_| rows.len() == PAGE)?;
+    Some([&last[..], &[0]].concat())
+}
+
+fn id_at_end(table: Table, key: &[u8]) -> Result<MessageId, TableError> {
+    let (_, id) = key.split_at(key.len().saturating_sub(ID_BYTES));
+    MessageId::from_slice(id).map_err(|e| TableError {
+        table,
+        reason: e.to_string(),
+    })
+}
+
+/// The sender, the recipients and the client of a message or a refusal.
+#[derive(Debug)]
+pub struct Parties {
+    pub id: MessageId,
+    pub envelope: v1::Envelope,
+    pub entry: v1::EntryRecord,
+    /// Whether this is a message in the queue.
+    pub is_queued: bool,
+}
+
+/// The tables that [`walk`] reads. The queue comes first, so that a message that finishes meanwhile
+/// is not missed.
+const WALKED: [Table; 3] = [Table::Message, Table::History, Table::Refusal];
+
+/// Reads the next few hundred rows of a walk over everything that is stored, including retained
+/// messages. Returns their parties, and the position at which to continue. The position is empty at
+/// the beginning, and after the end.
+pub fn walk(t: &impl ReadTables, position: &[u8]) -> Result<(Vec<Parties>, Vec<u8>), TableError> {
+    let (&number, start) = position.split_first().unwrap_or((&0, &[]));
+    let Some(&table) = WALKED.get(usize::from(number)) else {
+        return Ok((Vec::new(), Vec::new()));
+    };
+    let rows = t.scan(table, start, b"", PAGE)?;
+    let next = match next_start(&rows) {
+        Some(key) => [vec![number], key].concat(),
+        None if usize::from(number) + 1 < WALKED.len() => vec![number + 1],
+        None => Vec::new(),
+    };
+    let mut found = Vec::new();
+    // The other keys are those of steps and of counts.
+    for (key, value) in rows.into_iter().filter(|(key, _)| key.len() == ID_BYTES) {
+        let (envelope, entry) = match table {
+            Table::Message => {
+                decode::<v1::MessageRecord>(table, value).map(|m| (m.envelope, m.entry))?
+            }
+            Table::History => {
+                decode::<v1::MessageHistory>(table, value).map(|m| (m.envelope, m.entry))?
+            }
+            _ => decode::<v1::RefusalRecord>(table, value).map(|r| (r.envelope, r.entry))?,
+        };
+        found.push(Parties {
+            id: id_at_end(table, &key)?,
+            envelope: envelope.unwrap_or_default(),
+            entry: entry.unwrap_or_default(),
+            is_queued: table == Table::Message,
+        });
+    }
+    Ok((found, next))
+}

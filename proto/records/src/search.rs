@@ -1,0 +1,80 @@
+//! The states and lines of a search result, and the limits on refusals.
+use crate::v1::{self, MailState};
+use sealane_types::AccessScope;
+
+impl MailState {
+    /// All states, with those that need attention first.
+    pub const ALL: [Self; 7] = [
+        Self::Held,
+        Self::Deferred,
+        Self::Queued,
+        Self::Bounced,
+        Self::Deleted,
+        Self::Delivered,
+        Self::Refused,
+    ];
+    /// The states of mail that is in the queue.
+    pub const WAITING: [Self; 3] = [Self::Held, Self::Deferred, Self::Queued];
+
+    /// Returns the keyword in tables, JSON and CSV. These keywords are stable across versions.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Unspecified => "unknown",
+            Self::Held => "held",
+            Self::Deferred => "deferred",
+            Self::Queued => "queued",
+            Self::Bounced => "bounced",
+            Self::Deleted => "deleted",
+            Self::Delivered => "delivered",
+            Self::Refused => "refused",
+        }
+    }
+
+    /// Returns the states that a keyword stands for, in any letter case. `waiting` stands for
+    /// [`Self::WAITING`]. The result is empty if the keyword is unknown.
+    pub fn named(keyword: &str) -> Vec<Self> {
+        let keyword = keyword.trim().to_ascii_lowercase();
+        match keyword.as_str() {
+            "waiting" => Self::WAITING.to_vec(),
+            name => Self::ALL.into_iter().filter(|s| s.name() == name).collect(),
+        }
+    }
+}
+
+impl v1::MessageSummary {
+    /// Returns the reply on one line, such as "550 5.1.1 No such user", or an empty string.
+    pub fn reply_text(&self) -> String {
+        let Some(reply) = &self.reply else {
+            return String::new();
+        };
+        // A local error has no code.
+        let code = (reply.code != 0).then(|| reply.code.to_string());
+        let parts = [code.as_deref().unwrap_or(""), &reply.enhanced, &reply.text];
+        let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+        parts.join(" ")
+    }
+}
+
+impl v1::RefusalRecord {
+    /// Maximum encoded size of a record, in bytes. It must be the same in every version, because the
+    /// state machine drops larger ones.
+    pub const MAX_BYTES: usize = 4096;
+    /// Maximum number of records in a batch.
+    pub const MAX_BATCH: usize = 500;
+
+    /// Removes the recipients that are not visible in `scope`. Returns `None` if nothing of the
+    /// refusal is visible.
+    pub fn within(mut self, scope: &AccessScope) -> Option<Self> {
+        let (entry, envelope) = (self.entry.as_ref()?, self.envelope.as_mut()?);
+        // Without a recipient the sender was refused, so it proves nothing.
+        let is_sent_within = if envelope.recipients.is_empty() {
+            scope.covers_origin(&entry.submitter, "")
+        } else {
+            envelope.is_sent_within(scope, Some(entry))
+        };
+        let recipients = &mut envelope.recipients;
+        recipients.retain(|recipient| is_sent_within || scope.covers_address(&recipient.mailbox));
+        let is_visible = is_sent_within || !recipients.is_empty();
+        is_visible.then_some(self)
+    }
+}
