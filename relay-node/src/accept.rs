@@ -7,7 +7,8 @@
 //!                  ├ body       the content in memory, and the budget that it is charged to
 //!                  │  ├ header     what is read from the header, removed from it and added to it
 //!                  │  └ submit     to the queue: durable, refused, or unknown
-//!                  └ accounting the log record and the metrics of each message
+//!                  ├ accounting the log record and the metrics of each message
+//!                  └ refusal_log what was refused, on its way to the control plane
 //! ```
 //!
 //! A transport describes its [`Client`] and drives one [`Transaction`] per message. All
@@ -27,6 +28,7 @@ mod client;
 mod envelope;
 mod header;
 mod long_lines;
+mod refusal_log;
 mod refused;
 mod submit;
 #[cfg(test)]
@@ -37,6 +39,7 @@ mod transaction;
 pub use acceptor::Acceptor;
 pub(crate) use checks::{Inspector, future_release_offer, listener_role, trust};
 pub(crate) use client::Client;
+pub(crate) use refusal_log::{RefusalLog, RefusedMail};
 pub(crate) use refused::{RecipientRefused, Refused, RefusingRule};
 pub use submit::Handover;
 pub(crate) use transaction::Transaction;

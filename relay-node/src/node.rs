@@ -21,8 +21,8 @@ use crate::{
 use anyhow::Context;
 use prometheus_client::registry::Registry;
 use sealane_client::{
-    AcmeClient, DeliverClient, Members, PolicyWatch, RevokedNodesWatch, ShareClient, SubmitClient,
-    ThrottleClient, TraceKeyWatch, TransportClient, mtls,
+    AcmeClient, DeliverClient, Members, PolicyWatch, RefusalClient, RevokedNodesWatch, ShareClient,
+    SubmitClient, ThrottleClient, TraceKeyWatch, TransportClient, mtls,
 };
 use sealane_directory::{Directories, DirectoryMetrics};
 use sealane_policy::PolicySnapshot;
@@ -143,6 +143,7 @@ async fn serve(
         allow_private: config.allow_private_destinations,
     };
     let transport = TransportClient::new(members.clone());
+    let refusals = RefusalClient::new(members.clone());
     let policies = StsPolicyCache::new(members.clone());
     let web = WebClient::new(roots.clone(), guard, HTTPS);
     let sts = || Arc::new(StsPolicies::new(web.clone(), Arc::new(policies)));
@@ -250,6 +251,8 @@ async fn serve(
     .consulting(directories)
     .inspecting(inspector)
     .protecting(protector);
+    let uploading = Box::pin(acceptor.refusals.clone().upload(submit.clone(), refusals));
+    tasks.spawn(last.clone().run_until_cancelled_owned(uploading));
     let ingress = Arc::new(IngressContext::new(
         config,
         tls,

@@ -15,6 +15,7 @@
 //! - [`ShareClient`] requests connection slots and rate tokens for destinations.
 //! - [`TransportClient`] reads and stores what is known about other domains' TLS.
 //! - [`ThrottleClient`] asks how long SMTP clients must be delayed.
+//! - [`RefusalClient`] reports refused mail.
 //! - [`AcmeClient`] shares the relays' certificate, and the work of ordering it.
 //!
 //! All share one [`Members`], which holds the control plane's addresses: the configured ones, and
@@ -32,6 +33,7 @@ mod deliver;
 mod leaders;
 mod members;
 mod policy_watch;
+mod refusals;
 mod revoked_nodes;
 mod shares;
 mod submit;
@@ -46,6 +48,7 @@ pub use acme::AcmeClient;
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
 pub use members::{Dial, InstanceInterceptor, Members, NodeChannel, mtls};
 pub use policy_watch::PolicyWatch;
+pub use refusals::RefusalClient;
 pub use revoked_nodes::RevokedNodesWatch;
 pub use shares::{GrantedQuotas, ShareClient};
 pub use submit::{

@@ -21,7 +21,7 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -51,12 +51,28 @@ pub(crate) struct Submitter {
     withdrawals: TaskTracker,
     /// The reason why the cluster accepts no mail, from the latest hello. Empty if there is none.
     shortage: Mutex<String>,
+    /// The nodes whose latest hello asked for subjects.
+    subject_keepers: Mutex<BTreeSet<u64>>,
+    /// Whether there is such a node. Every message reads this.
+    keeps_subjects: AtomicBool,
 }
 
 impl Submitter {
     fn note_shortage(&self, reason: &str) {
         let mut known = self.shortage.lock().unwrap_or_else(PoisonError::into_inner);
         reason.clone_into(&mut known);
+    }
+
+    fn note_subjects(&self, node: u64, keeps_subjects: bool) {
+        let keepers = self.subject_keepers.lock();
+        let mut keepers = keepers.unwrap_or_else(PoisonError::into_inner);
+        if keeps_subjects {
+            keepers.insert(node);
+        } else {
+            keepers.remove(&node);
+        }
+        let is_any = !keepers.is_empty();
+        self.keeps_subjects.store(is_any, Ordering::Relaxed);
     }
 }
 
@@ -79,6 +95,8 @@ impl SubmitClient {
             clock: Clock::new(CLOCK_READING_MAX_AGE),
             withdrawals: TaskTracker::new(),
             shortage: Mutex::default(),
+            subject_keepers: Mutex::default(),
+            keeps_subjects: AtomicBool::default(),
         });
         let supervisor = link::Supervisor::new(relay.to_owned(), members, submitter.clone());
         tasks.spawn(async move { stop.run_until_cancelled(supervisor.run()).await });
@@ -130,6 +148,11 @@ impl SubmitClient {
     pub fn shortage(&self) -> String {
         let known = self.0.shortage.lock();
         known.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Whether any node has `history.subjects` set. The others discard the subjects that they get.
+    pub fn keeps_subjects(&self) -> bool {
+        self.0.keeps_subjects.load(Ordering::Relaxed)
     }
 
     /// Returns the number of nodes that lead at least one shard.

@@ -1,5 +1,6 @@
 //! What all transactions of a process share.
 use super::{
+    RefusalLog,
     body::Budget,
     checks::{Inspector, RecipientVerifier, TrustCache},
     submit::{Handover, Queue},
@@ -36,6 +37,7 @@ pub struct Acceptor {
     pub(super) callouts: RecipientVerifier,
     /// The directories, which logins share with recipients.
     pub(crate) directories: Arc<Directories>,
+    pub(crate) refusals: RefusalLog,
     pub(super) inspector: Inspector,
     pub(super) protector: Arc<Protector>,
     pub(super) trust: Arc<TrustCache>,
@@ -74,6 +76,7 @@ impl Acceptor {
             throttle: Arc::default(),
             callouts: RecipientVerifier::default(),
             directories: Arc::default(),
+            refusals: RefusalLog::default(),
             inspector: Inspector::default(),
             protector: Arc::new(Protector::without_key_discovery(&config.hostname)),
             trust: Arc::new(TrustCache::new()),

@@ -6,6 +6,7 @@ mod flow;
 mod hooks;
 mod own_results;
 mod panics;
+mod refusal_log;
 mod slow_clients;
 mod structure;
 mod trace;

@@ -1,9 +1,9 @@
 //! One message, from its sender to its final reply.
 use super::{
-    Acceptor, Client, RecipientRefused, Refused,
+    Acceptor, Client, RecipientRefused, Refused, RefusedMail,
     accounting::{self, Finished},
     body::{Body, INITIAL_CAPACITY},
-    checks::{Checks, Chunk, Context, Message, Needs},
+    checks::{Checks, Chunk, Context, Message, Needs, decode_unstructured},
     envelope::{Envelope, Recipient},
     header::{Prefix, Summary},
     submit::{Enqueue, Submitted},
@@ -11,11 +11,11 @@ use super::{
 use crate::metrics::Refusal;
 use bytes::Bytes;
 use sealane_runtime::{
-    panics::{Panicked, Scope, contain},
+    panics::{Panicked, Scope, contain, contain_sync},
     telemetry,
 };
 use sealane_smtp::{MailParameters, RcptParameters, server::BodyOutcome};
-use sealane_types::{Mailbox, Reply, ReversePath};
+use sealane_types::{Mailbox, Reply, ReversePath, subject_text};
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
@@ -45,6 +45,8 @@ pub(crate) struct Transaction {
     /// Why the content was refused while it arrived, which the client learns at `finish`. After a
     /// panic at `rcpt` or `data`, this answers all further steps.
     refused: Option<Refused>,
+    /// The rule that refused the complete message, if it was one.
+    refusing_rule: String,
     /// Whether a step has panicked. Further content is then not even scanned, because the scanner
     /// may be the cause.
     has_panicked: bool,
@@ -61,7 +63,12 @@ impl Transaction {
         let policy = acceptor.policy().ok_or_else(Refused::no_policy)?;
         let envelope = Envelope::new(policy, client, reverse_path, parameters);
         let mut checks = Checks::default();
-        contained(pin!(checks.mail(Context::new(&acceptor, &envelope)))).await?;
+        let checked = contained(pin!(checks.mail(Context::new(&acceptor, &envelope)))).await;
+        checked.inspect_err(|Refused { reply, why }| {
+            let sender = envelope.sender_address();
+            let mail = RefusedMail::new(&envelope.client, &sender, reply, why.as_str());
+            acceptor.refusals.note(&mail);
+        })?;
         Ok(Self {
             acceptor,
             span: accounting::span(&envelope.client),
@@ -69,6 +76,7 @@ impl Transaction {
             checks,
             body: None,
             refused: None,
+            refusing_rule: String::new(),
             has_panicked: false,
         })
     }
@@ -105,13 +113,17 @@ impl Transaction {
         mailbox: Mailbox,
         parameters: &RcptParameters,
     ) -> Result<(), RecipientRefused> {
+        let named = mailbox.as_given().to_owned();
         let mut recipient = Recipient::new(mailbox);
         let cx = Context::new(&self.acceptor, &self.envelope);
         let checked = self.checks.rcpt(cx, &mut recipient).await;
         let rule = recipient.refusing_rule.take();
-        checked
-            .and_then(|()| self.envelope.add(recipient, parameters))
-            .map_err(|refused| RecipientRefused { refused, rule })
+        let added = checked.and_then(|()| self.envelope.add(recipient, parameters));
+        added.map_err(|refused| {
+            let name = rule.as_ref().map_or("", |rule| rule.name.as_str());
+            self.note_refused_recipient(named, &refused.reply, refused.why.as_str(), name);
+            RecipientRefused { refused, rule }
+        })
     }
 
     /// Closes the envelope, and reserves the initial memory for the content. `protocol` is the
@@ -121,7 +133,8 @@ impl Transaction {
             return Err(refused.clone());
         }
         let begun = contain(SCOPE, pin!(self.try_data(protocol))).await;
-        begun.unwrap_or_else(|Panicked| Err(self.refuse_after_panic()))
+        let begun = begun.unwrap_or_else(|Panicked| Err(self.refuse_after_panic()));
+        begun.inspect_err(|refused| self.note_refused_message(&refused.reply, refused.why))
     }
 
     async fn try_data(&mut self, protocol: &str) -> Result<(), Refused> {
@@ -134,7 +147,10 @@ impl Transaction {
         // The `own_results` check sees only staged messages. For one that streams, the header
         // filter removes those fields.
         let own_name = (needs < Needs::Header).then(|| acceptor.hostname.clone());
-        let summary = Summary::new(&self.envelope.client, own_name);
+        let mut summary = Summary::new(&self.envelope.client, own_name);
+        if acceptor.queue.client.keeps_subjects() {
+            summary.fields.keep_subject();
+        }
         let body = Body::new(acceptor.budget.clone(), summary, enqueue, prefix, needs).await?;
         self.body = Some(Box::new(body));
         Ok(())
@@ -257,7 +273,11 @@ impl Transaction {
         match finished.result {
             Ok(Submitted::Durable(durable)) => BodyOutcome::Durable(durable),
             Ok(Submitted::Unknown) => BodyOutcome::Unknown,
-            Err(refused) => BodyOutcome::Reply(refused.reply),
+            Err(refused) => {
+                self.body = Some(body);
+                self.note_refused_message(&refused.reply, refused.why);
+                BodyOutcome::Reply(refused.reply)
+            }
         }
     }
 
@@ -273,7 +293,10 @@ impl Transaction {
             results: Default::default(),
         };
         let cx = Context::new(&self.acceptor, &self.envelope);
-        contained(pin!(self.checks.finish(cx, &mut message))).await?;
+        let checked = contained(pin!(self.checks.finish(cx, &mut message))).await;
+        self.refusing_rule = std::mem::take(&mut message.results.refusing_rule);
+        checked?;
+        message.entry.subject = subject(message.summary);
         let Message {
             staged,
             envelope,
@@ -293,6 +316,41 @@ impl Transaction {
         BodyOutcome::Reply(Reply::new(451, (4, 3, 0), text))
     }
 
+    /// Records for the search that a recipient was refused. `rule` may be empty.
+    pub(crate) fn note_refused_recipient(
+        &self,
+        mailbox: String,
+        reply: &Reply,
+        reason: &str,
+        rule: &str,
+    ) {
+        let sender = self.envelope.sender_address();
+        self.acceptor.refusals.note(&RefusedMail {
+            recipients: &[mailbox],
+            rule,
+            ..RefusedMail::new(&self.envelope.client, &sender, reply, reason)
+        });
+    }
+
+    /// Records for the search that the message was refused, for all its recipients.
+    pub(crate) fn note_refused_message(&self, reply: &Reply, why: Refusal) {
+        let sender = self.envelope.sender_address();
+        let summary = self.body.as_deref().map(Body::summary);
+        let message_id = summary.map(|summary| summary.fields.message_id());
+        self.acceptor.refusals.note(&RefusedMail {
+            recipients: &self.envelope.original_recipients,
+            rule: &self.refusing_rule,
+            message_id: &message_id.unwrap_or_default(),
+            subject: &summary.map(subject).unwrap_or_default(),
+            ..RefusedMail::new(&self.envelope.client, &sender, reply, why.as_str())
+        });
+    }
+
+    /// Whether the client has begun to send the content.
+    pub(crate) fn has_content(&self) -> bool {
+        self.body.is_some()
+    }
+
     /// Ends a transaction whose content the transport itself has refused.
     pub(crate) fn abort(self, why: Refusal) {
         let listener = self.envelope.client.listener.as_str();
@@ -304,6 +362,15 @@ impl Transaction {
     pub(crate) fn interrupt(self) {
         accounting::log(&self.span, &self.envelope, "interrupted", None);
     }
+}
+
+/// Returns the subject to record, which is empty unless subjects are kept. A message does not fail
+/// because its subject cannot be decoded.
+pub(super) fn subject(summary: &Summary) -> String {
+    let Some(value) = summary.fields.subject() else {
+        return String::new();
+    };
+    contain_sync(SCOPE, || subject_text(&decode_unstructured(value))).unwrap_or_default()
 }
 
 /// Runs a step before the submission, and defers the message if it panics.

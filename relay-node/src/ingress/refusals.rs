@@ -34,6 +34,11 @@ impl Refusals {
         Verdict::Reply(refused.reply)
     }
 
+    /// Whether the next refusal that the session reports is one by the transaction.
+    pub(super) fn is_by_transaction(&self) -> bool {
+        self.why.is_some()
+    }
+
     /// Remembers the Access rule behind the next refusal, for its log line.
     pub(super) fn decided_by(&mut self, rule: Option<RefusingRule>) {
         self.rule = rule;

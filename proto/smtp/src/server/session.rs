@@ -76,6 +76,8 @@ pub struct ServerSession {
     refused_recipients: usize,
     size: u64,
     too_big: bool,
+    /// The reply for the content that was last aborted, until the driver takes it.
+    content_refusal: Option<Reply>,
     skipping_line: bool,
     errors: u32,
     auth_failures: u32,
@@ -125,6 +127,7 @@ impl ServerSession {
             refused_recipients: 0,
             size: 0,
             too_big: false,
+            content_refusal: None,
             skipping_line: false,
             errors: 0,
             auth_failures: 0,
@@ -141,6 +144,17 @@ impl ServerSession {
     /// Returns the commands that were rejected since the previous call.
     pub fn take_refused(&mut self) -> Vec<Refused> {
         std::mem::take(&mut self.refused)
+    }
+
+    /// Returns the reply that the client gets for the content that [`Action::BodyAborted`] has just
+    /// ended.
+    pub fn take_content_refusal(&mut self) -> Option<Reply> {
+        self.content_refusal.take()
+    }
+
+    fn abort_content(&mut self, refusal: Option<Reply>) {
+        self.content_refusal = refusal;
+        self.push(Action::BodyAborted);
     }
 
     /// The EHLO argument, sanitised; for the Received header.
@@ -299,7 +313,7 @@ impl ServerSession {
                     // After 421 the client would send the same message again. If it is going to be
                     // rejected anyway, send that rejection instead.
                     reply = self.refusal(fault).unwrap_or(reply);
-                    self.push(Action::BodyAborted);
+                    self.abort_content(Some(reply.clone()));
                 }
                 self.reply(&reply);
                 self.close();

@@ -112,6 +112,7 @@ impl Runner {
             clock.record_reading(hello.node_id, hello.now_ms, (asked, clock.steady_ms()));
         }
         self.submitter.note_shortage(&hello.shortage);
+        (self.submitter).note_subjects(hello.node_id, hello.keeps_subjects);
     }
 
     async fn run_stream(&self, backoff: &mut Backoff) -> anyhow::Result<End> {

@@ -120,7 +120,8 @@ impl Check for PostponedRules {
         };
         let envelope = cx.envelope;
         let ruling = envelope.postponed.ruling(&envelope.policy, &sender.named());
-        if let Some(Decision::Refuse(reply)) = ruling.map(|r| r.decision) {
+        if let Some((Decision::Refuse(reply), rule)) = ruling.map(|r| (r.decision, r.rule)) {
+            message.results.refusing_rule = rule;
             let why = Refusal::Access;
             return Err(Refused { reply, why });
         }

@@ -157,4 +157,6 @@ pub(crate) struct Results {
     pub(super) findings: Vec<Finding>,
     /// The results of Content rules, as clauses of Authentication-Results.
     pub(super) content: Vec<String>,
+    /// The Access rule, Content document or hook that has refused the message, if it was one.
+    pub(crate) refusing_rule: String,
 }

@@ -96,6 +96,10 @@ impl Check for ContentRules {
         let _permit = cache.permit().await;
         let evaluation = blocking::run(move || job.run()).await;
         let evaluation = evaluation.map_err(|_| Refused::unchecked())??;
+        if let Some((rule, refused)) = evaluation.rejection {
+            message.results.refusing_rule = rule;
+            return Err(refused);
+        }
         message.entry.content = evaluation.checks;
         message.results.content = evaluation.results;
         Ok(Verdict::hold_for(&evaluation.holds))
@@ -113,8 +117,10 @@ struct Job {
     content: Bytes,
 }
 
-/// The result of evaluating a message that no rule rejects.
+/// The result of evaluating a message.
 struct Evaluation {
+    /// The rule that rejects the message, as "Content/name", with its refusal.
+    rejection: Option<(String, Refused)>,
     /// Clauses of Authentication-Results.
     results: Vec<String>,
     /// The reasons for which rules want the message held.
@@ -137,6 +143,7 @@ impl Job {
         // The signed form is only for the rules: delivery signs the message again.
         let sent = signed.map_or_else(|| self.content.clone(), Bytes::from);
         let (mut results, mut holds, mut checks) = (Vec::new(), Vec::new(), Vec::new());
+        let mut rejection = None;
         for rule in self.policy.contents().map(ContentRule::document) {
             if !self.demands.contains(&rule.name) {
                 continue;
@@ -150,10 +157,9 @@ impl Job {
             if let Err(Violation { reply, hold }) = verdict::evaluate(rule, &findings) {
                 match rule.otherwise() {
                     Otherwise::Reject => {
-                        return Err(Refused {
-                            reply,
-                            why: Refusal::Content,
-                        });
+                        let (name, why) = (format!("Content/{}", rule.name), Refusal::Content);
+                        rejection = Some((name, Refused { reply, why }));
+                        break;
                     }
                     Otherwise::Hold => holds.push(hold),
                     Otherwise::Tag => {}
@@ -169,6 +175,7 @@ impl Job {
         }
         checks.truncate(MAX_CHECKS);
         Ok(Evaluation {
+            rejection,
             results,
             holds,
             checks,

@@ -87,6 +87,7 @@ async fn ask_all(
             }
             HookVerdict::Refuse(reply) => {
                 metrics.checked(&format!("x-{name}"), "refused");
+                message.results.refusing_rule = format!("hook {name}");
                 let why = Refusal::Hook;
                 return Err(Refused { reply, why });
             }

@@ -24,9 +24,10 @@ pub(crate) enum Field {
     InReplyTo,
     CertifiedOffer,
     Traceparent,
+    Subject,
 }
 
-const NAMES: [(&str, Field); 9] = [
+const NAMES: [(&str, Field); 10] = [
     ("Received", Field::Received),
     ("Date", Field::Date),
     ("Message-ID", Field::MessageId),
@@ -36,6 +37,7 @@ const NAMES: [(&str, Field); 9] = [
     ("In-Reply-To", Field::InReplyTo),
     (OFFER_FIELD, Field::CertifiedOffer),
     ("traceparent", Field::Traceparent),
+    ("Subject", Field::Subject),
 ];
 
 /// The state of the scan for one message. It ignores everything after the empty line that ends the
@@ -54,6 +56,8 @@ struct Found {
     message_id: Vec<u8>,
     /// The start of the first traceparent field's value.
     traceparent: Vec<u8>,
+    /// The start of the first Subject's value. `None` unless subjects are kept.
+    subject: Option<Vec<u8>>,
     /// The transport options found in the fields before the current one.
     options: TransportOptions,
     /// The field that is being read, if its value matters.
@@ -77,6 +81,16 @@ impl HeaderScan {
             found: Found::default(),
             is_eight_bit: false,
         }
+    }
+
+    /// Keeps the subject too. This must be called before the first bytes are fed.
+    pub(crate) fn keep_subject(&mut self) {
+        self.found.subject = Some(Vec::new());
+    }
+
+    /// Returns the start of the first Subject's value as it was written, if subjects are kept.
+    pub(crate) fn subject(&self) -> Option<&[u8]> {
+        self.found.subject.as_deref()
     }
 
     /// Reads the next bytes of the message.
@@ -137,6 +151,7 @@ impl Found {
                     None => return,
                     Some(Field::MessageId) => &mut self.message_id,
                     Some(Field::Traceparent) => &mut self.traceparent,
+                    Some(Field::Subject) => self.subject.get_or_insert_default(),
                     Some(_) => &mut self.value,
                 };
                 let room = MAX_VALUE_BYTES - kept.len();
@@ -158,7 +173,8 @@ impl Found {
         *count = count.saturating_add(1);
         self.current = match field {
             Field::Received | Field::Date | Field::DkimSignature => None,
-            Field::MessageId | Field::Traceparent if *count > 1 => None,
+            Field::MessageId | Field::Traceparent | Field::Subject if *count > 1 => None,
+            Field::Subject if self.subject.is_none() => None,
             _ => Some(field),
         };
     }

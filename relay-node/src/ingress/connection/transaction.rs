@@ -1,15 +1,15 @@
 //! Passes MAIL, RCPT, DATA and the content from the session to its [`Transaction`].
 use super::{Connection, Disconnect};
 use crate::{
-    accept::{Client, Refused, Transaction},
-    ingress::{pace::Pace, stream::Stream},
+    accept::{Client, Refused, RefusedMail, Transaction},
+    ingress::{pace::Pace, refusals::path, stream::Stream},
     metrics::Refusal,
 };
 use bytes::Bytes;
 use futures_util::FutureExt;
 use sealane_smtp::{
     MailParameters, RcptParameters,
-    server::{BodyOutcome, Verdict},
+    server::{self, BodyOutcome, Verdict},
 };
 use sealane_types::{Mailbox, ReversePath};
 use std::sync::Arc;
@@ -92,11 +92,15 @@ impl Connection {
     /// Ends the transaction after the session has refused its content.
     pub(super) fn abort(&mut self) {
         if let Some(transaction) = self.transaction.take() {
-            transaction.abort(if self.session.is_too_big() {
+            let why = if self.session.is_too_big() {
                 Refusal::Size
             } else {
                 Refusal::Content
-            });
+            };
+            if let Some(reply) = self.session.take_content_refusal() {
+                transaction.note_refused_message(&reply, why);
+            }
+            transaction.abort(why);
         }
     }
 
@@ -143,6 +147,33 @@ impl Connection {
         let transaction = self.transaction.as_ref();
         let sender = transaction.map(|t| t.reverse_path().to_string());
         let client = self.client();
+        // The transaction has recorded its own refusal, which comes first.
+        let recorded = usize::from(self.refusals.is_by_transaction());
+        for command in refused.iter().skip(recorded) {
+            self.note_refused_command(command, &client);
+        }
         (self.refusals).log(refused, &client, sender, &self.context.metrics);
+    }
+
+    /// Records for the search that the session has refused a sender, a recipient or the size of a
+    /// first chunk. Commands out of sequence are left out: they follow from an earlier refusal.
+    fn note_refused_command(&self, refused: &server::Refused, client: &Client) {
+        let (command, reply) = (refused.command.as_str(), &refused.reply);
+        let reason = match reply.code {
+            503 => return,
+            552 => Refusal::Size.as_str(),
+            _ if refused.in_clear => Refusal::Plaintext.as_str(),
+            _ => "protocol",
+        };
+        if let Some(sender) = path(command, "MAIL") {
+            let mail = RefusedMail::new(client, sender, reply, reason);
+            self.context.acceptor.refusals.note(&mail);
+        } else if let Some(transaction) = &self.transaction {
+            if let Some(mailbox) = path(command, "RCPT") {
+                transaction.note_refused_recipient(mailbox.to_owned(), reply, reason, "");
+            } else if reply.code == 552 && !transaction.has_content() {
+                transaction.note_refused_message(reply, Refusal::Size);
+            }
+        }
     }
 }

@@ -36,7 +36,7 @@ impl ServerSession {
     pub(super) fn refuse_chunk(&mut self, chunk: Chunk, r: &Reply) {
         self.state = State::Skip(chunk.left);
         if self.chunks.is_some() {
-            self.push(Action::BodyAborted);
+            self.abort_content(Some(r.clone()));
         }
         self.reset();
         self.refuse(r);

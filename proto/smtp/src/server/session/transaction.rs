@@ -175,7 +175,7 @@ impl ServerSession {
         let big = self.size > self.config.max_size;
         if big && !self.too_big {
             self.too_big = true;
-            self.push(Action::BodyAborted);
+            self.abort_content(self.refusal(fault));
         }
         let refusal = self.refusal(fault);
         if refusal.is_none() && !content.is_empty() {
@@ -200,7 +200,7 @@ impl ServerSession {
         };
         self.state = State::Command;
         if !self.too_big {
-            self.push(Action::BodyAborted);
+            self.abort_content(Some(refusal.clone()));
         }
         self.reply(refusal);
         self.reset();
