@@ -96,6 +96,8 @@ pub struct HistoryConfig {
     /// Maximum number of messages in the history, over all shards. The oldest are deleted first.
     /// Default 1000000.
     pub messages: u64,
+    /// Whether the subject of each message is kept, so that it can be searched for. Default false.
+    pub subjects: bool,
 }
 
 impl Default for HistoryConfig {
@@ -103,6 +105,7 @@ impl Default for HistoryConfig {
         Self {
             keep: ConfigSpan(Duration::from_secs(7 * 24 * 3600)),
             messages: 1_000_000,
+            subjects: false,
         }
     }
 }

@@ -29,5 +29,6 @@ pub mod raft;
 pub(crate) mod registry;
 mod revocations;
 pub mod salvage;
+mod search;
 mod service;
 mod volume;

@@ -14,6 +14,7 @@ use crate::{
     metrics::Metrics,
     policy_view::PolicyView,
     raft::{CheckedPeers, Groups, GroupsConfig, Missed},
+    search::SearchIndexes,
 };
 use anyhow::Context;
 use parts::{Changes, MailPath, NodeHandles};
@@ -187,6 +188,7 @@ pub async fn serve_on(
         clock,
         checked_peers,
         reachability: Arc::default(),
+        search: SearchIndexes::new(groups.clone(), config.history.messages),
         metrics,
         closing: closing.clone(),
     };

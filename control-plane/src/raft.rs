@@ -17,6 +17,7 @@ mod checked_peers;
 mod cluster_version;
 pub(crate) mod codec;
 mod disk_space;
+mod effect_feed;
 mod groups;
 mod instance;
 mod local_registry;

@@ -17,5 +17,6 @@ pub(crate) mod pki;
 pub(crate) mod policy;
 pub(crate) mod queue;
 pub(crate) mod restore;
+pub(crate) mod search;
 pub(crate) mod throttle;
 pub(crate) mod transport;

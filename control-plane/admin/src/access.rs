@@ -119,6 +119,17 @@ const ROLES: &[(&str, &[Role])] = &[
     ("/sealane.v1.Transport/CountWarmUp", &[Relay]),
     ("/sealane.v1.Transport/ListWarmUps", &[Admin, Viewer]),
     ("/sealane.v1.Throttle/Ask", &[Relay]),
+    (
+        "/sealane.v1.Search/ListMessages",
+        &[Admin, Viewer, Helpdesk],
+    ),
+    ("/sealane.v1.Search/ForgetAddress", &[Admin]),
+    ("/sealane.v1.Search/RecordRefusals", &[Relay]),
+    (
+        "/sealane.v1.ClusterAdmin/ListMessages",
+        &[Admin, Viewer, Helpdesk],
+    ),
+    ("/sealane.v1.ClusterAdmin/ForgetAddress", &[Admin]),
     ("/sealane.v1.Admin/WantCopies", &[Admin, Operator]),
     ("/sealane.v1.Encryption/GetEncryption", &[Admin]),
     ("/sealane.v1.Encryption/RotateEncryption", &[Admin]),

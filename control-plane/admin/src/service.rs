@@ -132,6 +132,22 @@ impl ClusterAdmin for ClusterAdminRpc {
         Ok(Response::new(stream::iter([Ok(first)]).chain(rest).boxed()))
     }
 
+    async fn list_messages(
+        &self,
+        request: Request<v1::ListMessagesRequest>,
+    ) -> Reply<v1::MessagePage> {
+        let (cluster, request) = self.parts(request)?;
+        Ok(Response::new(cluster.list_messages(&request).await?))
+    }
+
+    async fn forget_address(
+        &self,
+        request: Request<v1::ForgetAddressRequest>,
+    ) -> Reply<v1::ForgottenRecords> {
+        let (cluster, request) = self.parts(request)?;
+        Ok(Response::new(cluster.forget_address(&request).await?))
+    }
+
     async fn find_message(
         &self,
         request: Request<v1::MessageHistoryRequest>,

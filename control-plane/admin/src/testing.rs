@@ -23,7 +23,7 @@ pub(crate) fn reply(message: &impl Message) -> Response<Body> {
     Response::new(Body::new(body))
 }
 
-async fn message<T: Message + Default>(request: Request<Body>) -> T {
+pub(crate) async fn message<T: Message + Default>(request: Request<Body>) -> T {
     let bytes = request.into_body().collect().await.unwrap().to_bytes();
     T::decode(bytes.slice(PREFIX..)).unwrap()
 }

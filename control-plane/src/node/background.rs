@@ -30,6 +30,7 @@ pub(super) fn start(
         stop.clone(),
     );
     tasks.spawn("expiry", expiry);
+    tasks.spawn("search index", common.search.clone().run(stop.clone()));
     let MailPath {
         dispatch,
         recorder,

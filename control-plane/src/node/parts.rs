@@ -7,6 +7,7 @@ use crate::{
     policy_view::PolicyView,
     queue::{deliver::ResultRecorder, dispatch::Dispatch},
     raft::{CheckedPeers, EffectBatch, Groups, Missed},
+    search::SearchIndexes,
 };
 use sealane_evidence::witness::Witness;
 use sealane_runtime::{clock::Clock, identity::Identity};
@@ -31,6 +32,7 @@ pub(super) struct NodeHandles {
     pub(super) clock: Arc<Clock>,
     pub(super) checked_peers: Arc<CheckedPeers>,
     pub(super) reachability: Arc<Reachability>,
+    pub(super) search: Arc<SearchIndexes>,
     pub(super) metrics: Arc<Metrics>,
     /// Set on shutdown: new mail is refused.
     pub(super) closing: Arc<AtomicBool>,

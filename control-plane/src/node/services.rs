@@ -13,7 +13,7 @@ use crate::{
     service::{
         acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc,
         encryption::EncryptionRpc, history::HistoryRpc, large_request::LargeRequestRouter,
-        pki::PkiRpc, policy::PolicyRpc, queue::QueueRpc, throttle::ThrottleRpc,
+        pki::PkiRpc, policy::PolicyRpc, queue::QueueRpc, search::SearchRpc, throttle::ThrottleRpc,
         transport::TransportRpc,
     },
 };
@@ -24,7 +24,8 @@ use sealane_wire::v1::{
     certified_server::CertifiedServer, cluster_server::ClusterServer,
     encryption_server::EncryptionServer, evidence_server::EvidenceServer,
     history_server::HistoryServer, pki_server::PkiServer, policy_server::PolicyServer,
-    queue_server::QueueServer, throttle_server::ThrottleServer, transport_server::TransportServer,
+    queue_server::QueueServer, search_server::SearchServer, throttle_server::ThrottleServer,
+    transport_server::TransportServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -150,6 +151,12 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         .add_service(PkiServer::new(PkiRpc {
             proposer: proposer.clone(),
         }))
+        .add_service(SearchServer::new(SearchRpc {
+            groups: groups.clone(),
+            proposer: proposer.clone(),
+            indexes: common.search.clone(),
+            history: config.history.clone(),
+        }))
         .add_service(ThrottleServer::new(ThrottleRpc {
             groups: groups.clone(),
             proposer: proposer.clone(),
@@ -179,6 +186,7 @@ fn queue(common: &NodeHandles, mail: &MailPath) -> QueueRpc {
     let (groups, lease) = (&common.groups, common.config.lease.0);
     let admission = Admission {
         in_flight: usize::try_from(common.config.in_flight.0).unwrap_or(usize::MAX),
+        keeps_subjects: common.config.history.subjects,
         closing: common.closing.clone(),
     };
     QueueRpc {

@@ -53,6 +53,7 @@ pub(crate) struct SubmitStreams {
     dispatch: Dispatch,
     lease: Duration,
     budget: Arc<Semaphore>,
+    keeps_subjects: bool,
     /// Set on shutdown: new mail is refused, proposals under way finish.
     pub(crate) closing: Arc<AtomicBool>,
 }
@@ -62,6 +63,8 @@ pub(crate) struct SubmitStreams {
 pub(crate) struct Admission {
     /// Maximum bytes of message bodies that the node processes at once.
     pub(crate) in_flight: usize,
+    /// Whether the subjects that relays send are stored.
+    pub(crate) keeps_subjects: bool,
     /// Set on shutdown, after which new mail is refused.
     pub(crate) closing: Arc<AtomicBool>,
 }
@@ -87,8 +90,16 @@ impl SubmitStreams {
             dispatch,
             lease,
             budget,
+            keeps_subjects: admission.keeps_subjects,
             closing: admission.closing,
         })
+    }
+
+    fn hello(&self) -> v1::ServerHello {
+        v1::ServerHello {
+            keeps_subjects: self.keeps_subjects,
+            ..hello(&self.groups)
+        }
     }
 
     /// Serves one stream until the relay ends it.
@@ -104,7 +115,7 @@ impl SubmitStreams {
             let reply = |frame| Ok(v1::SubmitReply { frame: Some(frame) });
             let mut nodes = self.groups.follow_registry();
             let mut announced = nodes.borrow_and_update().revision;
-            let first = hello(&self.groups);
+            let first = self.hello();
             if tx.send(reply(Reply::Hello(first))).await.is_err() {
                 return;
             }
@@ -125,7 +136,7 @@ impl SubmitStreams {
                         if changed.is_err() { break; }
                         let revision = nodes.borrow_and_update().revision;
                         if std::mem::replace(&mut announced, revision) == revision { continue; }
-                        let again = hello(&self.groups);
+                        let again = self.hello();
                         if tx.send(reply(Reply::Hello(again))).await.is_err() { break; }
                     }
                     frame = frames.message() => {
@@ -163,6 +174,10 @@ impl SubmitStreams {
         // the first attempt.
         if let Some(entry) = &mut e.entry {
             relay.clone_into(&mut entry.relay);
+            // A relay sends subjects to all nodes if any of them asks for them.
+            if !self.keeps_subjects {
+                entry.subject.clear();
+            }
         }
         let span = info_span!(
             "queue.enqueue",

@@ -2,6 +2,7 @@
 use super::{
     batcher::{self, ProposalBatcher},
     cluster_version::{self, PeerVersions},
+    effect_feed::EffectFeed,
     instance::{Instance, InstanceFactory},
     network::MAX_MESSAGE,
     retention::Retention,
@@ -187,7 +188,8 @@ impl RaftGroup {
     }
 
     pub(super) fn raft(&self) -> Raft<TypeConfig, StateMachine> {
-        self.instance().raft
+        let instance = self.instance.read().unwrap_or_else(PoisonError::into_inner);
+        instance.raft.clone()
     }
     fn instance(&self) -> Instance {
         let instance = self.instance.read().unwrap_or_else(PoisonError::into_inner);
@@ -407,6 +409,11 @@ impl Group {
     /// Returns the group's storage, for reading.
     pub fn store(&self) -> &GroupStore {
         &self.inner.store
+    }
+
+    /// Returns the feed of the group's effects. A replica that is emptied gets a new one.
+    pub(crate) fn effect_feed(&self) -> Arc<EffectFeed> {
+        self.inner.instance().feed
     }
 
     /// Returns whether openraft considers this node the leader, even if it has lost its quorum.

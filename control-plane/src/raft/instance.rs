@@ -2,6 +2,7 @@
 //! replaced when a replica is emptied.
 use super::{
     cluster_version::PeerVersions,
+    effect_feed::EffectFeed,
     groups::GroupsConfig,
     log_store::LogStore,
     network::{Connections, NetworkFactory},
@@ -38,6 +39,7 @@ pub(super) struct InstanceFactory {
 #[derive(Debug, Clone)]
 pub(super) struct Instance {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
+    pub(super) feed: Arc<EffectFeed>,
     retired: Arc<Mutex<bool>>,
 }
 
@@ -104,6 +106,7 @@ impl InstanceFactory {
             retention.clone(),
             retired.clone(),
         )?;
+        let feed = machine.feed.clone();
         let raft = Raft::new(
             self.node_id,
             self.config.clone(),
@@ -117,7 +120,11 @@ impl InstanceFactory {
             machine,
         )
         .await?;
-        Ok(Instance { raft, retired })
+        Ok(Instance {
+            raft,
+            feed,
+            retired,
+        })
     }
 }
 

@@ -5,6 +5,7 @@
 //! snapshot is only a log position; the state is read when it is sent.
 use super::{
     codec,
+    effect_feed::EffectFeed,
     log_store::io_error,
     retention::Retention,
     types::{Answer, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig},
@@ -66,6 +67,8 @@ pub(super) struct StateMachine {
     applied: Applied,
     effects: mpsc::Sender<EffectBatch>,
     missed: watch::Sender<Missed>,
+    /// The effects for the search index.
+    pub(super) feed: Arc<EffectFeed>,
     /// The log retention state, which receives the leader's [`Effect::Settled`] announcements.
     retention: Arc<Retention>,
     /// Whether another instance has taken over the store. The lock is held while this one writes.
@@ -88,6 +91,7 @@ impl StateMachine {
             applied,
             effects,
             missed,
+            feed: Arc::default(),
             retention,
             retired,
         })
@@ -149,7 +153,9 @@ impl StateMachine {
         txn.set_applied(applied.clone());
         txn.commit().map_err(io_error)?;
         self.applied = applied;
+        self.feed.add(&effects);
         effects.retain(|e| match e {
+            Effect::Refused(_) | Effect::Forgotten(_) => false,
             Effect::Settled(index) => {
                 self.retention.settle(*index);
                 false
@@ -266,6 +272,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.applied = applied;
         // A snapshot may have changed anything, so make the consumers reload the group.
         self.missed();
+        self.feed.interrupt();
         Ok(())
     }
 

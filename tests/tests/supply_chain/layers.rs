@@ -24,6 +24,7 @@ const PURE: &[&str] = &[
     "sealane-tls-report",
     "sealane-state",
     "sealane-scheduler",
+    "sealane-search",
     "sealane-dsn",
     "sealane-dns-records",
     "sealane-backup",

@@ -28,6 +28,11 @@ pub(super) const LIMITS: &[(&str, Limited)] = &[
     ("/sealane.v1.ClusterAdmin/FindMessage", Filtered),
     ("/sealane.v1.ClusterAdmin/OpenEvidence", Filtered),
     ("/sealane.v1.Evidence/ListTraceKeys", Unaffected),
+    ("/sealane.v1.Search/ListMessages", Filtered),
+    ("/sealane.v1.ClusterAdmin/ListMessages", Filtered),
+    // A record is deleted whole, also for the other teams whose recipients it names.
+    ("/sealane.v1.Search/ForgetAddress", Denied),
+    ("/sealane.v1.ClusterAdmin/ForgetAddress", Denied),
     // A destination, a route and a TLS partner carry the mail of every team.
     ("/sealane.v1.Admin/HoldDestination", Denied),
     ("/sealane.v1.Admin/ListFailingRoutes", Denied),

@@ -78,6 +78,7 @@ pub(crate) const CONTROL: &[Field] = &[
     ("scrub", "rate", FieldType::Size(64 << 10)),
     ("history", "keep", FieldType::Duration(0, UNBOUNDED)),
     ("history", "messages", FieldType::Number(1000, UNBOUNDED)),
+    ("history", "subjects", FieldType::Flag),
     ("trace", "retention", FieldType::Duration(0, UNBOUNDED)),
     ("trace", "listen", FieldType::Address),
     ("trace", "certificate", FieldType::File),

@@ -1,0 +1,122 @@
+//! The form in which addresses, and parts of them, are compared.
+use sealane_policy::{CanonicalAddress, fold};
+use sealane_records::{FieldError, v1};
+use sealane_smtp::xtext;
+use sealane_types::Mailbox;
+
+/// Returns an address as rules compare it: without quotes, in lower case and NFC, with A-labels and
+/// without a trailing dot. The malformed address of a refusal is only folded.
+pub(crate) fn canonical(address: &str) -> String {
+    let needs_parsing = !address.is_ascii() || address.starts_with('"');
+    match needs_parsing.then(|| Mailbox::parse(address)) {
+        Some(Ok(mailbox)) => CanonicalAddress::without_extensions(&mailbox).text(),
+        _ => fold(address.strip_suffix('.').unwrap_or(address)),
+    }
+}
+
+/// Returns the canonical forms that a part of an address may have. There are two if it could belong
+/// to a local part or to an internationalised domain.
+pub(crate) fn canonical_parts(part: &str) -> Vec<String> {
+    if part.contains('@') && Mailbox::parse(part).is_ok() {
+        return vec![canonical(part)];
+    }
+    // The dot of "ann." belongs to the text, and that of "example.org." does not.
+    let part = (part.strip_suffix('.').filter(|rest| rest.contains('.'))).unwrap_or(part);
+    let with_a_labels = |domain: &str| {
+        let converted = (!domain.is_ascii()).then(|| idna::domain_to_ascii(domain).ok());
+        converted.flatten().filter(|domain| !domain.is_empty())
+    };
+    let converted = match part.rsplit_once('@') {
+        Some((local, domain)) => with_a_labels(domain).map(|d| format!("{}@{d}", fold(local))),
+        None => with_a_labels(part),
+    };
+    [fold(part)].into_iter().chain(converted).collect()
+}
+
+/// Returns the address in a recipient's ORCPT parameter, unless it is the mailbox itself. It is what
+/// the sender wrote, before an alias or another server replaced it.
+pub(crate) fn original(recipient: &v1::Recipient) -> Option<String> {
+    let address = match recipient.orcpt.split_once(';')? {
+        // These are the escapes that a usual address needs (RFC 6533 section 3).
+        (kind, address) if kind.eq_ignore_ascii_case("utf-8") => {
+            address.replace("\\x{2B}", "+").replace("\\x{3D}", "=")
+        }
+        _ => xtext::original_address(&recipient.orcpt)?,
+    };
+    (!address.eq_ignore_ascii_case(&recipient.mailbox)).then_some(address)
+}
+
+/// A whole address in canonical form, whose records are to be deleted.
+#[derive(Debug, Clone)]
+pub struct Address(String);
+
+impl Address {
+    /// Parses an address, which may stand in angle brackets. The error does not repeat it.
+    pub fn parse(text: &str) -> Result<Self, FieldError> {
+        let text = text.trim();
+        let inner = text.strip_prefix('<').and_then(|t| t.strip_suffix('>'));
+        let text = inner.unwrap_or(text);
+        match Mailbox::parse(text) {
+            Ok(mailbox) if mailbox.domain().is_some() => Ok(Self(canonical(text))),
+            _ => Err(FieldError::new(
+                "address",
+                "give one whole address, such as ann@example.org",
+            )),
+        }
+    }
+
+    /// Whether this is the sender of a message, one of its recipients, or the login that brought it.
+    pub fn is_party_to(&self, envelope: &v1::Envelope, entry: &v1::EntryRecord) -> bool {
+        let is_this = |address: &str| canonical(address) == self.0;
+        let is_recipient = |recipient: &v1::Recipient| {
+            is_this(&recipient.mailbox) || original(recipient).as_deref().is_some_and(is_this)
+        };
+        let origin = [&envelope.reverse_path, &entry.submitter, &entry.user];
+        origin.into_iter().any(|address| is_this(address))
+            || entry.original_sender().is_some_and(is_this)
+            || envelope.recipients.iter().any(is_recipient)
+    }
+
+    /// Whether a text spells out this address.
+    pub fn occurs_in(&self, text: &str) -> bool {
+        let words = text.split(|c: char| c.is_whitespace() || "<>(),;:".contains(c));
+        let mut forms = words.flat_map(canonical_parts);
+        forms.any(|form| form.contains(&self.0))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_whole_address_is_a_party_however_it_is_spelt() {
+        let address = Address::parse(" <Ann@Bücher.example.> ").unwrap();
+        let is_party = |mailbox: &str, orcpt: &str| {
+            let envelope = v1::Envelope {
+                recipients: vec![v1::Recipient {
+                    mailbox: mailbox.into(),
+                    orcpt: orcpt.into(),
+                    ..Default::default()
+                }],
+                ..Default::default()
+            };
+            address.is_party_to(&envelope, &v1::EntryRecord::default())
+        };
+        assert!(is_party("ANN@xn--bcher-kva.example", ""));
+        assert!(is_party("\"ann\"@xn--bcher-kva.example", ""));
+        assert!(is_party("a@b.example", "rfc822;ann@xn--bcher-kva.example"));
+        assert!(!is_party("joann@xn--bcher-kva.example", ""));
+        assert!(!is_party("ann@xn--bcher-kva.example.org", ""));
+        assert!(address.occurs_in("request of <ann@BÜCHER.example>, 4711"));
+        assert!(!address.occurs_in("request 4711 of Ann"));
+    }
+
+    #[test]
+    fn a_part_of_an_address_cannot_be_forgotten() {
+        for text in ["", "<>", "ann", "@example.org", "example.org", "postmaster"] {
+            assert!(Address::parse(text).is_err(), "{text}");
+        }
+    }
+}

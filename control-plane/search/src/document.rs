@@ -1,0 +1,146 @@
+//! What a search compares of a record. The index keeps exactly this.
+use crate::{
+    address::{canonical, original},
+    record::Record,
+};
+use sealane_policy::fold;
+use sealane_records::v1::{self, MailState};
+use sealane_types::MessageId;
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    net::{IpAddr, SocketAddr},
+};
+
+/// The character before and after each value of a field. A search for a whole value is thus a
+/// search for a substring too.
+pub(crate) const DELIMITER: char = '\n';
+/// The value that stands for the null reverse-path.
+pub(crate) const NULL_SENDER: &str = "<>";
+
+/// A list of texts that can be searched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Field {
+    /// The reverse-path, and the one that a Flow rule replaced.
+    Senders,
+    /// The mailboxes, and the aliases that led to them.
+    Recipients,
+    /// The recipients that Flow rules added. They are apart because limited callers never see them.
+    Copies,
+    Subject,
+    /// The submitter, and the directory's user.
+    Logins,
+}
+
+impl Field {
+    pub(crate) const COUNT: usize = 5;
+}
+
+/// A set of states.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct States(u8);
+
+impl States {
+    pub(crate) fn new(states: impl IntoIterator<Item = MailState>) -> Self {
+        let bit = |state: MailState| 1_u8 << i32::from(state);
+        Self(states.into_iter().fold(0, |all, state| all | bit(state)))
+    }
+
+    pub(crate) fn intersects(self, other: Self) -> bool {
+        self.0 & other.0 != 0
+    }
+}
+
+/// The values of a record that are not text.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Attributes {
+    pub(crate) id: MessageId,
+    /// The [`hash`] of the Message-ID, which matches only as a whole.
+    pub(crate) message_id: u64,
+    pub(crate) client: Option<IpAddr>,
+    pub(crate) states: States,
+}
+
+#[derive(Debug)]
+pub(crate) struct Document {
+    pub(crate) attributes: Attributes,
+    /// The delimited values of each [`Field`], in canonical form.
+    pub(crate) texts: [String; Field::COUNT],
+}
+
+impl Document {
+    pub(crate) fn new(record: &Record) -> Self {
+        let (envelope, entry) = (&record.envelope, &record.entry);
+        let mut texts: [String; Field::COUNT] = Default::default();
+        let senders = &mut texts[Field::Senders as usize];
+        match envelope.reverse_path.as_str() {
+            "" => push(senders, NULL_SENDER),
+            address => push(senders, &canonical(address)),
+        }
+        if let Some(address) = entry.original_sender() {
+            push(senders, &canonical(address));
+        }
+        for (number, recipient, _) in record.recipients() {
+            let is_copy = (envelope.flow.as_ref()).is_some_and(|flow| flow.is_copy(number));
+            let field = if is_copy {
+                Field::Copies
+            } else {
+                Field::Recipients
+            };
+            push_recipient(&mut texts[field as usize], recipient);
+        }
+        let subject = &mut texts[Field::Subject as usize];
+        push(subject, &fold_subject(&entry.subject));
+        for login in [&entry.submitter, &entry.user] {
+            push(&mut texts[Field::Logins as usize], &fold(login));
+        }
+        let attributes = Attributes {
+            id: record.id,
+            message_id: hash(&entry.message_id),
+            client: client(entry),
+            states: States::new(record.outcomes.iter().map(|outcome| outcome.state)),
+        };
+        Self { attributes, texts }
+    }
+}
+
+fn push(text: &mut String, value: &str) {
+    if value.is_empty() {
+        return;
+    }
+    text.reserve(value.len() + 2);
+    if text.is_empty() {
+        text.push(DELIMITER);
+    }
+    text.push_str(value);
+    text.push(DELIMITER);
+}
+
+/// Appends the addresses of a recipient to the text of a field.
+pub(crate) fn push_recipient(text: &mut String, recipient: &v1::Recipient) {
+    push(text, &canonical(&recipient.mailbox));
+    if let Some(address) = original(recipient) {
+        push(text, &canonical(&address));
+    }
+}
+
+/// Returns a subject, or a part of one, in lower case and NFC. The Greek final sigma becomes an
+/// ordinary one, because a part of a word may end where the word does not.
+pub(crate) fn fold_subject(text: &str) -> String {
+    let folded = fold(text);
+    if folded.is_ascii() {
+        return folded;
+    }
+    folded.replace('ς', "σ")
+}
+
+pub(crate) fn hash(message_id: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    message_id.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Returns the client's address, or `None` for mail that the cluster wrote.
+pub(crate) fn client(entry: &v1::EntryRecord) -> Option<IpAddr> {
+    let peer: SocketAddr = entry.peer.parse().ok()?;
+    Some(peer.ip().to_canonical())
+}

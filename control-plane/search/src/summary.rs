@@ -1,0 +1,74 @@
+//! Decides whether a record matches a query, and makes its line of the result.
+use crate::{
+    address::original,
+    document::{self, Document, States, push_recipient},
+    query::Query,
+    record::Record,
+};
+use sealane_records::v1::{self, MailState};
+
+/// Maximum number of recipients in a summary.
+const MAX_RECIPIENTS: usize = 10;
+/// Maximum bytes of the text of a reply, and of an address or a reason that a peer may have written.
+/// They keep a page within one gRPC message.
+const MAX_TEXT_BYTES: usize = 512;
+const MAX_ADDRESS_BYTES: usize = 100;
+
+/// Returns the summary of a record, or `None` if it does not match.
+pub(crate) fn summarize(record: &Record, query: &Query) -> Option<v1::MessageSummary> {
+    let document = Document::new(record);
+    let is_wanted = |state| query.states.intersects(States::new([state]));
+    if !query.terms.iter().all(|term| term.matches(&document)) {
+        return None;
+    }
+    let mut ranked = Vec::new();
+    for (number, recipient, outcome) in record.recipients() {
+        let mut addresses = String::new();
+        push_recipient(&mut addresses, recipient);
+        let is_selected = is_wanted(outcome.state)
+            && (query.recipient.as_ref()).is_none_or(|term| term.matches_recipient(&addresses));
+        let is_mentioned = (query.words.iter()).any(|word| word.matches_recipient(&addresses));
+        let rank = (!is_selected, !is_mentioned, outcome.state, number);
+        ranked.push((rank, is_selected, recipient, outcome));
+    }
+    ranked.sort_unstable_by_key(|(rank, ..)| *rank);
+    let outcome = match ranked.first() {
+        Some((_, is_selected, _, outcome)) => is_selected.then_some(*outcome)?,
+        None => record.outcomes.first().filter(|o| is_wanted(o.state))?,
+    };
+    let shown = ranked.iter().take(MAX_RECIPIENTS);
+    let recipients = shown.map(|(_, _, recipient, outcome)| v1::RecipientSummary {
+        mailbox: recipient.mailbox.clone(),
+        state: outcome.state.into(),
+        original: cut(&original(recipient).unwrap_or_default(), MAX_ADDRESS_BYTES),
+    });
+    let reply = outcome.reply.as_ref().map(|reply| v1::Reply {
+        text: cut(&reply.text, MAX_TEXT_BYTES),
+        ..reply.clone()
+    });
+    let (entry, client) = (&record.entry, document::client(&record.entry));
+    Some(v1::MessageSummary {
+        id: record.id.to_string(),
+        at_ms: record.id.time_ms(),
+        reverse_path: record.envelope.reverse_path.clone(),
+        recipients: recipients.collect(),
+        recipient_count: u32::try_from(ranked.len()).unwrap_or(u32::MAX),
+        state: outcome.state.into(),
+        reply,
+        subject: entry.subject.clone(),
+        message_id: entry.message_id.clone(),
+        submitter: entry.submitter.clone(),
+        user: entry.user.clone(),
+        client: client.as_ref().map(ToString::to_string).unwrap_or_default(),
+        size: record.size,
+        rule: entry.rule.clone(),
+        reason: match outcome.state {
+            MailState::Held | MailState::Refused => cut(&record.reason, MAX_TEXT_BYTES),
+            _ => String::new(),
+        },
+    })
+}
+
+fn cut(text: &str, max_bytes: usize) -> String {
+    text[..text.floor_char_boundary(max_bytes)].to_owned()
+}

@@ -1,0 +1,143 @@
+//! The index follows the tables, pages skip nothing, and a search reads only what matches.
+use super::*;
+use bytes::Bytes;
+use proptest::prelude::*;
+use sealane_state::{ReadTables, Table, TableError};
+use std::{cell::Cell, collections::BTreeSet};
+
+/// Delivers message `n` to `m<n>@a.example`.
+fn deliver(shard: &mut Shard, n: u64) {
+    let envelope = envelope("ann@b.example", &[&format!("m{n}@a.example")]);
+    let entry = v1::EntryRecord::default();
+    shard.accept(n, envelope, entry, &[Outcome::Delivered]);
+}
+
+/// Tables that count their look-ups.
+struct Counting<'a>(&'a MemoryTables, Cell<usize>);
+
+impl ReadTables for Counting<'_> {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, TableError> {
+        self.1.set(self.1.get() + 1);
+        self.0.get(table, key)
+    }
+
+    fn scan(
+        &self,
+        table: Table,
+        start: &[u8],
+        end: &[u8],
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+        self.0.scan(table, start, end, limit)
+    }
+}
+
+#[test]
+fn a_rebuilt_index_reads_each_record_once_and_a_search_only_its_matches() {
+    let mut shard = Shard::new();
+    (1..=2000).for_each(|n| deliver(&mut shard, n));
+    let mut index = ShardIndex::new(&shard.tables, shard_id(), usize::MAX).unwrap();
+    let tables = Counting(&shard.tables, Cell::new(0));
+    assert!(index.catch_up(&tables, &|| true).unwrap());
+    assert_eq!(tables.1.take(), 2000);
+    let stranger = AccessScope::new(["c.example"], [""; 0]).unwrap();
+    for (condition, scope, matches) in [
+        (("to", "m1@"), AccessScope::UNLIMITED, 1),
+        (("text", "zq"), AccessScope::UNLIMITED, 0),
+        (("to", "example@"), AccessScope::UNLIMITED, 0),
+        (("state", "bounced"), AccessScope::UNLIMITED, 0),
+        (("from", "ann"), AccessScope::UNLIMITED, 50),
+        (("from", "ann"), stranger, 0),
+    ] {
+        let query = Query::new(&filter(&[condition]), scope).unwrap();
+        let page = index.search(&tables, &query, None, 50, &|| true).unwrap();
+        let counts = (page.messages.len(), tables.1.take());
+        assert_eq!(counts, (matches, matches), "{condition:?}");
+    }
+}
+
+#[test]
+fn a_message_changes_its_state_and_leaves_with_the_history() {
+    let mut shard = Shard::new();
+    let mail = envelope("ann@b.example", &["bob@a.example"]);
+    shard.accept(1, mail, v1::EntryRecord::default(), &[Outcome::Deferred]);
+    assert_eq!(shard.find(&filter(&[("state", "deferred")])), [1]);
+    for (action, state) in [
+        (v1::steer_op::Action::Hold, "held"),
+        (v1::steer_op::Action::Delete, "deleted"),
+    ] {
+        shard.commit(Op::Steer(v1::SteerOp {
+            action: action.into(),
+            ids: vec![id(1).as_bytes().to_vec().into()],
+            reason: "test".into(),
+            ..Default::default()
+        }));
+        assert_eq!(shard.find(&filter(&[("state", state)])), [1]);
+    }
+    shard.commit(Op::Sweep(v1::SweepOp {
+        history_before_ms: u64::MAX,
+        limit: 10,
+        ..Default::default()
+    }));
+    assert!(shard.find(&filter(&[])).is_empty());
+}
+
+#[test]
+fn a_message_with_more_text_than_a_row_holds_is_found() {
+    let mut shard = Shard::new();
+    let names: Vec<String> = (0..5000).map(|n| format!("r{n}@a.example")).collect();
+    let to: Vec<&str> = names.iter().map(String::as_str).collect();
+    shard.accept(1, envelope("", &to), v1::EntryRecord::default(), &[]);
+    let found = shard.search(&filter(&[("to", "r4999@")]), &AccessScope::UNLIMITED);
+    assert_eq!(found[0].recipients[0].mailbox, "r4999@a.example");
+    let counts = (found[0].recipients.len(), found[0].recipient_count);
+    assert_eq!(counts, (10, 5000));
+    assert!(shard.find(&filter(&[("to", "r5000@")])).is_empty());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    /// Messages arrive in any order, some are forgotten, the index may lack time or memory, and
+    /// pages have any size.
+    #[test]
+    fn pages_list_each_match_once_and_newest_first(
+        steps in prop::collection::vec((1..1500_u64, 0..20_u8), 0..900),
+        part in "[m1-9]{0,2}",
+        limit in 1..80_usize,
+        max_text_bytes in prop_oneof![Just(5000), Just(usize::MAX)],
+        has_time: bool,
+    ) {
+        let mut shard = Shard::with_text_limit(max_text_bytes);
+        let (mut used, mut kept) = (BTreeSet::new(), BTreeSet::new());
+        for (n, action) in steps {
+            if used.insert(n) {
+                deliver(&mut shard, n);
+                kept.insert(n);
+            } else {
+                shard.commit(Op::ForgetRecords(v1::ForgetRecordsOp {
+                    ids: vec![id(n).as_bytes().to_vec().into()],
+                    ..Default::default()
+                }));
+                kept.remove(&n);
+            }
+            if action == 0 {
+                shard.index.catch_up(&shard.tables, &|| has_time).unwrap();
+            }
+        }
+        let query = Query::new(&filter(&[("to", &part)]), AccessScope::UNLIMITED).unwrap();
+        let (mut found, mut before) = (Vec::new(), None);
+        loop {
+            let page = shard.index.search(&shard.tables, &query, before, limit, &|| has_time).unwrap();
+            prop_assert!(page.messages.len() <= limit);
+            found.extend(numbers(&page.messages));
+            before = page.next;
+            if before.is_none() {
+                break;
+            }
+        }
+        let matches = |n: &u64| format!("m{n}@a.example").contains(&part);
+        let expected: Vec<u64> = kept.into_iter().rev().filter(matches).collect();
+        prop_assert_eq!(found, expected);
+    }
+}
