@@ -2,6 +2,7 @@
 //! proofs for administrators.
 use super::{files, signer};
 use crate::{
+    caller_view::CallerView,
     members::proposer::Proposer,
     raft::{Group, Groups},
 };
@@ -123,7 +124,12 @@ impl EvidenceRpc {
         }
     }
 
-    fn open(&self, id: MessageId, recipient: &str) -> Result<v1::OpenEvidenceReply, Status> {
+    fn open(
+        &self,
+        id: MessageId,
+        recipient: &str,
+        view: &CallerView,
+    ) -> Result<v1::OpenEvidenceReply, Status> {
         let mut reply = v1::OpenEvidenceReply::default();
         let group = id.shard().group();
         let held = self.groups.holds(group);
@@ -132,11 +138,22 @@ impl EvidenceRpc {
         };
         reply.held = true;
         let found = history::message(&shard.store().reader(), id).map_err(unreadable)?;
-        let Some(m) = found else { return Ok(reply) };
+        let Some(m) = found.and_then(|m| view.history(m)) else {
+            return Ok(reply);
+        };
         let meta = self.groups.meta().store().reader();
         let entry = m.entry.clone().unwrap_or_default();
         reply.ended_at_ms = m.ended_at_ms;
         let id_text = id.to_string();
+        if !view.is_complete() {
+            // The record names every recipient, and the field has hashes of the content.
+            if let Some(key) = signer::newest(&meta).map_err(unreadable)? {
+                let text = statement::delivery(&id_text, &self.cluster_name, "", recipient, &m);
+                reply.delivery = note::sign(&text, &key);
+                reply.key = key.public().line();
+            }
+            return Ok(reply);
+        }
         let number = entry.relay_trace.as_ref().map(|trace| trace.key);
         if let Some(key) = signer_of(&meta, number).map_err(unreadable)? {
             let envelope = m.envelope.clone().unwrap_or_default();
@@ -243,9 +260,10 @@ impl Evidence for EvidenceRpc {
         &self,
         request: Request<v1::OpenEvidenceRequest>,
     ) -> Result<Response<v1::OpenEvidenceReply>, Status> {
+        let view = CallerView::of(&request)?;
         let request = request.into_inner();
         let id = request.id.parse::<MessageId>();
         let id = id.map_err(|e| Status::invalid_argument(format!("id: {e}")))?;
-        blocking::in_place(|| self.open(id, &request.recipient)).map(Response::new)
+        blocking::in_place(|| self.open(id, &request.recipient, &view)).map(Response::new)
     }
 }

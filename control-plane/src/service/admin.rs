@@ -4,15 +4,16 @@ mod replication_factor;
 
 use super::content::Pieces;
 use crate::{
+    caller_view::CallerView,
     members::{proposer::Proposer, reachability::Reachability},
     policy_view::PolicyView,
     queue::{deliver::ResultRecorder, dispatch::Dispatch},
     raft::{Group, Groups},
     registry::Registry,
 };
-use sealane_runtime::{blocking, identity::WorkloadId};
+use sealane_runtime::{blocking, grpc::Peer, identity::WorkloadId};
 use sealane_state::queries;
-use sealane_types::GroupId;
+use sealane_types::{AccessScope, GroupId};
 use sealane_wire::v1::{
     self, admin_server::Admin as AdminService, command::Op, command_reply::Result as Answer,
 };
@@ -44,7 +45,14 @@ pub(super) fn storage(e: impl std::fmt::Display) -> Status {
 }
 
 impl AdminRpc {
-    fn group_status(&self, group: &Group, registry: &Registry) -> Result<v1::GroupStatus, Status> {
+    /// Returns the status of a group. The size and age of its queue are left out unless `scope` is
+    /// all mail.
+    fn group_status(
+        &self,
+        group: &Group,
+        registry: &Registry,
+        scope: &AccessScope,
+    ) -> Result<v1::GroupStatus, Status> {
         let v = group.view();
         let wanted = registry.placement.get(&group.id()).cloned();
         let held = self.groups.holds(group.id()) || group.id() == GroupId::META;
@@ -73,7 +81,7 @@ impl AdminRpc {
             held,
             ..Default::default()
         };
-        if group.id() != GroupId::META {
+        if group.id() != GroupId::META && !scope.is_limited() {
             let reader = group.store().reader();
             s.waiting = queries::count(&reader).map_err(storage)?;
             let oldest = queries::oldest(&reader, None).map_err(storage)?;
@@ -104,13 +112,14 @@ impl AdminRpc {
 impl AdminService for AdminRpc {
     async fn cluster_status(
         &self,
-        _: Request<v1::ClusterStatusRequest>,
+        request: Request<v1::ClusterStatusRequest>,
     ) -> Result<Response<v1::ClusterStatusReply>, Status> {
+        let caller = Peer::of(request.extensions())?;
         let registry = self.groups.registry();
         let groups = blocking::in_place(|| {
             self.groups
                 .iter()
-                .map(|g| self.group_status(&g, &registry))
+                .map(|g| self.group_status(&g, &registry, caller.scope()))
                 .collect::<Result<_, _>>()
         })?;
         Ok(Response::new(v1::ClusterStatusReply {
@@ -207,29 +216,33 @@ impl AdminService for AdminRpc {
         &self,
         request: Request<v1::ListQueueRequest>,
     ) -> Result<Response<v1::ListQueueReply>, Status> {
-        blocking::in_place(|| self.list(request.get_ref())).map(Response::new)
+        let view = CallerView::of(&request)?;
+        blocking::in_place(|| self.list(request.get_ref(), &view)).map(Response::new)
     }
 
     async fn show_message(
         &self,
         request: Request<v1::ShowMessageRequest>,
     ) -> Result<Response<v1::ShowMessageReply>, Status> {
-        self.show(request.get_ref()).map(Response::new)
+        let view = CallerView::of(&request)?;
+        self.show(request.get_ref(), &view).map(Response::new)
     }
 
     async fn summarize_queue(
         &self,
         request: Request<v1::SummarizeQueueRequest>,
     ) -> Result<Response<v1::SummarizeQueueReply>, Status> {
-        Ok(Response::new(self.summarize(request.into_inner())))
+        let view = CallerView::of(&request)?;
+        self.summarize(request.into_inner(), &view)
+            .map(Response::new)
     }
 
     async fn change_messages(
         &self,
         request: Request<v1::ChangeMessagesRequest>,
     ) -> Result<Response<v1::ChangeMessagesReply>, Status> {
-        let actor = actor(&request);
-        let changed = self.change(request.into_inner(), &actor).await;
+        let (actor, view) = (actor(&request), CallerView::of(&request)?);
+        let changed = self.change(request.into_inner(), &actor, &view).await;
         changed.map(Response::new)
     }
 
@@ -248,8 +261,8 @@ impl AdminService for AdminRpc {
         &self,
         request: Request<v1::ReadMessageRequest>,
     ) -> Result<Response<Self::ReadMessageStream>, Status> {
-        let actor = actor(&request);
-        let content = self.content(request.into_inner(), actor).await;
+        let (actor, view) = (actor(&request), CallerView::of(&request)?);
+        let content = self.content(request.into_inner(), actor, &view).await;
         content.map(Response::new)
     }
 
@@ -327,7 +340,7 @@ fn shown(mut detail: String) -> String {
     detail
 }
 
-/// Returns the caller's identity from its client certificate, for the audit log.
+/// Returns the caller's identity for the audit log. For a console, it names the person too.
 fn actor<T>(request: &Request<T>) -> String {
     let caller = request.extensions().get::<WorkloadId>();
     caller.map(ToString::to_string).unwrap_or_default()

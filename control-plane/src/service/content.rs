@@ -1,6 +1,6 @@
 //! The `Admin.ReadMessage` method, which streams a queued message's content to an administrator.
 use super::admin::AdminRpc;
-use crate::raft::Group;
+use crate::{caller_view::CallerView, raft::Group};
 use bytes::Bytes;
 use sealane_message::Scanner;
 use sealane_runtime::blocking::{self, ItemSink};
@@ -19,6 +19,7 @@ impl AdminRpc {
         &self,
         r: v1::ReadMessageRequest,
         actor: String,
+        view: &CallerView,
     ) -> Result<Pieces, Status> {
         let (id, part) = (super::messages::id("id", &r.id)?, r.part());
         let what = match part {
@@ -30,7 +31,7 @@ impl AdminRpc {
             }
         };
         let group = self.held(id.shard().group())?;
-        let message = self.stored(&group, id)?;
+        let message = self.stored(&group, id, view)?;
         let op = Op::Audit(v1::AuditOp {
             actor,
             action: "read".to_owned(),
@@ -45,14 +46,16 @@ impl AdminRpc {
         Ok(Box::pin(ReceiverStream::new(pieces)))
     }
 
-    /// Reads a queued message from this node's replica.
+    /// Reads what is visible of a queued message from this node's replica.
     pub(super) fn stored(
         &self,
         group: &Group,
         id: MessageId,
+        view: &CallerView,
     ) -> Result<queries::StoredMessage, Status> {
         let found = blocking::in_place(|| queries::message(&group.store().reader(), id));
-        found.map_err(super::admin::storage)?.ok_or_else(|| {
+        let found = found.map_err(super::admin::storage)?;
+        found.and_then(|m| view.queued(m)).ok_or_else(|| {
             Status::not_found(format!(
                 "message {id} is not in the queue: it was never accepted, or it is finished"
             ))

@@ -1,5 +1,5 @@
 //! The `History` gRPC service, which answers queries on the message history from this node's state.
-use crate::raft::Groups;
+use crate::{caller_view::CallerView, raft::Groups};
 use sealane_runtime::blocking;
 use sealane_state::{Deliveries, history};
 use sealane_types::{GroupId, MessageId, ShardId};
@@ -46,6 +46,7 @@ impl HistoryRpc {
         &self,
         id: Option<MessageId>,
         message_id: &str,
+        view: &CallerView,
     ) -> Result<v1::MessageHistoryReply, Status> {
         let storage = |e| Status::internal(format!("state unreadable: {e}"));
         let (mut reply, mut bytes) = (v1::MessageHistoryReply::default(), 0);
@@ -54,7 +55,7 @@ impl HistoryRpc {
                 continue;
             };
             let reader = group.store().reader();
-            let (found, more) = match id {
+            let (found, more): (Vec<v1::MessageHistory>, bool) = match id {
                 Some(id) => {
                     let found = history::message(&reader, id).map_err(storage)?;
                     (found.into_iter().collect(), false)
@@ -62,7 +63,8 @@ impl HistoryRpc {
                 None => history::by_message_id(&reader, message_id).map_err(storage)?,
             };
             reply.shards.push(shard.0);
-            reply.more |= more;
+            let found: Vec<_> = found.into_iter().filter_map(|m| view.history(m)).collect();
+            reply.more |= more && !(found.is_empty() && view.scope.is_limited());
             for m in found {
                 bytes += prost::Message::encoded_len(&m);
                 if bytes > MAX_REPLY_BYTES && !reply.messages.is_empty() {
@@ -84,6 +86,7 @@ impl HistoryService for HistoryRpc {
         &self,
         request: Request<v1::MessageHistoryRequest>,
     ) -> Result<Response<v1::MessageHistoryReply>, Status> {
+        let view = CallerView::of(&request)?;
         let r = request.into_inner();
         let id = match (r.id.as_str(), r.message_id.as_str()) {
             ("", "") => return Err(Status::invalid_argument("id: give it, or message_id")),
@@ -93,7 +96,7 @@ impl HistoryService for HistoryRpc {
                     .map_err(|e| Status::invalid_argument(format!("id: {e}")))?,
             ),
         };
-        blocking::in_place(|| self.find(id, &r.message_id)).map(Response::new)
+        blocking::in_place(|| self.find(id, &r.message_id, &view)).map(Response::new)
     }
 
     async fn summarize_tls(

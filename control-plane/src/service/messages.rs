@@ -2,16 +2,19 @@
 use super::{
     admin::{AdminRpc, storage},
     filter::{Filter, is_open},
+    target::Target,
 };
-use crate::{evidence, queue::dispatch::reasons::Explainer, raft::Group};
+use crate::{caller_view::CallerView, evidence, queue::dispatch::reasons::Explainer, raft::Group};
 use bytes::Bytes;
 use prost::Message;
+use sealane_admin::access;
 use sealane_runtime::blocking;
 use sealane_state::queries::{self, StoredMessage};
 use sealane_types::{DomainName, GroupId, MessageId};
 use sealane_wire::v1::{
     self, CertifiedMail, change_messages_request::Action, command::Op,
-    command_reply::Result as Answer, recipient_record::State, steer_op::Action as Steer,
+    command_reply::Result as Answer, queued_recipient::Reason, recipient_record::State,
+    steer_op::Action as Steer,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
@@ -21,7 +24,7 @@ const MAX_LIMIT: u32 = 1000;
 /// Number of messages read at a time without a filter.
 const PAGE: usize = 200;
 /// Maximum number of messages scanned at a time with a filter.
-const MAX_SCANNED: usize = 2000;
+pub(super) const MAX_SCANNED: usize = 2000;
 /// Number of messages above which a shard is searched through its delivery index.
 const INDEX_THRESHOLD: u64 = 1000;
 /// The cost of reading one message by id, in scanned messages. It decides whether the index's
@@ -30,6 +33,9 @@ const POINT_READ_COST: u64 = 16;
 /// Time budget of one list request, in milliseconds. When it runs out, the reply carries a page
 /// token for continuing.
 const LIST_BUDGET_MS: u64 = 100;
+/// Maximum time that one request of a caller with limits scans the queue, in milliseconds. It is
+/// below the time that clients wait for a node.
+pub(super) const LIMITED_SCAN_MS: u64 = 8000;
 /// Approximate maximum size of a list reply in bytes, so that it fits one gRPC message.
 const MAX_REPLY_BYTES: usize = 2 << 20;
 /// Maximum number of messages that one request changes.
@@ -45,10 +51,21 @@ pub(super) fn id(field: &str, text: &str) -> Result<MessageId, Status> {
     id.map_err(|e| Status::invalid_argument(format!("{field}: {text}: {e}")))
 }
 
+/// Returns the error for a scan that has taken [`LIMITED_SCAN_MS`].
+pub(super) fn queue_too_long() -> Status {
+    Status::resource_exhausted(
+        "the queue is too long to be searched for a role with limits: look a message up by its id, or use an identity without limits",
+    )
+}
+
 impl AdminRpc {
     /// Lists one page of queued messages, shard by shard. Within a shard they are in id order,
     /// which is the order of acceptance.
-    pub(super) fn list(&self, r: &v1::ListQueueRequest) -> Result<v1::ListQueueReply, Status> {
+    pub(super) fn list(
+        &self,
+        r: &v1::ListQueueRequest,
+        view: &CallerView,
+    ) -> Result<v1::ListQueueReply, Status> {
         let limit = match r.limit {
             0 => DEFAULT_LIMIT,
             n => n.min(MAX_LIMIT),
@@ -60,6 +77,7 @@ impl AdminRpc {
         };
         let begin = self.groups.clock().now();
         let filter = Filter::new(r, begin.wall_ms);
+        let is_limited = view.scope.is_limited();
         let mut bytes = 0;
         let mut reply = v1::ListQueueReply::default();
         for group in self.shards() {
@@ -70,7 +88,9 @@ impl AdminRpc {
             reply.shards.push(group.id().0);
             let reader = group.store().reader();
             let count = queries::count(&reader).map_err(storage)?;
-            reply.total_waiting += count;
+            if !is_limited {
+                reply.total_waiting += count;
+            }
             let mut last = match after {
                 Some(id) if id.shard().group() > group.id() => continue,
                 Some(id) if id.shard().group() == group.id() => Some(id),
@@ -90,25 +110,27 @@ impl AdminRpc {
             while reply.next_page_token.is_empty() {
                 let room = limit.saturating_sub(reply.messages.len());
                 sifted = (sifted * 2).min(MAX_SCANNED);
-                let many = if filter.takes_all() {
+                let many = if filter.takes_all() && !is_limited {
                     room.min(PAGE)
                 } else {
                     sifted
                 };
                 let page = match &few {
                     Some(ids) => queries::page_of(&reader, ids, last, PAGE),
-                    None => queries::page(&reader, last, many, |record| filter.may_want(record)),
+                    None => queries::page(&reader, last, many, |record| {
+                        filter.may_want(record) && view.may_show(record)
+                    }),
                 };
                 let page = page.map_err(storage)?;
                 let is_young =
                     |id: MessageId| filter.until_ms.is_some_and(|until| id.time_ms() > until);
                 let mut full = false;
-                for m in &page.messages {
+                for m in page.messages.into_iter().filter_map(|m| view.queued(m)) {
                     if is_young(m.id) {
                         break;
                     }
-                    let shown = filter.wants(m).then(|| queued(m, &mut why));
-                    if let Some(found) = shown.filter(|shown| filter.takes(m, shown)) {
+                    let shown = filter.wants(&m).then(|| queued(&m, &mut why, view));
+                    if let Some(found) = shown.filter(|shown| filter.takes(&m, shown)) {
                         bytes += found.encoded_len();
                         reply.messages.push(found);
                     }
@@ -129,18 +151,29 @@ impl AdminRpc {
                     || bytes >= MAX_REPLY_BYTES
                     || spent >= LIST_BUDGET_MS
                 {
-                    reply.next_page_token = last.map(|id| id.to_string()).unwrap_or_default();
+                    // The last message that was scanned may be another team's, so the token of a
+                    // limited caller is the last that was listed. Without one, the scan goes on.
+                    let token = match reply.messages.last() {
+                        _ if !is_limited => last.map(|id| id.to_string()),
+                        None if spent >= LIMITED_SCAN_MS => return Err(queue_too_long()),
+                        listed => listed.map(|m| m.id.clone()),
+                    };
+                    reply.next_page_token = token.unwrap_or_default();
                 }
             }
         }
         Ok(reply)
     }
 
-    pub(super) fn show(&self, r: &v1::ShowMessageRequest) -> Result<v1::ShowMessageReply, Status> {
+    pub(super) fn show(
+        &self,
+        r: &v1::ShowMessageRequest,
+        view: &CallerView,
+    ) -> Result<v1::ShowMessageReply, Status> {
         let id = id("id", &r.id)?;
         let group = self.held(id.shard().group())?;
-        let m = self.stored(&group, id)?;
-        let message = queued(&m, &mut self.dispatch.explainer(&group));
+        let m = self.stored(&group, id, view)?;
+        let message = queued(&m, &mut self.dispatch.explainer(&group), view);
         let open = message.recipients.iter().zip(&m.recipients);
         let open = open.filter(|(_, r)| is_open(r));
         Ok(v1::ShowMessageReply {
@@ -158,20 +191,29 @@ impl AdminRpc {
         })
     }
 
-    pub(super) fn summarize(&self, r: v1::SummarizeQueueRequest) -> v1::SummarizeQueueReply {
+    pub(super) fn summarize(
+        &self,
+        r: v1::SummarizeQueueRequest,
+        view: &CallerView,
+    ) -> Result<v1::SummarizeQueueReply, Status> {
         let limit = match r.limit {
             0 => DEFAULT_LIMIT,
             n => n.min(MAX_DESTINATIONS),
         };
         let limit = usize::try_from(limit).unwrap_or(PAGE);
-        blocking::in_place(|| self.dispatch.summary(limit))
+        if view.scope.is_limited() {
+            return blocking::in_place(|| self.limited_summary(view, limit));
+        }
+        Ok(blocking::in_place(|| self.dispatch.summary(limit)))
     }
 
     pub(super) async fn change(
         &self,
         r: v1::ChangeMessagesRequest,
         actor: &str,
+        view: &CallerView,
     ) -> Result<v1::ChangeMessagesReply, Status> {
+        access::check_action(view.role, r.action())?;
         if r.ids.is_empty() || r.ids.len() > MAX_CHANGED_MESSAGES {
             return Err(Status::invalid_argument(format!(
                 "ids: needs 1 to {MAX_CHANGED_MESSAGES} of them"
@@ -183,24 +225,36 @@ impl AdminRpc {
             by_shard.entry(id.shard().group()).or_default().push(id);
         }
         let destination = r.destination.to_ascii_lowercase();
+        let target = Target {
+            destination: &destination,
+            scope: &view.scope,
+        };
         let mut reply = v1::ChangeMessagesReply::default();
         for (group, mut ids) in by_shard {
-            if matches!(r.action(), Action::Return | Action::Delete) {
-                ids = self.withdraw(group, ids, &destination, &mut reply).await?;
+            let mut spared = BTreeMap::new();
+            if view.scope.is_limited() {
+                spared = self.within_limits(group, &ids, target, r.action(), &mut reply)?;
+                ids.retain(|id| spared.contains_key(id));
                 if ids.is_empty() {
                     continue;
                 }
             }
-            if r.action() == Action::Return && !destination.is_empty() {
-                let group = self.held(group)?;
+            if matches!(r.action(), Action::Return | Action::Delete) {
+                ids = self.withdraw(group, ids, target, &mut reply).await?;
+                if ids.is_empty() {
+                    continue;
+                }
+            }
+            if r.action() == Action::Return && target.is_partial() {
+                let group = self.led(group)?;
                 ids = self
-                    .bounce_at_destination(&group, ids, &destination, actor, &mut reply)
+                    .bounce_in_part(&group, ids, target, actor, &mut reply)
                     .await?;
                 if ids.is_empty() {
                     continue;
                 }
             }
-            let op = operation(r.action(), &ids, &destination, &r.reason, actor)?;
+            let op = operation(r.action(), &ids, &destination, &spared, &r.reason, actor)?;
             let committed = self.proposer.propose(group, op).await?;
             let changed: BTreeSet<MessageId> = match committed.reply.result {
                 Some(Answer::Counted(c)) => c
@@ -226,6 +280,44 @@ impl AdminRpc {
         Ok(reply)
     }
 
+    /// Returns a shard that this node leads.
+    fn led(&self, id: GroupId) -> Result<Group, Status> {
+        let group = self.held(id)?;
+        if group.leads().is_none() {
+            let leader = group.view().leader;
+            let leader = leader.map_or_else(|| "nobody".to_owned(), |n| format!("node {n}"));
+            // On `Unavailable` the client tries the next node.
+            return Err(Status::unavailable(format!("{leader} leads shard {id}")));
+        }
+        Ok(group)
+    }
+
+    /// Returns those of `ids` in which a limited caller may change something, each with the
+    /// recipients that must be spared. The others are reported as missing, like unknown ids. It
+    /// needs the leader, because a follower may not have a new message yet.
+    fn within_limits(
+        &self,
+        group: GroupId,
+        ids: &[MessageId],
+        target: Target<'_>,
+        action: Action,
+        reply: &mut v1::ChangeMessagesReply,
+    ) -> Result<BTreeMap<MessageId, Bytes>, Status> {
+        let group = self.led(group)?;
+        blocking::in_place(|| {
+            let mut spared = BTreeMap::new();
+            for &id in ids {
+                let found = queries::message(&group.store().reader(), id).map_err(storage)?;
+                if let Some(m) = found.filter(|m| !target.recipients(m).is_empty()) {
+                    spared.insert(id, target.spared(&m, action));
+                } else {
+                    reply.missing.push(id.to_string());
+                }
+            }
+            Ok(spared)
+        })
+    }
+
     /// Withdraws the offers of the certified messages among `ids`, and returns the messages that
     /// may now be bounced or deleted. A certified message that is leased or already accepted is
     /// reported as being delivered instead.
@@ -233,7 +325,7 @@ impl AdminRpc {
         &self,
         group: GroupId,
         ids: Vec<MessageId>,
-        destination: &str,
+        target: Target<'_>,
         reply: &mut v1::ChangeMessagesReply,
     ) -> Result<Vec<MessageId>, Status> {
         let Ok(group) = self.held(group) else {
@@ -244,16 +336,12 @@ impl AdminRpc {
             let found = blocking::in_place(|| queries::message(&group.store().reader(), id));
             let found = found.map_err(storage)?;
             let envelope = found.as_ref().and_then(|m| m.record.envelope.as_ref());
-            let certified = envelope.filter(|e| e.certified() == CertifiedMail::Request);
-            let Some((m, envelope)) = found.as_ref().zip(certified) else {
+            let is_certified = envelope.is_some_and(|e| e.certified() == CertifiedMail::Request);
+            let Some(m) = found.filter(|_| is_certified) else {
                 free.push(id);
                 continue;
             };
-            let all = (0..).zip(envelope.recipients.iter().zip(&m.recipients));
-            let there =
-                |given: &v1::Recipient| destination.is_empty() || given.domain() == destination;
-            let open = all.filter(|(_, (given, r))| is_open(r) && there(given));
-            let open: Vec<_> = open.map(|(n, (_, r))| (n, r.state())).collect();
+            let open = target.recipients(&m);
             let is_leased = open.iter().any(|(_, state)| *state == State::Leased);
             let numbers: Vec<u32> = open.into_iter().map(|(n, _)| n).collect();
             let withdrawn = evidence::withdraw(&self.groups, &self.proposer, id, &numbers);
@@ -266,25 +354,16 @@ impl AdminRpc {
         Ok(free)
     }
 
-    /// Bounces the recipients at `destination` of the messages that also have unsettled recipients
-    /// elsewhere. Returns the other messages, which the caller expires as a whole.
-    async fn bounce_at_destination(
+    /// Bounces the `target` recipients of the messages that also have other unsettled recipients.
+    /// Returns the other messages, which the caller expires as a whole. This node must lead `group`.
+    async fn bounce_in_part(
         &self,
         group: &Group,
         ids: Vec<MessageId>,
-        destination: &str,
+        target: Target<'_>,
         actor: &str,
         reply: &mut v1::ChangeMessagesReply,
     ) -> Result<Vec<MessageId>, Status> {
-        if group.leads().is_none() {
-            let leader = group.view().leader;
-            let leader = leader.map_or_else(|| "nobody".to_owned(), |n| format!("node {n}"));
-            // On `Unavailable` the client tries the next node.
-            return Err(Status::unavailable(format!(
-                "{leader} leads shard {}",
-                group.id()
-            )));
-        }
         let mut whole = Vec::new();
         for id in ids {
             let found = blocking::in_place(|| queries::message(&group.store().reader(), id));
@@ -292,23 +371,21 @@ impl AdminRpc {
                 reply.missing.push(id.to_string());
                 continue;
             };
-            let given = m.record.envelope.iter().flat_map(|e| &e.recipients);
-            let open = given.zip(&m.recipients).filter(|(_, r)| is_open(r));
-            let (there, elsewhere): (Vec<_>, Vec<_>) =
-                open.partition(|(given, _)| given.domain() == destination);
-            if elsewhere.is_empty() {
+            let chosen = target.recipients(&m);
+            if chosen.len() == m.recipients.iter().filter(|r| is_open(r)).count() {
                 whole.push(id);
                 continue;
             }
-            if there.iter().any(|(_, r)| r.state() == State::Leased) {
+            let waiting = chosen.iter().filter(|(_, state)| *state != State::Leased);
+            let waiting: Vec<u32> = waiting.map(|(number, _)| *number).collect();
+            if waiting.len() < chosen.len() {
                 reply.delivering.push(id.to_string());
             }
-            let waits = there.iter().any(|(_, r)| r.state() != State::Leased);
-            let none = there.is_empty();
+            let (waits, none) = (!waiting.is_empty(), chosen.is_empty());
             if waits
                 && self
                     .recorder
-                    .bounce_recipients(group, m, destination, actor)
+                    .bounce_recipients(group, m, &waiting, actor)
                     .await?
             {
                 reply.changed.push(id.to_string());
@@ -352,9 +429,16 @@ fn operation(
     action: Action,
     ids: &[MessageId],
     destination: &str,
+    spared: &BTreeMap<MessageId, Bytes>,
     reason: &str,
     actor: &str,
 ) -> Result<Op, Status> {
+    let spared_of = |id: &MessageId| spared.get(id).cloned().unwrap_or_default();
+    let mut spared: Vec<Bytes> = ids.iter().map(spared_of).collect();
+    // Without this field, the command also works while the cluster has older nodes.
+    if spared.iter().all(Bytes::is_empty) {
+        spared.clear();
+    }
     let ids: Vec<Bytes> = ids
         .iter()
         .map(|id| Bytes::copy_from_slice(id.as_bytes()))
@@ -366,7 +450,7 @@ fn operation(
     let reason = sealane_types::sanitize(reason.as_bytes(), MAX_REASON_BYTES);
     let steer = match action {
         Action::Delete => Some(Steer::Delete),
-        _ if destination.is_empty() => None,
+        _ if destination.is_empty() && spared.is_empty() => None,
         Action::Hold => Some(Steer::Hold),
         Action::Release => Some(Steer::Release),
         Action::Retry => Some(Steer::Retry),
@@ -379,6 +463,7 @@ fn operation(
             destination: destination.to_owned(),
             reason,
             actor,
+            spared,
         }));
     }
     Ok(match action {
@@ -398,13 +483,22 @@ fn operation(
     })
 }
 
-fn queued(m: &StoredMessage, why: &mut Explainer<'_>) -> v1::QueuedMessage {
+/// Describes a message that has passed through `view`.
+pub(super) fn queued(
+    m: &StoredMessage,
+    why: &mut Explainer<'_>,
+    view: &CallerView,
+) -> v1::QueuedMessage {
     let envelope = m.record.envelope.clone().unwrap_or_default();
     let entry = m.record.entry.clone().unwrap_or_default();
     let now = why.now().wall_ms;
     let recipients = m.recipients.iter().zip(&envelope.recipients).enumerate();
     let recipients = recipients.map(|(n, (r, given))| {
-        let ((kind, reason), expires_at_ms) = why.of(m, n);
+        let ((kind, mut reason), expires_at_ms) = why.of(m, n);
+        if kind == Reason::Paused && view.scope.is_limited() {
+            // The full text quotes the destination's last reply, which may be to another team.
+            reason = "paused, because the destination has refused all recent attempts".to_owned();
+        }
         v1::QueuedRecipient {
             mailbox: given.mailbox.clone(),
             state: state_name(r, now).to_owned(),

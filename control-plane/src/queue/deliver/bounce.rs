@@ -36,19 +36,20 @@ fn results(
 }
 
 impl ResultRecorder {
-    /// Bounces a message's waiting and held recipients in the domain `destination`. Returns `false`
-    /// if there are none. This node must lead the message's shard.
+    /// Bounces a message's waiting and held recipients with these ascending `numbers`. Returns
+    /// `false` if there are none. This node must lead the message's shard.
     pub(crate) async fn bounce_recipients(
         &self,
         group: &Group,
         mut message: StoredMessage,
-        destination: &str,
+        numbers: &[u32],
         actor: &str,
     ) -> Result<bool, Status> {
         // Make the DSN say that an administrator returned the message.
         message.record.returned = true;
-        let all = results(&message, |_, given, r| {
-            matches!(r.state(), State::Waiting | State::Held) && given.domain() == destination
+        let all = results(&message, |number, _, r| {
+            matches!(r.state(), State::Waiting | State::Held)
+                && numbers.binary_search(&number).is_ok()
         });
         let entry = |results| {
             Op::ReturnRecipients(v1::ReturnOp {

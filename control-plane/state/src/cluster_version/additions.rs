@@ -51,6 +51,7 @@ const ADDITIONS: &[Addition] = &[
     optional(5, &[41, 115]),      // allocate_node.zone
     optional(4, &[17, 91]),       // sweep.last_logged_batch
     optional(4, &[59, 5]),        // log_trace_batch.padded_root
+    required(7, &[23, 250]),      // steer.spared
     // Lists, `mx`, LMTP and OAuth, wherever a route stands.
     route(&[42, 1, 1, 3]),            // apply_policy.documents.domain.route
     route(&[47, 5, 1, 3]),            // restore_cluster.documents.domain.route

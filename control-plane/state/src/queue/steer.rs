@@ -35,9 +35,10 @@ pub(crate) fn steer<T: WriteTables>(
         Action::Unspecified => return Ok(refused("steer.action", "missing or unknown")),
     };
     let mut done = Vec::new();
-    for raw in &o.ids {
+    for (index, raw) in o.ids.iter().enumerate() {
         let Ok(id) = parse_id(s, raw) else { continue };
-        if one(s, id, &o)? {
+        let spared = o.spared.get(index).map(|bits| &bits[..]);
+        if one(s, id, &o, spared.unwrap_or_default())? {
             done.push(v1::LeaseRef {
                 id: raw.clone(),
                 ..Default::default()
@@ -48,6 +49,9 @@ pub(crate) fn steer<T: WriteTables>(
     if !o.destination.is_empty() {
         detail = format!("{detail} at {}", o.destination);
     }
+    if !o.spared.is_empty() {
+        detail = format!("{detail} within the caller's limits");
+    }
     if o.action() == Action::Hold {
         detail = format!("{detail}: {}", o.reason);
     }
@@ -56,20 +60,29 @@ pub(crate) fn steer<T: WriteTables>(
 }
 
 /// Applies the action to one message. Returns `false` if it has no unsettled recipient in the
-/// domain.
+/// domain that is not `spared`.
 fn one<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     id: MessageId,
     o: &v1::SteerOp,
+    spared: &[u8],
 ) -> Result<bool, TableError> {
     let Some(mut m) = get::<v1::MessageRecord>(s.tables, Table::Message, id.as_bytes())? else {
         return Ok(false);
     };
     let all = recipients(s.tables, id, recipient_count(&m))?;
     let given = m.envelope.iter().flat_map(|e| &e.recipients);
+    let is_spared = |n: usize| {
+        spared
+            .get(n / 8)
+            .is_some_and(|byte| *byte & (1 << (n % 8)) != 0)
+    };
     let there: Vec<bool> = given
-        .map(|g| o.destination.is_empty() || g.domain() == o.destination)
+        .enumerate()
+        .map(|(n, g)| !is_spared(n) && (o.destination.is_empty() || g.domain() == o.destination))
         .collect();
+    let hold_is_needed = (all.iter().enumerate())
+        .any(|(n, r)| is_spared(n) && matches!(r.state(), State::Held | State::Leased));
     let open = |at: bool| (all.iter().zip(&there)).any(|(r, there)| *there == at && is_open(r));
     let (concerned, whole) = (open(true), !open(false));
     if !concerned {
@@ -79,7 +92,8 @@ fn one<T: WriteTables>(
         // A hold on the message applies to all recipients, so set it only if all unsettled ones are
         // affected. Otherwise the recipients are held individually.
         Action::Hold if whole => m.hold.clone_from(&o.reason),
-        Action::Release => m.hold.clear(),
+        // The hold and its reason stay for the recipients of other teams.
+        Action::Release if !hold_is_needed => m.hold.clear(),
         Action::Retry => s.effects.push(Effect::Retried(id)),
         Action::Delete if whole => {
             remove_message(s, id)?;

@@ -22,6 +22,7 @@ fn steer(log: &mut Log, action: Action, n: u8, destination: &str) -> u32 {
         destination: destination.into(),
         reason: "look first".into(),
         actor: "ann".into(),
+        spared: Vec::new(),
     });
     match log.commit(op, 0) {
         Answer::Counted(c) => c.effective,
@@ -46,6 +47,28 @@ fn only_recipients_of_the_domain_are_held_and_released() {
     assert_eq!(states(&log, 1), [State::Waiting, State::Held]);
     assert_eq!(steer(&mut log, Action::Release, 1, "b.example"), 1);
     assert_eq!(states(&log, 1), [State::Waiting, State::Waiting]);
+}
+
+#[test]
+fn spared_recipients_keep_their_state_and_the_reason_for_their_hold() {
+    let mut log = Log::default();
+    enqueue_to(&mut log, 1, &["a.example", "a.example"]);
+    steer(&mut log, Action::Hold, 1, "");
+    let sparing = |action: Action, bits: u8| {
+        Op::Steer(v1::SteerOp {
+            action: action.into(),
+            ids: vec![raw(1)],
+            spared: vec![vec![bits].into()],
+            ..Default::default()
+        })
+    };
+    log.commit(sparing(Action::Release, 0b10), 0);
+    assert_eq!(states(&log, 1), [State::Waiting, State::Held]);
+    assert_eq!(log.message(1).unwrap().record.hold, "look first");
+    log.commit(sparing(Action::Release, 0b01), 0);
+    assert_eq!(log.message(1).unwrap().record.hold, "");
+    log.commit(sparing(Action::Delete, 0b01), 0);
+    assert_eq!(states(&log, 1), [State::Waiting, State::Failed]);
 }
 
 #[test]

@@ -1,0 +1,234 @@
+//! What one caller may see of a message.
+//!
+//! Services pass each record through the [`CallerView`] before they filter, count or answer. A
+//! message that it hides is therefore treated like one that does not exist, and a filter cannot be
+//! used to probe for a hidden recipient.
+use aho_corasick::AhoCorasick;
+use bytes::Bytes;
+use sealane_runtime::{grpc::Peer, identity::Role};
+use sealane_state::queries::StoredMessage;
+use sealane_types::AccessScope;
+use sealane_wire::v1::{self, recipient_record::State};
+use std::collections::HashSet;
+use tonic::{Request, Status};
+
+/// What stands in place of a text that names a hidden recipient.
+const WITHHELD: &str = "(not shown, because it names another recipient)";
+
+/// The role and the limits of a caller, applied to stored records.
+#[derive(Debug)]
+pub(crate) struct CallerView {
+    pub(crate) role: Role,
+    pub(crate) scope: AccessScope,
+    /// Matches the domains and submitters of a limited scope.
+    names: Option<AhoCorasick>,
+}
+
+/// The recipients of one message, divided by whether a limited caller may see them.
+struct Recipients {
+    /// Their numbers in the stored envelope, in ascending order.
+    visible: Vec<u32>,
+    /// Their addresses, in lower case.
+    hidden: HashSet<String>,
+}
+
+/// Whether a recipient in this state has no final result yet.
+fn is_open(state: State) -> bool {
+    matches!(state, State::Waiting | State::Leased | State::Held)
+}
+
+impl CallerView {
+    /// Returns the view of a request's caller.
+    pub(crate) fn of<T>(request: &Request<T>) -> Result<Self, Status> {
+        let caller = Peer::of(request.extensions())?;
+        Ok(Self::new(caller.workload.role, caller.scope().clone()))
+    }
+
+    pub(crate) fn new(role: Role, scope: AccessScope) -> Self {
+        let matcher = || {
+            let mut builder = AhoCorasick::builder();
+            let names = scope.domains().chain(scope.submitters());
+            builder.ascii_case_insensitive(true).build(names).ok()
+        };
+        let names = scope.is_limited().then(matcher).flatten();
+        Self { role, scope, names }
+    }
+
+    /// Whether the caller sees every record as it is stored. Other callers get no hashes of content,
+    /// because a hash confirms a guess, and a one-time code or a test result is easy to guess.
+    pub(crate) fn is_complete(&self) -> bool {
+        !self.scope.is_limited() && self.role != Role::Helpdesk
+    }
+
+    /// Whether a message may be visible, judging by its encoded record. This is much faster than
+    /// decoding it.
+    pub(crate) fn may_show(&self, record: &[u8]) -> bool {
+        self.names
+            .as_ref()
+            .is_none_or(|names| names.is_match(record))
+    }
+
+    /// Returns what is visible of a queued message, with its recipients numbered anew. For a limited
+    /// caller, a message has left the queue when the last visible recipient has a result.
+    pub(crate) fn queued(&self, mut m: StoredMessage) -> Option<StoredMessage> {
+        if self.is_complete() {
+            return Some(m);
+        }
+        m.record.sha256 = Bytes::new();
+        remove_hashes(m.record.entry.as_mut());
+        if !self.scope.is_limited() {
+            return Some(m);
+        }
+        let recipients = self.narrow(m.record.envelope.as_mut()?, m.record.entry.as_mut())?;
+        recipients.retain(&mut m.recipients);
+        for recipient in &mut m.recipients {
+            recipients.censor_reply(recipient.last_reply.as_mut());
+        }
+        let states = || m.recipients.iter().map(v1::RecipientRecord::state);
+        let is_queued = states().any(is_open);
+        let is_held = states().any(|state| state == State::Held);
+        if !is_held {
+            m.record.hold.clear();
+        }
+        recipients.censor(&mut m.record.hold);
+        is_queued.then_some(m)
+    }
+
+    /// Returns what is visible of a message's history, with its recipients numbered anew.
+    pub(crate) fn history(&self, mut m: v1::MessageHistory) -> Option<v1::MessageHistory> {
+        if self.is_complete() {
+            return Some(m);
+        }
+        remove_hashes(m.entry.as_mut());
+        if let Some(audit) = &mut m.ended_by {
+            // It lists all messages that the same command ended.
+            audit.detail.clear();
+        }
+        if !self.scope.is_limited() {
+            return Some(m);
+        }
+        let recipients = self.narrow(m.envelope.as_mut()?, m.entry.as_mut())?;
+        recipients.narrow_parts(&mut m.recipients);
+        m.steps.retain_mut(|step| {
+            recipients.narrow_parts(&mut step.parts);
+            !step.parts.is_empty()
+        });
+        if !m.recipients.iter().any(|part| part.state() == State::Held) {
+            m.hold.clear();
+        }
+        recipients.censor(&mut m.hold);
+        let is_settled = !m.recipients.iter().any(|part| is_open(part.state()));
+        if is_settled && !recipients.hidden.is_empty() {
+            // What became of the message afterwards concerns only the hidden recipients.
+            let attempts = m.recipients.iter().map(|part| part.last_attempt_ms);
+            m.ended_at_ms = attempts.fold(m.enqueued_at_ms, u64::max);
+            m.expires_at_ms = 0;
+            m.ended_by = None;
+            m.returned &= m.recipients.iter().any(|p| p.state() == State::Expired);
+        }
+        Some(m)
+    }
+
+    /// Removes the hidden recipients from an envelope, and from the entry record all that may refer
+    /// to them. Returns `None` if no recipient is visible.
+    fn narrow(
+        &self,
+        envelope: &mut v1::Envelope,
+        entry: Option<&mut v1::EntryRecord>,
+    ) -> Option<Recipients> {
+        let visible = envelope.visible_recipients(&self.scope, entry.as_deref());
+        if visible.is_empty() {
+            return None;
+        }
+        let is_sent_within = envelope.is_sent_within(&self.scope, entry.as_deref());
+        let has_others = envelope.requested_recipients().count() > visible.len();
+        let numbered = (0u32..).zip(&envelope.recipients);
+        let hidden = numbered.filter(|(number, _)| visible.binary_search(number).is_err());
+        let hidden = hidden
+            .map(|(_, r)| r.mailbox.to_ascii_lowercase())
+            .collect();
+        let recipients = Recipients { visible, hidden };
+
+        recipients.retain(&mut envelope.recipients);
+        // Both refer to recipients by their stored numbers.
+        envelope.flow = None;
+        envelope.srs.clear();
+        for recipient in &mut envelope.recipients {
+            // It may be an alias in the domain of another team.
+            if !is_sent_within && !self.scope.covers_address(&recipient.orcpt) {
+                recipient.orcpt.clear();
+            }
+        }
+        let Some(entry) = entry else {
+            return Some(recipients);
+        };
+        recipients.censor(&mut entry.hold);
+        // The name of a Flow rule would reveal a copy.
+        let sender = entry.original_sender().filter(|_| is_sent_within);
+        entry.flow = sender.map(|sender| {
+            Box::new(v1::FlowRecord {
+                original_sender: sender.to_owned(),
+                ..Default::default()
+            })
+        });
+        if !is_sent_within {
+            entry.user.clear();
+        }
+        if has_others {
+            // The record does not say for which recipient a rule or a hook's reason was.
+            entry.rule.clear();
+            entry.access_rules.clear();
+            entry.content.clear();
+            for check in &mut entry.checks {
+                check.reason.clear();
+            }
+        }
+        Some(recipients)
+    }
+}
+
+fn remove_hashes(entry: Option<&mut v1::EntryRecord>) {
+    if let Some(entry) = entry {
+        entry.relay_trace = None;
+    }
+}
+
+impl Recipients {
+    /// Keeps the items of the visible recipients, in a list that has one for each recipient.
+    fn retain<T>(&self, items: &mut Vec<T>) {
+        let mut numbers = 0u32..;
+        let is_visible = |number: u32| self.visible.binary_search(&number).is_ok();
+        items.retain(|_| numbers.next().is_some_and(is_visible));
+    }
+
+    /// Keeps the parts that have visible recipients, and gives those their new numbers.
+    fn narrow_parts(&self, parts: &mut Vec<v1::MessageHistoryPart>) {
+        let renumber = |number: &u32| u32::try_from(self.visible.binary_search(number).ok()?).ok();
+        parts.retain_mut(|part| {
+            part.recipients = part.recipients.iter().filter_map(renumber).collect();
+            self.censor_reply(part.reply.as_mut());
+            !part.recipients.is_empty()
+        });
+    }
+
+    /// The reply to the end of the content is shared by all recipients of one transaction.
+    fn censor_reply(&self, reply: Option<&mut v1::Reply>) {
+        if let Some(reply) = reply {
+            self.censor(&mut reply.text);
+        }
+    }
+
+    /// Replaces `text` if one of its words is the address of a hidden recipient.
+    fn censor(&self, text: &mut String) {
+        let lower = text.to_ascii_lowercase();
+        let words = lower.split(|c: char| c.is_whitespace() || "<>()[]\"',;:".contains(c));
+        let mut addresses = words.map(|word| word.trim_end_matches(['.', '!', '?']));
+        if addresses.any(|address| self.hidden.contains(address)) {
+            *text = WITHHELD.to_owned();
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+pub(crate) mod tests;
