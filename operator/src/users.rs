@@ -178,6 +178,7 @@ fn sign(
         role: match role {
             UserRole::Admin => Role::Admin,
             UserRole::Viewer => Role::Viewer,
+            UserRole::Helpdesk => Role::Helpdesk,
         },
         name: open.workload_name()?,
     };

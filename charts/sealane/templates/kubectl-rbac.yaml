@@ -6,7 +6,7 @@
 {{- end -}}
 {{- if include "sealane.kubectlPlugin" . }}
 {{- $prefix := printf "%s-%s" .Release.Namespace (include "sealane.name" .) }}
-{{- range $role := list "admin" "viewer" }}
+{{- range $role := list "admin" "viewer" "helpdesk" }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -21,7 +21,7 @@ metadata:
     {{- end }}
 rules:
   - apiGroups: [sealane.io]
-    resources: [relayclusters/{{ $role }}{{ if eq $role "admin" }}, relayclusters/viewer{{ end }}]
+    resources: [relayclusters/{{ $role }}{{ if eq $role "admin" }}, relayclusters/viewer, relayclusters/helpdesk{{ end }}]
     verbs: [use]
   - apiGroups: [sealane.io]
     resources: [relayclusters]

@@ -38,6 +38,7 @@ mod proof;
 mod queue;
 mod reachability;
 mod restore;
+mod roles;
 mod setup;
 mod show;
 mod tls_learn;
@@ -93,7 +94,7 @@ struct Connection {
     /// Control-plane gRPC addresses, comma-separated; tried in turn.
     #[arg(long, global = true, env = "SEALANE_CONTROL", value_delimiter = ',')]
     control: Vec<String>,
-    /// Your client certificate (role admin or viewer).
+    /// Your client certificate (role admin, viewer or helpdesk).
     #[arg(long, global = true, env = "SEALANE_CERT")]
     cert: Option<PathBuf>,
     /// The private key of your certificate.
@@ -136,6 +137,8 @@ enum Command {
     /// Manage contexts: saved cluster addresses and identities.
     #[command(subcommand)]
     Context(context::ContextCommand),
+    /// Show your name and role, and the domains and submitters that it is limited to.
+    Whoami,
     /// Print a shell completion script.
     ///
     /// Example: sealane completion bash > /etc/bash_completion.d/sealane
@@ -356,12 +359,14 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
     if !needs_no_cluster && cli.connection.tunnel.is_none() {
         cli.connection = context::resolve(cli.connection, cli.context.as_deref())?;
     }
-    match cli.command {
+    roles::check(&cli.command, &cli.connection)?;
+    let result = match cli.command {
         Command::Setup(args) => Box::pin(setup::run(args, &cli.connection, output)).await,
         Command::Join(args) => Box::pin(setup::join::run(args, output)).await,
         Command::Import(c) => import::run(c, cli.output),
         Command::Doctor(args) => Box::pin(doctor::run(&args, &cli.connection, output)).await,
         Command::Context(c) => context::run(c, &cli.connection, output),
+        Command::Whoami => roles::whoami(&cli.connection, output).await,
         Command::Completion { shell } => completion::completion(shell),
         Command::Man { dir } => completion::manual(&dir),
         Command::Pki(pki::PkiCommand::Authority(c)) => pki::run(c),
@@ -430,7 +435,8 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         }
         Command::Backup(c) => Box::pin(backup::run(c, &cli.connection, output)).await,
         Command::Restore(args) => Box::pin(restore::run(args, &cli.connection, output)).await,
-    }
+    };
+    result.map_err(|error| roles::explain(error, &cli.connection))
 }
 
 #[cfg(test)]

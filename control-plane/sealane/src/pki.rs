@@ -11,6 +11,7 @@ use sealane_runtime::{
     identity::{CONTROL_SERVER_NAME, Role, WorkloadId},
     pem,
 };
+use sealane_types::AccessScope;
 use serde::{Deserialize, Serialize};
 use std::{
     fs::OpenOptions,
@@ -47,18 +48,26 @@ pub(crate) enum AuthorityCommand {
     /// Examples:
     ///   sealane pki issue --dir pki --role control --name control-plane-1
     ///   sealane pki issue --dir pki --role admin --name alice
+    ///   sealane pki issue --dir pki --role helpdesk --name bob --domain example.org
     ///   sealane pki issue --dir pki --public --name mx --dns mx.example.org
     #[command(verbatim_doc_comment)]
     Issue {
         /// Folder of the CA.
         #[arg(long)]
         dir: PathBuf,
-        /// The identity's role: relay, control, operator, admin, viewer or backup.
+        /// The identity's role: admin, viewer, helpdesk, console, backup, relay, control or operator.
         #[arg(long, required_unless_present = "public", conflicts_with = "public")]
         role: Option<Role>,
         /// The name of the node or person, which also names the files.
         #[arg(long)]
         name: String,
+        /// Limit an admin, viewer or helpdesk to the mail of this domain, or with a leading dot of its
+        /// subdomains; may be repeated.
+        #[arg(long, conflicts_with = "public")]
+        domain: Vec<String>,
+        /// Limit an admin, viewer or helpdesk to the mail of this Submitter; may be repeated.
+        #[arg(long, conflicts_with = "public")]
+        submitter: Vec<String>,
         /// Issue a server certificate for the SMTP listeners instead of a workload identity.
         #[arg(long)]
         public: bool,
@@ -120,6 +129,8 @@ pub(crate) fn run(command: AuthorityCommand) -> anyhow::Result<()> {
             dir,
             role,
             name,
+            domain,
+            submitter,
             public: _,
             dns,
             ip,
@@ -131,6 +142,7 @@ pub(crate) fn run(command: AuthorityCommand) -> anyhow::Result<()> {
             let subject = Subject {
                 name,
                 role,
+                scope: AccessScope::new(domain, submitter)?,
                 dns,
                 ip,
                 days,
@@ -153,6 +165,8 @@ pub(crate) struct Subject {
     pub(crate) name: String,
     /// The workload's role, or `None` for an SMTP server certificate.
     pub(crate) role: Option<Role>,
+    /// The limits of that role.
+    pub(crate) scope: AccessScope,
     pub(crate) dns: Vec<String>,
     pub(crate) ip: Vec<IpAddr>,
     pub(crate) days: u16,
@@ -182,7 +196,8 @@ impl Subject {
                 role,
                 name: self.name.clone(),
             }
-            .to_string();
+            .uri(&self.scope)
+            .map_err(anyhow::Error::msg)?;
             params
                 .subject_alt_names
                 .push(SanType::URI(id.as_str().try_into()?));

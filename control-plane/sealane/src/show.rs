@@ -119,13 +119,14 @@ pub(crate) async fn cluster_status(connection: &Connection, output: Output) -> a
     for c in &causes {
         eprintln!("not reached: {}", c.trim_start());
     }
+    let has_totals = !connection.is_limited();
     let value = json!({
         "clusterId": head.cluster_id, "clusterName": head.cluster_name, "policyRevision": head.policy_revision,
         "replicas": head.replicas, "wantedReplicas": head.wanted_replicas, "shortage": head.shortage,
         "groups": groups.iter().map(|g| json!({
             "group": g.group, "leader": g.leader, "term": g.term, "lastLogIndex": g.last_log_index,
             "appliedIndex": g.applied_index, "purgedIndex": g.purged_index, "voters": g.voters, "learners": g.learners,
-            "waiting": g.waiting, "oldestAgeMs": g.oldest_age_ms, "quorum": g.quorum,
+            "waiting": has_totals.then_some(g.waiting), "oldestAgeMs": has_totals.then_some(g.oldest_age_ms), "quorum": g.quorum,
             "wanted": g.wanted, "placed": placed(g),
         })).collect::<Vec<_>>(),
     });
@@ -159,7 +160,11 @@ pub(crate) async fn cluster_status(connection: &Connection, output: Output) -> a
                 list(&g.learners),
                 g.last_log_index.to_string(),
                 g.applied_index.to_string(),
-                g.waiting.to_string(),
+                if has_totals {
+                    g.waiting.to_string()
+                } else {
+                    "-".into()
+                },
                 if g.waiting == 0 {
                     "-".into()
                 } else {

@@ -140,6 +140,11 @@ pub(crate) async fn open(
 async fn show(connection: &Connection, id: &str, output: Output) -> anyhow::Result<()> {
     let id = id.trim().parse::<MessageId>();
     let id = id.context("ID: 26 characters, as in the Relay-Trace field")?;
+    if connection.restricted_identity().is_some() {
+        bail!(
+            "a trace names all recipients and has hashes of the content, so it needs the role admin or viewer without limits: use sealane message show or sealane message proof"
+        );
+    }
     let found = open(connection, id, "").await?;
     if found.record.is_empty() {
         bail!("{id} has no signed trace: its relay had no key, or the cluster wrote it itself");

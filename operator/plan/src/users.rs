@@ -33,17 +33,20 @@ pub enum UserRole {
     Admin,
     /// May only query.
     Viewer,
+    /// May find, retry and release mail, and sees neither content nor policy.
+    Helpdesk,
 }
 
 impl UserRole {
-    /// All roles, the most powerful first.
-    pub const ALL: [Self; 2] = [Self::Admin, Self::Viewer];
+    /// All roles. A user gets the first one that RBAC grants.
+    pub const ALL: [Self; 3] = [Self::Admin, Self::Viewer, Self::Helpdesk];
 
     /// Returns the role as it is written in a SPIFFE id, and as a subresource in RBAC rules.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Admin => "admin",
             Self::Viewer => "viewer",
+            Self::Helpdesk => "helpdesk",
         }
     }
 }
@@ -53,7 +56,7 @@ impl UserRole {
 pub enum Refusal {
     /// RBAC gives the user no role.
     #[error(
-        "{user:?} has no role on the RelayCluster {cluster}. Ask for the verb {VERB} on relayclusters/admin or relayclusters/viewer in the namespace {namespace}: the ClusterRoles with the label sealane.io/role grant it"
+        "{user:?} has no role on the RelayCluster {cluster}. Ask for the verb {VERB} on relayclusters/admin, relayclusters/viewer or relayclusters/helpdesk in the namespace {namespace}: the ClusterRoles with the label sealane.io/role grant it"
     )]
     NoRole {
         /// The Kubernetes user.

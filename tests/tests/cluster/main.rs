@@ -35,6 +35,7 @@ mod powerloss_calibration;
 mod powerloss_lies;
 mod relay_deaths;
 mod revocation;
+mod roles;
 mod rolling_restart;
 mod telemetry;
 mod tour;

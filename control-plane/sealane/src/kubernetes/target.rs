@@ -7,7 +7,8 @@ use anyhow::bail;
 use serde_json::Value;
 
 /// What a user needs in the RelayCluster's namespace.
-pub(super) const NEEDS_ROLE: &str = "a RoleBinding to Sealane's ClusterRole admin or viewer";
+pub(super) const NEEDS_ROLE: &str =
+    "a RoleBinding to Sealane's ClusterRole admin, viewer or helpdesk";
 
 /// A RelayCluster.
 #[derive(Debug, PartialEq, Eq)]

@@ -149,8 +149,9 @@ pub(super) async fn run(
     };
     let filtered = filter != v1::ListQueueRequest::default();
     let reply = find(connection, filter, limit, |_| true).await?;
+    let total = (!connection.is_limited()).then_some(reply.total_waiting);
     let value = json!({
-        "totalWaiting": reply.total_waiting, "shardsMissing": missing_shards(reply.gaps.as_ref()),
+        "totalWaiting": total, "shardsMissing": missing_shards(reply.gaps.as_ref()),
         "messages": reply.messages.iter().map(message_json).collect::<Vec<_>>(),
     });
     print(output, &value, || {
@@ -171,7 +172,12 @@ pub(super) async fn run(
                 ]);
             }
         }
-        let line = summary_line(reply.messages.len(), reply.total_waiting, limit, filtered);
+        let shown = reply.messages.len();
+        let line = match total {
+            Some(total) => summary_line(shown, total, limit, filtered),
+            None if shown < limit => format!("{shown} waiting within your limits"),
+            None => format!("the first {shown} within your limits; --limit shows more"),
+        };
         if reply.messages.is_empty() {
             return line;
         }

@@ -102,7 +102,9 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
         "TLS",
         format!("{} {} {}", tls.version, tls.cipher, tls.group),
     );
-    fact("sha256", data_encoding::HEXLOWER.encode(&reply.sha256));
+    if !reply.sha256.is_empty() {
+        fact("sha256", data_encoding::HEXLOWER.encode(&reply.sha256));
+    }
     if let Some(trace) = reply.trace.as_ref().filter(|t| !t.traceparent.is_empty()) {
         fact("trace", trace.traceparent.clone());
     }

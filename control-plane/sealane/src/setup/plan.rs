@@ -6,6 +6,7 @@ use super::{
 };
 use crate::pki::{CertificateAndKey, CertificateAuthority, Subject};
 use sealane_runtime::identity::Role;
+use sealane_types::AccessScope;
 use sealane_wire::v1;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -192,6 +193,7 @@ pub(crate) fn subject(name: &str, role: Role) -> Subject {
     Subject {
         name: name.to_owned(),
         role: Some(role),
+        scope: AccessScope::UNLIMITED,
         dns: Vec::new(),
         ip: Vec::new(),
         days: VALIDITY_DAYS,
@@ -222,6 +224,7 @@ pub(crate) fn self_signed(hostname: &str) -> FileSet {
     let subject = Subject {
         name: hostname.to_owned(),
         role: None,
+        scope: AccessScope::UNLIMITED,
         dns: vec![hostname.to_owned()],
         ip: Vec::new(),
         days: VALIDITY_DAYS,

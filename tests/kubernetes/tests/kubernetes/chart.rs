@@ -412,7 +412,7 @@ fn permissions(
     {
         let title = title(role);
         let place = match title.rsplit('-').next() {
-            Some("edit" | "view" | "admin" | "viewer" | "requester") => continue,
+            Some("edit" | "view" | "admin" | "viewer" | "helpdesk" | "requester") => continue,
             Some("signer") => "signer",
             Some("lease") => "own",
             _ => "watched",

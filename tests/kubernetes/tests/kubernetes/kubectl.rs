@@ -126,6 +126,9 @@ async fn roles(laptop: &Laptop<'_>) -> Result<()> {
     let no_role = "\"ann@example.com\" has no role on the RelayCluster mail";
     laptop.refused(&apply, no_role).await?;
 
+    grant(cluster, "rolebinding ann-helpdesk", "helpdesk", ANN).await?;
+    laptop.refused(&apply, "role helpdesk may not call").await?;
+
     grant(cluster, "rolebinding ann", "admin", ANN).await?;
     laptop.json(&apply).await?;
     let audit = laptop.json("audit").await?;
