@@ -176,7 +176,7 @@ impl CallerView {
         }
         if has_others {
             // The record does not say for which recipient a rule or a hook's reason was.
-            entry.rule.clear();
+            "(not shown)".clone_into(&mut entry.rule);
             entry.access_rules.clear();
             entry.content.clear();
             for check in &mut entry.checks {
