@@ -187,6 +187,28 @@ impl CallerView {
     }
 }
 
+impl sealane_search::View for CallerView {
+    fn message(&self, message: v1::MessageHistory) -> Option<v1::MessageHistory> {
+        self.history(message)
+    }
+
+    fn refusal(&self, mut refusal: v1::RefusalRecord) -> Option<v1::RefusalRecord> {
+        if !self.scope.is_limited() {
+            return Some(refusal);
+        }
+        let envelope = refusal.envelope.as_mut()?;
+        if envelope.recipients.is_empty() {
+            // The sender was refused, so it does not show whose mail this was.
+            let submitter = &refusal.entry.as_ref()?.submitter;
+            let is_own = self.scope.covers_origin(submitter, "");
+            return is_own.then_some(refusal);
+        }
+        let recipients = self.narrow(envelope, refusal.entry.as_mut())?;
+        recipients.censor_reply(refusal.reply.as_mut());
+        Some(refusal)
+    }
+}
+
 fn remove_hashes(entry: Option<&mut v1::EntryRecord>) {
     if let Some(entry) = entry {
         entry.relay_trace = None;

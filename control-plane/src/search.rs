@@ -7,7 +7,7 @@
 //! It may import `raft` and no other folder of this crate.
 use crate::raft::{Group, Groups};
 use sealane_runtime::blocking;
-use sealane_search::{Page, Query, ShardIndex};
+use sealane_search::{Page, Query, ShardIndex, View};
 use sealane_state::TableError;
 use sealane_types::{MessageId, ShardId};
 use std::{
@@ -33,9 +33,9 @@ const SEARCH_BUDGET_MS: u64 = 1000;
 const MAX_SEARCHES: usize = 2;
 /// How long a node keeps the index of a shard that it does not lead after a search, in milliseconds.
 const IDLE_MS: u64 = 60_000;
-/// The bytes of text that the indexes of all shards may hold, for each message of
-/// `history.messages`. They are allowed for at least `MIN_MESSAGES`, since the queue needs some too.
-const TEXT_BYTES_PER_MESSAGE: u64 = 384;
+/// The memory that the indexes of all shards may take, for each message of `history.messages`. It is
+/// allowed for at least `MIN_MESSAGES`, since the queue needs some too.
+const BYTES_PER_MESSAGE: u64 = 320;
 const MIN_MESSAGES: u64 = 1_000_000;
 
 /// The search indexes of a node.
@@ -43,8 +43,8 @@ const MIN_MESSAGES: u64 = 1_000_000;
 pub(crate) struct SearchIndexes {
     groups: Arc<Groups>,
     shards: BTreeMap<ShardId, Mutex<Slot>>,
-    /// Maximum bytes of text in the index of one shard.
-    max_text_bytes: usize,
+    /// Maximum bytes of memory in the index of one shard, apart from the ids of evicted records.
+    max_bytes: usize,
     searches: Arc<Semaphore>,
 }
 
@@ -61,12 +61,12 @@ fn lock(slot: &Mutex<Slot>) -> MutexGuard<'_, Slot> {
 
 impl SearchIndexes {
     pub(crate) fn new(groups: Arc<Groups>, history_messages: u64) -> Arc<Self> {
-        let text_bytes = TEXT_BYTES_PER_MESSAGE.saturating_mul(history_messages.max(MIN_MESSAGES));
-        let text_bytes = text_bytes / u64::from(groups.shards().max(1));
+        let bytes = BYTES_PER_MESSAGE.saturating_mul(history_messages.max(MIN_MESSAGES));
+        let bytes = bytes / u64::from(groups.shards().max(1));
         let shards = (1..=groups.shards()).filter_map(ShardId::new);
         Arc::new(Self {
             shards: shards.map(|shard| (shard, Mutex::default())).collect(),
-            max_text_bytes: usize::try_from(text_bytes).unwrap_or(usize::MAX),
+            max_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
             searches: Arc::new(Semaphore::new(MAX_SEARCHES)),
             groups,
         })
@@ -80,6 +80,7 @@ impl SearchIndexes {
         self: Arc<Self>,
         group: Group,
         query: Query,
+        view: impl View + Send + 'static,
         before: Option<MessageId>,
         limit: usize,
     ) -> Result<Page, Status> {
@@ -96,7 +97,8 @@ impl SearchIndexes {
             slot.wanted_until_ms = self.now_ms() + IDLE_MS;
             let has_time = || self.now_ms() < deadline_ms;
             let index = self.follow(&mut slot, *shard, &group)?;
-            index.search(&group.store().reader(), &query, before, limit, &has_time)
+            let reader = group.store().reader();
+            index.search(&reader, &query, &view, before, limit, &has_time)
         });
         let page = searched.await;
         let page = page.map_err(|e| Status::internal(e.to_string()))?;
@@ -164,7 +166,7 @@ impl SearchIndexes {
             }
             None => {
                 feed.start();
-                ShardIndex::new(&group.store().reader(), shard, self.max_text_bytes)?
+                ShardIndex::new(&group.store().reader(), shard, self.max_bytes)?
             }
         };
         Ok(slot.index.insert(index))

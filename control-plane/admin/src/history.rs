@@ -17,7 +17,8 @@ use tonic::Status;
 const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Cluster {
-    /// Looks up messages by queue id or Message-ID. Asks all nodes, because a replica may lag.
+    /// Looks up messages by queue id or Message-ID, or a refusal by its id. Asks all nodes, because a
+    /// replica may lag.
     pub async fn find_message(
         &self,
         request: &v1::MessageHistoryRequest,
@@ -38,7 +39,9 @@ impl Cluster {
             async move { client.find(request).await }
         });
         let (mut newest, mut searched, mut more) = (BTreeMap::new(), BTreeSet::new(), false);
+        let mut refusal = None;
         for reply in replies.await? {
+            refusal = refusal.or(reply.refusal);
             more |= reply.more;
             searched.extend(reply.shards);
             for message in reply.messages {
@@ -53,6 +56,7 @@ impl Cluster {
         Ok(v1::FoundMessages {
             messages,
             more,
+            refusal,
             gaps: Some(survey.gaps(shard.as_slice(), searched)),
         })
     }

@@ -14,7 +14,7 @@ const MAX_ROWS: usize = 256;
 #[derive(Debug)]
 struct Row {
     attributes: Attributes,
-    /// Whether the columns have its text. If not, it may match any text.
+    /// Whether the columns have its text. If that was too long, the row may match any text.
     has_text: bool,
 }
 
@@ -29,8 +29,14 @@ impl Block {
         self.rows.is_empty()
     }
 
-    pub(crate) fn text_bytes(&self) -> usize {
-        self.columns.iter().map(Column::bytes).sum()
+    /// Returns the bytes of memory that the block has allocated.
+    pub(crate) fn bytes(&self) -> usize {
+        let text: usize = self.columns.iter().map(Column::bytes).sum();
+        text + self.rows.capacity() * size_of::<Row>()
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = MessageId> {
+        self.rows.iter().map(|row| row.attributes.id)
     }
 
     fn find(&self, id: MessageId) -> Result<usize, usize> {
@@ -89,12 +95,6 @@ impl Block {
     fn shrink_to_fit(&mut self) {
         self.rows.shrink_to_fit();
         self.columns.iter_mut().for_each(Column::shrink_to_fit);
-    }
-
-    /// Frees the text. A search for text then has to read these records.
-    pub(crate) fn drop_text(&mut self) {
-        self.columns.iter_mut().for_each(Column::clear);
-        self.rows.iter_mut().for_each(|row| row.has_text = false);
     }
 
     /// Returns the ids in `range` that have one of the `states` and may match all `terms`, newest

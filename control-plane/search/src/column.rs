@@ -14,8 +14,9 @@ impl Column {
     /// Maximum bytes of one row's text.
     pub(crate) const MAX_ROW_BYTES: usize = u16::MAX as usize;
 
+    /// Returns the bytes of memory that the column has allocated.
     pub(crate) fn bytes(&self) -> usize {
-        self.text.len()
+        self.text.capacity() + self.lengths.capacity() * size_of::<u16>()
     }
 
     fn bytes_of(&self, rows: Range<usize>) -> usize {
@@ -45,12 +46,6 @@ impl Column {
             text: self.text.split_off(start),
             lengths: self.lengths.split_off(row),
         }
-    }
-
-    /// Empties the text of every row.
-    pub(crate) fn clear(&mut self) {
-        self.text = Vec::new();
-        self.lengths.fill(0);
     }
 
     pub(crate) fn shrink_to_fit(&mut self) {

@@ -1,10 +1,16 @@
 //! The index of one shard: how it follows the tables, and how it is searched.
 use crate::{
-    block::Block, document::Document, query::Query, record::Record, summary::summarize, term::Term,
+    block::Block,
+    document::Document,
+    query::Query,
+    record::Record,
+    summary::summarize,
+    term::Term,
+    view::{Everything, View},
 };
 use sealane_records::v1;
 use sealane_state::{Effect, ReadTables, TableError, mail_records};
-use sealane_types::{AccessScope, MessageId, ShardId};
+use sealane_types::{MessageId, ShardId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
@@ -21,9 +27,20 @@ pub struct ShardIndex {
     shard: ShardId,
     /// The blocks, by the lowest id that each may hold.
     blocks: BTreeMap<MessageId, Block>,
-    /// The records that are new or have changed, and that have to be read.
+    /// The records that have to be read, because they are new, have changed or were evicted.
     pending: BTreeSet<MessageId>,
-    max_text_bytes: usize,
+    /// Maximum bytes of memory in all blocks.
+    max_bytes: usize,
+    eviction: Option<Eviction>,
+}
+
+/// The latest eviction of old blocks. Their records stay pending, and only searches read them, until
+/// the index has shrunk by a quarter.
+#[derive(Debug, Clone, Copy)]
+struct Eviction {
+    newest_id: MessageId,
+    /// The bytes of the blocks that were kept.
+    kept_bytes: usize,
 }
 
 /// A part of a shard's matches, newest first.
@@ -36,17 +53,14 @@ pub struct Page {
 
 impl ShardIndex {
     /// Lists the ids in the tables, without reading their records yet. The caller must collect
-    /// effects from before this call. Beyond `max_text_bytes`, the oldest rows lose their text.
-    pub fn new(
-        t: &impl ReadTables,
-        shard: ShardId,
-        max_text_bytes: usize,
-    ) -> Result<Self, TableError> {
+    /// effects from before this call. Beyond `max_bytes`, only the ids of the oldest records are kept.
+    pub fn new(t: &impl ReadTables, shard: ShardId, max_bytes: usize) -> Result<Self, TableError> {
         Ok(Self {
             shard,
             blocks: BTreeMap::new(),
             pending: mail_records::ids(t)?.into_iter().collect(),
-            max_text_bytes,
+            max_bytes,
+            eviction: None,
         })
     }
 
@@ -62,20 +76,26 @@ impl ShardIndex {
         }
     }
 
-    /// Reads pending records, newest first, while `has_time`. Returns whether none is left.
+    /// Reads pending records, newest first, while `has_time`. Returns whether none is left for
+    /// which there is memory.
     pub fn catch_up(
         &mut self,
         t: &impl ReadTables,
         has_time: &impl Fn() -> bool,
     ) -> Result<bool, TableError> {
-        while let Some(&id) = self.pending.last() {
+        while let Some(id) = self.next_to_read() {
             self.read(t, id)?;
             if !has_time() {
                 break;
             }
         }
-        self.limit_text();
-        Ok(self.pending.is_empty())
+        self.limit_memory();
+        Ok(self.next_to_read().is_none())
+    }
+
+    fn next_to_read(&self) -> Option<MessageId> {
+        let newest = self.pending.last().copied();
+        newest.filter(|id| self.eviction.is_none_or(|evicted| *id > evicted.newest_id))
     }
 
     /// Returns up to `limit` matches with ids below `before`. It stops early unless `has_time`, but
@@ -84,6 +104,7 @@ impl ShardIndex {
         &mut self,
         t: &impl ReadTables,
         query: &Query,
+        view: &impl View,
         before: Option<MessageId>,
         limit: usize,
         has_time: &impl Fn() -> bool,
@@ -96,7 +117,7 @@ impl ShardIndex {
             let range = self.refresh(t, oldest..end, has_time)?;
             for block in self.blocks_newest_first(&range) {
                 for id in block.candidates(&range, query.states, &mut terms) {
-                    let record = Record::read(t, id, &query.scope)?;
+                    let record = Record::read(t, id, view)?;
                     (page.messages).extend(record.and_then(|record| summarize(&record, query)));
                     if page.messages.len() >= limit || !has_time() {
                         page.next = Some(id);
@@ -126,6 +147,7 @@ impl ShardIndex {
         range: Range<MessageId>,
         has_time: &impl Fn() -> bool,
     ) -> Result<Range<MessageId>, TableError> {
+        self.limit_memory();
         let (mut start, mut count) = (range.start, 0);
         while let Some(&id) = self.pending.range(range.clone()).next_back() {
             self.read(t, id)?;
@@ -135,7 +157,6 @@ impl ShardIndex {
                 break;
             }
         }
-        self.limit_text();
         Ok(start..range.end)
     }
 
@@ -151,7 +172,7 @@ impl ShardIndex {
 
     /// Brings the row of a record up to date. The record stays pending if that fails.
     fn read(&mut self, t: &impl ReadTables, id: MessageId) -> Result<(), TableError> {
-        let Some(record) = Record::read(t, id, &AccessScope::UNLIMITED)? else {
+        let Some(record) = Record::read(t, id, &Everything)? else {
             self.remove(id);
             return Ok(());
         };
@@ -175,15 +196,21 @@ impl ShardIndex {
         }
     }
 
-    /// Frees the text of the oldest blocks, as far as it exceeds the limit.
-    fn limit_text(&mut self) {
-        let mut newer_bytes = 0;
-        for block in self.blocks.values_mut().rev() {
-            let bytes = block.text_bytes();
-            newer_bytes += bytes;
-            if bytes > 0 && newer_bytes > self.max_text_bytes {
-                block.drop_text();
-            }
+    /// Evicts the oldest blocks, as far as they exceed the limit.
+    fn limit_memory(&mut self) {
+        let mut bytes: usize = self.blocks.values().map(Block::bytes).sum();
+        (self.eviction).take_if(|evicted| bytes < evicted.kept_bytes / 4 * 3);
+        while bytes > self.max_bytes
+            && let Some((_, oldest)) = self.blocks.pop_first()
+        {
+            bytes -= oldest.bytes();
+            self.pending.extend(oldest.ids());
+            // A search may have brought older records back since the previous eviction.
+            let previous = self.eviction.map(|evicted| evicted.newest_id);
+            self.eviction = oldest.ids().max().max(previous).map(|newest_id| Eviction {
+                newest_id,
+                kept_bytes: bytes,
+            });
         }
     }
 }

@@ -17,7 +17,7 @@ const MAX_TEXT_BYTES: usize = 1000;
 /// Maximum number of words of free text. Each may cost a pass over the index.
 const MAX_WORDS: usize = 12;
 
-/// A validated search of one caller.
+/// The validated conditions of a search.
 #[derive(Debug)]
 pub struct Query {
     /// The terms that must all match.
@@ -30,12 +30,12 @@ pub struct Query {
     pub(crate) since_ms: u64,
     /// The end of the period, exclusive.
     pub(crate) until_ms: u64,
-    pub(crate) scope: AccessScope,
 }
 
 impl Query {
-    /// Validates a filter. The error names the field, and says what it takes.
-    pub fn new(filter: &v1::MessageFilter, scope: AccessScope) -> Result<Self, FieldError> {
+    /// Validates a filter. The error names the field, and says what it takes. The caller's `scope`
+    /// narrows the candidates down, but only a [`View`](crate::View) hides anything.
+    pub fn new(filter: &v1::MessageFilter, scope: &AccessScope) -> Result<Self, FieldError> {
         let recipients: &[Field] = if scope.is_limited() {
             &[Field::Recipients]
         } else {
@@ -63,7 +63,7 @@ impl Query {
         ];
         let terms = conditions.into_iter().flatten().chain(words.clone());
         Ok(Self {
-            terms: terms.chain(scope_term(&scope)).collect(),
+            terms: terms.chain(scope_term(scope)).collect(),
             recipient,
             words,
             states: states(filter)?,
@@ -72,7 +72,6 @@ impl Query {
                 0 => u64::MAX,
                 until_ms => until_ms,
             },
-            scope,
         })
     }
 
@@ -172,8 +171,7 @@ fn word_term(addresses: &[Field], word: &str) -> Term {
     }
 }
 
-/// Matches at least the records that are visible in a limited scope. It only spares reads: what is
-/// visible is decided when a record has been read.
+/// Matches at least the records that are visible in a limited scope.
 fn scope_term(scope: &AccessScope) -> Option<Term> {
     let mut term = Term::default();
     for domain in scope.domains() {

@@ -1,7 +1,8 @@
 //! Messages and refusals in one form, as far as a caller may see them.
+use crate::View;
 use sealane_records::v1::{self, MailState, recipient_record::State};
 use sealane_state::{DELETED_BY_ADMINISTRATOR, ReadTables, TableError, mail_records, refusals};
-use sealane_types::{AccessScope, MessageId};
+use sealane_types::MessageId;
 
 /// A message or a refusal.
 #[derive(Debug)]
@@ -13,8 +14,7 @@ pub(crate) struct Record {
     pub(crate) size: u64,
     /// Why the message is held, or was refused.
     pub(crate) reason: String,
-    /// Every visible recipient is in one of these, and every outcome has a visible recipient. Only
-    /// the refusal of a sender has none.
+    /// Each recipient is in one of these. The refusal of a sender has one without recipients.
     pub(crate) outcomes: Vec<Outcome>,
 }
 
@@ -28,43 +28,34 @@ pub(crate) struct Outcome {
 }
 
 impl Record {
-    /// Reads a record. Returns `None` if there is none, or if nothing of it is visible in `scope`.
+    /// Reads a record. Returns `None` if there is none, or if nothing of it is visible.
     pub(crate) fn read(
         t: &impl ReadTables,
         id: MessageId,
-        scope: &AccessScope,
+        view: &impl View,
     ) -> Result<Option<Self>, TableError> {
         if let Some(message) = mail_records::message(t, id)? {
-            return Ok(Self::of_message(id, message, scope));
+            return Ok(view.message(message).map(|m| Self::of_message(id, m)));
         }
-        let refusal = refusals::refusal(t, id)?.and_then(|refusal| refusal.within(scope));
+        let refusal = refusals::refusal(t, id)?.and_then(|refusal| view.refusal(refusal));
         Ok(refusal.map(|refusal| Self::of_refusal(id, refusal)))
     }
 
-    fn of_message(id: MessageId, m: v1::MessageHistory, scope: &AccessScope) -> Option<Self> {
-        let (envelope, entry) = (m.envelope?, m.entry.unwrap_or_default());
+    fn of_message(id: MessageId, m: v1::MessageHistory) -> Self {
         let has_ended = m.ended_at_ms > 0;
         let outcome = |part: v1::MessageHistoryPart| Outcome {
             state: state_of(&part, has_ended),
             reply: part.reply,
             recipients: part.recipients,
         };
-        let mut outcomes: Vec<Outcome> = m.recipients.into_iter().map(outcome).collect();
-        if scope.is_limited() {
-            let visible = envelope.visible_recipients(scope, Some(&entry));
-            outcomes.retain_mut(|outcome| {
-                (outcome.recipients).retain(|number| visible.binary_search(number).is_ok());
-                !outcome.recipients.is_empty()
-            });
-        }
-        (!outcomes.is_empty()).then_some(Self {
+        Self {
             id,
-            envelope,
-            entry,
+            envelope: m.envelope.unwrap_or_default(),
+            entry: m.entry.unwrap_or_default(),
             size: m.size,
             reason: m.hold,
-            outcomes,
-        })
+            outcomes: m.recipients.into_iter().map(outcome).collect(),
+        }
     }
 
     fn of_refusal(id: MessageId, refusal: v1::RefusalRecord) -> Self {
@@ -84,7 +75,7 @@ impl Record {
         }
     }
 
-    /// Returns the visible recipients, each with its number and its outcome.
+    /// Returns the recipients, each with its number and its outcome.
     pub(crate) fn recipients(&self) -> impl Iterator<Item = (u32, &v1::Recipient, &Outcome)> {
         self.outcomes.iter().flat_map(move |outcome| {
             outcome.recipients.iter().filter_map(move |&number| {

@@ -2,7 +2,7 @@
 mod filters;
 mod pages;
 
-use crate::{Query, ShardIndex};
+use crate::{Query, ShardIndex, view::Everything};
 use prost::Message;
 use sealane_records::v1::{self, MailState, MessageFilter, Outcome, command::Op};
 use sealane_state::{MemoryTables, apply};
@@ -38,13 +38,13 @@ struct Shard {
 
 impl Shard {
     fn new() -> Self {
-        Self::with_text_limit(usize::MAX)
+        Self::with_memory(usize::MAX)
     }
 
-    fn with_text_limit(max_text_bytes: usize) -> Self {
+    fn with_memory(max_bytes: usize) -> Self {
         let tables = MemoryTables::default();
         Self {
-            index: ShardIndex::new(&tables, shard_id(), max_text_bytes).unwrap(),
+            index: ShardIndex::new(&tables, shard_id(), max_bytes).unwrap(),
             tables,
             log_index: 0,
         }
@@ -112,16 +112,20 @@ impl Shard {
         }));
     }
 
-    fn search(&mut self, filter: &MessageFilter, scope: &AccessScope) -> Vec<v1::MessageSummary> {
-        let query = Query::new(filter, scope.clone()).unwrap();
-        let page = (self.index).search(&self.tables, &query, None, usize::MAX, &|| true);
+    fn search(&mut self, filter: &MessageFilter) -> Vec<v1::MessageSummary> {
+        let (tables, query) = (&self.tables, query(filter));
+        let page = (self.index).search(tables, &query, &Everything, None, usize::MAX, &|| true);
         page.unwrap().messages
     }
 
-    /// Returns the numbers of the records that an unlimited caller finds.
+    /// Returns the numbers of the records that match.
     fn find(&mut self, filter: &MessageFilter) -> Vec<u64> {
-        numbers(&self.search(filter, &AccessScope::UNLIMITED))
+        numbers(&self.search(filter))
     }
+}
+
+fn query(filter: &MessageFilter) -> Query {
+    Query::new(filter, &AccessScope::UNLIMITED).unwrap()
 }
 
 fn numbers(found: &[v1::MessageSummary]) -> Vec<u64> {

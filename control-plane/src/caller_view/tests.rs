@@ -150,3 +150,34 @@ fn a_viewer_sees_the_stored_record_and_a_helpdesk_all_but_its_hashes() {
     stored.record.entry.as_mut().unwrap().relay_trace = None;
     assert_eq!(shown, Some(stored));
 }
+
+#[test]
+fn a_refusal_shows_only_the_own_recipients_and_a_refused_sender_counts_for_nothing() {
+    let seen = |submitter: &str, to: &[&str]| {
+        let recipient = |mailbox: &&str| v1::Recipient {
+            mailbox: (*mailbox).to_owned(),
+            ..Default::default()
+        };
+        let refusal = v1::RefusalRecord {
+            envelope: Some(v1::Envelope {
+                reverse_path: "boss@a.example".into(),
+                recipients: to.iter().map(recipient).collect(),
+                ..Default::default()
+            }),
+            entry: Some(v1::EntryRecord {
+                submitter: submitter.into(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let scope = AccessScope::new(["a.example"], ["billing"]).unwrap();
+        let view = CallerView::new(Role::Helpdesk, scope);
+        let visible = sealane_search::View::refusal(&view, refusal)?;
+        Some(visible.envelope?.recipients.len())
+    };
+    assert_eq!(seen("", &["ann@a.example", "bob@b.example"]), Some(1));
+    assert_eq!(seen("", &["bob@b.example"]), None);
+    assert_eq!(seen("app", &["bob@b.example"]), Some(1));
+    assert_eq!(seen("app", &[]), None);
+    assert_eq!(seen("billing", &[]), Some(0));
+}

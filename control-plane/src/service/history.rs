@@ -1,7 +1,8 @@
 //! The `History` gRPC service, which answers queries on the message history from this node's state.
 use crate::{caller_view::CallerView, raft::Groups};
 use sealane_runtime::blocking;
-use sealane_state::{Deliveries, history, traffic};
+use sealane_search::View;
+use sealane_state::{Deliveries, history, refusals, traffic};
 use sealane_types::{GroupId, MessageId, ShardId};
 use sealane_wire::v1::{self, history_server::History as HistoryService};
 use std::sync::Arc;
@@ -75,6 +76,8 @@ impl HistoryRpc {
             let reader = group.store().reader();
             let (found, more): (Vec<v1::MessageHistory>, bool) = match id {
                 Some(id) => {
+                    let refusal = refusals::refusal(&reader, id).map_err(storage)?;
+                    reply.refusal = refusal.and_then(|refusal| view.refusal(refusal));
                     let found = history::message(&reader, id).map_err(storage)?;
                     (found.into_iter().collect(), false)
                 }

@@ -3,6 +3,7 @@
 mod forget;
 
 use crate::{
+    caller_view::CallerView,
     config::HistoryConfig,
     members::proposer::Proposer,
     raft::{Group, Groups},
@@ -81,10 +82,10 @@ impl Search for SearchRpc {
         &self,
         request: Request<v1::ListShardMessagesRequest>,
     ) -> Result<Response<v1::ShardMessages>, Status> {
-        let scope = Peer::of(request.extensions())?.scope().clone();
+        let view = CallerView::of(&request)?;
         let r = request.into_inner();
         let filter = r.filter.unwrap_or_default();
-        let query = Query::new(&filter, scope).map_err(invalid)?;
+        let query = Query::new(&filter, &view.scope).map_err(invalid)?;
         let before = (!r.before.is_empty()).then(|| message_id("before", &r.before));
         let before = before.transpose().map_err(invalid)?;
         let group = self.shard(r.shard)?;
@@ -100,7 +101,7 @@ impl Search for SearchRpc {
         };
         let limit = r.limit.clamp(1, MAX_LIMIT) as usize;
         let indexes = self.indexes.clone();
-        let page = indexes.search(group, query, before, limit).await?;
+        let page = indexes.search(group, query, view, before, limit).await?;
         let bytes = |id: MessageId| Bytes::copy_from_slice(id.as_bytes());
         Ok(Response::new(v1::ShardMessages {
             messages: page.messages,

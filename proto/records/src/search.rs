@@ -1,6 +1,5 @@
 //! The states and lines of a search result, and the limits on refusals.
 use crate::v1::{self, MailState};
-use sealane_types::AccessScope;
 
 impl MailState {
     /// All states, with those that need attention first.
@@ -61,20 +60,4 @@ impl v1::RefusalRecord {
     pub const MAX_BYTES: usize = 4096;
     /// Maximum number of records in a batch.
     pub const MAX_BATCH: usize = 500;
-
-    /// Removes the recipients that are not visible in `scope`. Returns `None` if nothing of the
-    /// refusal is visible.
-    pub fn within(mut self, scope: &AccessScope) -> Option<Self> {
-        let (entry, envelope) = (self.entry.as_ref()?, self.envelope.as_mut()?);
-        // Without a recipient the sender was refused, so it proves nothing.
-        let is_sent_within = if envelope.recipients.is_empty() {
-            scope.covers_origin(&entry.submitter, "")
-        } else {
-            envelope.is_sent_within(scope, Some(entry))
-        };
-        let recipients = &mut envelope.recipients;
-        recipients.retain(|recipient| is_sent_within || scope.covers_address(&recipient.mailbox));
-        let is_visible = is_sent_within || !recipients.is_empty();
-        is_visible.then_some(self)
-    }
 }

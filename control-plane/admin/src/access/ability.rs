@@ -12,7 +12,7 @@ pub enum Ability {
     /// See the nodes, shards and leaders.
     SeeCluster,
     SeeQueue,
-    /// See the history of a message.
+    /// Search for messages, and see their history.
     SeeMessage,
     /// Get the signed delivery statement of a message.
     SeeProof,
@@ -46,7 +46,10 @@ impl Ability {
                 "/sealane.v1.Admin/SummarizeQueue",
                 "/sealane.v1.Admin/ShowMessage",
             ],
-            Self::SeeMessage => &["/sealane.v1.History/Find"],
+            Self::SeeMessage => &[
+                "/sealane.v1.History/Find",
+                "/sealane.v1.Search/ListMessages",
+            ],
             Self::SeeProof => &["/sealane.v1.Evidence/OpenEvidence"],
             Self::ReadContent => &["/sealane.v1.Admin/ReadMessage"],
             Self::Change(_) => &["/sealane.v1.Admin/ChangeMessages"],

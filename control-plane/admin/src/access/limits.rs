@@ -39,6 +39,8 @@ pub(super) const LIMITS: &[(&str, Limited)] = &[
     ("/sealane.v1.ClusterAdmin/ListFailingRoutes", Denied),
     ("/sealane.v1.History/SummarizeTls", Denied),
     ("/sealane.v1.ClusterAdmin/SummarizeTls", Denied),
+    ("/sealane.v1.History/GetTraffic", Denied),
+    ("/sealane.v1.ClusterAdmin/SummarizeTraffic", Denied),
     ("/sealane.v1.Transport/ListTlsReports", Denied),
     ("/sealane.v1.Transport/ListTlsRefusals", Denied),
     ("/sealane.v1.Transport/ListWarmUps", Denied),

@@ -1,12 +1,18 @@
 //! Deletes the records of an address from all shards.
 use super::replies;
-use crate::{CallError, Cluster, NodeChannel, cluster::within};
+use crate::{
+    CallError, Cluster, NODE_TIMEOUT, NodeChannel,
+    cluster::{is_transient, within},
+};
 use sealane_wire::v1::{self, search_client::SearchClient};
 use std::time::Duration;
 use tonic::Status;
 
 /// Timeout for one part of a shard. It is long, because the part may take many log entries.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often a shard is tried again after a pause, because its leadership may be moving.
+const MAX_RETRIES: u32 = 2;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Deletes the records of the finished and refused mail from or to an address. It reads the whole
@@ -21,35 +27,46 @@ impl Cluster {
         let mut survey = self.reach().await?;
         let (mut total, mut outcomes) = (v1::ForgottenRecords::default(), Vec::new());
         for (shard, node) in survey.shard_holders(&[]) {
-            let outcome = forget_in(node.channel.clone(), shard, request, &mut total).await;
-            outcomes.push((shard, node.address.clone(), outcome));
+            let forgetting = self.forget_in(node.channel.clone(), shard, request, &mut total);
+            outcomes.push((shard, node.address.clone(), Box::pin(forgetting).await));
         }
         let done = replies(&mut survey, outcomes)?;
         total.gaps = Some(survey.gaps(&[], done.into_keys()));
         Ok(total)
     }
-}
 
-/// Goes through one shard, and adds what it finds to `total`.
-async fn forget_in(
-    channel: NodeChannel,
-    shard: u32,
-    forget: &v1::ForgetAddressRequest,
-    total: &mut v1::ForgottenRecords,
-) -> Result<(), Status> {
-    let mut client = SearchClient::new(channel);
-    let mut request = v1::ForgetInShardRequest {
-        forget: Some(forget.clone()),
-        shard,
-        ..Default::default()
-    };
-    loop {
-        let part = within(PART_TIMEOUT, client.forget_address(request.clone())).await?;
-        total.removed += part.removed;
-        total.queued += part.queued;
-        if part.position.is_empty() {
-            return Ok(());
+    /// Goes through one shard, and adds what it finds to `total`.
+    async fn forget_in(
+        &self,
+        mut leader: NodeChannel,
+        shard: u32,
+        forget: &v1::ForgetAddressRequest,
+        total: &mut v1::ForgottenRecords,
+    ) -> Result<(), Status> {
+        let mut request = v1::ForgetInShardRequest {
+            forget: Some(forget.clone()),
+            shard,
+            ..Default::default()
+        };
+        let mut retries = 0;
+        loop {
+            let mut client = SearchClient::new(leader.clone());
+            let part = match within(PART_TIMEOUT, client.forget_address(request.clone())).await {
+                Err(status) if is_transient(&status) && retries < MAX_RETRIES => {
+                    retries += 1;
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                    let survey = self.survey(NODE_TIMEOUT).await;
+                    leader = survey.holders().get(&shard).ok_or(status)?.channel.clone();
+                    continue;
+                }
+                reply => reply?,
+            };
+            total.removed += part.removed;
+            total.queued += part.queued;
+            if part.position.is_empty() {
+                return Ok(());
+            }
+            request.position = part.position;
         }
-        request.position = part.position;
     }
 }

@@ -1,4 +1,4 @@
-//! What each condition matches, and what a limited caller sees.
+//! What each condition matches, and what a view hides.
 use super::*;
 
 fn entry(submitter: &str, peer: &str, subject: &str) -> v1::EntryRecord {
@@ -90,7 +90,7 @@ fn a_line_shows_the_state_of_the_recipient_that_was_asked_for() {
     let mut shard = mixed_mail();
     let mut line = |condition: (&str, &str), state: &str| {
         let filter = filter(&[("from", "joann"), condition, ("state", state)]);
-        let found = shard.search(&filter, &AccessScope::UNLIMITED).pop()?;
+        let found = shard.search(&filter).pop()?;
         assert_eq!(found.recipient_count, 3);
         let mailbox = &found.recipients[0].mailbox;
         Some(format!("{mailbox} {}", found.state().name()))
@@ -106,21 +106,59 @@ fn a_line_shows_the_state_of_the_recipient_that_was_asked_for() {
     }
 }
 
-#[test]
-fn a_limited_caller_can_neither_see_nor_probe_the_mail_of_others() {
-    let mut shard = mixed_mail();
-    let team = AccessScope::new(["a.example"], [""; 0]).unwrap();
-    let found = shard.search(&filter(&[]), &team);
-    assert_eq!(numbers(&found), [5, 2], "no copy, and no refused sender");
-    let recipients = found.iter().flat_map(|summary| &summary.recipients);
-    let mailboxes: Vec<&str> = recipients.map(|r| r.mailbox.as_str()).collect();
-    let own = ["nobody@a.example", "max@a.example", "kim@a.example"];
-    assert_eq!((mailboxes, found[1].recipient_count), (own.to_vec(), 2));
-    for probe in [("to", "lee"), ("text", "b.example"), ("state", "bounced")] {
-        assert!(shard.search(&filter(&[probe]), &team).is_empty());
+/// Shows the first recipient of each message, and no refusal.
+struct FirstRecipient;
+
+impl crate::View for FirstRecipient {
+    fn message(&self, mut message: v1::MessageHistory) -> Option<v1::MessageHistory> {
+        message.envelope.as_mut()?.recipients.truncate(1);
+        message.recipients.truncate(1);
+        Some(message)
     }
-    let application = AccessScope::new([""; 0], ["web"]).unwrap();
-    assert_eq!(numbers(&shard.search(&filter(&[]), &application)), [6, 1]);
+
+    fn refusal(&self, _: v1::RefusalRecord) -> Option<v1::RefusalRecord> {
+        None
+    }
+}
+
+#[test]
+fn what_the_view_hides_can_neither_be_seen_nor_probed_for() {
+    let Shard {
+        tables, mut index, ..
+    } = mixed_mail();
+    let cases: [(&str, &str, &[u64]); 5] = [
+        ("to", "", &[4, 3, 2, 1]),
+        ("to", "max", &[]),
+        ("text", "lee", &[4]),
+        ("state", "bounced", &[]),
+        ("state", "refused", &[]),
+    ];
+    for (field, value, expected) in cases {
+        let query = query(&filter(&[(field, value)]));
+        let page = index.search(&tables, &query, &FirstRecipient, None, 9, &|| true);
+        let found = page.unwrap().messages;
+        assert_eq!(numbers(&found), expected, "{field} {value}");
+        assert!(found.iter().all(|line| line.recipient_count == 1));
+    }
+}
+
+#[test]
+fn a_scope_keeps_the_candidates_that_may_be_its_own() {
+    let Shard {
+        tables, mut index, ..
+    } = mixed_mail();
+    let cases: [(&[&str], &[&str], &[u64]); 4] = [
+        (&["a.example"], &[], &[6, 5, 2]),
+        (&["example"], &[], &[]),
+        (&[".example"], &[], &[6, 5, 4, 3, 2, 1]),
+        (&["Bücher.example"], &["web"], &[6, 1]),
+    ];
+    for (domains, submitters, expected) in cases {
+        let scope = AccessScope::new(domains, submitters).unwrap();
+        let query = Query::new(&filter(&[]), &scope).unwrap();
+        let page = index.search(&tables, &query, &Everything, None, 9, &|| true);
+        assert_eq!(numbers(&page.unwrap().messages), expected, "{scope}");
+    }
 }
 
 #[test]
@@ -132,12 +170,12 @@ fn a_wrong_condition_is_named() {
         ("to", long.as_str()),
         ("text", words.as_str()),
     ] {
-        let error = Query::new(&filter(&[(field, value)]), AccessScope::UNLIMITED).unwrap_err();
+        let error = Query::new(&filter(&[(field, value)]), &AccessScope::UNLIMITED).unwrap_err();
         assert!(error.to_string().starts_with(field), "{error}");
     }
     let from_the_future = MessageFilter {
         states: vec![99],
         ..Default::default()
     };
-    assert!(Query::new(&from_the_future, AccessScope::UNLIMITED).is_err());
+    assert!(Query::new(&from_the_future, &AccessScope::UNLIMITED).is_err());
 }

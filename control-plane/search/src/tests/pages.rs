@@ -49,10 +49,29 @@ fn a_rebuilt_index_reads_each_record_once_and_a_search_only_its_matches() {
         (("from", "ann"), AccessScope::UNLIMITED, 50),
         (("from", "ann"), stranger, 0),
     ] {
-        let query = Query::new(&filter(&[condition]), scope).unwrap();
-        let page = index.search(&tables, &query, None, 50, &|| true).unwrap();
+        let query = Query::new(&filter(&[condition]), &scope).unwrap();
+        let page = index
+            .search(&tables, &query, &Everything, None, 50, &|| true)
+            .unwrap();
         let counts = (page.messages.len(), tables.1.take());
         assert_eq!(counts, (matches, matches), "{condition:?}");
+    }
+}
+
+#[test]
+fn an_index_without_room_for_all_comes_to_rest_and_still_finds_the_oldest() {
+    let mut shard = Shard::with_memory(50_000);
+    (1..=2000).for_each(|n| deliver(&mut shard, n));
+    for _ in 0..2 {
+        assert!(shard.index.catch_up(&shard.tables, &|| true).unwrap());
+        let tables = Counting(&shard.tables, Cell::new(0));
+        shard.index.catch_up(&tables, &|| true).unwrap();
+        assert_eq!(tables.1.take(), 0, "evicted records are not read again");
+        let query = query(&filter(&[("to", "m1@")]));
+        let page = (shard.index).search(&tables, &query, &Everything, None, 9, &|| true);
+        assert_eq!(numbers(&page.unwrap().messages), [1]);
+        let reads = tables.1.take();
+        assert!((1000..2000).contains(&reads), "{reads}");
     }
 }
 
@@ -88,7 +107,7 @@ fn a_message_with_more_text_than_a_row_holds_is_found() {
     let names: Vec<String> = (0..5000).map(|n| format!("r{n}@a.example")).collect();
     let to: Vec<&str> = names.iter().map(String::as_str).collect();
     shard.accept(1, envelope("", &to), v1::EntryRecord::default(), &[]);
-    let found = shard.search(&filter(&[("to", "r4999@")]), &AccessScope::UNLIMITED);
+    let found = shard.search(&filter(&[("to", "r4999@")]));
     assert_eq!(found[0].recipients[0].mailbox, "r4999@a.example");
     let counts = (found[0].recipients.len(), found[0].recipient_count);
     assert_eq!(counts, (10, 5000));
@@ -105,10 +124,10 @@ proptest! {
         steps in prop::collection::vec((1..1500_u64, 0..20_u8), 0..900),
         part in "[m1-9]{0,2}",
         limit in 1..80_usize,
-        max_text_bytes in prop_oneof![Just(5000), Just(usize::MAX)],
+        max_bytes in prop_oneof![Just(30_000), Just(usize::MAX)],
         has_time: bool,
     ) {
-        let mut shard = Shard::with_text_limit(max_text_bytes);
+        let mut shard = Shard::with_memory(max_bytes);
         let (mut used, mut kept) = (BTreeSet::new(), BTreeSet::new());
         for (n, action) in steps {
             if used.insert(n) {
@@ -125,10 +144,12 @@ proptest! {
                 shard.index.catch_up(&shard.tables, &|| has_time).unwrap();
             }
         }
-        let query = Query::new(&filter(&[("to", &part)]), AccessScope::UNLIMITED).unwrap();
+        let query = query(&filter(&[("to", &part)]));
         let (mut found, mut before) = (Vec::new(), None);
         loop {
-            let page = shard.index.search(&shard.tables, &query, before, limit, &|| has_time).unwrap();
+            let (index, tables) = (&mut shard.index, &shard.tables);
+            let page = index.search(tables, &query, &Everything, before, limit, &|| has_time);
+            let page = page.unwrap();
             prop_assert!(page.messages.len() <= limit);
             found.extend(numbers(&page.messages));
             before = page.next;
