@@ -115,6 +115,8 @@ pub struct Settings {
     pub sender_domains: bool,
     /// Whether each control-plane node encrypts its volume, with a key of its own.
     pub encryption: bool,
+    /// The section `history` of control-plane nodes, as a YAML mapping. `None`: the defaults.
+    pub history: Option<String>,
 }
 
 impl Default for Settings {
@@ -138,6 +140,7 @@ impl Default for Settings {
             relay_lines: "checks: { senders: false }\n".to_owned(),
             sender_domains: false,
             encryption: false,
+            history: None,
         }
     }
 }
@@ -364,7 +367,10 @@ impl Layout {
         format!(
             "name: {name}\nlisten: \"{listen}\"\nadvertise: \"{advertise}\"\ndataDir: {data}\nhostname: {cluster}.example\n\
              lease: {lease}\nmetricsListen: \"{metrics}\"\ncluster:\n  bootstrap: {bootstrap}\n  peers: [{peers}]\n  \
-             shards: {shards}\n  replicas: {replicas}\n{identity}{encryption}{telemetry}{more}",
+             shards: {shards}\n  replicas: {replicas}\n{identity}{encryption}{history}{telemetry}{more}",
+            history = (self.settings.history.as_ref())
+                .map(|section| format!("history: {section}\n"))
+                .unwrap_or_default(),
             encryption = self.encryption_yaml(&node.name),
             more = self
                 .settings

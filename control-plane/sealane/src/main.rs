@@ -74,9 +74,9 @@ struct Cli {
     /// Use this saved context: see `sealane context`.
     #[arg(long, global = true, env = "SEALANE_CONTEXT", value_name = "NAME")]
     context: Option<String>,
-    /// Output format. Default: table on a terminal, json otherwise.
+    /// Output format. Default: table on a terminal, json otherwise. Only `message list` writes csv.
     #[arg(short, long, global = true, value_enum, env = "SEALANE_OUTPUT")]
-    output: Option<Output>,
+    output: Option<Format>,
     #[command(subcommand)]
     command: Command,
 }
@@ -108,7 +108,16 @@ struct Connection {
     tunnel: Option<kubernetes::Tunnel>,
 }
 
+/// The values of `--output`.
 #[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Table,
+    Json,
+    Csv,
+}
+
+/// The formats that every command can write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Output {
     Table,
     Json,
@@ -166,7 +175,7 @@ enum Command {
     /// Inspect and manage queued mail.
     #[command(subcommand)]
     Queue(queue::QueueCommand),
-    /// Show what happened to a message, even after it was delivered or bounced.
+    /// Find queued, finished and refused mail, and show what happened to it.
     #[command(subcommand)]
     Message(message::MessageCommand),
     /// Manage the policy: served domains, submitters and destinations.
@@ -345,7 +354,16 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
     } else {
         Output::Json
     };
-    let output = cli.output.unwrap_or(default);
+    let chosen = match (cli.output, &cli.command) {
+        (Some(Format::Table), _) => Some(Output::Table),
+        (Some(Format::Json), _) => Some(Output::Json),
+        (None, _) | (_, Command::Message(message::MessageCommand::List(_))) => None,
+        (Some(Format::Csv), _) => {
+            let why = "only `message list` writes csv: use -o table or -o json";
+            return Err(UsageError(why.to_owned()).into());
+        }
+    };
+    let output = chosen.unwrap_or(default);
     let needs_no_cluster = matches!(
         cli.command,
         Command::Pki(pki::PkiCommand::Authority(_))
@@ -363,7 +381,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
     let result = match cli.command {
         Command::Setup(args) => Box::pin(setup::run(args, &cli.connection, output)).await,
         Command::Join(args) => Box::pin(setup::join::run(args, output)).await,
-        Command::Import(c) => import::run(c, cli.output),
+        Command::Import(c) => import::run(c, chosen),
         Command::Doctor(args) => Box::pin(doctor::run(&args, &cli.connection, output)).await,
         Command::Context(c) => context::run(c, &cli.connection, output),
         Command::Whoami => roles::whoami(&cli.connection, output).await,
@@ -411,18 +429,23 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
             node::change(&cli.connection, output, Change::Replace, node, with, wait).await
         }
         Command::Queue(c) => queue::run(c, &cli.connection, output).await,
-        Command::Dns(c) => Box::pin(dns::run(c, &cli.connection, cli.output)).await,
+        Command::Dns(c) => Box::pin(dns::run(c, &cli.connection, chosen)).await,
         Command::Certificate(c) => Box::pin(certificate::run(c, &cli.connection, output)).await,
+        Command::Message(message::MessageCommand::List(args))
+            if cli.output == Some(Format::Csv) =>
+        {
+            Box::pin(message::list::export(&args, &cli.connection)).await
+        }
         Command::Message(c) => message::run(c, &cli.connection, output).await,
         Command::Explain(c) => Box::pin(explain::run(c, &cli.connection, output)).await,
         Command::Audit(args) => audit::run(&args, &cli.connection, output).await,
-        Command::Policy(c) => policy::run(c, &cli.connection, cli.output, output).await,
-        Command::Content(c) => match content::run(&c, cli.output, output) {
+        Command::Policy(c) => policy::run(c, &cli.connection, chosen, output).await,
+        Command::Content(c) => match content::run(&c, chosen, output) {
             0 => Ok(()),
             status => std::process::exit(status.into()),
         },
-        Command::Dkim(c) => Box::pin(dkim::run(c, &cli.connection, cli.output, output)).await,
-        Command::Tls(c) => tls_report::run(c, &cli.connection, cli.output, output).await,
+        Command::Dkim(c) => Box::pin(dkim::run(c, &cli.connection, chosen, output)).await,
+        Command::Tls(c) => tls_report::run(c, &cli.connection, chosen, output).await,
         Command::Trace(c) => match Box::pin(trace::run(c, &cli.connection, output)).await? {
             0 => Ok(()),
             status => std::process::exit(status.into()),

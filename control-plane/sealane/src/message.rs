@@ -1,4 +1,9 @@
 //! `sealane message`: the history of a message, both while it is queued and afterwards.
+mod forget;
+pub(crate) mod list;
+mod period;
+mod refusal;
+
 use crate::{
     Connection, Output,
     connect::report_gaps,
@@ -16,14 +21,27 @@ use std::collections::BTreeMap;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum MessageCommand {
+    /// Search the queued, finished and refused mail, newest first.
+    ///
+    ///   sealane message list --from ann@shop.example --to partner.example --since 2d
+    ///   sealane message list --state refused --client 192.0.2.0/24 -o csv
+    ///   sealane message list invoice 4711
+    #[command(verbatim_doc_comment)]
+    List(list::ListArgs),
+    /// Remove the records of the finished and refused mail from or to an address.
+    ///
+    /// This cannot be undone, and no proof of delivery can be made for these messages afterwards.
+    /// The audit trail says who removed how many records, but does not name the address. Queued
+    /// mail, the hashes in the trace log, backups and log files are not changed.
+    Forget(forget::ForgetArgs),
     /// Show a message's history: who submitted it, every delivery attempt, and each recipient's
     /// outcome.
     ///
     /// Finished messages are remembered for a week, unless the control plane is configured
     /// otherwise.
     Show {
-        /// The 26-character queue id from the Received field or the log, or the message's
-        /// Message-ID.
+        /// The 26-character id from the Received field, the log or `message list`, or the
+        /// message's Message-ID.
         id: String,
     },
     /// Write a proof of delivery: an HTML page signed by the cluster.
@@ -48,6 +66,10 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<()> {
     let id = match command {
+        MessageCommand::List(args) => return Box::pin(list::run(&args, connection, output)).await,
+        MessageCommand::Forget(args) => {
+            return Box::pin(forget::run(args, connection, output)).await;
+        }
         MessageCommand::Show { id } => id,
         MessageCommand::Proof { id, recipient, to } => {
             let page = crate::proof::run(connection, &id, recipient.trim(), &to);
@@ -55,6 +77,10 @@ pub(crate) async fn run(
         }
     };
     let found = find(connection, &id).await?;
+    if let Some(record) = &found.refusal {
+        refusal::show(record, output);
+        return Ok(());
+    }
     if found.messages.is_empty() {
         bail!(
             "{id} is not known: it was never accepted, or its history has expired (history.keep, history.messages)"
@@ -288,6 +314,7 @@ fn format_text(m: &v1::MessageHistory) -> String {
     fact("message", id_text(&m.id));
     fact("Message-ID", entry.message_id.clone());
     fact("from", format!("<{}>", reverse_path(m)));
+    fact("subject", entry.subject.clone());
     fact("size", format!("{} bytes", m.size));
     fact("received", when(received_ms(m)));
     let through = format!("{} of {}", entry.listener, entry.relay);
@@ -429,6 +456,7 @@ pub(crate) fn to_json(m: &v1::MessageHistory) -> Value {
                 "signer": c.signer, "encrypted": c.encrypted, "reason": c.reason })).collect::<Vec<_>>() },
         "recipients": recipients.collect::<Vec<_>>(),
         "notDelivered": attempts.collect::<Vec<_>>(), "moreLeftOut": m.more_steps,
+        "subject": entry.subject,
     })
 }
 

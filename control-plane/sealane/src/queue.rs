@@ -136,7 +136,7 @@ fn reason_name(reason: Reason) -> String {
 }
 
 /// Truncates text to `max_chars` characters for a table cell, marking the cut with an ellipsis.
-fn truncate(text: &str, max_chars: usize) -> String {
+pub(crate) fn truncate(text: &str, max_chars: usize) -> String {
     let mut out: String = text.chars().take(max_chars).collect();
     if out.len() < text.len() {
         out.push('…');

@@ -20,6 +20,7 @@ mod measure;
 mod profile;
 mod report;
 mod run;
+mod searches;
 mod sink;
 mod times;
 mod waiting;
@@ -86,7 +87,7 @@ fn main() -> Result<()> {
             cases::CONNECTIONS
         );
         println!(
-            "{:<24} {} messages to 1,000 deferring destinations, then base again, then a restart",
+            "{:<24} {} messages to 1,000 deferring destinations, then base again, a restart, and searches of as many delivered ones",
             cases::WAITING,
             args.waiting
         );
@@ -145,13 +146,13 @@ fn main() -> Result<()> {
         report.write(&args.report)?;
     }
     if selected.waiting {
-        let (count, probe) = if args.smoke {
-            (10_000, 200)
+        let (count, probe, ended) = if args.smoke {
+            (10_000, 200, 1000)
         } else {
-            (args.waiting, 30_000)
+            (args.waiting, 30_000, args.waiting)
         };
         eprintln!("== {} ({count} messages)", cases::WAITING);
-        report.waiting = Some(waiting::run(count, probe).context("case waiting")?);
+        report.waiting = Some(waiting::run(count, probe, ended).context("case waiting")?);
     }
     report.write(&args.report)?;
     println!("{report}");

@@ -311,6 +311,13 @@ impl fmt::Display for Report {
                 w.restart_to_first_250,
                 w.restart_to_ready
             )?;
+            let slowest = w.searches.values().copied().fold(0.0, f64::max);
+            writeln!(
+                f,
+                "with {} delivered messages too, `sealane message list` answers in {:.0} ms at most",
+                w.ended,
+                slowest * 1000.0
+            )?;
         }
         Ok(())
     }

@@ -8,6 +8,7 @@
 //!    CPU use of the cluster with the backlog is measured separately.
 //! 3. Time an operator's queries about the backlog (`crate::answers`).
 //! 4. Kill all control-plane nodes with SIGKILL, restart them, and time the first 250.
+//! 5. Fill the history with delivered mail, and time searches of both (`crate::searches`).
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -17,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use rustls::ClientConfig;
+use sealane_tests::cluster::Builder;
 use sealane_tests::load::ListenerKind;
 use sealane_tests::{policy, process};
 use serde::Serialize;
@@ -28,6 +30,7 @@ use crate::load::{self, Connection};
 use crate::measure;
 use crate::report;
 use crate::run::{Testbed, runtime};
+use crate::searches;
 use crate::sink::WAITING;
 
 /// The number of destinations of the backlog. Destination 0 is a black hole that never responds.
@@ -70,15 +73,21 @@ pub(crate) struct Figures {
     /// nodes are ready.
     pub(crate) restart_to_first_250: f64,
     pub(crate) restart_to_ready: f64,
+    /// The number of messages that were delivered for the searches.
+    pub(crate) ended: usize,
+    /// The run time of each `sealane message list`, in seconds.
+    pub(crate) searches: BTreeMap<String, f64>,
+    /// Resident memory after the searches, in bytes, by process.
+    pub(crate) memory_with_history: BTreeMap<String, u64>,
 }
 
-/// Runs the case with a backlog of `count` messages, and `probe` messages in each run of the base
-/// load.
+/// Runs the case with a backlog of `count` messages, `probe` messages in each run of the base
+/// load, and `ended` messages in the history.
 ///
 /// # Errors
 /// When mail is lost or the run stops making progress.
-pub(crate) fn run(count: usize, probe: usize) -> Result<Figures> {
-    let mut bed = Testbed::start(3, 8, false)?;
+pub(crate) fn run(count: usize, probe: usize, ended: usize) -> Result<Figures> {
+    let mut bed = Testbed::start_with(3, 8, false, |cluster| with_history(cluster, ended))?;
     // The black hole: the kernel accepts connections into the listen backlog, but nothing ever
     // responds.
     let hole = TcpListener::bind(("127.0.0.1", 0))?;
@@ -97,16 +106,16 @@ pub(crate) fn run(count: usize, probe: usize) -> Result<Figures> {
         ..Case::base()
     };
     let (empty, crowded) = measure_alternately(&bed, &case)?;
-    let mut memory = BTreeMap::new();
-    for name in bed.cluster.layout.names() {
-        memory.insert(name.clone(), process::resident(bed.cluster.pid(&name)?)?);
-    }
+    let memory = resident(&bed)?;
     let waiting = bed.main.block_on(waiting(&bed))?;
     ensure!(
         waiting as usize == count,
         "{waiting} messages wait, {count} were accepted for deferring destinations"
     );
     let (first, ready) = restart(&mut bed)?;
+    bed.main.block_on(searches::fill_history(&bed, ended))?;
+    let searches = bed.main.block_on(searches::seconds(&bed, count, ended))?;
+    let memory_with_history = resident(&bed)?;
     bed.cluster.pass()?;
     Ok(Figures {
         waiting: count,
@@ -120,7 +129,23 @@ pub(crate) fn run(count: usize, probe: usize) -> Result<Figures> {
         memory,
         restart_to_first_250: first.as_secs_f64(),
         restart_to_ready: ready.as_secs_f64(),
+        ended,
+        searches,
+        memory_with_history,
     })
+}
+
+/// Keeps subjects, and has room for twice the `ended` messages, because the shards get uneven shares
+/// and none may drop its oldest.
+fn with_history(cluster: Builder, ended: usize) -> Builder {
+    let messages = (2 * ended).max(1_000_000);
+    cluster.settings(|s| s.history = Some(format!("{{ subjects: true, messages: {messages} }}")))
+}
+
+fn resident(bed: &Testbed) -> Result<BTreeMap<String, u64>> {
+    let pids = bed.pids()?.into_iter();
+    pids.map(|(name, pid)| Ok((name, process::resident(pid)?)))
+        .collect()
 }
 
 /// Runs `case` alternately on an empty cluster and on `backlog`, and returns the figures of each,
@@ -129,7 +154,9 @@ fn measure_alternately(
     backlog: &Testbed,
     case: &Case,
 ) -> Result<(Vec<report::Figures>, Vec<report::Figures>)> {
-    let fresh = Testbed::start_with(3, 8, false, |cluster| cluster.exempt_from_limit(true))?;
+    let fresh = Testbed::start_with(3, 8, false, |cluster| {
+        with_history(cluster, 0).exempt_from_limit(true)
+    })?;
     let (mut empty, mut crowded) = (Vec::new(), Vec::new());
     for pair in 0..PAIRS {
         for turn in 0..2 {

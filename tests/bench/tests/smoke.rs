@@ -77,5 +77,9 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
         waiting["restart_to_first_250"].as_f64().unwrap_or(0.0) > 0.0,
         "no restart: {waiting}"
     );
+    ensure!(
+        waiting["searches"]["oldest delivered"].as_f64() > Some(0.0),
+        "no search: {waiting}"
+    );
     Ok(())
 }

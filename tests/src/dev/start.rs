@@ -115,6 +115,7 @@ fn plan(folder: &RunFolder, args: &RunArgs) -> Result<State> {
                 otlp: args.otlp.clone(),
                 log_filter: args.log.clone(),
                 encryption: true,
+                history: Some("{ subjects: true }".to_owned()),
                 ..Settings::default()
             },
         },

@@ -18,6 +18,7 @@ mod policy_history;
 mod protected;
 mod queue_management;
 mod reasons;
+mod search;
 mod senders;
 mod signed;
 mod srs;

@@ -159,6 +159,11 @@ fn sees_only_its_own(cluster: &Cluster, shared: &str, foreign: &str) -> Result<(
     ensure!(list["totalWaiting"].is_null(), "{list}");
     let probe = desk_json(cluster, "queue list --to bob")?;
     ensure!(count(&probe["messages"]) == 0, "{probe}");
+    for (filter, matches) in [("", 2), (" --to bob", 0), (" archive", 0)] {
+        let found = desk_json(cluster, &format!("message list{filter}"))?;
+        ensure!(count(&found["messages"]) == matches, "{found}");
+    }
+    ensure!(desk(cluster, &format!("message forget --address {ANN}"))?.0 == Some(1));
     let summary = desk_json(cluster, "queue summary")?;
     ensure!(summary["waiting"] == 2, "{summary}");
     let status = desk_json(cluster, "cluster status")?;
