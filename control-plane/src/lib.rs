@@ -17,7 +17,7 @@
 //! The control plane does not speak SMTP; only relay nodes do.
 #![forbid(unsafe_code)]
 
-pub mod access;
+mod caller_view;
 pub mod config;
 mod destinations;
 mod evidence;
@@ -30,5 +30,6 @@ pub mod raft;
 pub(crate) mod registry;
 mod revocations;
 pub mod salvage;
+mod search;
 mod service;
 mod volume;

@@ -37,6 +37,7 @@ mod policy;
 mod proof;
 mod queue;
 mod restore;
+mod roles;
 mod setup;
 mod show;
 mod tls_learn;
@@ -71,9 +72,9 @@ struct Cli {
     /// Use this saved context: see `sealane context`.
     #[arg(long, global = true, env = "SEALANE_CONTEXT", value_name = "NAME")]
     context: Option<String>,
-    /// Output format. Default: table on a terminal, json otherwise.
+    /// Output format. Default: table on a terminal, json otherwise. Only `message list` writes csv.
     #[arg(short, long, global = true, value_enum, env = "SEALANE_OUTPUT")]
-    output: Option<Output>,
+    output: Option<Format>,
     #[command(subcommand)]
     command: Command,
 }
@@ -91,7 +92,7 @@ struct Connection {
     /// Control-plane gRPC addresses, comma-separated; tried in turn.
     #[arg(long, global = true, env = "SEALANE_CONTROL", value_delimiter = ',')]
     control: Vec<String>,
-    /// Your client certificate (role admin or viewer).
+    /// Your client certificate (role admin, viewer or helpdesk).
     #[arg(long, global = true, env = "SEALANE_CERT")]
     cert: Option<PathBuf>,
     /// The private key of your certificate.
@@ -105,7 +106,16 @@ struct Connection {
     tunnel: Option<kubernetes::Tunnel>,
 }
 
+/// The values of `--output`.
 #[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Table,
+    Json,
+    Csv,
+}
+
+/// The formats that every command can write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Output {
     Table,
     Json,
@@ -134,6 +144,8 @@ enum Command {
     /// Manage contexts: saved cluster addresses and identities.
     #[command(subcommand)]
     Context(context::ContextCommand),
+    /// Show your name and role, and the domains and submitters that it is limited to.
+    Whoami,
     /// Print a shell completion script.
     ///
     /// Example: sealane completion bash > /etc/bash_completion.d/sealane
@@ -161,7 +173,7 @@ enum Command {
     /// Inspect and manage queued mail.
     #[command(subcommand)]
     Queue(queue::QueueCommand),
-    /// Show what happened to a message, even after it was delivered or bounced.
+    /// Find queued, finished and refused mail, and show what happened to it.
     #[command(subcommand)]
     Message(message::MessageCommand),
     /// Manage the policy: served domains, submitters and destinations.
@@ -340,7 +352,16 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
     } else {
         Output::Json
     };
-    let output = cli.output.unwrap_or(default);
+    let chosen = match (cli.output, &cli.command) {
+        (Some(Format::Table), _) => Some(Output::Table),
+        (Some(Format::Json), _) => Some(Output::Json),
+        (None, _) | (_, Command::Message(message::MessageCommand::List(_))) => None,
+        (Some(Format::Csv), _) => {
+            let why = "only `message list` writes csv: use -o table or -o json";
+            return Err(UsageError(why.to_owned()).into());
+        }
+    };
+    let output = chosen.unwrap_or(default);
     let needs_no_cluster = matches!(
         cli.command,
         Command::Pki(pki::PkiCommand::Authority(_))
@@ -354,12 +375,14 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
     if !needs_no_cluster && cli.connection.tunnel.is_none() {
         cli.connection = context::resolve(cli.connection, cli.context.as_deref())?;
     }
-    match cli.command {
+    roles::check(&cli.command, &cli.connection)?;
+    let result = match cli.command {
         Command::Setup(args) => Box::pin(setup::run(args, &cli.connection, output)).await,
         Command::Join(args) => Box::pin(setup::join::run(args, output)).await,
-        Command::Import(c) => import::run(c, cli.output),
+        Command::Import(c) => import::run(c, chosen),
         Command::Doctor(args) => Box::pin(doctor::run(&args, &cli.connection, output)).await,
         Command::Context(c) => context::run(c, &cli.connection, output),
+        Command::Whoami => roles::whoami(&cli.connection, output).await,
         Command::Completion { shell } => completion::completion(shell),
         Command::Man { dir } => completion::manual(&dir),
         Command::Pki(pki::PkiCommand::Authority(c)) => pki::run(c),
@@ -404,18 +427,23 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
             node::change(&cli.connection, output, Change::Replace, node, with, wait).await
         }
         Command::Queue(c) => queue::run(c, &cli.connection, output).await,
-        Command::Dns(c) => Box::pin(dns::run(c, &cli.connection, cli.output)).await,
+        Command::Dns(c) => Box::pin(dns::run(c, &cli.connection, chosen)).await,
         Command::Certificate(c) => Box::pin(certificate::run(c, &cli.connection, output)).await,
+        Command::Message(message::MessageCommand::List(args))
+            if cli.output == Some(Format::Csv) =>
+        {
+            Box::pin(message::list::export(&args, &cli.connection)).await
+        }
         Command::Message(c) => message::run(c, &cli.connection, output).await,
         Command::Explain(c) => Box::pin(explain::run(c, &cli.connection, output)).await,
         Command::Audit(args) => audit::run(&args, &cli.connection, output).await,
-        Command::Policy(c) => policy::run(c, &cli.connection, cli.output, output).await,
-        Command::Content(c) => match content::run(&c, cli.output, output) {
+        Command::Policy(c) => policy::run(c, &cli.connection, chosen, output).await,
+        Command::Content(c) => match content::run(&c, chosen, output) {
             0 => Ok(()),
             status => std::process::exit(status.into()),
         },
-        Command::Dkim(c) => Box::pin(dkim::run(c, &cli.connection, cli.output, output)).await,
-        Command::Tls(c) => tls_report::run(c, &cli.connection, cli.output, output).await,
+        Command::Dkim(c) => Box::pin(dkim::run(c, &cli.connection, chosen, output)).await,
+        Command::Tls(c) => tls_report::run(c, &cli.connection, chosen, output).await,
         Command::Trace(c) => match Box::pin(trace::run(c, &cli.connection, output)).await? {
             0 => Ok(()),
             status => std::process::exit(status.into()),
@@ -428,7 +456,8 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         }
         Command::Backup(c) => Box::pin(backup::run(c, &cli.connection, output)).await,
         Command::Restore(args) => Box::pin(restore::run(args, &cli.connection, output)).await,
-    }
+    };
+    result.map_err(|error| roles::explain(error, &cli.connection))
 }
 
 #[cfg(test)]

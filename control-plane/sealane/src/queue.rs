@@ -124,7 +124,7 @@ pub(crate) async fn run(
 }
 
 /// Truncates text to `max_chars` characters for a table cell, marking the cut with an ellipsis.
-fn truncate(text: &str, max_chars: usize) -> String {
+pub(crate) fn truncate(text: &str, max_chars: usize) -> String {
     let mut out: String = text.chars().take(max_chars).collect();
     if out.len() < text.len() {
         out.push('…');

@@ -169,8 +169,10 @@ mod convert;
 mod flow;
 mod revocations;
 mod route;
+mod search;
 mod timing;
 mod traffic;
+mod visibility;
 pub use convert::{FieldError, domain_of, message_id};
 
 /// The encoded `FileDescriptorSet` of package `sealane.v1`, services included.

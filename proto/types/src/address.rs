@@ -210,13 +210,24 @@ fn is_unquoted(b: u8) -> bool {
 
 /// Whether a non-ASCII character is invisible or changes the display, and so could disguise an
 /// address in a log or DSN. The joiners U+200C and U+200D are allowed, as some languages need them.
-fn is_hidden(c: char) -> bool {
+pub(crate) fn is_hidden(c: char) -> bool {
     let odd = matches!(
         c,
         '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
             | '\u{fff0}'..='\u{ffff}'
     );
     !c.is_ascii() && (odd || c.is_control() || c.is_whitespace())
+}
+
+/// Returns a person's name, or other free text, as one line that is safe to display. All white
+/// space becomes a blank, and control and invisible characters become U+FFFD.
+pub fn displayable(text: &str) -> String {
+    let replace = |c: char| match c {
+        _ if c.is_whitespace() => ' ',
+        _ if c.is_control() || is_hidden(c) => char::REPLACEMENT_CHARACTER,
+        _ => c,
+    };
+    text.chars().map(replace).collect()
 }
 
 /// Index just behind the closing quote of a quoted local part.

@@ -4,6 +4,7 @@
 //! valid; text from outside is parsed once, here.
 #![forbid(unsafe_code)]
 
+mod access_scope;
 mod address;
 mod ids;
 mod message_id_field;
@@ -12,9 +13,11 @@ mod mta_sts;
 mod network;
 mod notify;
 mod reply;
+mod subject;
 mod tls;
 
-pub use address::{AddressError, DomainName, Mailbox, ReversePath};
+pub use access_scope::{AccessScope, ScopeError};
+pub use address::{AddressError, DomainName, Mailbox, ReversePath, displayable};
 pub use ids::{GroupId, IdError, MessageId, NodeId, ShardId};
 pub use message_id_field::message_id_field;
 pub use milter_address::MilterAddress;
@@ -22,6 +25,7 @@ pub use mta_sts::matches_mx_patterns;
 pub use network::Network;
 pub use notify::{Notify, Returned};
 pub use reply::{EnhancedStatus, Reply, sanitize};
+pub use subject::{MAX_SUBJECT_BYTES, subject_text};
 pub use tls::{TlsFacts, TraceContext};
 
 /// Maximum number of recipients of one message, in all components.
