@@ -79,6 +79,8 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("/sealane.v1.Certified/Answer", &[Relay]),
     ("/sealane.v1.Certified/ListCertified", &[Admin, Viewer]),
     ("/sealane.v1.Certified/GetCertified", &[Admin, Viewer]),
+    ("/sealane.v1.Pickup/Advance", &[Relay]),
+    ("/sealane.v1.Pickup/ReadContent", &[Relay]),
     ("/sealane.v1.Backup/Export", &[Admin, Backup]),
     (RESTORE_POLICY, &[Admin]),
     ("/sealane.v1.Backup/RestoreShard", &[Admin]),

@@ -13,6 +13,7 @@ mod filter;
 pub(crate) mod history;
 pub(crate) mod large_request;
 mod messages;
+pub(crate) mod pickup;
 pub(crate) mod pki;
 pub(crate) mod policy;
 pub(crate) mod queue;

@@ -13,6 +13,7 @@ const PROTOS: &[&str] = &[
     "transport",
     "evidence",
     "certified",
+    "pickup",
     "cluster_admin",
     "throttle",
     "encryption",
@@ -41,6 +42,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".sealane.v1.CommandReply.result.restore")
         .boxed(".sealane.v1.CommandReply.result.policy")
         .boxed(".sealane.v1.CommandReply.result.certified")
+        .boxed(".sealane.v1.CommandReply.result.pickup")
+        .boxed(".sealane.v1.Command.op.pickup")
         .boxed(".sealane.v1.CommandReply.result.acme")
         .boxed(".sealane.v1.Command.op.acme")
         .boxed(".sealane.v1.RestoreClusterOp.acme")
@@ -64,6 +67,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".sealane.v1.AcmeKeys",
             ".sealane.v1.OfferMessageOp",
             ".sealane.v1.CertifiedRecord",
+            ".sealane.v1.PickupRegistration",
+            ".sealane.v1.PickupVisit",
+            ".sealane.v1.PickupReply",
+            ".sealane.v1.PickupRecord",
             ".sealane.v1.SubmitterDocument",
         ])
         .compile_fds(descriptors)?;

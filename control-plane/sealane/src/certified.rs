@@ -37,7 +37,8 @@ pub(crate) enum CertifiedCommand {
     /// Exit status: 0 if the recipient has the message and signed for it; 1 if the file was changed
     /// or forged; 2 if it is valid but does not prove receipt; 3 if the signature does not meet
     /// --assurance; 4 if it is from a newer version or is not an evidence file; 64 if a file cannot
-    /// be read.
+    /// be read. An answer on the pick-up page has no signature of the recipient, so it gives 0 only
+    /// with --assurance mailbox.
     ///
     /// Example: sealane certified verify receipt.json --message letter.eml --keys KEYS
     Verify {
@@ -57,7 +58,7 @@ pub(crate) enum CertifiedCommand {
         /// Trusted public keys, for answers that the recipient signed with OpenPGP.
         #[arg(long)]
         openpgp_keys: Option<PathBuf>,
-        /// The minimum assurance: who must have signed the answer.
+        /// The minimum assurance: who must vouch for the answer.
         #[arg(long, value_enum, default_value = "domain")]
         assurance: AssuranceArg,
     },
@@ -81,6 +82,9 @@ pub(crate) enum CertifiedCommand {
 
 #[derive(ValueEnum, Debug, Clone, Copy)]
 pub(crate) enum AssuranceArg {
+    /// Anybody who entered a code that was mailed to the recipient. Only the sender's cluster
+    /// vouches for that.
+    Mailbox,
     /// The recipient, or the recipient's domain on their behalf.
     Domain,
     /// The recipient personally.
@@ -90,6 +94,7 @@ pub(crate) enum AssuranceArg {
 impl From<AssuranceArg> for Assurance {
     fn from(asked: AssuranceArg) -> Self {
         match asked {
+            AssuranceArg::Mailbox => Assurance::Mailbox,
             AssuranceArg::Domain => Assurance::Domain,
             AssuranceArg::Person => Assurance::Person,
         }

@@ -14,7 +14,7 @@ use crate::{
     service::{
         acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc,
         encryption::EncryptionRpc, history::HistoryRpc, large_request::LargeRequestRouter,
-        pki::PkiRpc, policy::PolicyRpc, queue::QueueRpc, throttle::ThrottleRpc,
+        pickup::PickupRpc, pki::PkiRpc, policy::PolicyRpc, queue::QueueRpc, throttle::ThrottleRpc,
         transport::TransportRpc,
     },
 };
@@ -24,8 +24,9 @@ use sealane_wire::v1::{
     acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer,
     certified_server::CertifiedServer, cluster_server::ClusterServer,
     encryption_server::EncryptionServer, evidence_server::EvidenceServer,
-    history_server::HistoryServer, pki_server::PkiServer, policy_server::PolicyServer,
-    queue_server::QueueServer, throttle_server::ThrottleServer, transport_server::TransportServer,
+    history_server::HistoryServer, pickup_server::PickupServer, pki_server::PkiServer,
+    policy_server::PolicyServer, queue_server::QueueServer, throttle_server::ThrottleServer,
+    transport_server::TransportServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -146,6 +147,10 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             proposer.clone(),
         )))
         .add_service(AcmeServer::new(AcmeRpc {
+            proposer: proposer.clone(),
+        }))
+        .add_service(PickupServer::new(PickupRpc {
+            groups: groups.clone(),
             proposer: proposer.clone(),
         }))
         .add_service(PkiServer::new(PkiRpc {

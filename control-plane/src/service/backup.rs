@@ -36,7 +36,7 @@ use tonic::{Request, Response, Status, Streaming};
 /// so history and counters are omitted. So are the evidence keys and records, so that a leaked
 /// backup can neither sign as the cluster nor decrypt unaccepted certified mail, and the policy
 /// history, which holds old keys.
-const EXCLUDED_TABLES: [Table; 12] = [
+const EXCLUDED_TABLES: [Table; 13] = [
     Table::PolicyHistory,
     Table::History,
     Table::HistoryIndex,
@@ -46,6 +46,7 @@ const EXCLUDED_TABLES: [Table; 12] = [
     Table::Checkpoint,
     Table::Certified,
     Table::CertifiedEnd,
+    Table::Pickup,
     Table::WarmUp,
     Table::TlsRefusal,
     Table::Throttle,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use sealane_runtime::blocking;
 use sealane_state::{
     DEDUPE_WINDOW_MS,
-    evidence::{self, certified},
+    evidence::{self, certified, pickup},
 };
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
@@ -28,6 +28,10 @@ const SWEEP_ROUNDS: usize = 1000;
 /// Timeout for one round of a sweep. Without it, a group that has lost its quorum would block the
 /// purging of all logs.
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a pick-up link is kept after its deadline, in milliseconds. Its page tells a late visitor
+/// what happened, and its message may still be queued.
+const PICKUP_MS: u64 = 14 * 24 * 3600 * 1000;
 
 /// The factor by which the message history is shortened while the volume is full.
 const FULL: u64 = 10;
@@ -70,6 +74,7 @@ pub(crate) async fn run(
                 }
             }
             forget_certified(&groups, &trace).await;
+            forget_pickups(&groups).await;
         }
     }
 }
@@ -115,6 +120,23 @@ async fn forget_certified(groups: &Groups, trace: &TraceConfig) {
         .is_err()
     {
         tracing::debug!("old certified deliveries not forgotten yet, will retry");
+    }
+}
+
+/// Deletes old pick-up links if this node leads group 0. Proposes nothing if none is old enough.
+async fn forget_pickups(groups: &Groups) {
+    let before_ms = groups.clock().wall_ms().saturating_sub(PICKUP_MS);
+    let meta = groups.meta();
+    let is_any = || pickup::is_any_old(&meta.store().reader(), before_ms);
+    if !meta.is_leader() || !blocking::in_place(is_any).unwrap_or(false) {
+        return;
+    }
+    let op = Op::Pickup(Box::new(v1::PickupOp {
+        step: Some(v1::pickup_op::Step::ForgetBeforeMs(before_ms)),
+        ..Default::default()
+    }));
+    if !sweep(SWEEP_TIMEOUT, || forget(meta.clone(), op.clone())).await {
+        tracing::debug!("old pick-up links not forgotten yet, will retry");
     }
 }
 

@@ -180,6 +180,7 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (76, 2, &ONE),             // follow_offer
     (77, 2, &ONE),             // answer_offer
     (80, 2, &ONE),             // forget_certified
+    (270, 7, &ONE),            // pickup
     (81, 2, &ONE),             // publish_checkpoint
     (82, 2, &ONE),             // cosign
     (83, 4, &ONE),             // record_cluster_version

@@ -17,6 +17,7 @@ mod inclusion;
 pub(crate) mod keys;
 mod log;
 pub(crate) mod logged_batches;
+pub mod pickup;
 
 pub use batches::{InBatch, find, first_kept, is_open, log_command, next_batch};
 pub use inclusion::inclusion;

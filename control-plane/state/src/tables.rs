@@ -67,11 +67,13 @@ pub enum Table {
     CertifiedEnd = 31,
     /// empty key → `RevocationList`
     Revocation = 32,
+    /// The links of pick-up. `evidence/pickup.rs` lists the keys.
+    Pickup = 40,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 28] = [
+    pub const ALL: [Table; 29] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -100,6 +102,7 @@ impl Table {
         Table::Checkpoint,
         Table::CertifiedEnd,
         Table::Revocation,
+        Table::Pickup,
     ];
 
     /// Returns the table with this on-disk number.

@@ -25,6 +25,7 @@ mod moving;
 mod nodes;
 mod notices;
 mod owners;
+mod pickup;
 mod policy_history;
 mod policy_secrets;
 mod report;

@@ -6,17 +6,20 @@
 //! ```text
 //!  offer     describes an encrypted message             signed by the sender's cluster
 //!  answer    accepts or refuses it, before reading      signed by the recipient or its domain
+//!  mailbox   the answer on the pick-up page             vouched for by the sender's cluster
 //!  entry     logs each step; the last one publishes the decryption key
 //!  proof     holds all of these in one file, for verification
 //!  letter    the mails that carry offers and answers
 //! ```
 mod answer;
 mod letter;
+mod mailbox;
 mod offer;
 mod proof;
 
 pub use answer::{DomainAnswer, has_offer_id, verb, word};
 pub use letter::{FIELD, Letter, OFFER_ID_PREFIX, answered, attachment};
+pub use mailbox::MailboxAnswer;
 pub use offer::{Offer, Secret};
 pub use proof::{Assurance, Finding, Logged, Outcome, Proof, ProofError, verify};
 

@@ -1,4 +1,4 @@
-"""Checks a receipt as docs/evidence.md has it: RECEIPT KEYS MESSAGE. Prints the signed mail of a person, for openssl."""
+"""Checks a receipt as docs/evidence.md has it: RECEIPT KEYS MESSAGE. Prints the signed mail of a person, for openssl, or "assurance: mailbox" if only the cluster vouches for the answer."""
 import base64, datetime, hashlib, json, re, subprocess, sys, tempfile
 
 CONTENT = ("from sender reply-to to cc subject date message-id in-reply-to references mime-version content-type "
@@ -18,9 +18,8 @@ def check_signature(key, text, signature):
 
 def open_note(note):
     text, name, written = re.fullmatch("(.*\n)\n\u2014 (\\S+) (\\S+)\n", note, re.S).groups()
-    signature = base64.b64decode(written)
+    assert base64.b64encode(signature := base64.b64decode(written)).decode() == written
     signer = f"{name}+{signature[:4].hex()}"
-    assert base64.b64encode(signature).decode() == written
     return text, signer, (FRAME + keys[signer], text.encode(), signature[4:])
 
 def root_from_path(leaf, at, last, path):  # RFC 9162 section 2.1.3.2
@@ -35,7 +34,8 @@ proof = json.load(open(sys.argv[1], encoding="utf-8"))
 keys = {name: base64.b64decode(key)[1:] for name, key in re.findall(r"(?m)^([^#+\s]+\+\w+)\+(\S+)", open(sys.argv[2]).read())}
 (text, signer, of_offer), (head, witness, of_head) = open_note(proof["offer"]), open_note(proof["checkpoint"])
 offer, offer_id, (_, size, top) = tags_of(text), sha(text.encode()), head.splitlines()
-assert proof["format"] == "sealane-certified/v1" and "key" in proof and signer == witness == offer["log"]
+by_code = proof["answer"].startswith("sealane-mailbox-answer/v1\n")
+assert proof["format"] == f"sealane-certified{'-mailbox' * by_code}/v1" and "key" in proof and signer == witness == offer["log"]
 for step in proof["log"]:
     path = map(bytes.fromhex, step["path"])
     assert root_from_path(sha(b"\0", step["entry"].encode()), step["index"], int(size) - 1, path) == base64.b64decode(top)
@@ -43,8 +43,7 @@ steps = [tags_of(step["entry"]) for step in proof["log"]]
 assert [s["step"] for s in steps] == ["offer", "accept", "release"] and {s["tx"] for s in steps} == {offer["tx"]}
 assert [s["value"] for s in steps[:2]] == [offer_id.hex(), sha(proof["answer"].encode()).hex()]
 assert int(steps[1]["at"]) <= seconds(offer["answer-by"]) and int(steps[2]["at"]) <= seconds(offer["release-by"])
-key = bytes.fromhex(steps[2]["value"])
-assert sha(b"sealane-key/v1\n", key).hex() == offer["key"]
+assert sha(b"sealane-key/v1\n", key := bytes.fromhex(steps[2]["value"])).hex() == offer["key"]
 check_signature(*of_offer), check_signature(*of_head)
 if proof["answer"].startswith("sealane-answer/"):
     text, _, signature = proof["answer"].rpartition("signature: ")
@@ -53,7 +52,8 @@ if proof["answer"].startswith("sealane-answer/"):
     check_signature(*((FRAME + public, sha(text)) if len(public) == 32 else (public, text)), signature)
     assert answer["offer"] == offer_id.hex() and ("." + offer["to"].split("@")[1]).endswith("." + answer["domain"])
 else:
-    print(proof["answer"], end="")
+    assert not by_code or list(tags_of(proof["answer"]).values())[:3] == [offer_id.hex(), "accept", offer["to"]]
+    print("assurance: mailbox\n" if by_code else proof["answer"], end="")
 header, _, body = (b"\r\n" + open(sys.argv[3], "rb").read()).partition(b"\r\n\r\n")
 fields = [(n.strip().lower(), text) for n, text in re.findall(rb"\n([^:\n]*):(.*(?:\n[ \t].*)*)", header)]
 fields = b"".join(n + b":" + b" ".join(re.findall(rb"[^ \t\r\n]+", text)) + b"\n" for n, text in fields if n in CONTENT)

@@ -5,6 +5,7 @@ mod addresses;
 mod directory;
 mod flow;
 mod next_hop;
+mod pickup;
 mod words;
 
 pub use flow::FlowStep;
@@ -95,6 +96,9 @@ pub struct Delivery {
     pub copy: Option<Source>,
     /// The domain of the SRS address that replaces the envelope sender, if any.
     pub srs_domain: Option<String>,
+    /// The setting that keeps the message for pick-up if the mailbox has no key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pickup: Option<Source>,
     /// The first next hop, as in [`NextHop::address`].
     pub next_hop: Option<String>,
     /// Whether the route uses implicit TLS instead of STARTTLS.
@@ -256,6 +260,9 @@ pub fn explain_message(
             out.deliveries = ways.collect();
             flow::explain(policy, question, &facts, message, &taken, &mut out);
             addresses::add_srs(policy, question, submitter, &taken, &mut out);
+            if submitter.is_some() {
+                pickup::explain(policy, question, &taken.named, &mut out);
+            }
             out
         }
     }
@@ -298,6 +305,7 @@ impl PolicySnapshot {
             alias,
             copy: None,
             srs_domain: None,
+            pickup: None,
             next_hop: first.address,
             implicit_tls: first.implicit_tls,
             smtps_relay: first.smtps_relay,

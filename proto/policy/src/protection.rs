@@ -9,10 +9,10 @@ pub use smime::{SmimeEntry, smime_entries};
 use crate::{
     PolicySnapshot,
     address::{AddressPatterns, CanonicalAddress},
-    content::{addresses, check_addresses},
+    content::{addresses, check_addresses, parse_keyword},
     document::{FieldError, err},
     names::stored_domain,
-    words::Words,
+    words::{Word, Words},
     yaml::{ConversionError, KindName, wrong},
 };
 use schemars::JsonSchema;
@@ -71,7 +71,13 @@ struct YamlEncrypt {
     /// Whether keys are looked up that are not given here.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     look_up: bool,
+    /// What happens to mail that must be encrypted if its recipient has no key: reject or pickup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    otherwise: Option<Word>,
 }
+
+/// The values of `encrypt.otherwise`, and whether each means pick-up.
+const OTHERWISE: [(&str, bool); 2] = [("reject", false), ("pickup", true)];
 
 fn yes() -> bool {
     true
@@ -85,7 +91,14 @@ impl YamlProtection {
             certificates: String::new(),
             openpgp_keys: String::new(),
             look_up: true,
+            otherwise: None,
         });
+        let pickup = encrypt.otherwise.map_or(Ok(false), |word| {
+            parse_keyword("encrypt.otherwise", &word.0, OTHERWISE)
+        })?;
+        let none_given =
+            encrypt.certificates.trim().is_empty() && encrypt.openpgp_keys.trim().is_empty();
+        let no_keys = pickup && none_given && !encrypt.look_up;
         let (smime, openpgp) = self.sign.map(|s| (s.smime, s.openpgp)).unwrap_or_default();
         let smime = smime.map(YamlSmime::into_wire).transpose()?;
         let (smime, smime_users) = smime.unwrap_or_default();
@@ -98,7 +111,9 @@ impl YamlProtection {
             recipients_pem: encrypt.certificates,
             openpgp: openpgp.map(|openpgp| OpenpgpKey { key: openpgp.key }),
             recipient_keys: encrypt.openpgp_keys,
-            only_given: !encrypt.look_up,
+            only_given: !encrypt.look_up && !no_keys,
+            pickup,
+            no_keys,
             decrypt: self.decrypt,
         })
     }
@@ -124,7 +139,8 @@ impl YamlProtection {
                 prefer: words(&document.prefer),
                 certificates: document.recipients_pem.clone(),
                 openpgp_keys: document.recipient_keys.clone(),
-                look_up: !document.only_given,
+                look_up: !document.only_given && !document.no_keys,
+                otherwise: document.pickup.then(|| Word("pickup".to_owned())),
             }),
             decrypt: document.decrypt,
         }
@@ -186,6 +202,12 @@ pub(crate) fn check(x: &ProtectionDocument) -> Result<(), FieldError> {
             "is false, and no certificates or openpgpKeys are given: mail can be encrypted for nobody",
         );
     }
+    if x.pickup && x.require.is_empty() {
+        return err(
+            "encrypt.otherwise",
+            "is pickup, and encrypt.require is missing: only mail that has to be encrypted is kept for pick-up",
+        );
+    }
     let signs = has_signing_key(x);
     if x.decrypt && !signs {
         return err(
@@ -237,6 +259,11 @@ impl ProtectionRule {
     /// Whether the domain or one of its users has a key that signs.
     pub fn signs(&self) -> bool {
         has_signing_key(&self.document)
+    }
+
+    /// Whether the keys of recipients are looked up if the document does not have them.
+    pub fn looks_up(&self) -> bool {
+        !self.document.only_given && !self.document.no_keys
     }
 
     /// Returns the document that the rule was made from.

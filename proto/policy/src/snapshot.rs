@@ -45,6 +45,8 @@ pub struct PolicySnapshot {
     pub(crate) directories: Directories,
     contents: BTreeMap<String, ContentRule>,
     protections: BTreeMap<String, ProtectionRule>,
+    /// Whether a Protection document has `encrypt.otherwise: pickup`.
+    has_pickup: bool,
     dkim_keys: BTreeMap<String, v1::DkimKeyDocument>,
     /// The source IP addresses that egress settings name.
     egress_addresses: BTreeSet<String>,
@@ -82,6 +84,7 @@ impl PolicySnapshot {
                     drop(out.contents.insert(x.name.clone(), ContentRule::new(x)));
                 }
                 Some(Kind::Protection(x)) => {
+                    out.has_pickup |= x.pickup;
                     drop(
                         out.protections
                             .insert(x.name.clone(), ProtectionRule::new(x)),
@@ -282,6 +285,11 @@ impl PolicySnapshot {
     /// Returns the Protection rule for mail submitted by senders of this domain.
     pub fn protection(&self, domain: &DomainName) -> Option<&ProtectionRule> {
         self.protections.get(domain.as_str())
+    }
+
+    /// Whether any domain keeps mail for pick-up if it cannot be encrypted.
+    pub fn has_pickup(&self) -> bool {
+        self.has_pickup
     }
 
     /// Returns the Protection rules for mail with a null reverse-path: those of every domain that

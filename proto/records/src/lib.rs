@@ -167,10 +167,12 @@ impl std::fmt::Debug for v1::SubmitterDocument {
 
 mod convert;
 mod flow;
+mod pickup;
 mod revocations;
 mod route;
 mod timing;
 pub use convert::{FieldError, domain_of, message_id};
+pub use pickup::{PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
 
 /// The encoded `FileDescriptorSet` of package `sealane.v1`, services included.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -16,6 +16,7 @@
 //! - [`TransportClient`] reads and stores what is known about other domains' TLS.
 //! - [`ThrottleClient`] asks how long SMTP clients must be delayed.
 //! - [`AcmeClient`] shares the relays' certificate, and the work of ordering it.
+//! - [`PickupClient`] keeps the links and codes of pick-up, and reads the messages that wait for it.
 //!
 //! All share one [`Members`], which holds the control plane's addresses: the configured ones, and
 //! those that its nodes report.
@@ -31,6 +32,7 @@ mod backoff;
 mod deliver;
 mod leaders;
 mod members;
+mod pickup;
 mod policy_watch;
 mod revoked_nodes;
 mod shares;
@@ -45,6 +47,7 @@ mod transport;
 pub use acme::AcmeClient;
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
 pub use members::{Dial, InstanceInterceptor, Members, NodeChannel, mtls};
+pub use pickup::{PickupClient, PickupError};
 pub use policy_watch::PolicyWatch;
 pub use revoked_nodes::RevokedNodesWatch;
 pub use shares::{GrantedQuotas, ShareClient};

@@ -112,6 +112,23 @@ fn status(found: &Result<Finding, ProofError>, wanted: Assurance) -> u8 {
     }
 }
 
+/// Explains what an answer on the pick-up page proves. It is empty for other answers.
+fn caveat(assurance: Option<Assurance>, status: u8) -> String {
+    if assurance != Some(Assurance::Mailbox) {
+        return String::new();
+    }
+    let mut text = "assurance    mailbox\n\n\
+        The recipient signed nothing. The sender's cluster vouches that it mailed a code to this\n\
+        address, and that somebody entered the code on its web page and gave this answer.\n"
+        .to_owned();
+    if status == 3 {
+        text.push_str(
+            "That is less than --assurance requires. If it is enough, add --assurance mailbox.\n",
+        );
+    }
+    text
+}
+
 /// Replaces control characters, so that untrusted text cannot send escape sequences to the
 /// terminal.
 fn sanitize(text: &str) -> String {
@@ -145,10 +162,8 @@ pub(super) fn run(files: &Files, wanted: Assurance, output: Output) -> u8 {
         at,
         ..
     } = &found;
-    let assurance = assurance.map(|assurance| match assurance {
-        Assurance::Domain => "domain",
-        Assurance::Person => "person",
-    });
+    let caveat = caveat(*assurance, status);
+    let assurance = assurance.map(Assurance::word);
     let about = files.message.is_some() && *outcome == Outcome::Received;
     let value = json!({
         "outcome": outcome.word(), "status": status, "tx": offer.tx, "from": offer.from, "to": offer.to,
@@ -174,7 +189,7 @@ pub(super) fn run(files: &Files, wanted: Assurance, output: Output) -> u8 {
             "\nThe key of the log is the one in the file: whoever made the file could have made it, too.\n\
              Ask for the right one, as sealane trace keys prints it, and add --keys."
         };
-        text + whose
+        text + &caveat + whose
     });
     status
 }

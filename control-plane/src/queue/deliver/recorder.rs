@@ -172,6 +172,11 @@ impl ResultRecorder {
                 } else {
                     result.retry_at_ms =
                         retry_at(&schedule.delays_ms, stored.attempts, now, jitter);
+                    if r.reply.as_ref().is_some_and(v1::Reply::is_pickup) {
+                        let left = message.record.expires_at_ms.saturating_sub(now);
+                        let left = left.min(lifetime.saturating_sub(age));
+                        result.retry_at_ms = pickup_retry_at(result.retry_at_ms, now, left);
+                    }
                 }
             }
             results.push(result);
@@ -375,6 +380,14 @@ fn has_flow_route(group: &Group, id: MessageId, report: &v1::Report) -> bool {
     first.is_some_and(|(flow, r)| flow.route_of(r.recipient).is_some())
 }
 
+/// Brings forward the next attempt for a recipient that awaits pick-up, if its lifetime ends in
+/// `left_ms`. The pick-up ends before the lifetime does, and only an attempt between the two can
+/// record an opened message as delivered.
+fn pickup_retry_at(scheduled_ms: u64, now_ms: u64, left_ms: u64) -> u64 {
+    const MIN_DELAY_MS: u64 = 1000;
+    scheduled_ms.min(now_ms.saturating_add(MIN_DELAY_MS.max(left_ms / 2)))
+}
+
 /// Classifies a delivery report by what it shows about the destination as a whole, for the
 /// scheduler's back-off.
 fn destination_outcome(report: &v1::Report) -> Option<sealane_scheduler::Outcome> {
@@ -467,6 +480,18 @@ mod tests {
         let mut full = report(452, Origin::Host, false);
         full.recipients[0].reply.get_or_insert_default().remote = "unix:/run/lmtp".into();
         assert_eq!(destination_outcome(&full), Some(Of::Answered));
+    }
+
+    #[test]
+    fn pickup_gets_an_attempt_in_the_last_quarter_of_its_lifetime_under_any_schedule() {
+        const LIFETIME: u64 = 1_000_000;
+        for delay in [5_000, 700_000, 2 * LIFETIME] {
+            let mut now = 0;
+            while now <= LIFETIME / 4 * 3 {
+                now = pickup_retry_at(now + delay, now, LIFETIME - now);
+            }
+            assert!(now < LIFETIME, "{delay}: {now}");
+        }
     }
 
     #[test]

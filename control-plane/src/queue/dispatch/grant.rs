@@ -252,6 +252,7 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
                 attempts: r.attempts,
                 orcpt: e.orcpt.clone(),
                 notify: e.notify,
+                awaits_pickup: r.awaits_pickup(),
             })
         })
         .collect();
@@ -277,6 +278,8 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
         deliver_by: envelope.deliver_by,
         priority: envelope.priority,
         priority_in_header: envelope.priority_in_header,
+        needs_signature: envelope.needs_signature,
+        release_at_ms: envelope.release_at_ms,
         submitter: entry.submitter,
         own: INTERNAL_LISTENERS.contains(&entry.listener.as_str()),
         certified: envelope.certified,

@@ -77,6 +77,17 @@ const ADDITIONS: &[Addition] = &[
     optional(6, &[21, 4, 3, 2, 180]), // restore.message.record.entry.user
     optional(6, &[24, 1, 4, 3, 180]), // return_recipients.results.dsn.entry.user
     optional(6, &[57, 3, 3, 180]),    // notice.report.entry.user
+    // Pick-up, and certified mail that excludes it.
+    required(7, &[42, 1, 6, 270]), // apply_policy.documents.protection.pickup
+    required(7, &[47, 5, 6, 270]), // restore_cluster.documents.protection.pickup
+    required(7, &[42, 1, 6, 271]), // apply_policy.documents.protection.no_keys
+    required(7, &[47, 5, 6, 271]), // restore_cluster.documents.protection.no_keys
+    required(7, &[10, 2, 270]),    // enqueue.envelope.needs_signature
+    required(7, &[15, 4, 2, 270]), // results.dsn.envelope.needs_signature
+    required(7, &[18, 1, 4, 2, 270]), // results_batch.items.dsn.envelope.needs_signature
+    required(7, &[21, 4, 3, 1, 270]), // restore.message.record.envelope.needs_signature
+    required(7, &[24, 1, 4, 2, 270]), // return_recipients.results.dsn.envelope.needs_signature
+    required(7, &[57, 3, 2, 270]), // notice.report.envelope.needs_signature
     // MTA-STS policies, and the keys and certificate of ACME.
     required(6, &[42, 1, 1, 200]), // apply_policy.documents.domain.mta_sts
     required(6, &[47, 5, 1, 200]), // restore_cluster.documents.domain.mta_sts

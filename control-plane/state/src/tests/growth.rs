@@ -41,7 +41,7 @@ fn growth(table: Table) -> Growth {
         | Table::Dedupe | Table::History | Table::HistoryIndex | Table::TraceBatch
         | Table::Certified | Table::PolicyHistory | Table::StsPolicy | Table::TlsReport
         | Table::TlsReceived | Table::TlsRefusal | Table::Throttle | Table::WarmUp
-        | Table::Revocation
+        | Table::Revocation | Table::Pickup
         // As large as the cluster and its policy.
         | Table::Clock | Table::Cluster | Table::Node | Table::Placement | Table::Policy
         | Table::Hold => Growth::Bounded,

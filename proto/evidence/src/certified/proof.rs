@@ -1,11 +1,14 @@
 //! The proof file, which shows how a certified delivery ended and can be verified offline.
-use super::{DomainAnswer, Offer, Secret, entry};
+use super::{DomainAnswer, MailboxAnswer, Offer, Secret, entry};
 use crate::{Hash, Keys, merkle, note, sha256, statement};
 use data_encoding::{BASE64, HEXLOWER};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const FORMAT: &str = "sealane-certified/v1";
+/// The format of a proof whose answer is a [`MailboxAnswer`]. A verifier that knows only signed
+/// answers reports it as unsupported.
+const MAILBOX_FORMAT: &str = "sealane-certified-mailbox/v1";
 
 /// The proof of a certified delivery, stored as JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,13 +64,27 @@ impl Outcome {
     }
 }
 
-/// Who signed the answer, ordered from weaker to stronger evidence.
+/// Who vouches for the answer, ordered from weaker to stronger evidence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assurance {
+    /// Nobody on the recipient's side signed. The sender's cluster states that the answer came with a
+    /// code that it had mailed to the recipient's mailbox.
+    Mailbox,
     /// The recipient's domain signed on the recipient's behalf.
     Domain,
     /// The recipient signed personally.
     Person,
+}
+
+impl Assurance {
+    /// Returns the assurance's name, as `--assurance` takes it.
+    pub fn word(self) -> &'static str {
+        match self {
+            Assurance::Mailbox => "mailbox",
+            Assurance::Domain => "domain",
+            Assurance::Person => "person",
+        }
+    }
 }
 
 /// The facts established by a verified proof.
@@ -79,7 +96,7 @@ pub struct Finding {
     pub offer: Offer,
     /// A description of who signed the answer, and with which key. Empty if there was no answer.
     pub signer: String,
-    /// Whether a domain or a person signed the answer. `None` if there was no answer.
+    /// Who vouches for the answer. `None` if there was no answer.
     pub assurance: Option<Assurance>,
     /// When the last step was logged, in seconds since 1970.
     pub at: u64,
@@ -117,6 +134,11 @@ fn invalid<T>(why: impl Into<String>) -> Result<T, ProofError> {
     Err(ProofError::Invalid(why.into()))
 }
 
+/// Returns the format of a proof with this answer.
+fn format_for(answer: &str) -> &'static str {
+    MailboxAnswer::parse(answer).map_or(FORMAT, |_| MAILBOX_FORMAT)
+}
+
 impl Proof {
     /// Assembles a proof from its parts, without verifying them.
     pub fn new(
@@ -127,7 +149,7 @@ impl Proof {
         key: String,
     ) -> Self {
         Self {
-            format: FORMAT.to_owned(),
+            format: format_for(&answer).to_owned(),
             offer,
             answer,
             log,
@@ -156,7 +178,7 @@ impl Proof {
                     "is no proof of a certified delivery: sealane certified evidence writes one";
                 return Err(ProofError::Unsupported(why.to_owned()));
             }
-            Some(format) if format != FORMAT => {
+            Some(format) if format != FORMAT && format != MAILBOX_FORMAT => {
                 let why =
                     "its format is not known here: a newer version wrote it, or it was changed";
                 return Err(ProofError::Unsupported(why.to_owned()));
@@ -258,6 +280,9 @@ pub fn verify(
     keys: &Keys,
     person: impl FnOnce(&Offer, &[u8], u64) -> Result<(String, bool), ProofError>,
 ) -> Result<Finding, ProofError> {
+    if proof.format != format_for(&proof.answer) {
+        return invalid("its format is not that of its answer");
+    }
     let Some((text, key)) = note::open(&proof.offer, keys) else {
         return invalid("the offer is signed with none of the keys that are trusted");
     };
@@ -308,10 +333,17 @@ pub fn verify(
             (signer, true, Assurance::Domain)
         }
         Some(_) => return invalid("the answer is to another offer, or of another domain"),
-        None => {
-            let (signer, accepts) = person(offer, proof.answer.as_bytes(), at)?;
-            (signer, accepts, Assurance::Person)
-        }
+        None => match MailboxAnswer::parse(&proof.answer) {
+            Some(a) if a.offer == offer.id() && a.mailbox == offer.to => {
+                let signer = format!("somebody with a code that was mailed to {}", a.mailbox);
+                (signer, a.accepts, Assurance::Mailbox)
+            }
+            Some(_) => return invalid("the answer is to another offer, or of another mailbox"),
+            None => {
+                let (signer, accepts) = person(offer, proof.answer.as_bytes(), at)?;
+                (signer, accepts, Assurance::Person)
+            }
+        },
     };
     if accepts != (*answered == StepKind::Accept) {
         return invalid("the recipient answered otherwise than the log says");

@@ -350,3 +350,107 @@ fn an_independent_receipt_verifier_agrees() {
         }
     }
 }
+
+/// Returns the answer of Bob on the pick-up page.
+fn on_the_page(accepts: bool) -> MailboxAnswer {
+    MailboxAnswer {
+        offer: offer().id(),
+        accepts,
+        mailbox: "bob@b.example".into(),
+        code_sent: SENT + 2,
+    }
+}
+
+/// Returns a proof whose log has `answer` as an acceptance.
+fn picked_up(answer: &MailboxAnswer) -> Proof {
+    let (offer, secret, answer) = (offer(), secret(), answer.text());
+    let hash = sha256(answer.as_bytes());
+    let steps = [
+        ("offer", &offer.id()[..], SENT + 1),
+        ("accept", &hash, SENT + 3),
+        ("release", secret.bytes(), SENT + 3),
+    ];
+    proof(&offer, &answer, &steps)
+}
+
+#[test]
+fn an_answer_on_the_page_has_the_weakest_assurance() {
+    let file = picked_up(&on_the_page(true)).write();
+    let found = check(&Proof::read(file.as_bytes()).unwrap()).unwrap();
+    assert_eq!(
+        (found.outcome, found.assurance),
+        (Outcome::Received, Some(Assurance::Mailbox))
+    );
+    assert!(Assurance::Mailbox < Assurance::Domain);
+    assert_eq!(found.is_about(MESSAGE), Some(true));
+    assert!(why(&picked_up(&on_the_page(false))).contains("answered otherwise"));
+    let of_eve = MailboxAnswer {
+        mailbox: "eve@b.example".into(),
+        ..on_the_page(true)
+    };
+    assert!(why(&picked_up(&of_eve)).contains("of another mailbox"));
+}
+
+#[test]
+fn an_answer_on_the_page_cannot_pass_in_the_format_of_signed_answers() {
+    let (signed, by_code) = (
+        "\"sealane-certified/v1\"",
+        "\"sealane-certified-mailbox/v1\"",
+    );
+    for (proof, from, to) in [
+        (picked_up(&on_the_page(true)), by_code, signed),
+        (received(), signed, by_code),
+    ] {
+        let file = proof.write();
+        assert!(file.contains(from), "{file}");
+        let relabelled = Proof::read(file.replace(from, to).as_bytes()).unwrap();
+        assert!(why(&relabelled).contains("format is not that of its answer"));
+    }
+}
+
+#[test]
+fn an_answer_on_the_page_has_the_same_bytes_in_every_version() {
+    let answer = MailboxAnswer {
+        offer: [0xab; 32],
+        ..on_the_page(false)
+    };
+    let expected = format!(
+        "sealane-mailbox-answer/v1\noffer: {}\nanswer: refuse\nmailbox: bob@b.example\n\
+         code-sent: 1795435202\nmeaning: the signer of the offer states that this answer was given \
+         on its web page, with a code that it had mailed to this mailbox\n",
+        "ab".repeat(32)
+    );
+    assert_eq!(answer.text(), expected);
+    assert_eq!(MailboxAnswer::parse(&expected), Some(answer));
+    assert_eq!(
+        MailboxAnswer::parse(&expected.replace("refuse", "no")),
+        None
+    );
+}
+
+#[test]
+fn an_independent_verifier_names_the_assurance_of_an_answer_on_the_page() {
+    let folder = tempfile::tempdir().unwrap();
+    let verdict = |receipt: String| {
+        let mut python = std::process::Command::new("python3");
+        python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/certified.py"));
+        let keys = cluster().public().line();
+        let files = [
+            ("receipt", receipt.as_bytes()),
+            ("keys", keys.as_bytes()),
+            ("m", MESSAGE),
+        ];
+        for (name, bytes) in files {
+            std::fs::write(folder.path().join(name), bytes).unwrap();
+            python.arg(folder.path().join(name));
+        }
+        let output = python.output().expect("python3 and openssl are installed");
+        let printed = String::from_utf8(output.stdout).unwrap();
+        output.status.success().then_some(printed)
+    };
+    let good = picked_up(&on_the_page(true)).write();
+    let relabelled = good.replace("certified-mailbox/v1", "certified/v1");
+    assert_eq!(verdict(good).as_deref(), Some("assurance: mailbox\n"));
+    assert_eq!(verdict(relabelled), None);
+    assert_eq!(verdict(picked_up(&on_the_page(false)).write()), None);
+}

@@ -55,6 +55,12 @@ impl fmt::Display for Delivery {
         if let Some(domain) = &self.srs_domain {
             write!(f, "\nsender     an SRS address in {domain}")?;
         }
+        if let Some(setting) = &self.pickup {
+            write!(
+                f,
+                "\npick-up    unless a key is found to encrypt it ({setting})"
+            )?;
+        }
         let domain = self.mailbox.rsplit('@').next().unwrap_or_default();
         for (n, hop) in self.next_hops.iter().enumerate() {
             match n {

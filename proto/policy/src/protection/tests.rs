@@ -181,3 +181,43 @@ fn a_document_that_does_nothing_is_refused() {
         assert!(why.contains(reason) && !why.contains("secret"), "{why}");
     }
 }
+
+#[test]
+fn pickup_needs_no_keys_and_survives_a_round_trip() {
+    let with = |fields: &str| {
+        parsed(&format!(
+            "kind: Protection\nname: law.example\nencrypt: {{{fields}}}\n"
+        ))
+    };
+    for (fields, looks_up) in [
+        ("require: '*', otherwise: pickup", true),
+        ("require: '*', otherwise: pickup, lookUp: false", false),
+    ] {
+        let stored = with(fields).unwrap();
+        assert_eq!(parsed(&to_yaml(&stored)).unwrap(), stored);
+        let policy = PolicySnapshot::new(1, stored).unwrap();
+        let rule = policy
+            .protection(&DomainName::parse("law.example").unwrap())
+            .unwrap();
+        assert!(policy.has_pickup());
+        // Older relays would reject a document with `only_given` and no keys.
+        assert_eq!(
+            (rule.looks_up(), rule.document().only_given),
+            (looks_up, false)
+        );
+    }
+    assert_eq!(
+        with("require: '*', otherwise: reject").unwrap(),
+        with("require: '*'").unwrap()
+    );
+    for (fields, expected) in [
+        (
+            "prefer: '*', otherwise: pickup",
+            "encrypt.require is missing",
+        ),
+        ("require: '*', otherwise: pick-up", "write pickup"),
+    ] {
+        let why = with(fields).unwrap_err().to_string();
+        assert!(why.contains(expected), "{why}");
+    }
+}

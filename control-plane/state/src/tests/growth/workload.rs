@@ -190,6 +190,16 @@ impl Workload {
             answer_by_ms: self.groups.now + 3 * DAY,
             ..Default::default()
         };
+        let link = v1::PickupOp {
+            message: message.clone(),
+            recipient: 0,
+            kind: v1::PickupKind::Offer.into(),
+            step: Some(v1::pickup_op::Step::Register(v1::PickupRegistration {
+                secret: vec![3; 16].into(),
+                deadline_ms: offer.answer_by_ms,
+                ..Default::default()
+            })),
+        };
         let answer = v1::AnswerOfferOp {
             message,
             offer_id: offer.offer_id.clone(),
@@ -197,6 +207,7 @@ impl Workload {
             ..Default::default()
         };
         self.groups.commit(0, Op::OfferMessage(offer));
+        self.groups.commit(0, Op::Pickup(Box::new(link)));
         self.groups.commit(0, Op::AnswerOffer(answer));
         self.counts.certified_deliveries += 1;
     }
@@ -381,6 +392,11 @@ impl Workload {
             last_logged_batch: None,
         };
         let before_ms = days_ago(retention.trace_days.unwrap_or(90));
+        let links = v1::PickupOp {
+            step: Some(v1::pickup_op::Step::ForgetBeforeMs(days_ago(14))),
+            ..Default::default()
+        };
+        self.groups.commit(0, Op::Pickup(Box::new(links)));
         (1..=SHARDS).for_each(|shard| self.groups.sweep(shard, op));
         self.groups
             .commit(0, Op::ForgetCertified(v1::ForgetCertifiedOp { before_ms }));

@@ -1,0 +1,196 @@
+//! The `Pickup` gRPC service, through which relays keep messages for pick-up and serve its pages.
+use crate::{
+    members::proposer::Proposer,
+    raft::{Group, Groups},
+};
+use sealane_runtime::blocking::{self, ItemSink};
+use sealane_state::{TableError, evidence::pickup, queries};
+use sealane_types::{GroupId, MessageId};
+use sealane_wire::{
+    message_id,
+    v1::{
+        self, PickupState, PickupVerdict, command::Op, command_reply::Result as Answer,
+        pickup_content::Frame, pickup_op::Step, pickup_server::Pickup, recipient_record::State,
+    },
+};
+use std::{pin::Pin, sync::Arc};
+use tokio_stream::{Stream, wrappers::ReceiverStream};
+use tonic::{Request, Response, Status};
+
+/// The implementation of the `Pickup` service.
+#[derive(Debug, Clone)]
+pub(crate) struct PickupRpc {
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) proposer: Proposer,
+}
+
+fn unreadable(e: TableError) -> Status {
+    Status::internal(format!("state unreadable: {e}"))
+}
+
+fn parse_id(id: &[u8]) -> Result<MessageId, Status> {
+    message_id("message", id).map_err(|e| Status::invalid_argument(e.to_string()))
+}
+
+impl PickupRpc {
+    /// Returns the group if this node leads it. A follower may lag, and would then deny a link or a
+    /// code that exists.
+    fn led(&self, id: GroupId) -> Result<Group, Status> {
+        let group = self.groups.group(id);
+        let group = group.ok_or_else(|| Status::not_found("message: unknown shard"))?;
+        match group.leads() {
+            Some(_) => Ok(group),
+            None => Err(Status::unavailable(format!(
+                "this node does not lead group {id}"
+            ))),
+        }
+    }
+
+    async fn commit(&self, op: v1::PickupOp) -> Result<v1::PickupReply, Status> {
+        let op = Op::Pickup(Box::new(op));
+        match self.proposer.propose(GroupId::META, op).await?.reply.result {
+            Some(Answer::Pickup(reply)) => Ok(*reply),
+            _ => Err(Status::internal("unexpected answer of the state machine")),
+        }
+    }
+
+    /// Retries the queued message, which is waiting for the answer to its offer. If that fails, its
+    /// next scheduled attempt finds the answer anyway.
+    async fn wake(&self, id: MessageId) {
+        let retry = Op::Retry(v1::RetryOp {
+            ids: vec![id.as_bytes().to_vec().into()],
+            actor: "certified delivery".to_owned(),
+        });
+        if let Err(e) = self.proposer.propose(id.shard().group(), retry).await {
+            tracing::debug!(message_id = %id, error = %e, "an answered message waits for its next attempt");
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Pickup for PickupRpc {
+    type ReadContentStream = Pin<Box<dyn Stream<Item = Result<v1::PickupContent, Status>> + Send>>;
+
+    async fn advance(
+        &self,
+        request: Request<v1::PickupOp>,
+    ) -> Result<Response<v1::PickupReply>, Status> {
+        let op = request.into_inner();
+        let id = parse_id(&op.message)?;
+        if matches!(op.step, None | Some(Step::ForgetBeforeMs(_))) {
+            return Err(Status::invalid_argument(
+                "step: register, notified or visit",
+            ));
+        }
+        let (meta, now) = (self.led(GroupId::META)?, self.groups.clock().wall_ms());
+        let unchanged = blocking::in_place(|| pickup::preview(&meta.store().reader(), &op, now));
+        let reply = match unchanged.map_err(unreadable)? {
+            Some(reply) => reply,
+            None => self.commit(op).await?,
+        };
+        // Only the visit that gave the answer is granted, so later ones cause no log entry here.
+        if reply.verdict() == PickupVerdict::Granted
+            && matches!(reply.state(), PickupState::Accepted | PickupState::Refused)
+        {
+            self.wake(id).await;
+        }
+        Ok(Response::new(reply))
+    }
+
+    async fn read_content(
+        &self,
+        request: Request<v1::PickupContentRequest>,
+    ) -> Result<Response<Self::ReadContentStream>, Status> {
+        let request = request.into_inner();
+        let id = parse_id(&request.message)?;
+        let group = self.led(id.shard().group())?;
+        let found = blocking::in_place(|| queries::message(&group.store().reader(), id));
+        let message = found.map_err(unreadable)?;
+        let message = message.ok_or_else(|| Status::not_found("the message is finished"))?;
+        let number = usize::try_from(request.recipient).unwrap_or(usize::MAX);
+        check_available(&message.record, message.recipients.get(number))?;
+        let mut record = message.record;
+        if request.size_only {
+            record.body.clear();
+        }
+        let (frames, _) = blocking::produce(2, move |out| {
+            if let Err(broken) = send(&group, &record, out) {
+                let _ = out.send(Err(broken));
+            }
+        });
+        Ok(Response::new(Box::pin(ReceiverStream::new(frames))))
+    }
+}
+
+/// Checks that a queued message is kept for this recipient to pick up, and is not held.
+fn check_available(
+    message: &v1::MessageRecord,
+    recipient: Option<&v1::RecipientRecord>,
+) -> Result<(), Status> {
+    let is_queued = |r: &&v1::RecipientRecord| matches!(r.state(), State::Waiting | State::Leased);
+    match recipient.filter(is_queued) {
+        Some(r) if r.awaits_pickup() && message.hold.is_empty() => Ok(()),
+        // The notice may arrive before the result of the attempt that sent it is recorded.
+        Some(_) if message.hold.is_empty() => Err(Status::unavailable(
+            "the message is not kept for pick-up yet",
+        )),
+        _ => Err(Status::not_found("the message is finished or held")),
+    }
+}
+
+/// Sends the size of a message, and then its content. This function blocks.
+fn send(
+    group: &Group,
+    message: &v1::MessageRecord,
+    out: &mut ItemSink<Result<v1::PickupContent, Status>>,
+) -> Result<(), Status> {
+    let mut emit = |frame| out.send(Ok(v1::PickupContent { frame: Some(frame) }));
+    if emit(Frame::Size(message.size)).is_err() {
+        return Ok(());
+    }
+    for part in &message.body {
+        let stored = group.store().read_body(part.log_index);
+        let data = stored
+            .map_err(|e| Status::data_loss(e.to_string()))?
+            .ok_or_else(|| Status::not_found("the message was finished while it was read"))?;
+        if emit(Frame::Piece(v1::BodyPiece { data })).is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sealane_wire::PICKUP_PROTECTION;
+    use tonic::Code;
+
+    #[test]
+    fn only_a_message_that_awaits_pickup_can_be_read() {
+        for (state, protection, hold, expected) in [
+            (State::Waiting, PICKUP_PROTECTION, "", None),
+            (State::Leased, PICKUP_PROTECTION, "", None),
+            (State::Leased, "", "", Some(Code::Unavailable)),
+            (State::Waiting, "smime signed", "", Some(Code::Unavailable)),
+            (State::Leased, PICKUP_PROTECTION, "x", Some(Code::NotFound)),
+            (State::Held, PICKUP_PROTECTION, "", Some(Code::NotFound)),
+            (State::Failed, PICKUP_PROTECTION, "", Some(Code::NotFound)),
+        ] {
+            let message = v1::MessageRecord {
+                hold: hold.into(),
+                ..Default::default()
+            };
+            let recipient = v1::RecipientRecord {
+                state: state.into(),
+                last_reply: Some(v1::Reply {
+                    protection: protection.into(),
+                    ..Default::default()
+                }),
+                ..Default::default()
+            };
+            let refusal = check_available(&message, Some(&recipient)).err();
+            assert_eq!(refusal.map(|s| s.code()), expected, "{state:?} {hold}");
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! What relays and the control plane must agree on about pick-up.
+use crate::v1;
+use std::fmt;
+
+/// How long a code is valid after it was mailed, in milliseconds. It allows for greylisting. The
+/// state machine applies it, so changing it needs a new cluster version.
+pub const PICKUP_CODE_VALIDITY_MS: u64 = 30 * 60_000;
+
+/// The value of `Reply.protection` for a recipient whose message is kept for pick-up. It is stored
+/// with the recipient, so it cannot change.
+pub const PICKUP_PROTECTION: &str = "pick-up";
+
+impl v1::Reply {
+    /// Whether this is the result of keeping a message for pick-up.
+    pub fn is_pickup(&self) -> bool {
+        self.protection == PICKUP_PROTECTION
+    }
+}
+
+impl v1::RecipientRecord {
+    /// Whether the last attempt kept the message for this recipient to pick up.
+    pub fn awaits_pickup(&self) -> bool {
+        self.last_reply.as_ref().is_some_and(v1::Reply::is_pickup)
+    }
+}
+
+/// Implements `Debug` without any field, to keep links, codes and sessions out of logs.
+macro_rules! opaque_debug {
+    ($($message:ident),*) => {$(
+        impl fmt::Debug for v1::$message {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.debug_struct(stringify!($message)).finish_non_exhaustive()
+            }
+        }
+    )*};
+}
+
+opaque_debug!(PickupRegistration, PickupVisit, PickupReply, PickupRecord);
