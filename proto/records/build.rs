@@ -45,6 +45,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".sealane.v1.Command.op.acme")
         .boxed(".sealane.v1.RestoreClusterOp.acme")
         .boxed(".sealane.v1.DomainDocument.mta_sts")
+        .boxed(".sealane.v1.DomainDocument.letters")
         // Most mail has none of these, and then pays for a pointer only.
         .boxed(".sealane.v1.Envelope.flow")
         .boxed(".sealane.v1.EntryRecord.flow")

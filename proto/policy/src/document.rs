@@ -133,6 +133,7 @@ fn domain(x: &v1::DomainDocument) -> Result<(), FieldError> {
         local_part("tlsReports", &x.tls_reports)?;
     }
     crate::mta_sts::check(x)?;
+    x.letters.as_deref().map_or(Ok(()), crate::letters::check)?;
     for sealer in &x.trusted_sealers {
         name_is_domain("trustedSealers", sealer)?;
     }

@@ -22,6 +22,7 @@ mod domains;
 mod egress;
 mod explain;
 mod flow;
+mod letters;
 mod lint;
 mod listeners;
 mod logins;

@@ -1,8 +1,12 @@
 //! A served domain: its valid recipients and aliases.
-use crate::{dmarc::DmarcRule, srs};
+use crate::{dmarc::DmarcRule, letters, srs};
+use sealane_letters::Style;
 use sealane_records::v1;
 use sealane_types::{DomainName, Mailbox};
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 /// The name of the alias that stands for every local part that a document does not list.
 pub(crate) const CATCH_ALL: &str = "*";
@@ -40,6 +44,7 @@ pub(crate) struct ServedDomain {
     pub(crate) mta_sts: Option<crate::MtaStsPolicy>,
     pub(crate) dmarc: DmarcRule,
     pub(crate) accepts_certified: bool,
+    pub(crate) letters: Option<Arc<Style>>,
     asks_next_hop: bool,
     /// The name of the Directory document that knows the recipients. Empty if there is none.
     pub(crate) directory: String,
@@ -77,6 +82,11 @@ impl ServedDomain {
             mta_sts: document.mta_sts.as_deref().map(crate::MtaStsPolicy::new),
             dmarc: DmarcRule::new(&document),
             accepts_certified: document.accepts_certified,
+            letters: document
+                .letters
+                .as_deref()
+                .map(letters::style)
+                .map(Arc::new),
             asks_next_hop: document.asks_next_hop,
             directory: document.directory.clone(),
             route: document.route,
@@ -87,6 +97,7 @@ impl ServedDomain {
     pub(crate) fn inheriting(&self, target: &Self) -> Self {
         let mut out = self.clone();
         out.delimiter = self.delimiter.or(target.delimiter);
+        out.letters = self.letters.as_ref().or(target.letters.as_ref()).cloned();
         if self.dmarc == DmarcRule::default() {
             out.dmarc = target.dmarc.clone();
         }

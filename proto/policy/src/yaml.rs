@@ -10,6 +10,7 @@ use crate::{
     document_key,
     egress::YamlEgress,
     flow::YamlFlow,
+    letters::YamlLetters,
     listeners,
     mta_sts::YamlMtaSts,
     names::{stored_domain, stored_local_part, stored_mailbox},
@@ -163,6 +164,9 @@ pub(crate) struct YamlDomain {
     trusted_sealers: Words,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     certified: Option<Word>,
+    /// How offers, receipts and bounces read: organisation, language, time zone and own texts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    letters: Option<Box<YamlLetters>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     route: Option<YamlRoute>,
 }
@@ -448,6 +452,7 @@ impl Yaml {
                 dmarc: given_dmarc,
                 trusted_sealers,
                 certified,
+                letters,
                 route,
             }) => {
                 let alias =
@@ -481,6 +486,7 @@ impl Yaml {
                     trusted_sealers: each("trustedSealers", trusted_sealers, |name| {
                         Ok(stored_domain(name)?.to_ascii_lowercase())
                     })?,
+                    letters: letters.map(|x| x.into_wire().map(Box::new)).transpose()?,
                     accepts_certified: match certified {
                         None => false,
                         Some(Word(word)) if word == "accept" => true,

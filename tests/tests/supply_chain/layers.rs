@@ -15,6 +15,7 @@ const PURE: &[&str] = &[
     "sealane-policy",
     "sealane-shares",
     "sealane-evidence",
+    "sealane-letters",
     "sealane-smtp",
     "sealane-sasl",
     "sealane-seven-bit",

@@ -81,6 +81,9 @@ const ADDITIONS: &[Addition] = &[
     required(6, &[42, 1, 1, 200]), // apply_policy.documents.domain.mta_sts
     required(6, &[47, 5, 1, 200]), // restore_cluster.documents.domain.mta_sts
     required(6, &[47, 200]),       // restore_cluster.acme
+    // The style of a domain's mails to people.
+    required(7, &[42, 1, 1, 290]), // apply_policy.documents.domain.letters
+    required(7, &[47, 5, 1, 290]), // restore_cluster.documents.domain.letters
     // Flow documents, and what their rules record with a message.
     required(5, &[42, 1, 120]),       // apply_policy.documents.flow
     required(5, &[47, 5, 120]),       // restore_cluster.documents.flow

@@ -11,6 +11,7 @@ use crate::{
     dmarc,
     egress::YamlEgress,
     flow::YamlFlow,
+    letters::YamlLetters,
     listeners,
     mta_sts::YamlMtaSts,
     names::{unicode_domain_comments, written_local_part},
@@ -70,6 +71,10 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                     dmarc: dmarc::readable(x.dmarc()),
                     trusted_sealers: words(&x.trusted_sealers),
                     certified: x.accepts_certified.then(|| Word("accept".to_owned())),
+                    letters: x
+                        .letters
+                        .as_deref()
+                        .map(|x| YamlLetters::readable(x).into()),
                     route: x.route.as_ref().map(YamlRoute::readable),
                 }),
                 Kind::Submitter(x) => Yaml::Submitter(YamlSubmitter {

@@ -1,0 +1,103 @@
+//! The offer of a certified message.
+use crate::{Language, Letter, Style};
+
+/// The facts of an offer. It says nothing about the content of the message.
+#[derive(Debug, Clone, Copy)]
+pub struct Offer<'a> {
+    pub sender: &'a str,
+    pub recipient: &'a str,
+    /// When the cluster accepted the message.
+    pub sent: u64,
+    /// The deadline for the answer.
+    pub answer_by: u64,
+    /// The offer's id in hexadecimal, which a signed reply must quote.
+    pub number: &'a str,
+    /// The URL of the page on which the recipient can answer, if there is one.
+    pub link: Option<&'a str>,
+    /// Whether the policy trusts any signature of the recipient. If it does not, an offer with a link
+    /// does not suggest a signed reply.
+    pub trusts_signatures: bool,
+}
+
+impl Offer<'_> {
+    /// Writes the text. The caller attaches the signed offer and the encrypted message.
+    pub fn letter(&self, style: &Style) -> Letter {
+        let language = style.language;
+        let (name, sender) = (style.short_sender(self.sender), style.sender(self.sender));
+        let subject = language.pick(
+            format!("Certified message from {name}"),
+            format!("Nachricht mit Empfangsbestätigung von {name}"),
+        );
+        let mut letter = Letter::new(style, &subject);
+        letter.paragraph(&language.pick(
+            format!(
+                "{sender} has sent you a certified message. You can read it as soon as you have \
+                 accepted it."
+            ),
+            format!(
+                "{sender} hat Ihnen eine Nachricht mit Empfangsbestätigung gesendet. Wenn Sie die \
+                 Nachricht annehmen, können Sie sie lesen."
+            ),
+        ));
+        letter.own_text(&style.texts.offer);
+        let (sent, answer_by) = (style.date(self.sent), style.date(self.answer_by));
+        letter.facts(&[
+            (language.pick("Sender", "Absender"), self.sender),
+            (language.pick("Recipient", "Empfänger"), self.recipient),
+            (language.pick("Sent", "Gesendet"), sent.as_str()),
+            (language.pick("Answer by", "Frist"), answer_by.as_str()),
+        ]);
+        if let Some(link) = self.link {
+            answer_on_page(&mut letter, link);
+        }
+        if self.link.is_none() || self.trusts_signatures {
+            letter.paragraph(answer_by_mail(language));
+        }
+        letter.paragraph(language.pick(
+            "By accepting, you confirm that you received the message, not that you agree with it. \
+             It then arrives as ordinary mail, and the sender gets a receipt. If you refuse it or \
+             do not answer in time, it is returned to the sender. Your mail provider may accept it \
+             for you: then it arrives by itself.",
+            "Mit der Annahme bestätigen Sie den Empfang der Nachricht, nicht ihren Inhalt. Sie \
+             erhalten sie dann als gewöhnliche E-Mail, und der Absender erhält eine Bestätigung. \
+             Lehnen Sie ab oder antworten Sie nicht rechtzeitig, geht sie an den Absender zurück. \
+             Falls Ihr E-Mail-Anbieter sie für Sie annimmt, kommt sie von selbst.",
+        ));
+        letter.paragraph(language.pick(
+            "You do not need to open the attachments. They hold the signed offer and the encrypted \
+             message.",
+            "Sie müssen die Anhänge nicht öffnen. Sie enthalten diese Ankündigung in signierter Form \
+             und die verschlüsselte Nachricht.",
+        ));
+        let label = language.pick("Number of this offer:", "Nummer dieser Ankündigung:");
+        letter.verbatim(label, &[self.number]);
+        letter
+    }
+}
+
+/// Adds the link to the page on which an offer is answered.
+pub(crate) fn answer_on_page(letter: &mut Letter, link: &str) {
+    let language = letter.language;
+    letter.paragraph(language.pick(
+        "Accept or refuse the message on the following page. It sends a short code to this mailbox, \
+         and never asks for a password or a payment.",
+        "Auf der folgenden Seite können Sie die Nachricht annehmen oder ablehnen. Die Seite sendet \
+         einen kurzen Code an dieses Postfach und fragt nie nach einem Passwort oder einer Zahlung.",
+    ));
+    letter.link(
+        language.pick("Accept or refuse", "Annehmen oder ablehnen"),
+        link,
+    );
+}
+
+/// Explains a signed reply. The keywords stand in the middle of a sentence, so that wrapping never
+/// leaves one on a line of its own, where a quotation of it could be read as an answer.
+pub(crate) fn answer_by_mail(language: Language) -> &'static str {
+    language.pick(
+        "To answer by mail, send a signed reply (S/MIME or OpenPGP) to the offer. Write ACCEPT or \
+         REFUSE on a line of its own, and leave the text of the offer quoted below it.",
+        "Um per E-Mail zu antworten, senden Sie eine signierte Antwort (S/MIME oder OpenPGP) auf die \
+         Ankündigung. Schreiben Sie ANNEHMEN oder ABLEHNEN in eine eigene Zeile, und lassen Sie den \
+         Text der Ankündigung darunter stehen.",
+    )
+}
