@@ -3,12 +3,14 @@ mod acme;
 mod certificates;
 mod checks;
 mod login;
+mod pickup;
 mod resolver;
 
 pub use acme::AcmeConfig;
 pub use certificates::Certificates;
 pub use checks::{ChecksConfig, HookConfig, HookProtocol, HookSend, OnFailure};
 pub use login::{LoginConfig, TokenIssuer};
+pub use pickup::PickupConfig;
 pub use resolver::ResolverConfig;
 
 use crate::delivery::DeliveryOptions;
@@ -73,6 +75,9 @@ pub struct RelayNodeConfig {
     /// Name resolution.
     #[serde(default)]
     pub resolver: ResolverConfig,
+    /// Links with which recipients answer offers and read messages in a browser.
+    #[serde(default)]
+    pub pickup: PickupConfig,
     /// A PEM or DER file of CAs to trust for other servers' certificates, in addition to Mozilla's
     /// roots. Default: none.
     #[serde(default)]
@@ -104,7 +109,7 @@ pub struct Listeners {
     /// Mail for served domains from the relays of other clusters and partners, over implicit TLS
     /// 1.3 with certificates on both sides.
     pub smtps_relay: Option<SocketAddr>,
-    /// HTTPS, for MTA-STS policies and ACME challenges (port 443).
+    /// HTTPS, for MTA-STS policies, ACME challenges and pick-up (port 443).
     pub https: Option<SocketAddr>,
     /// The networks of load balancers that announce the client in a PROXY header (version 1 or 2).
     /// Connections from these networks must begin with that header, and it is never accepted from
@@ -261,6 +266,7 @@ impl Validate for RelayNodeConfig {
             "must be fully qualified",
         )?;
         self.resolver.validate()?;
+        self.pickup.url()?;
         let l = &self.listeners;
         check(
             l.mx.is_some()
@@ -448,6 +454,16 @@ mod tests {
             assert!(e.contains(": resolver.insecureZones: "), "{e}");
             assert!(e.contains("such as corp.example"), "{e}");
         }
+    }
+
+    #[test]
+    fn the_pickup_url_is_https() {
+        let with = |url: &str| {
+            let lines = "name: fine\nlisteners: {mx: '127.0.0.1:25'}\n";
+            complaint(&format!("{lines}pickup: {{url: '{url}'}}\n"), None)
+        };
+        assert!(with("https://mail.example/").contains("certificate.certificate"));
+        assert!(with("http://mail.example").contains("pickup.url: "));
     }
 
     #[test]

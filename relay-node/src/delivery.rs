@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  control plane ──lease──▶ run ──▶ engine: deliver ──result──▶ control plane
+//!                                     │ pick-up   keep what cannot be encrypted (crate::pickup)
 //!                                     │ resolve   find the next hop's addresses (crate::resolve)
 //!                                     │ slot      take a connection slot           [slots.rs]
 //!                                     │ decide    what TLS must prove (sealane_tls_policy)

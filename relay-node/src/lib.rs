@@ -24,6 +24,7 @@ pub mod delivery;
 pub mod ingress;
 pub mod metrics;
 pub mod node;
+mod pickup;
 mod protection;
 mod sts;
 pub mod tls;

@@ -9,6 +9,7 @@ use crate::{
     delivery::{self, CalloutClient, DeliveryContext, DeliveryMetrics},
     ingress::{self, HttpsServer, IngressContext},
     metrics::IngressMetrics,
+    pickup::{self, Pickups},
     protection::{KeyFinder, Protector},
     resolve::{
         AddressGuard, Resolver, ResolverOptions,
@@ -130,8 +131,16 @@ async fn serve(
         let running = Box::pin(driver.run(policy.clone(), is_fetched));
         tasks.spawn(last.clone().run_until_cancelled_owned(running));
     }
+    let pickups = Arc::new(Pickups::new(pickup::Context {
+        url: config.pickup.url()?,
+        members: members.clone(),
+        mailer: MAILER,
+        memory_bytes: config.body_budget.0 / 4,
+        tasks: tasks.clone(),
+    }));
     if let Some(socket) = https {
-        let router = crate::web::router(policy.clone());
+        let pages = config.pickup.url.is_some().then(|| pickups.clone());
+        let router = crate::web::router(policy.clone(), pages);
         let server = HttpsServer::new(config, tls.clone(), challenges, router);
         tasks.spawn(server.serve(socket, tasks.clone(), stop.clone()));
     }
@@ -231,6 +240,7 @@ async fn serve(
         sessions,
         protector: protector.clone(),
         certified: Arc::new(certified),
+        pickups,
         call_outs: asked,
         drain_timeout: config.drain_timeout.0,
     };

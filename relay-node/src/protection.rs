@@ -29,7 +29,7 @@ use sealane_content::{MAX_MESSAGE_BYTES, NotDecrypted, ProtectError};
 use sealane_evidence::{SigningKey, reseal};
 use sealane_policy::{PolicySnapshot, ProtectionRule};
 use sealane_types::{DomainName, MessageId};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 /// The maximum number of messages that are signed, encrypted or decrypted concurrently.
@@ -146,6 +146,21 @@ impl Protector {
         });
         let unknown = unknown.collect();
         self.finder.find(unknown).await
+    }
+
+    /// Returns the indexes of the recipients of `letter` that pick the message up, unless its sender
+    /// has encrypted it. If the domain's keys are unusable there are none, and [`Self::plan`] fails.
+    pub(crate) fn pickups(
+        &self,
+        policy: &PolicySnapshot,
+        letter: &OutboundMessage,
+        discovered: &DiscoveredKeys,
+        now: u64,
+    ) -> BTreeSet<usize> {
+        let rule = policy.protection(&letter.domain);
+        let rule = rule.filter(|rule| rule.document().pickup);
+        let keys = rule.and_then(|rule| self.keys(policy, rule).ok());
+        keys.map_or_else(BTreeSet::new, |keys| letter.pickups(&keys, discovered, policy, now))
     }
 
     /// Decides how a message is signed and encrypted for the recipients of `letter`.

@@ -43,6 +43,7 @@ mod revocations;
 mod saved;
 mod smime;
 mod trust;
+mod view;
 
 pub use check::{
     check, is_encrypted, is_protected, may_be_encrypted, readable_text, sender, signs_header,
@@ -59,6 +60,7 @@ pub use protect::{
 };
 pub use saved::as_sent;
 pub use trust::{SignerRule, Trust, TrustError};
+pub use view::MessageView;
 
 use std::fmt;
 

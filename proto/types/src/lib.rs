@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod address;
+mod base_url;
 mod ids;
 mod message_id_field;
 mod milter_address;
@@ -14,6 +15,7 @@ mod reply;
 mod tls;
 
 pub use address::{AddressError, DomainName, Mailbox, ReversePath};
+pub use base_url::BaseUrl;
 pub use ids::{GroupId, IdError, MessageId, NodeId, ShardId};
 pub use message_id_field::message_id_field;
 pub use milter_address::MilterAddress;

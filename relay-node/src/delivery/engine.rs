@@ -6,6 +6,7 @@ mod entries;
 mod form;
 mod opening;
 mod parts;
+mod pickup;
 mod progress;
 mod waits;
 
@@ -30,6 +31,7 @@ use super::{
 };
 use crate::{
     certified::Certifier,
+    pickup::Pickups,
     protection::Protector,
     resolve::{Hop, ResolveError, Resolver},
     tls::TlsConnector,
@@ -98,6 +100,8 @@ pub struct DeliveryEngine<C> {
     pub(crate) sessions: Sessions,
     /// The service that withholds certified mail until its recipient has accepted it.
     pub(crate) certified: Option<Arc<Certifier>>,
+    /// The service that keeps mail for pick-up if it cannot be encrypted.
+    pub(crate) pickups: Option<Arc<Pickups>>,
     /// Cancelled at shutdown, after which no new attempt starts.
     pub(crate) stopping: CancellationToken,
 }
@@ -156,6 +160,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             protector: Arc::new(protector),
             sessions: Sessions::default(),
             certified: None,
+            pickups: None,
             stopping,
         }
     }
@@ -332,6 +337,19 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             });
         }
         let lease = part.as_ref().unwrap_or(lease);
+        let mut sent = None;
+        if let Some(pickups) = self.pickups.as_ref().filter(|_| pickup::applies(lease, &policy)) {
+            let diverting = Box::pin(self.divert_to_pickup(pickups, lease, clock, &policy));
+            let (kept, recipients) = diverting.await?;
+            if recipients.is_empty() {
+                return Ok(kept);
+            }
+            if !kept.is_empty() {
+                self.report_outcomes(lease, kept, ledger).await;
+                sent = Some(Box::new(Lease { recipients, ..lease.clone() }));
+            }
+        }
+        let lease = sent.as_deref().unwrap_or(lease);
         let destination = match flow::destination(&policy, lease) {
             Ok(destination) => destination,
             Err(gone) => return Ok(HopFailure::own((4, 3, 5), gone.to_string()).for_all(lease)),

@@ -79,6 +79,10 @@ pub struct Lease {
     pub(crate) srs_sender: Option<String>,
     /// The message's role in certified delivery, if any.
     pub certified: CertifiedMail,
+    /// Whether a certified message can be answered only with a signature, so that it gets no link.
+    pub(crate) needs_signature: bool,
+    /// The earliest delivery time in Unix milliseconds, or 0 for none (RFC 4865).
+    pub(crate) release_at_ms: u64,
     /// Whether this is the synthetic lease of a callout, which has no message.
     pub(crate) is_callout: bool,
 }
@@ -97,6 +101,8 @@ pub struct LeasedRecipient {
     /// ORCPT (RFC 3461) as the sender gave it, or else the alias that expanded to this mailbox.
     /// Empty if there is neither.
     pub orcpt: String,
+    /// Whether an earlier attempt kept the message for this recipient to pick up.
+    pub awaits_pickup: bool,
 }
 
 impl Lease {
@@ -128,6 +134,7 @@ impl Lease {
                 attempts: 0,
                 notify: Notify::UNSPECIFIED,
                 orcpt: String::new(),
+                awaits_pickup: false,
             }],
             size: 0,
             trace: TraceContext::default(),
@@ -139,6 +146,8 @@ impl Lease {
             srs: Vec::new(),
             srs_sender: None,
             certified: CertifiedMail::Unspecified,
+            needs_signature: false,
+            release_at_ms: 0,
             is_callout: true,
         })
     }
@@ -183,6 +192,7 @@ impl TryFrom<v1::Lease> for Lease {
                     attempts: r.attempts,
                     notify: Notify::from_bits(r.notify),
                     orcpt: r.orcpt,
+                    awaits_pickup: r.awaits_pickup,
                 })
             })
             .collect::<Result<Vec<LeasedRecipient>, _>>()?;
@@ -195,6 +205,8 @@ impl TryFrom<v1::Lease> for Lease {
         let smtputf8 = l.smtputf8 || addresses.any(Mailbox::is_international);
         Ok(Self {
             certified,
+            needs_signature: l.needs_signature,
+            release_at_ms: l.release_at_ms,
             key,
             length: Duration::from_millis(l.lease_ms),
             destination: DomainName::parse(&l.destination)

@@ -117,7 +117,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 
     /// Reads the whole content from the queue. Unless `any` is set, it stops and returns `None` as
     /// soon as the message is seen not to be encrypted.
-    async fn whole(
+    pub(super) async fn whole(
         &self,
         lease: &Lease,
         clock: &LeaseClock,
@@ -174,7 +174,7 @@ pub(super) fn note(lease: &Lease, outcomes: &mut [RecipientOutcome]) {
     }
 }
 
-fn addressees(lease: &Lease) -> Vec<Addressee> {
+pub(super) fn addressees(lease: &Lease) -> Vec<Addressee> {
     let recipients = lease.recipients.iter();
     recipients
         .map(|r| Addressee::new(r.mailbox.clone(), &r.orcpt))

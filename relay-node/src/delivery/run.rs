@@ -7,7 +7,7 @@ use super::{
     quota_task,
 };
 use crate::{
-    body_cache::BodyCache, certified::Certifier, protection::Protector, resolve::Resolver,
+    body_cache::BodyCache, certified::Certifier, pickup::Pickups, protection::Protector, resolve::Resolver,
     tls::TlsConnector, tls_reports::Sessions,
 };
 use sealane_client::{DeliverClient, LeasedWork, ShareClient, TransportClient};
@@ -57,6 +57,8 @@ pub struct DeliveryContext {
     pub(crate) protector: Arc<Protector>,
     /// The service for certified delivery.
     pub(crate) certified: Arc<Certifier>,
+    /// The service for pick-up.
+    pub(crate) pickups: Arc<Pickups>,
     /// Callout requests from recipient verification.
     pub(crate) call_outs: mpsc::Receiver<CalloutRequest>,
     /// How long running attempts may take after `shutdown`.
@@ -88,6 +90,7 @@ pub async fn run(context: DeliveryContext, shutdown: CancellationToken) {
     engine.sessions = context.sessions;
     engine.protector = context.protector;
     engine.certified = Some(context.certified);
+    engine.pickups = Some(context.pickups);
     let engine = Arc::new(engine);
     let stop_quota_task = CancellationToken::new();
     // A `JoinSet` aborts the task if the shutdown times out or this future is dropped.

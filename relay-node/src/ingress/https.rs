@@ -8,17 +8,18 @@ use super::{
     proxy,
     tls::PublicTls,
 };
-use crate::{acme::ChallengeResponder, config::RelayNodeConfig};
+use crate::{acme::ChallengeResponder, config::RelayNodeConfig, web::Download};
 use anyhow::Context;
-use axum::Router;
-use hyper::{server::conn::http1, service::service_fn};
+use axum::{Router, response::Response};
+use futures_util::FutureExt;
+use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use sealane_runtime::{
     panics::{Scope, contain},
     reload::Live,
 };
 use sealane_types::Network;
-use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::{Arc, atomic::{AtomicBool, Ordering}}, time::Duration};
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpListener, TcpStream},
@@ -36,6 +37,8 @@ const MAX_HEADER_BYTES: usize = 16 << 10;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum lifetime of a connection, even if it is still in use.
 const MAX_CONNECTION_LIFETIME: Duration = Duration::from_secs(120);
+/// The additional lifetime of a connection that has been answered with a [`Download`].
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The state and settings that all HTTPS connections share.
 #[derive(Debug)]
@@ -83,9 +86,14 @@ impl HttpsServer {
         {
             let (server, stop) = (server.clone(), stop.clone());
             tasks.spawn(async move {
-                let connection = Box::pin(server.connection(tcp, from, &stop));
-                let served = timeout(MAX_CONNECTION_LIFETIME, contain(Scope::Connection, connection));
-                if let Ok(Ok(Err(e))) = served.await {
+                let is_download = AtomicBool::new(false);
+                let connection = Box::pin(server.connection(tcp, from, &stop, &is_download));
+                let mut connection = pin!(contain(Scope::Connection, connection));
+                let mut served = timeout(MAX_CONNECTION_LIFETIME, connection.as_mut()).await;
+                if served.is_err() && is_download.load(Ordering::Relaxed) {
+                    served = timeout(DOWNLOAD_TIMEOUT, connection).await;
+                }
+                if let Ok(Ok(Err(e))) = served {
                     tracing::debug!(%from, listener = LISTENER, error = format!("{e:#}"), "connection closed");
                 }
                 drop(permit);
@@ -98,6 +106,7 @@ impl HttpsServer {
         mut tcp: TcpStream,
         mut peer: SocketAddr,
         stop: &CancellationToken,
+        is_download: &AtomicBool,
     ) -> anyhow::Result<()> {
         if self.proxies.iter().any(|n| n.contains(peer.ip())) {
             peer = proxy::client(&mut tcp, peer).await?;
@@ -108,7 +117,13 @@ impl HttpsServer {
         let Some(tls) = handshake.await.context("TLS handshake")?? else {
             return Ok(());
         };
-        let service = service_fn(|request| self.router.clone().oneshot(request));
+        let note_download = |response: Result<Response, Infallible>| {
+            if matches!(&response, Ok(r) if r.extensions().get::<Download>().is_some()) {
+                is_download.store(true, Ordering::Relaxed);
+            }
+            response
+        };
+        let service = service_fn(|request: Request<Incoming>| self.router.clone().oneshot(request).map(note_download));
         let mut connection = pin!(
             http1::Builder::new()
                 .timer(TokioTimer::new())

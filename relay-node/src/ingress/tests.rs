@@ -239,6 +239,7 @@ impl Relay {
                 ..ResolverConfig::default()
             },
             allow_private_destinations: false,
+            pickup: Default::default(),
             telemetry: Default::default(),
             metrics_listen: None,
             drain_timeout: sealane_runtime::config::ConfigSpan(Duration::from_secs(5)),

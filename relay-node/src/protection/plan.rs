@@ -1,4 +1,6 @@
 //! Decides how a message is signed and encrypted for its recipients. It does no I/O.
+mod pickup;
+
 use super::{
     addressee::Addressee,
     demands::Demand,
@@ -30,7 +32,7 @@ pub(crate) struct OutboundMessage {
 #[derive(Debug)]
 pub(crate) struct MessageFacts {
     is_protected: bool,
-    is_encrypted: bool,
+    pub(crate) is_encrypted: bool,
     /// The findings for a message that its sender signed, which may have encryption inside the
     /// signature. It is empty for other messages.
     signed: Vec<Finding>,
@@ -215,7 +217,7 @@ impl OutboundMessage {
     /// Returns the addresses whose keys must be looked up, because the policy has none. If `all` is
     /// false, only recipients for whom encryption is required are included.
     pub(super) fn unknown(&self, rule: &ProtectionRule, keys: &Keys, all: bool) -> Vec<Mailbox> {
-        if rule.document().only_given {
+        if !rule.looks_up() {
             return Vec::new();
         }
         let wanted = |r: &&Addressee| match r.encryption {

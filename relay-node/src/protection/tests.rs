@@ -385,3 +385,32 @@ fn the_key_of_a_user_decrypts_for_nobody_else() {
         assert_eq!(opened.is_some(), expected, "{owner} {mailboxes:?} {named}");
     }
 }
+
+#[test]
+fn only_recipients_whose_missing_key_would_stop_the_message_pick_it_up() {
+    let (certificate, _) = person(CLERK);
+    let pickups = |fields: &str, rule: &str, known: DiscoveredKeys, now| {
+        let protection = format!("encrypt: {{{fields}, certificates: {certificate:?}}}");
+        let policy = policy(&protection, rule);
+        let to = [CLERK, "bob@law.example", "eve@law.example"];
+        let to = to.map(|to| Addressee::new(Mailbox::parse(to).unwrap(), ""));
+        let from = ReversePath::parse("ann@shop.example").unwrap();
+        let letter = OutboundMessage::new(&policy, &from, "shop", to.to_vec()).unwrap();
+        let protector = Protector::without_key_discovery("relay.example");
+        Vec::from_iter(protector.pickups(&policy, &letter, &known, now))
+    };
+    let all = "require: '*', otherwise: pickup";
+    for (fields, rule, now, expected) in [
+        (all, "", NOW, &[1, 2][..]),
+        (all, "", END + 1, &[0, 1, 2][..]),
+        (all, "encrypted: smime\nto: bob@law.example", NOW, &[2][..]),
+        ("require: '*'", "", NOW, &[][..]),
+        ("require: bob@law.example, prefer: '*', otherwise: pickup", "", NOW, &[1][..]),
+        // The clerk's copy is encrypted, and the others could not read it.
+        ("require: clerk@law.example, otherwise: pickup", "", NOW, &[1, 2][..]),
+    ] {
+        let found = pickups(fields, rule, DiscoveredKeys::default(), now);
+        assert_eq!(found, expected, "{fields} {rule}");
+    }
+    assert_eq!(pickups(all, "", DiscoveredKeys::failed("bob@law.example"), NOW), [2]);
+}

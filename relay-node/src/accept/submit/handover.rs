@@ -64,6 +64,7 @@ impl Handover {
                     attempts: 0,
                     orcpt: r.orcpt.clone(),
                     notify: r.notify,
+                    awaits_pickup: false,
                 })
                 .collect(),
             size: submission.size,
@@ -79,6 +80,7 @@ impl Handover {
             deliver_by: envelope.deliver_by,
             priority: envelope.priority,
             priority_in_header: envelope.priority_in_header,
+            needs_signature: envelope.needs_signature,
             submitter: submission.entry.submitter.clone(),
             certified: envelope.certified,
             flow: envelope.flow.clone(),

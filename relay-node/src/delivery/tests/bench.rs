@@ -276,6 +276,8 @@ async fn grant_quotas(slots: SlotTable, pool: Arc<Pool>, limit: Limit) {
 pub(super) fn lease(mailboxes: &[&str]) -> Lease {
     Lease {
         certified: v1::CertifiedMail::Unspecified,
+        needs_signature: false,
+        release_at_ms: 0,
         key: LeaseKey {
             id: MessageId::new(ShardId::new(1).unwrap(), 7, [7; 9]),
             epoch: 42,
@@ -303,6 +305,7 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
                 attempts: 0,
                 notify: Notify::UNSPECIFIED,
                 orcpt: String::new(),
+                awaits_pickup: false,
             })
             .collect(),
         size: 21,

@@ -33,7 +33,7 @@ async fn start() -> Fixture {
     let server = HttpsServer {
         tls: pair,
         challenges: None,
-        router: crate::web::router(receiver),
+        router: crate::web::router(receiver, None),
         proxies: vec!["127.0.0.0/8".parse().unwrap()],
         permits: Arc::new(Semaphore::new(10)),
         per_address: PerAddress::new(1),

@@ -85,13 +85,22 @@ impl Protection {
         now: u64,
     ) -> Result<Protected, Refused> {
         let facts = MessageFacts::of(message);
+        // Recipients who will pick the message up need no key.
+        let sent = |letter: &OutboundMessage| {
+            let mut pickups = (self.protector).pickups(policy, letter, discovered, now);
+            if facts.is_encrypted {
+                pickups.clear();
+            }
+            letter.without(&pickups)
+        };
+        let letters: Vec<_> = self.letters.iter().filter_map(sent).collect();
         let plan = |letter| (self.protector).plan(policy, letter, &facts, discovered, now);
-        let plans: Result<Vec<_>, _> = self.letters.iter().map(plan).collect();
+        let plans: Result<Vec<_>, _> = letters.iter().map(plan).collect();
         let plans = plans.map_err(refused)?;
         let mut out = Protected::default();
         let Some((first, letter)) = plans
             .first()
-            .zip(self.letters.first())
+            .zip(letters.first())
             .filter(|_| has_rules)
         else {
             return Ok(out);

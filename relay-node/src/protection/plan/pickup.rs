@@ -1,0 +1,52 @@
+//! Decides which recipients pick a message up, because it cannot be encrypted for them.
+use super::OutboundMessage;
+use crate::protection::{Addressee, DiscoveredKeys, demands::Demand, keys::Keys};
+use sealane_policy::{Encryption, PolicySnapshot};
+use std::{collections::BTreeSet, slice};
+
+impl OutboundMessage {
+    /// Whether the sender's domain has `encrypt.otherwise: pickup`.
+    pub(crate) fn allows_pickup(&self, policy: &PolicySnapshot) -> bool {
+        let rule = policy.protection(&self.domain);
+        rule.is_some_and(|rule| rule.document().pickup)
+    }
+
+    /// Returns the indexes of the recipients whose missing key would make the message fail.
+    ///
+    /// A recipient whose key cannot be looked up now is not among them, and neither is one to whom a
+    /// Content rule applies, since a web page has no signature or encryption for the rule to accept.
+    pub(in crate::protection) fn pickups(
+        &self,
+        keys: &Keys,
+        discovered: &DiscoveredKeys,
+        policy: &PolicySnapshot,
+        now: u64,
+    ) -> BTreeSet<usize> {
+        let is_given = |name: String| {
+            keys.certificates.find(&name, now).is_some() || keys.keyring.find(&name, now).is_some()
+        };
+        let may_pick_up = |r: &Addressee| {
+            let published = discovered.first_valid(&r.lookup_addresses(), now);
+            !r.key_names().any(is_given)
+                && matches!(published, Ok((None, None)))
+                && Demand::all(policy, &self.from, slice::from_ref(r)).is_empty()
+        };
+        let all = self.recipients.iter().enumerate();
+        let (keyless, others): (Vec<_>, Vec<_>) = all.partition(|(_, r)| may_pick_up(r));
+        // The remaining recipients share one content. If one of them requires encryption, it cannot
+        // be sent to anybody without a key.
+        let is_required = |r: &Addressee| r.encryption == Encryption::Required;
+        let is_encrypted = others.iter().any(|(_, r)| is_required(r));
+        let pickups = keyless.into_iter();
+        let pickups = pickups.filter(|(_, r)| is_encrypted || is_required(r));
+        pickups.map(|(n, _)| n).collect()
+    }
+
+    /// Returns the message without the recipients at these indexes, or `None` if none remains.
+    pub(crate) fn without(&self, indexes: &BTreeSet<usize>) -> Option<Self> {
+        let mut rest = self.clone();
+        let all = std::mem::take(&mut rest.recipients).into_iter().enumerate();
+        rest.recipients = all.filter(|(n, _)| !indexes.contains(n)).map(|(_, r)| r).collect();
+        (!rest.recipients.is_empty()).then_some(rest)
+    }
+}

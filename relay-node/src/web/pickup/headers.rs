@@ -1,0 +1,98 @@
+//! The header fields that the pick-up pages read and write.
+use crate::web::Download;
+use axum::{
+    body::Body,
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
+    response::Response,
+};
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use sealane_letters::Language;
+
+pub(super) const HTML: &str = "text/html; charset=utf-8";
+/// The name of the session cookie. Browsers take a cookie with this prefix only over TLS.
+const COOKIE: &str = "__Secure-pickup";
+
+/// The fields of every response. A page loads only its style sheet, runs nothing, cannot be framed,
+/// and leaves its address in no cache, index or Referer field.
+const PROTECTION: [(&str, &str); 6] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; style-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'",
+    ),
+    ("cache-control", "no-store"),
+    ("referrer-policy", "no-referrer"),
+    ("x-content-type-options", "nosniff"),
+    ("x-robots-tag", "noindex, nofollow"),
+    ("cross-origin-resource-policy", "same-origin"),
+];
+
+pub(super) fn response(status: StatusCode, content_type: &'static str, body: Bytes) -> Response {
+    let mut response = Response::new(Body::from(body));
+    *response.status_mut() = status;
+    for (name, value) in PROTECTION.into_iter().chain([("content-type", content_type)]) {
+        let (name, value) = (HeaderName::from_static(name), HeaderValue::from_static(value));
+        response.headers_mut().insert(name, value);
+    }
+    response
+}
+
+/// Adds a field whose value is printable ASCII.
+fn with(mut response: Response, name: HeaderName, value: &str) -> Response {
+    let value = HeaderValue::from_str(value).expect("the callers encode their values");
+    response.headers_mut().insert(name, value);
+    response
+}
+
+/// Sends the browser to a path of a link with GET, so that reloading the page repeats no action.
+pub(super) fn redirect(path: &str) -> Response {
+    let empty = response(StatusCode::SEE_OTHER, HTML, Bytes::new());
+    with(empty, header::LOCATION, path)
+}
+
+/// Returns a download that no browser displays, whatever type its sender gave it (RFC 6266).
+pub(super) fn attachment(name: &str, content: Bytes) -> Response {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || ".-_ ".contains(c);
+    let ascii = name.replace(|c: char| !is_plain(c), "_");
+    let encoded = utf8_percent_encode(name, NON_ALPHANUMERIC);
+    let disposition = format!("attachment; filename=\"{ascii}\"; filename*=UTF-8''{encoded}");
+    let mut file = response(StatusCode::OK, "application/octet-stream", content);
+    file.extensions_mut().insert(Download);
+    with(file, header::CONTENT_DISPOSITION, &disposition)
+}
+
+/// Sets the session cookie for the link at `path`. It ends when the browser is closed.
+pub(super) fn with_session(response: Response, path: &str, session: &[u8]) -> Response {
+    let token = HEXLOWER.encode(session);
+    let cookie = format!("{COOKIE}={token}; Path={path}; Secure; HttpOnly; SameSite=Lax");
+    with(response, header::SET_COOKIE, &cookie)
+}
+
+/// Returns the session token of a request, which is empty if it has none.
+pub(super) fn session(fields: &HeaderMap) -> Bytes {
+    let values = fields.get_all(header::COOKIE).iter();
+    let mut cookies = values.filter_map(|v| v.to_str().ok()).flat_map(|v| v.split(';'));
+    let token = cookies.find_map(|c| c.trim().strip_prefix(COOKIE)?.strip_prefix('='));
+    let token = token.and_then(|token| HEXLOWER.decode(token.as_bytes()).ok());
+    token.unwrap_or_default().into()
+}
+
+/// Returns the language that the browser prefers among ours (RFC 9110 section 12.5.4).
+pub(super) fn language(fields: &HeaderMap) -> Option<Language> {
+    let wanted = fields.get(header::ACCEPT_LANGUAGE)?.to_str().ok()?;
+    let mut best = (None, 0.0);
+    for range in wanted.to_ascii_lowercase().split(',') {
+        let (tag, weight) = range.split_once(';').unwrap_or((range, "q=1"));
+        let weight = weight.trim().trim_start_matches("q=").parse::<f32>().unwrap_or(0.0);
+        let language = match tag.trim().split('-').next() {
+            Some("en") => Language::English,
+            Some("de") => Language::German,
+            _ => continue,
+        };
+        if weight > best.1 {
+            best = (Some(language), weight);
+        }
+    }
+    best.0
+}
