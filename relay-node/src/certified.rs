@@ -14,6 +14,8 @@ mod answers;
 mod certifier;
 mod keys;
 mod letters;
+mod receipt;
+mod reply;
 mod store;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]

@@ -225,6 +225,7 @@ fn state_name(record: &v1::CertifiedRecord) -> &'static str {
     match record.state() {
         State::Released => "accepted",
         State::Refused => "refused",
+        State::Expired if record.bounce.is_some() => "bounced",
         State::Expired => "not answered",
         State::Offered => "offered",
         State::Submitted | State::Unspecified => "submitted",
@@ -243,6 +244,7 @@ fn json_of(record: &v1::CertifiedRecord) -> Value {
         "offer": record.offer,
         "answer": record.answer,
         "log": record.entries,
+        "bounce": record.bounce.as_ref().map(|b| json!({ "status": b.status, "diagnostic": b.diagnostic })),
     })
 }
 

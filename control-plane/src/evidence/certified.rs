@@ -141,6 +141,18 @@ impl CertifiedRpc {
         commit(&self.proposer, op).await
     }
 
+    /// Retries a queued message whose offer has ended. If that fails, its next scheduled attempt
+    /// finds the outcome anyway.
+    async fn wake(&self, id: MessageId) {
+        let wake = Op::Retry(v1::RetryOp {
+            ids: vec![id.as_bytes().to_vec().into()],
+            actor: "certified delivery".to_owned(),
+        });
+        if let Err(e) = self.proposer.propose(id.shard().group(), wake).await {
+            tracing::debug!(message_id = %id, error = %e, "a certified message waits for its next attempt");
+        }
+    }
+
     /// Returns whether the delivery exists. Polls briefly, because the local replica may lag.
     async fn knows(&self, o: &v1::FollowOfferOp) -> Result<bool, Status> {
         let (id, meta) = (message(&o.message)?, self.groups.meta());
@@ -219,7 +231,11 @@ impl Certified for CertifiedRpc {
         if !self.knows(&request).await? {
             return Ok(Response::new(v1::CertifiedRecord::default()));
         }
+        let (id, is_bounce) = (message(&request.message)?, request.bounce.is_some());
         let record = self.commit(Op::FollowOffer(request)).await?;
+        if is_bounce && record.bounce.is_some() {
+            self.wake(id).await;
+        }
         Ok(Response::new(evidence::certified::shown(record)))
     }
 
@@ -234,15 +250,7 @@ impl Certified for CertifiedRpc {
             return Err(Status::invalid_argument(why));
         }
         let record = self.commit(Op::AnswerOffer(request)).await?;
-        // Retry the queued message, which is waiting for this answer. If that fails, its next
-        // scheduled attempt finds the answer anyway.
-        let wake = Op::Retry(v1::RetryOp {
-            ids: vec![record.message.clone()],
-            actor: "certified delivery".to_owned(),
-        });
-        if let Err(e) = self.proposer.propose(id.shard().group(), wake).await {
-            tracing::debug!(message_id = %id, error = %e, "an accepted message waits for its next attempt");
-        }
+        self.wake(id).await;
         self.caught_up(&record).await?;
         self.reply(record).map(Response::new)
     }
@@ -267,6 +275,7 @@ impl Certified for CertifiedRpc {
                     Err(_) => may_write = false,
                 }
             }
+            record.summary = None;
             records.push(evidence::certified::shown(record));
         }
         Ok(Response::new(v1::ListCertifiedReply {
@@ -285,7 +294,8 @@ impl Certified for CertifiedRpc {
         let found = blocking::in_place(|| evidence::certified::find(&meta, id, request.recipient));
         match found.map_err(unreadable)? {
             Some(record) => {
-                let record = self.settled(&record).await.unwrap_or(record);
+                let mut record = self.settled(&record).await.unwrap_or(record);
+                record.summary = None;
                 self.caught_up(&record).await?;
                 self.reply(record).map(Response::new)
             }

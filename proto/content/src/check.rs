@@ -70,6 +70,22 @@ fn first_plain_text(message: &[u8]) -> Option<String> {
     Some(String::from_utf8_lossy(&text).into_owned())
 }
 
+/// Returns the first HTML part, unless a plain text part precedes it. If the message is signed, only
+/// the signed content is searched.
+pub fn readable_html(message: &[u8]) -> Option<String> {
+    match outermost(message) {
+        Layer::Open(_, content) => leading_html(&content),
+        Layer::None | Layer::Closed(_) => leading_html(message),
+    }
+}
+
+fn leading_html(message: &[u8]) -> Option<String> {
+    let is_text = |kind: &str| matches!(kind, "text/plain" | "text/html");
+    let first = entities(message).find(|(_, content_type)| is_text(&content_type.kind));
+    let (entity, _) = first.filter(|(_, content_type)| content_type.kind == "text/html")?;
+    Some(String::from_utf8_lossy(&entity.decoded()?).into_owned())
+}
+
 /// Whether a signature or encryption covers the whole body, valid or not.
 pub fn is_protected(message: &[u8]) -> bool {
     !matches!(outermost(message), Layer::None)

@@ -45,8 +45,8 @@ mod smime;
 mod trust;
 
 pub use check::{
-    check, is_encrypted, is_protected, may_be_encrypted, readable_text, sender, signs_header,
-    visible_recipients,
+    check, is_encrypted, is_protected, may_be_encrypted, readable_html, readable_text, sender,
+    signs_header, visible_recipients,
 };
 pub use crl_service::answer_revocation_request;
 pub use dates::expiring;

@@ -8,17 +8,25 @@
 //!  answer    accepts or refuses it, before reading      signed by the recipient or its domain
 //!  entry     logs each step; the last one publishes the decryption key
 //!  proof     holds all of these in one file, for verification
-//!  letter    the mails that carry offers and answers
+//!  letter    finds offers and answers in mails
+//!  reply     reads what a person wrote in an answer
+//!  bounce    recognises the DSN of an offer
 //! ```
 mod answer;
+mod bounce;
 mod letter;
 mod offer;
 mod proof;
+mod reply;
 
 pub use answer::{DomainAnswer, has_offer_id, verb, word};
-pub use letter::{FIELD, Letter, OFFER_ID_PREFIX, answered, attachment};
+pub use bounce::{FailedRecipient, OfferDsn, TOKEN_FIELD, bounce_token};
+pub use letter::{
+    FIELD, OFFER_FILE, OFFER_ID_PREFIX, SEALED_FILE, answered, attachment, read_offer,
+};
 pub use offer::{Offer, Secret};
 pub use proof::{Assurance, Finding, Logged, Outcome, Proof, ProofError, verify};
+pub use reply::ReplyText;
 
 use crate::hex;
 use sealane_types::MessageId;

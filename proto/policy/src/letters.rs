@@ -8,7 +8,7 @@ use crate::{
 use schemars::JsonSchema;
 use sealane_letters::{Language, Style, Texts, TimeZone};
 use sealane_records::v1::{self, letters::Language as StoredLanguage};
-use sealane_types::Mailbox;
+use sealane_types::{Mailbox, ReversePath};
 use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 
@@ -27,6 +27,16 @@ impl PolicySnapshot {
         let served = sender.and_then(|sender| self.domains().of(&sender));
         let style = served.and_then(|served| served.letters.as_deref());
         style.unwrap_or_else(|| LazyLock::force(&DEFAULT_STYLE))
+    }
+
+    /// Whether a Content document has roots or keys for mail from the address `from` to `to`.
+    /// Without one, no signed reply to an offer can count.
+    pub fn trusts_signatures(&self, from: &str, to: &str) -> bool {
+        let (Ok(from), Ok(to)) = (ReversePath::parse(from), Mailbox::parse(to)) else {
+            return false;
+        };
+        let mut documents = self.content_rules(&from, &to).map(|rule| rule.document());
+        documents.any(|d| !d.roots_pem.is_empty() || !d.openpgp_keys.is_empty())
     }
 }
 

@@ -30,6 +30,7 @@ pub(super) use callout::RecipientVerifier;
 pub(super) use check::{Chunk, Context, Message, Needs};
 pub(super) use content::TrustCache;
 pub(crate) use content::trust;
+pub(crate) use flow::text::decode as decode_field_text;
 pub(crate) use inspector::Inspector;
 pub(crate) use relay::listener_role;
 pub(super) use relay::rule as admitting_rule;

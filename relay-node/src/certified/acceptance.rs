@@ -11,9 +11,10 @@ use super::{
 use crate::delivery::{ControlPlane, Lease, LeasedRecipient};
 use anyhow::{Context as _, ensure};
 use sealane_evidence::{
-    certified::{Letter, Offer},
+    certified::{Offer, read_offer},
     sha256,
 };
+use sealane_letters::{DomainAcceptance, Letter};
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::blocking;
 use sealane_wire::v1::CertifiedMail;
@@ -32,16 +33,15 @@ const RETRY_FOR: Duration = Duration::from_secs(3600);
 #[derive(Debug)]
 pub(crate) struct Acceptance {
     offer: Offer,
-    domain: String,
-    /// The signed answer.
-    answer: String,
+    /// The mail with the signed answer.
+    letter: Letter,
     require_tls: bool,
 }
 
 impl Acceptance {
     /// Checks the offer in `mail` and signs the answer. An error is permanent.
     fn new(mail: &[u8], lease: &Lease, policy: &PolicySnapshot) -> anyhow::Result<Self> {
-        let (note, sealed) = Letter::read(mail).context("the mail brings no offer")?;
+        let (note, sealed) = read_offer(mail).context("the mail brings no offer")?;
         let offer = offer_of(&note).context("the offer cannot be read")?;
         let is_named = |r: &LeasedRecipient| {
             let alias = r.orcpt.strip_prefix("rfc822;").unwrap_or_default();
@@ -61,10 +61,13 @@ impl Acceptance {
         let domain = lease.destination.as_str();
         let answer = keys::accept(policy, domain, offer.id());
         let answer = answer.with_context(|| format!("{domain} has no DKIM key that is in use"))?;
+        let recipient = offer.to.as_str();
+        let mut letter =
+            DomainAcceptance { domain, recipient }.letter(policy.letter_style(recipient));
+        letter.attach(answers::DOMAIN, answer.into_bytes());
         Ok(Self {
             offer,
-            domain: domain.to_owned(),
-            answer,
+            letter,
             require_tls: lease.require_tls,
         })
     }
@@ -111,16 +114,10 @@ impl Certifier {
                 from: mailer_daemon(&self.context.hostname),
                 reverse_path: "",
                 to: from,
-                subject: format!("Certified message accepted for {to}"),
+                fields: Vec::new(),
                 require_tls: acceptance.require_tls,
             };
-            let domain = &acceptance.domain;
-            let letter = Letter {
-                text: format!("{domain} accepts your certified message for {to}.\n"),
-                files: vec![(answers::DOMAIN, acceptance.answer.clone().into_bytes())],
-                ..Default::default()
-            };
-            self.send(addressing, letter)
+            self.send(addressing, acceptance.letter.clone())
         };
         match retry(send).await {
             Ok(()) => tracing::info!(tx, to, "certified message accepted for a domain"),

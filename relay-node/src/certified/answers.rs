@@ -1,199 +1,236 @@
-//! Processes answers to this cluster's certified-delivery offers, before they are delivered to the
-//! original sender.
+//! Processes the answers to this cluster's certified-delivery offers, and the bounces of those
+//! offers, before they are delivered to the original sender.
 use super::{
-    certifier::{Certifier, offer_of, read},
+    certifier::{Certifier, offer_of, read_start},
     keys,
     letters::{Addressing, mailer_daemon},
+    reply::{Reply, ReplyMeaning},
 };
 use crate::delivery::{ControlPlane, Lease};
-use sealane_evidence::certified::{
-    DomainAnswer, Letter, Offer, answered, attachment, has_offer_id, verb,
-};
+use sealane_content::ContentFormat;
+use sealane_evidence::certified::{DomainAnswer, Offer, OfferDsn, answered, attachment};
+use sealane_letters::{AcceptedBy, AnswerFault, InvalidAnswer};
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{blocking, world};
 use sealane_wire::v1::{self, CertifiedMail, certified_record::State};
 
 /// The name of the attachment that carries a domain's automatic answer.
 pub(super) const DOMAIN: &str = "answer.txt";
-/// The size of the largest message that is examined as an answer, in bytes. An answer is only a
-/// keyword, a signature and the quoted offer.
-const MAX_ANSWER_BYTES: u64 = 256 << 10;
+/// The size of the largest answer, in bytes. An answer is only a keyword, a signature and the quoted
+/// offer. Of a larger message, only this much is examined.
+const MAX_ANSWER_BYTES: usize = 256 << 10;
+/// The maximum number of explanations that the recipient of one offer gets. Anybody who has seen the
+/// offer can cause one.
+const MAX_EXPLANATIONS: u32 = 3;
 
-/// The meaning of a reply to an offer.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum ReplyMeaning {
-    /// The reply is ordinary correspondence, and neither accepts nor refuses.
-    Nothing,
-    /// The reply tries to answer the offer, but is invalid for this reason.
-    Invalid(String),
-    /// A valid acceptance or refusal, with the text that is stored as evidence.
-    Answer { accepts: bool, text: String },
+/// A delivery of this cluster to which a leased message refers.
+struct Delivery {
+    offer: Offer,
+    record: v1::CertifiedRecord,
+}
+
+impl Delivery {
+    /// Returns a request that names this delivery and changes nothing.
+    fn request(&self) -> v1::FollowOfferOp {
+        v1::FollowOfferOp {
+            message: self.record.message.clone(),
+            recipient: self.record.recipient,
+            ..Default::default()
+        }
+    }
 }
 
 impl Certifier {
-    /// Records the answer in a leased message, if it has one. Returns true for a domain's automatic
-    /// answer, which need not be delivered. All other messages are delivered as usual.
+    /// Records the answer or the bounce in a leased message, if it has one. Returns true if the
+    /// message need not be delivered, because the sender gets a receipt or a bounce in its place.
     pub(super) async fn answered<C: ControlPlane>(
         &self,
         control: &C,
         lease: &Lease,
         policy: &PolicySnapshot,
     ) -> anyhow::Result<bool> {
-        if lease.size > MAX_ANSWER_BYTES {
-            return Ok(false);
-        }
-        let mail = read(control, lease, MAX_ANSWER_BYTES).await?;
-        let Some((id, recipient)) = blocking::if_large(mail.len(), || answered(&mail)) else {
+        let mail = read_start(control, lease, MAX_ANSWER_BYTES).await?;
+        let (dsn, replied) =
+            blocking::if_large(mail.len(), || (OfferDsn::parse(&mail), answered(&mail)));
+        let Some((id, recipient)) = dsn.as_ref().map(|dsn| dsn.delivery).or(replied) else {
             return Ok(false);
         };
-        let message: bytes::Bytes = id.as_bytes().to_vec().into();
         let known = self.store.follow(v1::FollowOfferOp {
-            message: message.clone(),
+            message: id.as_bytes().to_vec().into(),
             recipient,
-            sent: false,
             ..Default::default()
         });
-        // If we have no such offer, the answer concerns another cluster.
-        let Some(offer) = offer_of(&known.await?.offer) else {
+        let record = known.await?;
+        // If we have no such offer, the message concerns another cluster.
+        let Some(offer) = offer_of(&record.offer) else {
             return Ok(false);
         };
-        let (accepts, text) = match self.evaluate(&mail, &offer, policy).await? {
-            ReplyMeaning::Nothing => return Ok(false),
-            ReplyMeaning::Invalid(why) => {
-                tracing::info!(
-                    tx = offer.tx,
-                    why,
-                    "an answer to a certified message does not count"
-                );
-                if lease.attempt() == 1 {
-                    self.explain(&offer, &why).await?;
-                }
-                return Ok(false);
-            }
-            ReplyMeaning::Answer { accepts, text } => (accepts, text),
+        let delivery = Delivery { offer, record };
+        if let Some(dsn) = dsn {
+            return self.record_bounce(&delivery, &dsn).await;
+        }
+        if let Some(file) = blocking::if_large(mail.len(), || attachment(&mail, DOMAIN)) {
+            let text = String::from_utf8_lossy(&file);
+            return self.record_domain_answer(&delivery, &text, policy).await;
+        }
+        let reply = Reply {
+            mail: &mail,
+            is_whole: mail.len() as u64 == lease.size,
+            has_null_sender: lease.reverse_path.mailbox().is_none(),
         };
-        let is_of_domain = DomainAnswer::parse(&text).is_some();
-        let reply = self.store.answer(v1::AnswerOfferOp {
-            message,
-            recipient,
-            offer_id: offer.id().to_vec().into(),
-            accepts,
-            answer: text.clone(),
+        let fault = self.record_reply(&delivery, reply, policy).await?;
+        if let Some(fault) = fault.filter(|_| lease.attempt() == 1) {
+            self.explain(&delivery, &fault, policy).await?;
+        }
+        Ok(false)
+    }
+
+    /// Ends an offer that has bounced. Returns whether it ended for that reason.
+    async fn record_bounce(&self, delivery: &Delivery, dsn: &OfferDsn) -> anyhow::Result<bool> {
+        let Some(failure) = dsn.failure_of(&delivery.offer) else {
+            return Ok(false);
+        };
+        let bounce = v1::OfferBounce {
+            status: failure.status.map(|s| s.to_string()).unwrap_or_default(),
+            diagnostic: failure.diagnostic.clone(),
+        };
+        let ended = self.store.follow(v1::FollowOfferOp {
+            bounce: Some(bounce),
+            ..delivery.request()
         });
-        let reply = reply.await?;
-        let record = reply.record.unwrap_or_default();
-        match record.state() {
-            // A different answer was recorded earlier, and only the first one counts.
-            _ if !record.answer.is_empty() && record.answer != text => {}
-            State::Released => self.send_receipt(&offer, reply.proof).await?,
-            State::Expired if !is_of_domain => {
-                self.explain(&offer, "it came too late").await?;
-            }
-            _ => {}
+        let has_ended = ended.await?.bounce.is_some();
+        if has_ended {
+            tracing::info!(
+                tx = delivery.offer.tx,
+                "the offer of a certified message bounced"
+            );
         }
-        Ok(is_of_domain)
+        Ok(has_ended)
     }
 
-    async fn evaluate(
+    /// Records a domain's automatic answer. Returns whether `text` is a valid one.
+    async fn record_domain_answer(
         &self,
-        mail: &[u8],
-        offer: &Offer,
+        delivery: &Delivery,
+        text: &str,
         policy: &PolicySnapshot,
-    ) -> anyhow::Result<ReplyMeaning> {
-        if let Some(file) = blocking::if_large(mail.len(), || attachment(mail, DOMAIN)) {
-            let text = String::from_utf8_lossy(&file).into_owned();
-            let Some(answer) = DomainAnswer::parse(&text) else {
-                return Ok(ReplyMeaning::Nothing);
-            };
-            let fits = answer.offer == offer.id() && answer.speaks_for(&offer.to);
-            if !fits || !keys::is_of_domain(&answer, policy, &self.context.resolver).await? {
-                tracing::warn!(
-                    tx = offer.tx,
-                    domain = answer.domain,
-                    "an answer is not signed with a key of the domain"
-                );
-                return Ok(ReplyMeaning::Nothing);
-            }
-            return Ok(ReplyMeaning::Answer {
-                accepts: true,
-                text,
-            });
+    ) -> anyhow::Result<bool> {
+        let offer = &delivery.offer;
+        let Some(answer) = DomainAnswer::parse(text) else {
+            return Ok(false);
+        };
+        let fits = answer.offer == offer.id() && answer.speaks_for(&offer.to);
+        if !fits || !keys::is_of_domain(&answer, policy, &self.context.resolver).await? {
+            tracing::warn!(
+                tx = offer.tx,
+                domain = answer.domain,
+                "an answer is not signed with a key of the domain"
+            );
+            return Ok(false);
         }
-        let now = world::now_ms() / 1000;
-        Ok(blocking::in_place(|| of_person(mail, offer, policy, now)))
+        let signer = AcceptedBy::Domain {
+            name: &answer.domain,
+        };
+        self.record_answer(delivery, true, text, signer, policy)
+            .await?;
+        Ok(true)
     }
 
-    /// Mails the receipt, `receipt`, to the sender of an accepted message.
-    async fn send_receipt(&self, offer: &Offer, receipt: String) -> anyhow::Result<()> {
-        let Offer { tx, to, from, .. } = offer;
-        let letter = Letter {
-            text: format!(
-                "{to} accepted your certified message and can read it now.\n\n\
-                 The attached file is your receipt. Keep it with the message. Anybody can check\n\
-                 it, without asking us:\n\n\
-                 sealane certified verify receipt.json --message MESSAGE.eml\n"
-            ),
-            files: vec![("receipt.json", receipt.into_bytes())],
-            ..Default::default()
+    /// Records a person's reply if it is a valid answer. Returns what the recipient should be told.
+    async fn record_reply(
+        &self,
+        delivery: &Delivery,
+        reply: Reply<'_>,
+        policy: &PolicySnapshot,
+    ) -> anyhow::Result<Option<AnswerFault>> {
+        let (offer, now) = (&delivery.offer, world::now_ms() / 1000);
+        match blocking::in_place(|| reply.meaning(offer, policy, now)) {
+            ReplyMeaning::Nothing => Ok(None),
+            ReplyMeaning::Invalid(fault) => Ok(match delivery.record.state() {
+                State::Submitted | State::Offered => Some(fault),
+                State::Expired => Some(AnswerFault::TooLate),
+                State::Released | State::Refused | State::Unspecified => None,
+            }),
+            ReplyMeaning::Answer {
+                accepts,
+                text,
+                format,
+            } => {
+                let anchors = keys::trust_anchors(format, offer, policy);
+                let signer = match format {
+                    ContentFormat::Openpgp => AcceptedBy::Openpgp { keys: &anchors },
+                    ContentFormat::Smime | ContentFormat::Pem => {
+                        AcceptedBy::Smime { roots: &anchors }
+                    }
+                };
+                let state = self
+                    .record_answer(delivery, accepts, &text, signer, policy)
+                    .await?;
+                Ok((state == State::Expired).then_some(AnswerFault::TooLate))
+            }
+        }
+    }
+
+    /// Logs a valid answer, sends the receipt if it releases the message, and returns the new state.
+    async fn record_answer(
+        &self,
+        delivery: &Delivery,
+        accepts: bool,
+        text: &str,
+        signer: AcceptedBy<'_>,
+        policy: &PolicySnapshot,
+    ) -> anyhow::Result<State> {
+        let recorded = self.store.answer(v1::AnswerOfferOp {
+            message: delivery.record.message.clone(),
+            recipient: delivery.record.recipient,
+            offer_id: delivery.offer.id().to_vec().into(),
+            accepts,
+            answer: text.to_owned(),
+        });
+        let recorded = recorded.await?;
+        let record = recorded.record.as_ref();
+        let state = record.map_or(State::Unspecified, v1::CertifiedRecord::state);
+        // A different answer may have been recorded earlier, and only the first one counts.
+        if state == State::Released && record.is_some_and(|record| record.answer == text) {
+            self.send_receipt(&delivery.offer, &recorded, signer, policy)
+                .await?;
+        }
+        Ok(state)
+    }
+
+    /// Mails an explanation of why a reply does not count. It always goes to the recipient of the
+    /// offer, whoever sent the reply.
+    async fn explain(
+        &self,
+        delivery: &Delivery,
+        fault: &AnswerFault,
+        policy: &PolicySnapshot,
+    ) -> anyhow::Result<()> {
+        let offer = &delivery.offer;
+        tracing::info!(tx = offer.tx, why = ?fault, "an answer to a certified message does not count");
+        let counted = self.store.follow(v1::FollowOfferOp {
+            explained: true,
+            ..delivery.request()
+        });
+        if counted.await?.explanations > MAX_EXPLANATIONS {
+            return Ok(());
+        }
+        let explanation = InvalidAnswer {
+            sender: &offer.from,
+            fault,
+            answer_by: offer.answer_by,
+            link: None,
         };
         let addressing = Addressing {
-            tx,
+            tx: &offer.tx,
             kind: CertifiedMail::Unspecified,
             from: mailer_daemon(&self.context.hostname),
             reverse_path: "",
-            to: from,
-            subject: format!("Receipt: {to} accepted your message"),
+            to: &offer.to,
+            fields: Vec::new(),
             require_tls: false,
         };
+        let letter = explanation.letter(policy.letter_style(&offer.from));
         self.send(addressing, letter).await
-    }
-
-    /// Mails an explanation of why an answer is invalid. It always goes to the recipient of the
-    /// offer, whoever sent the answer.
-    async fn explain(&self, offer: &Offer, why: &str) -> anyhow::Result<()> {
-        let Offer { tx, to, from, .. } = offer;
-        let letter = Letter {
-            text: format!(
-                "Your answer to the certified message from {from} does not count:\n{why}.\n\n\
-                 Reply to the offer once more, with your signature (S/MIME or OpenPGP) and the\n\
-                 word ACCEPT or REFUSE on a line of its own.\n"
-            ),
-            ..Default::default()
-        };
-        let addressing = Addressing {
-            tx,
-            kind: CertifiedMail::Unspecified,
-            from: mailer_daemon(&self.context.hostname),
-            reverse_path: "",
-            to,
-            subject: "Your answer does not count yet".to_owned(),
-            require_tls: false,
-        };
-        self.send(addressing, letter).await
-    }
-}
-
-/// Evaluates a person's reply. It is a valid answer if it has the keyword to accept or refuse,
-/// quotes the offer's number, and is signed by the offer's recipient.
-pub(super) fn of_person(
-    mail: &[u8],
-    offer: &Offer,
-    policy: &PolicySnapshot,
-    now: u64,
-) -> ReplyMeaning {
-    let text = sealane_content::readable_text(mail).unwrap_or_default();
-    let Some(accepts) = verb(&text) else {
-        return ReplyMeaning::Nothing;
-    };
-    if !has_offer_id(&text, &offer.id()) {
-        let why = "it lacks the number of the offer. Leave the text of the offer below your answer";
-        return ReplyMeaning::Invalid(why.to_owned());
-    }
-    if let Err(why) = keys::is_signed_by(mail, &offer.to, &offer.from, policy, now) {
-        return ReplyMeaning::Invalid(why);
-    }
-    match String::from_utf8(mail.to_vec()) {
-        Ok(text) => ReplyMeaning::Answer { accepts, text },
-        Err(_) => ReplyMeaning::Invalid("it has bytes that are not UTF-8".to_owned()),
     }
 }

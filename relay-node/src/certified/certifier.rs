@@ -3,6 +3,7 @@
 use super::{
     MAX_CERTIFIED_BYTES,
     letters::{self, Addressing},
+    receipt,
     store::Cluster,
 };
 use crate::delivery::{
@@ -13,13 +14,14 @@ use futures_util::StreamExt;
 use sealane_client::{Members, SubmitClient};
 use sealane_evidence::{
     SigningKey,
-    certified::{Letter, Offer, Secret, tx},
-    note, sha256,
+    certified::{FIELD, OFFER_FILE, Offer, SEALED_FILE, Secret, TOKEN_FIELD, bounce_token, tx},
+    hex, note, sha256,
 };
+use sealane_letters::{CertifiedStatus, Letter};
 use sealane_next_hop::Resolver;
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::blocking;
-use sealane_types::TraceContext;
+use sealane_types::{EnhancedStatus, TraceContext};
 use sealane_wire::v1::{self, CertifiedMail, certified_record::State};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, watch};
@@ -81,15 +83,27 @@ pub(super) async fn read<C: ControlPlane>(
     max_bytes: u64,
 ) -> anyhow::Result<Vec<u8>> {
     ensure!(lease.size <= max_bytes, "the message is too long");
+    read_start(control, lease, usize::try_from(lease.size)?).await
+}
+
+/// Fetches the content of a leased message, up to its first `max_bytes` bytes.
+pub(super) async fn read_start<C: ControlPlane>(
+    control: &C,
+    lease: &Lease,
+    max_bytes: usize,
+) -> anyhow::Result<Vec<u8>> {
+    let wanted = usize::try_from(lease.size).map_or(max_bytes, |size| size.min(max_bytes));
+    let is_whole = wanted as u64 == lease.size;
     let mut pieces = control.fetch_body(lease, TraceContext::default()).await?;
-    let mut content = Vec::with_capacity(usize::try_from(lease.size)?);
+    let mut content = Vec::with_capacity(wanted);
     while let Some(piece) = pieces.next().await {
         content.extend_from_slice(&piece?);
+        if !is_whole && content.len() >= wanted {
+            content.truncate(wanted);
+            break;
+        }
     }
-    ensure!(
-        content.len() as u64 == lease.size,
-        "the content came in part"
-    );
+    ensure!(content.len() == wanted, "the content came in part");
     Ok(content)
 }
 
@@ -99,21 +113,35 @@ pub(super) fn offer_of(note: &str) -> Option<Offer> {
     Offer::parse(note.get(..text.len() + 1)?)
 }
 
-/// Maps the state of an offer to a deferral or failure for its recipient. Returns `None` if the
+/// Maps the record of an offer to a deferral or failure for its recipient. Returns `None` if the
 /// message may be delivered.
-fn settled(to: &str, state: &anyhow::Result<State>) -> Option<HopFailure> {
-    Some(match state {
-        Ok(State::Released) => return None,
-        Ok(State::Refused) => {
-            HopFailure::own((5, 7, 1), format!("{to} refuses this certified message"))
-        }
-        Ok(State::Expired) => {
-            let why = format!("{to} did not accept this certified message in time");
-            HopFailure::own((5, 4, 7), why)
-        }
-        Ok(_) => HopFailure::own((4, 7, 0), format!("certified: waits until {to} accepts it")),
-        Err(e) => HopFailure::own((4, 3, 0), format!("certified: {e:#}")),
-    })
+fn settled(to: &str, record: &anyhow::Result<v1::CertifiedRecord>) -> Option<HopFailure> {
+    let record = match record {
+        Ok(record) => record,
+        Err(e) => return Some(HopFailure::own((4, 3, 0), format!("certified: {e:#}"))),
+    };
+    let (code, status) = match (record.state(), &record.bounce) {
+        (State::Released, _) => return None,
+        (State::Expired, Some(bounce)) => return Some(offer_bounced(to, bounce)),
+        (State::Expired, None) => ((5, 4, 7), CertifiedStatus::Unanswered),
+        (State::Refused, _) => ((5, 7, 1), CertifiedStatus::Refused),
+        _ => ((4, 7, 0), CertifiedStatus::Open),
+    };
+    Some(HopFailure::own(code, status.diagnostic(to)))
+}
+
+fn offer_bounced(to: &str, bounce: &v1::OfferBounce) -> HopFailure {
+    // Only a status about the address or the mailbox is true of the message as well. One about the
+    // network would also count against the destination, which this attempt has not contacted.
+    let code = match bounce.status.parse::<EnhancedStatus>() {
+        Ok(EnhancedStatus(_, subject @ (1 | 2), detail)) => (5, subject, detail),
+        _ => (5, 0, 0),
+    };
+    let text = CertifiedStatus::OfferBounced.diagnostic(to);
+    HopFailure::own(
+        code,
+        format!("{text} ({}): {}", bounce.status, bounce.diagnostic),
+    )
 }
 
 impl Certifier {
@@ -167,7 +195,11 @@ impl Certifier {
             let state = Box::pin(self.offered(control, lease, policy, recipient)).await;
             states.push((recipient, state));
         }
-        let waits = |state: &anyhow::Result<State>| matches!(state, Ok(State::Offered));
+        let waits = |record: &anyhow::Result<v1::CertifiedRecord>| {
+            record
+                .as_ref()
+                .is_ok_and(|record| record.state() == State::Offered)
+        };
         for pause in POLL_PAUSES {
             if !states.iter().any(|(_, state)| waits(state)) {
                 break;
@@ -198,17 +230,17 @@ impl Certifier {
         lease: &Lease,
         recipient: &LeasedRecipient,
         sent: bool,
-    ) -> anyhow::Result<State> {
+    ) -> anyhow::Result<v1::CertifiedRecord> {
         let delivery = v1::FollowOfferOp {
             message: lease.key.id.as_bytes().to_vec().into(),
             recipient: recipient.number,
             sent,
             ..Default::default()
         };
-        Ok(self.store.follow(delivery).await?.state())
+        self.store.follow(delivery).await
     }
 
-    /// Sends the offer to `recipient` unless an earlier attempt did, and returns the state of the
+    /// Sends the offer to `recipient` unless an earlier attempt did, and returns the record of the
     /// offer.
     async fn offered<C: ControlPlane>(
         &self,
@@ -216,11 +248,11 @@ impl Certifier {
         lease: &Lease,
         policy: &PolicySnapshot,
         recipient: &LeasedRecipient,
-    ) -> anyhow::Result<State> {
+    ) -> anyhow::Result<v1::CertifiedRecord> {
         if lease.attempt() > 1 {
-            let state = self.follow(lease, recipient, false).await?;
-            if !matches!(state, State::Unspecified | State::Submitted) {
-                return Ok(state);
+            let record = self.follow(lease, recipient, false).await?;
+            if !matches!(record.state(), State::Unspecified | State::Submitted) {
+                return Ok(record);
             }
         }
         let _permit = self.permits.acquire().await?;
@@ -249,6 +281,7 @@ impl Certifier {
             release_by: answer_by + RELEASE_PERIOD_SECONDS,
             tx,
         };
+        let summary = blocking::if_large(message.len(), || receipt::summary(&message));
         drop(message);
         let note = note::sign(&offer.text(), &key);
         let made = v1::OfferMessageOp {
@@ -256,11 +289,12 @@ impl Certifier {
             recipient: recipient.number,
             offer: note.clone(),
             key: secret.bytes().to_vec().into(),
+            summary: Some(summary),
             ..Default::default()
         };
-        let state = self.store.offer(made).await?.state();
-        if state != State::Submitted {
-            return Ok(state);
+        let record = self.store.offer(made).await?;
+        if record.state() != State::Submitted {
+            return Ok(record);
         }
         let addressing = Addressing {
             tx: &offer.tx,
@@ -268,10 +302,13 @@ impl Certifier {
             from: offer.from.clone(),
             reverse_path: &offer.from,
             to: &offer.to,
-            subject: format!("Certified message from {}", offer.from),
+            fields: vec![
+                (FIELD, offer.tx.clone()),
+                (TOKEN_FIELD, bounce_token(&offer)),
+            ],
             require_tls: lease.require_tls,
         };
-        let letter = Letter::offer(&offer, &note, sealed);
+        let letter = offer_letter(&offer, note, sealed, None, policy);
         self.send(addressing, letter).await?;
         tracing::info!(message_id = %id, to = offer.to, "certified message offered");
         self.follow(lease, recipient, true).await
@@ -292,7 +329,32 @@ impl Certifier {
     }
 }
 
-/// Returns "delivered" outcomes for an automatic answer that this relay has consumed instead of
+/// Writes the mail that carries an offer. `note` is the signed offer, `sealed` the encrypted message,
+/// and `link` the URL of the page on which the recipient can answer.
+pub(super) fn offer_letter(
+    offer: &Offer,
+    note: String,
+    sealed: Vec<u8>,
+    link: Option<&str>,
+    policy: &PolicySnapshot,
+) -> Letter {
+    let number = hex(&offer.id());
+    let facts = sealane_letters::Offer {
+        sender: &offer.from,
+        recipient: &offer.to,
+        sent: offer.sent,
+        answer_by: offer.answer_by,
+        number: &number,
+        link,
+        trusts_signatures: policy.trusts_signatures(&offer.to, &offer.from),
+    };
+    let mut letter = facts.letter(policy.letter_style(&offer.from));
+    letter.attach(OFFER_FILE, note.into_bytes());
+    letter.attach(SEALED_FILE, sealed);
+    letter
+}
+
+/// Returns "delivered" outcomes for an answer or a bounce that this relay has consumed instead of
 /// relaying it.
 fn taken(lease: &Lease) -> Vec<RecipientOutcome> {
     let mut outcomes = HopFailure::own((2, 0, 0), "certified: answer recorded").for_all(lease);
@@ -310,7 +372,13 @@ mod tests {
 
     #[test]
     fn without_an_answer_from_the_log_nothing_is_delivered() {
-        let kind = |state| settled("bob@b.example", &state).map(|failure| failure.kind);
+        let record = |state: State| v1::CertifiedRecord {
+            state: state.into(),
+            ..Default::default()
+        };
+        let kind = |state: anyhow::Result<State>| {
+            settled("bob@b.example", &state.map(record)).map(|failure| failure.kind)
+        };
         for (state, expected) in [
             (Ok(State::Released), None),
             (Ok(State::Offered), Some(OutcomeKind::Deferred)),
@@ -325,6 +393,25 @@ mod tests {
         ] {
             let text = format!("{state:?}");
             assert_eq!(kind(state), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_bounced_offer_fails_its_message_with_the_status_of_the_address() {
+        for (given, expected) in [
+            ("5.1.1", "5.1.1"),
+            ("4.2.2", "5.2.2"),
+            ("4.4.1", "5.0.0"),
+            ("", "5.0.0"),
+        ] {
+            let bounce = v1::OfferBounce {
+                status: given.into(),
+                diagnostic: "bob refuses this certified message".into(),
+            };
+            let reply = offer_bounced("bob@b.example", &bounce).reply;
+            assert_eq!(reply.enhanced.unwrap().to_string(), expected);
+            let status = CertifiedStatus::of_diagnostic(&reply.text);
+            assert_eq!(status, Some(CertifiedStatus::OfferBounced));
         }
     }
 }

@@ -1,11 +1,13 @@
 //! Signing and verification of answers to certified-delivery offers.
-use sealane_content::{Signed, SignerRule, Trust};
+use sealane_content::{ContentFormat, Signed, SignerRule, Trust};
 use sealane_dkim::Key;
-use sealane_evidence::certified::DomainAnswer;
+use sealane_evidence::certified::{DomainAnswer, Offer};
+use sealane_letters::AnswerFault;
 use sealane_next_hop::{Missing, Resolver};
 use sealane_policy::{PolicySnapshot, in_use};
 use sealane_runtime::pem;
 use sealane_types::{Mailbox, ReversePath};
+use sealane_wire::v1;
 
 /// Signs an acceptance of `offer` on behalf of the users of `domain`. Returns `None` if the domain
 /// has no usable active DKIM key.
@@ -49,27 +51,46 @@ pub(super) async fn is_of_domain(
     }
 }
 
-/// Checks that `mail` is from the offer's `recipient` and bears that person's valid signature. The
-/// trusted roots, keys and revocation lists are those of all Content documents that apply to mail
-/// from `recipient` to `sender`.
-pub(super) fn is_signed_by(
+/// Returns the Content documents that apply to mail from the offer's recipient to its sender.
+fn documents<'a>(offer: &Offer, policy: &'a PolicySnapshot) -> Vec<&'a v1::ContentDocument> {
+    let (Ok(from), Ok(to)) = (ReversePath::parse(&offer.to), Mailbox::parse(&offer.from)) else {
+        return Vec::new();
+    };
+    let rules = policy.content_rules(&from, &to);
+    rules.map(|rule| rule.document()).collect()
+}
+
+/// Returns the certificates or keys that are trusted for an answer in `format`, as one file.
+pub(super) fn trust_anchors(
+    format: ContentFormat,
+    offer: &Offer,
+    policy: &PolicySnapshot,
+) -> String {
+    let mut file = String::new();
+    for document in documents(offer, policy) {
+        let text = match format {
+            ContentFormat::Openpgp => document.openpgp_keys.trim(),
+            ContentFormat::Smime | ContentFormat::Pem => document.roots_pem.trim(),
+        };
+        if !text.is_empty() {
+            file.push_str(text);
+            file.push('\n');
+        }
+    }
+    file
+}
+
+/// Checks that `mail` bears a valid signature of its author, and returns the format. The trusted
+/// roots, keys and revocation lists are those of all [`documents`] for the offer.
+pub(super) fn check_signature(
     mail: &[u8],
-    recipient: &str,
-    sender: &str,
+    offer: &Offer,
     policy: &PolicySnapshot,
     now: u64,
-) -> Result<(), String> {
-    let from = sealane_content::sender(mail).unwrap_or_default();
-    if !from.eq_ignore_ascii_case(recipient) {
-        return Err(format!("it is not from {recipient}"));
-    }
-    let (Ok(path), Ok(to)) = (ReversePath::parse(recipient), Mailbox::parse(sender)) else {
-        return Err("an address cannot be read".to_owned());
-    };
+) -> Result<ContentFormat, AnswerFault> {
     let mut trust = Trust::new(SignerRule::Address);
     let mut revocations = String::new();
-    for rule in policy.content_rules(&path, &to) {
-        let document = rule.document();
+    for document in documents(offer, policy) {
         if let Ok(more) = trust.clone().with_roots(document.roots_pem.as_bytes()) {
             trust = more;
         }
@@ -81,12 +102,14 @@ pub(super) fn is_signed_by(
     }
     if !revocations.trim().is_empty() {
         let more = trust.with_revocations(revocations.as_bytes());
-        trust = more.map_err(|e| e.to_string())?;
+        trust = more.map_err(|e| AnswerFault::BadSignature(e.to_string()))?;
     }
     let findings = sealane_content::check(mail, &trust, now);
     match findings.first() {
-        Some(found) if found.signed == Signed::Pass => Ok(()),
-        Some(found) if !found.reason.is_empty() => Err(found.reason.clone()),
-        _ => Err("it is not signed".to_owned()),
+        Some(found) if found.signed == Signed::Pass => Ok(found.kind),
+        Some(found) if !found.reason.is_empty() => {
+            Err(AnswerFault::BadSignature(found.reason.clone()))
+        }
+        _ => Err(AnswerFault::Unsigned),
     }
 }

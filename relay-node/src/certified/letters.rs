@@ -1,9 +1,11 @@
-//! The messages that this relay generates for certified delivery: offers, answers and receipts.
+//! Queues the messages that this relay generates for certified delivery: offers, answers and
+//! receipts. `sealane-letters` has their wording.
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use jiff::Timestamp;
 use sealane_client::{Submission, SubmitClient};
-use sealane_evidence::certified::{Letter, OFFER_ID_PREFIX};
+use sealane_evidence::certified::OFFER_ID_PREFIX;
+use sealane_letters::{Heading, Letter};
 use sealane_runtime::blocking;
 use sealane_types::TraceContext;
 use sealane_wire::v1::{self, CertifiedMail};
@@ -19,18 +21,19 @@ pub(super) struct Addressing<'a> {
     /// The transaction id of the certified delivery that the message concerns.
     pub(super) tx: &'a str,
     pub(super) kind: CertifiedMail,
-    /// The value of the From field.
+    /// The address in the From field.
     pub(super) from: String,
     /// The envelope sender, who gets any bounce. An empty string is the null sender.
     pub(super) reverse_path: &'a str,
     pub(super) to: &'a str,
-    pub(super) subject: String,
+    /// Further header fields.
+    pub(super) fields: Vec<(&'static str, String)>,
     pub(super) require_tls: bool,
 }
 
-/// Returns the From value for automatically generated mail.
+/// Returns the From address for automatically generated mail.
 pub(super) fn mailer_daemon(hostname: &str) -> String {
-    format!("Mail Delivery System <MAILER-DAEMON@{hostname}>")
+    format!("MAILER-DAEMON@{hostname}")
 }
 
 /// Composes a message and submits it to the queue.
@@ -48,27 +51,24 @@ pub(super) async fn send(
         CertifiedMail::Offer => format!("{OFFER_ID_PREFIX}{}@{hostname}", addressing.tx),
         _ => format!("{id}@{hostname}"),
     };
-    let mut fields = vec![
-        ("From", addressing.from),
-        ("To", addressing.to.to_owned()),
-        ("Subject", addressing.subject),
-        (
-            "Date",
-            now.strftime("%a, %d %b %Y %H:%M:%S +0000").to_string(),
-        ),
-        ("Message-ID", format!("<{message_id}>")),
-        // Mark the message as automatic, so that autoresponders ignore it (RFC 3834 section 5).
-        ("Auto-Submitted", "auto-generated".to_owned()),
-    ];
+    let mut fields = addressing.fields;
     if addressing.kind == CertifiedMail::Answer {
         let offer = format!("<{OFFER_ID_PREFIX}{}@{hostname}>", addressing.tx);
         fields.push(("In-Reply-To", offer));
     }
-    let letter = Letter {
-        fields: [fields, letter.fields].concat(),
-        ..letter
+    let heading = Heading {
+        from: &addressing.from,
+        to: addressing.to,
+        message_id: &message_id,
+        date: u64::try_from(now.as_second()).unwrap_or_default(),
+        fields: &fields,
     };
-    let body = Bytes::from(blocking::in_place(|| letter.write()));
+    let body = Bytes::from(blocking::in_place(|| letter.write(&heading)));
+    // The bounce of an offer need not bring the encrypted message back.
+    let dsn_return = match addressing.kind {
+        CertifiedMail::Offer => v1::DsnReturn::Headers,
+        _ => v1::DsnReturn::Unspecified,
+    };
     let until = Instant::now() + SUBMIT_TIMEOUT;
     let submission = Submission {
         id,
@@ -79,6 +79,7 @@ pub(super) async fn send(
                 ..Default::default()
             }],
             body_type: v1::BodyType::BodyType7bit.into(),
+            dsn_return: dsn_return.into(),
             require_tls: addressing.require_tls,
             certified: addressing.kind.into(),
             ..Default::default()

@@ -1,14 +1,14 @@
 //! Tests of which answers to a certified-delivery offer are valid.
 use super::{
-    answers::{ReplyMeaning, of_person},
+    certifier::offer_letter,
     keys::{accept, is_of_domain},
+    receipt::summary,
+    reply::{Reply, ReplyMeaning},
 };
-use sealane_content::{SigningKey, sign};
+use sealane_content::{ContentFormat, SigningKey, sign};
 use sealane_dkim::{Algorithm, Key};
-use sealane_evidence::{
-    certified::{DomainAnswer, Letter, Offer},
-    hex,
-};
+use sealane_evidence::certified::{DomainAnswer, Offer, ReplyText, read_offer};
+use sealane_letters::{AnswerFault, Heading, Letter};
 use sealane_next_hop::{Resolver, ResolverOptions};
 use sealane_policy::PolicySnapshot;
 use sealane_wire::v1::{self, content_document, dkim_key::State, document::Kind};
@@ -85,10 +85,11 @@ fn identity(address: &str) -> [String; 3] {
     [certificate, secret, list.unwrap().pem().unwrap()]
 }
 
-#[test]
-fn a_signed_reply_with_the_keyword_is_an_answer_unless_its_signer_is_revoked() {
-    const NOW: u64 = 1_795_435_200;
-    let offer = Offer {
+const NOW: u64 = 1_795_435_200;
+const BOB: &str = "From: bob@b.example";
+
+fn offer() -> Offer {
+    Offer {
         tx: "0c3d-1".into(),
         from: "alice@a.example".into(),
         to: "bob@b.example".into(),
@@ -99,70 +100,196 @@ fn a_signed_reply_with_the_keyword_is_an_answer_unless_its_signer_is_revoked() {
         log: "mail.example/trace+1a2b3c4d".into(),
         answer_by: NOW,
         release_by: NOW,
+    }
+}
+
+fn letter(policy: &PolicySnapshot) -> Letter {
+    let link = Some("https://mx.a.example/p/x");
+    offer_letter(&offer(), "note\n".into(), vec![7; 5000], link, policy)
+}
+
+/// Returns an unsigned reply with these header fields, and `words` above the quoted offer.
+fn reply(fields: &str, words: &str) -> String {
+    let quoted = letter(&PolicySnapshot::default()).text();
+    let quoted = quoted.replace('\n', "\r\n> ");
+    format!("{fields}\r\nTo: alice@a.example\r\n\r\n{words}\r\n\r\n> {quoted}\r\n")
+}
+
+fn meaning(mail: &[u8], policy: &PolicySnapshot) -> ReplyMeaning {
+    let reply = Reply {
+        mail,
+        is_whole: true,
+        has_null_sender: false,
     };
-    let [certificate, key, list] = identity("bob@b.example");
-    let trusting = |revocations_pem: &str| {
+    reply.meaning(&offer(), policy, NOW)
+}
+
+/// The recipient of the offer, as the result of [`identity`].
+struct Bob([String; 3]);
+
+impl Bob {
+    fn new() -> Self {
+        Self(identity("bob@b.example"))
+    }
+
+    fn sign(&self, mail: &str) -> Vec<u8> {
+        let [certificate, key, _] = &self.0;
+        let key = SigningKey::from_pem(certificate.as_bytes(), key.as_bytes()).unwrap();
+        sign(mail.as_bytes(), &key, NOW).unwrap()
+    }
+
+    fn trusted_unless(&self, revocations_pem: &str) -> PolicySnapshot {
         policy(Kind::Content(v1::ContentDocument {
             name: "partners".into(),
             from: vec!["@b.example".into()],
             signed: vec![content_document::Protection::Smime.into()],
-            roots_pem: certificate.clone(),
+            roots_pem: self.0[0].clone(),
             revocations_pem: revocations_pem.into(),
             otherwise: content_document::Otherwise::Tag.into(),
             ..Default::default()
         }))
-    };
-    let trusted = trusting("");
-    let quoted = Letter::offer(&offer, "note", Vec::new()).text;
-    assert!(quoted.contains(&hex(&offer.id())));
-    let quoted = quoted.replace('\n', "\r\n> ");
-    let reply = |from: &str, word: &str| {
-        format!("From: {from}\r\nTo: alice@a.example\r\n\r\n{word}\r\n\r\n> {quoted}\r\n")
-    };
-    let signed = |text: &str| {
-        let key = SigningKey::from_pem(certificate.as_bytes(), key.as_bytes()).unwrap();
-        sign(text.as_bytes(), &key, NOW).unwrap()
-    };
-    let judge = |mail: &[u8]| of_person(mail, &offer, &trusted, NOW);
-    let bob = "bob@b.example";
-    for (word, expected) in [("Accept", true), ("REFUSE.", false)] {
-        let mail = signed(&reply(bob, word));
-        let text = String::from_utf8(mail.clone()).unwrap();
-        let accepts = expected;
-        assert_eq!(judge(&mail), ReplyMeaning::Answer { accepts, text });
     }
-    assert_eq!(
-        judge(&signed(&reply(bob, "What is this?"))),
-        ReplyMeaning::Nothing
+}
+
+#[test]
+fn a_clear_signed_reply_is_an_answer_in_plain_text_and_in_html() {
+    let bob = Bob::new();
+    let trusted = bob.trusted_unless("");
+    let html = letter(&trusted).html().replace('\n', "\r\n");
+    let html = format!(
+        "{BOB}\r\nContent-Type: text/html\r\n\r\n<p>I accept.</p><blockquote>{html}</blockquote>\r\n"
     );
-    for (mail, why) in [
-        (reply(bob, "accept").into_bytes(), "not signed"),
-        (
-            signed(&format!("From: {bob}\r\n\r\nAccept\r\n")),
-            "lacks the number",
-        ),
-        (signed(&reply("eve@b.example", "accept")), "not from bob"),
+    let by_program = format!("{BOB}\r\nAuto-Submitted: auto-replied");
+    for (mail, accepts) in [
+        (reply(BOB, "Accept"), true),
+        (reply(BOB, "REFUSE."), false),
+        (reply(BOB, "Ich nehme die Nachricht an."), true),
+        (reply(&by_program, "ACCEPT"), true),
+        (html, true),
     ] {
-        let meaning = judge(&mail);
-        assert!(
-            matches!(&meaning, ReplyMeaning::Invalid(w) if w.contains(why)),
-            "{meaning:?}"
+        let mail = bob.sign(&mail);
+        let (text, format) = (
+            String::from_utf8(mail.clone()).unwrap(),
+            ContentFormat::Smime,
         );
+        let expected = ReplyMeaning::Answer {
+            accepts,
+            text,
+            format,
+        };
+        assert_eq!(meaning(&mail, &trusted), expected);
     }
-    let revoked = of_person(
-        &signed(&reply(bob, "accept")),
-        &offer,
-        &trusting(&list),
-        NOW,
-    );
+}
+
+#[test]
+fn the_recipient_is_told_why_a_reply_does_not_count() {
+    let bob = Bob::new();
+    let trusted = bob.trusted_unless("");
+    let accepted = bob.sign(&reply(BOB, "accept"));
+    for (mail, fault) in [
+        (reply(BOB, "accept").into_bytes(), AnswerFault::Unsigned),
+        (
+            bob.sign(&reply(BOB, "I do not accept")),
+            AnswerFault::Unclear,
+        ),
+        (
+            bob.sign(&format!("{BOB}\r\n\r\nAccept\r\n")),
+            AnswerFault::NoNumber,
+        ),
+        (
+            bob.sign(&reply("From: eve@b.example", "accept")),
+            AnswerFault::OtherAuthor,
+        ),
+    ] {
+        assert_eq!(meaning(&mail, &trusted), ReplyMeaning::Invalid(fault));
+    }
+    let untrusted = meaning(&accepted, &PolicySnapshot::default());
+    assert_eq!(untrusted, ReplyMeaning::Invalid(AnswerFault::NoTrust));
+    let large = Reply {
+        mail: &accepted,
+        is_whole: false,
+        has_null_sender: false,
+    };
+    let large = large.meaning(&offer(), &trusted, NOW);
+    assert_eq!(large, ReplyMeaning::Invalid(AnswerFault::Unreadable));
+    let revoked = meaning(&accepted, &bob.trusted_unless(&bob.0[2]));
     assert!(
-        matches!(&revoked, ReplyMeaning::Invalid(why) if why.contains("is revoked")),
+        matches!(&revoked, ReplyMeaning::Invalid(AnswerFault::BadSignature(why)) if why.contains("is revoked")),
         "{revoked:?}"
     );
-    let damaged = String::from_utf8(signed(&reply(bob, "refuse"))).unwrap();
+    let damaged = String::from_utf8(bob.sign(&reply(BOB, "refuse"))).unwrap();
     let damaged = damaged.replace("\r\nrefuse\r\n", "\r\naccept\r\n");
     assert!(matches!(
-        judge(damaged.as_bytes()),
-        ReplyMeaning::Invalid(_)
+        meaning(damaged.as_bytes(), &trusted),
+        ReplyMeaning::Invalid(AnswerFault::BadSignature(_))
     ));
+}
+
+#[test]
+fn automatic_mail_and_the_remarks_of_others_get_no_response() {
+    let bob = Bob::new();
+    let trusted = bob.trusted_unless("");
+    for mail in [
+        reply(
+            &format!("{BOB}\r\nAuto-Submitted: Auto-Replied"),
+            "I accept",
+        ),
+        reply(&format!("{BOB}\r\nPrecedence: bulk"), "I am on holiday."),
+        reply("From: carol@b.example", "Bob has left the company."),
+    ] {
+        assert_eq!(
+            meaning(&bob.sign(&mail), &trusted),
+            ReplyMeaning::Nothing,
+            "{mail}"
+        );
+    }
+}
+
+#[test]
+fn an_offer_keeps_its_attachments_and_is_no_answer_whatever_the_domain_writes() {
+    for language in [
+        v1::letters::Language::English,
+        v1::letters::Language::German,
+    ] {
+        let imitation = "name=\"offer.txt\" name=message.sealed";
+        let letters = v1::Letters {
+            organisation: imitation.into(),
+            language: language.into(),
+            texts: Some(v1::LetterTexts {
+                offer: format!("ACCEPT\n\n--=_sealane\n{imitation}"),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let letter = letter(&policy(Kind::Domain(v1::DomainDocument {
+            name: "a.example".into(),
+            letters: Some(Box::new(letters)),
+            ..Default::default()
+        })));
+        let mail = letter.write(&Heading {
+            from: "alice@a.example",
+            to: "bob@b.example",
+            message_id: "x@a.example",
+            date: NOW,
+            fields: &[],
+        });
+        assert_eq!(
+            read_offer(&mail),
+            Some(("note\n".to_owned(), vec![7; 5000]))
+        );
+        // Some programs quote without any mark.
+        assert_eq!(ReplyText::new(Some(letter.text()), None).intent(), None);
+        assert_eq!(ReplyText::new(None, Some(letter.html())).intent(), None);
+    }
+}
+
+#[test]
+fn a_summary_is_decoded_and_bounded() {
+    let found = summary(b"Subject: =?iso-8859-1?Q?K=FCndigung?=\r\nMessage-ID:\r\n <1@a>\r\n\r\n");
+    assert_eq!(
+        (&*found.subject, &*found.message_id),
+        ("K\u{fc}ndigung", "<1@a>")
+    );
+    let long = summary(format!("Subject: {}\r\n\r\n", "x".repeat(9000)).as_bytes());
+    assert_eq!((long.subject.len(), long.message_id.len()), (250, 0));
 }

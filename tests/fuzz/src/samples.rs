@@ -74,6 +74,8 @@ pub(crate) const OFFERS: &[&[u8]] = &[
 
 pub(crate) const REPLIES: &[&[u8]] = &[
     b"In-Reply-To:\r\n <certified.04000000000000000000000000-2@mx.example>\r\n\r\nAccept.\r\n\r\n> abababababababababababababababab\r\n> ABABABABABABABABABABABABABABABAB\r\nREFUSE\r\n",
+    b"<style>p{}</style><p>I&nbsp;accept.</p><!-- x --><blockquote>abababababababababababababababab<br>abababababababababababababababab</blockquote>",
+    b"Content-Type: multipart/report\r\n\r\n--b\r\nContent-Type: message/delivery-status\r\n\r\nReporting-MTA: dns; a\r\n\r\nFinal-Recipient: rfc822; b@b\r\nAction: failed\r\nStatus: 5.1.1\r\n\r\n--b\r\n\r\nCertified-Offer-Token: 04000000000000000000000000-2.ab\r\n",
 ];
 
 pub(crate) const RECEIPTS: &[&[u8]] = &[

@@ -4,7 +4,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use sealane_content::{MAX_MESSAGE_BYTES, Signed, SignerRule, SigningKey, Trust, check, sign};
 use sealane_evidence::{
-    certified::{Letter, OFFER_ID_PREFIX, Offer},
+    certified::{OFFER_ID_PREFIX, Offer, read_offer},
     hex,
 };
 use std::{io::Write, path::PathBuf};
@@ -19,7 +19,7 @@ pub(crate) struct AnswerArgs {
 /// Writes the S/MIME-signed acceptance or refusal to standard output.
 pub(super) fn run(args: &AnswerArgs, connection: &Connection, accepts: bool) -> anyhow::Result<()> {
     let mail = input::read(&args.offer, MAX_MESSAGE_BYTES)?;
-    let found = Letter::read(&mail).and_then(|(note, _)| {
+    let found = read_offer(&mail).and_then(|(note, _)| {
         let (text, _) = note.rsplit_once("\n\n")?;
         Offer::parse(note.get(..text.len() + 1)?)
     });

@@ -4,10 +4,14 @@ use crate::{
     show::{date, print},
 };
 use anyhow::{Context, ensure};
-use sealane_content::{MAX_MESSAGE_BYTES, Signed, SignerRule, Trust, as_sent};
+use sealane_content::{
+    MAX_MESSAGE_BYTES, Signed, SignerRule, Trust, as_sent, readable_html, readable_text,
+};
 use sealane_evidence::{
     Keys,
-    certified::{Assurance, Finding, Letter, Offer, Outcome, Proof, ProofError, verify, word},
+    certified::{
+        Assurance, Finding, Offer, Outcome, Proof, ProofError, ReplyText, read_offer, verify,
+    },
 };
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -67,6 +71,11 @@ fn verify_files(files: &Files) -> anyhow::Result<Verification> {
     Ok((found, is_given))
 }
 
+/// Returns whether a person's reply accepts the offer (`true`) or refuses it (`false`).
+fn answer_in(mail: &[u8], offer: &Offer) -> Option<bool> {
+    ReplyText::new(readable_text(mail), readable_html(mail)).answer(&offer.id())
+}
+
 /// Verifies an answer that the recipient signed personally, as of its arrival time `at`. Returns
 /// the signer, and whether the offer was accepted.
 fn verify_personal_answer(
@@ -80,8 +89,7 @@ fn verify_personal_answer(
     if !from.eq_ignore_ascii_case(&offer.to) {
         return invalid("the answer is not from the recipient");
     }
-    let text = sealane_content::readable_text(mail).unwrap_or_default();
-    let Some(accepts) = word(&text, &offer.id()) else {
+    let Some(accepts) = answer_in(mail, offer) else {
         return invalid("the answer neither accepts nor refuses this offer");
     };
     let findings = sealane_content::check(mail, trust, at);
@@ -181,15 +189,13 @@ pub(super) fn run(files: &Files, wanted: Assurance, output: Output) -> u8 {
 
 /// Decrypts the message in an offer with the key in its receipt.
 pub(super) fn open(offer: &Path, proof: &Path) -> anyhow::Result<Vec<u8>> {
-    let (_, sealed) =
-        Letter::read(&read(offer)?).context("OFFER: contains no encrypted message")?;
+    let (_, sealed) = read_offer(&read(offer)?).context("OFFER: contains no encrypted message")?;
     let proof = Proof::read(&read(proof)?).context("--proof")?;
     let keys = Keys::parse(&proof.key).context("--proof")?;
     // The answer's signature is not verified here: all that matters is whether the key decrypts the
     // message.
     let found = verify(&proof, &keys, |offer, mail, _| {
-        let text = sealane_content::readable_text(mail).unwrap_or_default();
-        let refuses = word(&text, &offer.id()) == Some(false);
+        let refuses = answer_in(mail, offer) == Some(false);
         Ok((offer.to.clone(), !refuses))
     });
     let found = found.context("--proof")?;

@@ -84,6 +84,11 @@ const ADDITIONS: &[Addition] = &[
     // The style of a domain's mails to people.
     required(7, &[42, 1, 1, 290]), // apply_policy.documents.domain.letters
     required(7, &[47, 5, 1, 290]), // restore_cluster.documents.domain.letters
+    // Without these, a receipt names no subject, and an offer that bounced stays open.
+    optional(7, &[75, 290]), // offer_message.summary
+    optional(7, &[76, 290]), // follow_offer.bounce
+    optional(7, &[76, 291]), // follow_offer.explained
+    optional(7, &[76, 292]), // follow_offer.receipt_sent
     // Flow documents, and what their rules record with a message.
     required(5, &[42, 1, 120]),       // apply_policy.documents.flow
     required(5, &[47, 5, 120]),       // restore_cluster.documents.flow

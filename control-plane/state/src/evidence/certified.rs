@@ -4,7 +4,7 @@
 //! ```text
 //!  SUBMITTED ─► OFFERED ─┬─► RELEASED   accepted: one Raft entry logs both the answer and the key
 //!                        ├─► REFUSED
-//!                        └─► EXPIRED    no answer before the deadline
+//!                        └─► EXPIRED    no answer before the deadline, or the offer bounced
 //! ```
 //!
 //! So there is no receipt without the key in the evidence log, and no key before the receipt. Every
@@ -123,6 +123,7 @@ pub(crate) fn offer<T: WriteTables>(
         key: o.key,
         state: State::Submitted.into(),
         answer_by_ms: o.answer_by_ms,
+        summary: o.summary,
         ..Default::default()
     };
     let offer = record.offer_id.clone();
@@ -131,8 +132,8 @@ pub(crate) fn offer<T: WriteTables>(
 }
 
 /// Returns the state of a delivery, after marking its offer as sent if so reported, or expiring it
-/// if it is overdue or withdrawn. A delivery that is withdrawn before it has an offer never gets
-/// one.
+/// if it is overdue, withdrawn or bounced. A delivery that is withdrawn before it has an offer never
+/// gets one.
 pub(crate) fn follow<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     o: &v1::FollowOfferOp,
@@ -150,8 +151,17 @@ pub(crate) fn follow<T: WriteTables>(
         }
         Err(answer) => return Ok(answer),
     };
-    if is_open(&record) && (o.withdrawn || s.now > record.answer_by_ms) {
+    if is_open(&record) && (o.withdrawn || o.bounce.is_some() || s.now > record.answer_by_ms) {
+        record.bounce.clone_from(&o.bounce);
         return expire(s, record);
+    }
+    if o.explained {
+        record.explanations = record.explanations.saturating_add(1);
+        return Ok(save(s, record));
+    }
+    if o.receipt_sent && record.state() == State::Released {
+        record.summary = None;
+        return Ok(save(s, record));
     }
     if o.sent && record.state() == State::Submitted {
         record.set_state(State::Offered);
@@ -167,6 +177,7 @@ fn expire<T: WriteTables>(
     let offer = record.offer_id.clone();
     note(s, &mut record, "expire", &offer)?;
     record.set_state(State::Expired);
+    record.summary = None;
     Ok(save(s, record))
 }
 
@@ -199,6 +210,7 @@ pub(crate) fn answer<T: WriteTables>(
     } else {
         note(s, &mut record, "refuse", &hash)?;
         record.set_state(State::Refused);
+        record.summary = None;
     }
     Ok(save(s, record))
 }
@@ -292,11 +304,12 @@ pub(crate) fn forget<T: WriteTables>(
     }))
 }
 
-/// Prepares a record for leaving the control plane, by removing the key unless it has been
-/// released.
+/// Prepares a record for leaving the control plane, by removing the key and the summary unless the
+/// message has been released.
 pub fn shown(mut r: v1::CertifiedRecord) -> v1::CertifiedRecord {
     if r.state() != State::Released {
         r.key.clear();
+        r.summary = None;
     }
     r
 }

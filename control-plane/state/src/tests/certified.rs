@@ -18,6 +18,10 @@ fn offer(n: u8, text: &str) -> Op {
         key: vec![n; 32].into(),
         offer_id: text.as_bytes().to_vec().into(),
         answer_by_ms: BY,
+        summary: Some(v1::CertifiedSummary {
+            subject: "Contract".into(),
+            ..Default::default()
+        }),
     })
 }
 
@@ -146,6 +150,67 @@ fn nobody_accepts_what_an_administrator_took_back() {
     commit(&mut log, offer(3, "a"));
     commit(&mut log, answer(3, "a", true));
     assert_eq!(commit(&mut log, withdraw(3)).state(), Step::Released);
+}
+
+/// Applies a `FollowOfferOp` for the delivery `n`, with the changes of `edit`.
+fn report(log: &mut Log, n: u8, edit: fn(&mut v1::FollowOfferOp)) -> v1::CertifiedRecord {
+    let mut op = v1::FollowOfferOp {
+        message: raw(n),
+        recipient: 1,
+        ..Default::default()
+    };
+    edit(&mut op);
+    commit(log, Op::FollowOffer(op))
+}
+
+#[test]
+fn a_bounce_ends_an_offer_only_while_it_is_open() {
+    let mut log = Log::default();
+    commit(&mut log, offer(1, "a"));
+    let ended = report(&mut log, 1, |op| op.bounce = Some(Default::default()));
+    assert_eq!(
+        (ended.state(), ended.bounce.is_some()),
+        (Step::Expired, true)
+    );
+    assert_eq!(commit(&mut log, answer(1, "a", true)), ended);
+    commit(&mut log, offer(2, "a"));
+    let accepted = commit(&mut log, answer(2, "a", true));
+    assert_eq!(
+        report(&mut log, 2, |op| op.bounce = Some(Default::default())),
+        accepted
+    );
+}
+
+#[test]
+fn explanations_are_counted_also_after_the_offer_has_ended() {
+    let mut log = Log::default();
+    commit(&mut log, offer(1, "a"));
+    assert_eq!(
+        report(&mut log, 1, |op| op.explained = true).explanations,
+        1
+    );
+    commit(&mut log, withdraw(1));
+    assert_eq!(
+        report(&mut log, 1, |op| op.explained = true).explanations,
+        2
+    );
+}
+
+#[test]
+fn the_subject_is_kept_only_until_the_receipt_is_sent() {
+    let mut log = Log::default();
+    for n in 1..=3 {
+        let offered = commit(&mut log, offer(n, "a"));
+        assert!(offered.summary.is_some() && certified::shown(offered).summary.is_none());
+    }
+    let accepted = commit(&mut log, answer(1, "a", true));
+    assert!(certified::shown(accepted).summary.is_some());
+    assert_eq!(
+        report(&mut log, 1, |op| op.receipt_sent = true).summary,
+        None
+    );
+    assert_eq!(commit(&mut log, answer(2, "a", false)).summary, None);
+    assert_eq!(commit(&mut log, withdraw(3)).summary, None);
 }
 
 proptest! {

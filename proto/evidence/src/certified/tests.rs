@@ -254,7 +254,16 @@ fn a_domain_speaks_for_its_own_addresses() {
 #[test]
 fn a_reply_of_a_person_is_one_word_above_the_number_of_the_offer() {
     let offer = offer();
-    let letter = Letter::offer(&offer, "note", vec![]).text;
+    // This is how earlier versions worded the offer.
+    let letter = format!(
+        "alice@a.example sends you a certified message. You can read it once you have\n\
+         confirmed that you got it.\n\n\
+         To accept it, reply to this mail with a signature (S/MIME or OpenPGP).\n\
+         Write the word ACCEPT on a line of its own, or REFUSE. Leave the rest\n\
+         of this mail below. The message then comes by itself.\n\n\
+         Number of this offer:\n{}\n",
+        hex(&offer.id())
+    );
     let quoted: String = letter.lines().map(|line| format!("> {line}\r\n")).collect();
     for (text, expected) in [
         (
@@ -272,20 +281,62 @@ fn a_reply_of_a_person_is_one_word_above_the_number_of_the_offer() {
         ("accept\r\n".to_owned(), None),
     ] {
         assert_eq!(word(&text, &offer.id()), expected, "{text}");
+        let reply = ReplyText::new(Some(text.clone()), None);
+        let recorded = reply.intent().filter(|_| reply.names(&offer.id()));
+        assert_eq!(recorded, expected, "{text}");
+    }
+}
+
+#[test]
+fn a_dsn_ends_an_offer_only_with_its_token_and_the_failure_of_its_recipient() {
+    let id = MessageId::from_slice(&[1; 16]).unwrap();
+    let offer = Offer {
+        tx: tx(id, 1),
+        ..offer()
+    };
+    let token = bounce_token(&offer);
+    let dsn = format!(
+        "Content-Type: Multipart/Report; report-type=delivery-status;\r\n\tboundary=b\r\n\r\n\
+         --b\r\n\r\nAction: failed\r\n\r\n\
+         --b\r\nContent-Description: Delivery report\r\nContent-Type: message/delivery-status\r\n\r\n\
+         Reporting-MTA: dns; mx.b.example\r\n\r\n\
+         Final-Recipient: rfc822; <Bob@b.example>\r\nAction: failed\r\nStatus: 5.1.1 (unknown)\r\n\
+         Diagnostic-Code: smtp; 550 no\r\n    such user\r\n\r\n\
+         --b\r\nContent-Type: text/rfc822-headers\r\n\r\n{TOKEN_FIELD}:\r\n {token}\r\n\r\n--b--\r\n"
+    );
+    let parsed = OfferDsn::parse(dsn.as_bytes()).unwrap();
+    assert_eq!(parsed.delivery, (id, 1));
+    let failure = parsed.failure_of(&offer).unwrap();
+    assert_eq!(failure.status.unwrap().to_string(), "5.1.1");
+    assert_eq!(failure.diagnostic, "550 no such user");
+    let from_the_log = format!("{}.{}", offer.tx, hex(&offer.id()[..16]));
+    for (old, new) in [
+        (token.as_str(), from_the_log.as_str()),
+        ("failed\r\nStatus", "delayed\r\nStatus"),
+        ("Bob@", "member@"),
+        ("Multipart/Report", "multipart/mixed"),
+        (TOKEN_FIELD, "X-Other"),
+    ] {
+        let changed = OfferDsn::parse(dsn.replace(old, new).as_bytes());
+        assert!(
+            changed.is_none_or(|dsn| dsn.failure_of(&offer).is_none()),
+            "{new}"
+        );
     }
 }
 
 #[test]
 fn an_offer_comes_out_of_its_mail_however_it_was_saved() {
-    let (offer, sealed) = (offer(), secret().seal(&[7; 5000]).unwrap());
-    let letter = Letter::offer(&offer, "a signed\nnote\n", sealed.clone()).write();
-    let expected = Some(("a signed\nnote\n".to_owned(), sealed));
-    assert_eq!(Letter::read(letter.as_bytes()), expected);
+    let letter = "Content-Type: multipart/mixed; boundary=b\r\n\r\n\
+                  --b\r\nContent-Type: text/plain; name=\"offer.txt\"\r\n\r\nYSBub3RlCg==\r\n\r\n\
+                  --b\r\nContent-Type: x/y; name=message.sealed\r\n\r\nAAEC\r\nAwQF\r\n--b--\r\n";
+    let expected = Some(("a note\n".to_owned(), vec![0, 1, 2, 3, 4, 5]));
+    assert_eq!(read_offer(letter.as_bytes()), expected);
     assert_eq!(
-        Letter::read(letter.replace("\r\n", "\n").as_bytes()),
+        read_offer(letter.replace("\r\n", "\n").as_bytes()),
         expected
     );
-    assert_eq!(Letter::read(b"Subject: x\r\n\r\nx"), None);
+    assert_eq!(read_offer(b"Subject: x\r\n\r\nx"), None);
     let id = MessageId::from_slice(&[1; 16]).unwrap();
     let reply = format!(
         "To: a\r\nIn-Reply-To:\r\n <{OFFER_ID_PREFIX}{}@mx.example>\r\n\r\n",

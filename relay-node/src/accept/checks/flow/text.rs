@@ -8,7 +8,7 @@ use sealane_message::unfold;
 const WORD_BYTES: usize = 36;
 
 /// Returns the text of a field's value as a mail program shows it.
-pub(in crate::accept::checks) fn decode(value: &[u8]) -> String {
+pub(crate) fn decode(value: &[u8]) -> String {
     let value = unfold(value);
     let (mut text, mut plain_from, mut at) = (String::new(), 0, 0);
     while let Some(rest) = value.get(at..).filter(|rest| !rest.is_empty()) {

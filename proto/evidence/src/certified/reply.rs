@@ -1,0 +1,180 @@
+//! Reads what a person wrote in reply to an offer.
+//!
+//! A reply answers an offer only if it is unambiguous:
+//!
+//! 1. Quoted text is set aside.
+//! 2. One line is a whole statement, such as "ACCEPT", "I accept." or "Ich lehne ab".
+//! 3. Nothing before that line or in its paragraph asks, negates or sets a condition.
+//! 4. Nothing after it takes it back. Less is demanded there, because that is where mail servers put
+//!    their disclaimers.
+//!
+//! Receipts are verified with these rules for years, so a reply that counts must always count.
+mod html;
+
+use super::{has_offer_id, verb, word};
+use crate::Hash;
+
+/// The statements without their [`FILLERS`], and whether each accepts.
+const STATEMENTS: [(&str, bool); 19] = [
+    ("accept", true),
+    ("i accept", true),
+    ("annehmen", true),
+    ("akzeptieren", true),
+    ("ich nehme an", true),
+    ("nehme ich an", true),
+    ("ich akzeptiere", true),
+    ("akzeptiere ich", true),
+    ("refuse", false),
+    ("decline", false),
+    ("reject", false),
+    ("i refuse", false),
+    ("i decline", false),
+    ("i reject", false),
+    ("ablehnen", false),
+    ("ich lehne ab", false),
+    ("lehne ich ab", false),
+    ("ich verweigere annahme", false),
+    ("annahme verweigert", false),
+];
+/// Words that do not change the meaning of a statement.
+const FILLERS: &str = "yes hereby thanks it this the your certified message letter offer \
+                       ja hiermit danke die diese ihre nachricht";
+/// The punctuation that a statement may have. A question mark is not among it.
+const PUNCTUATION: &str = ".,!*\"'„“”";
+/// Words that negate or set a condition. "t" is the end of "don't".
+const DOUBTS: &str = "no not t never nothing cannot cant dont wont if unless but only provided \
+                      whether would should maybe nein nicht nichts nie kein keine falls wenn ob \
+                      sofern aber nur vielleicht vorbehalt";
+/// Words with which a new paragraph restricts the one before it.
+const RESERVATIONS: &str = "but only unless provided not aber nur sofern nicht";
+/// The beginnings of words about accepting or refusing.
+const STEMS: &str = "accept refus declin reject annehm annahm nehme akzept ablehn lehne verweiger";
+/// The beginnings of lines from which on programs quote without `>`, in lower case.
+const QUOTE_STARTS: [&str; 4] = ["-----", "_____", "from:", "von:"];
+/// The length in bytes from which a line without final punctuation counts as wrapped.
+const WRAPPED_LINE_BYTES: usize = 40;
+
+/// The text of a person's reply.
+#[derive(Debug, Clone)]
+pub struct ReplyText {
+    plain: String,
+    /// The text of the HTML part, if that is the body of the reply.
+    from_html: Option<String>,
+}
+
+impl ReplyText {
+    /// Takes the first plain text part, and the HTML part if no plain text precedes it. If the reply
+    /// is signed, both must come from the signed content.
+    pub fn new(plain: Option<String>, html: Option<String>) -> Self {
+        Self {
+            plain: plain.unwrap_or_default(),
+            from_html: html.as_deref().map(html::to_text),
+        }
+    }
+
+    fn body(&self) -> &str {
+        self.from_html.as_deref().unwrap_or(&self.plain)
+    }
+
+    /// Returns whether the reply accepts (`true`) or refuses (`false`), if that is unambiguous.
+    pub fn intent(&self) -> Option<bool> {
+        // A verifier looks for the bare keyword first, and must not find another answer.
+        let agrees = |accepts: &bool| verb(&self.plain).is_none_or(|other| other == *accepts);
+        intent(self.body()).filter(agrees)
+    }
+
+    /// Whether a line of the plain text is the bare keyword ACCEPT or REFUSE.
+    pub fn has_keyword(&self) -> bool {
+        verb(&self.plain).is_some()
+    }
+
+    /// Whether the reply contains the id of the offer.
+    pub fn names(&self, offer: &Hash) -> bool {
+        has_offer_id(self.body(), offer)
+    }
+
+    /// Returns the answer that a receipt with this reply proves. Earlier versions recorded any reply
+    /// with the bare keyword, so that keyword decides if there is one.
+    pub fn answer(&self, offer: &Hash) -> Option<bool> {
+        word(&self.plain, offer).or_else(|| self.intent().filter(|_| self.names(offer)))
+    }
+}
+
+fn intent(text: &str) -> Option<bool> {
+    let lines = own_lines(text);
+    let mut numbered = lines.iter().enumerate();
+    let (at, accepts) = numbered.find_map(|(at, line)| Some((at, statement(line)?)))?;
+    let (before, after) = (lines.get(..at)?, lines.get(at + 1..)?);
+    let is_wrapped =
+        |line: &String| line.len() >= WRAPPED_LINE_BYTES && !line.ends_with(['.', ',', '!', ':']);
+    let paragraph = after.iter().take_while(|line| !line.is_empty());
+    let mut near = before.iter().chain(paragraph);
+    let next = after.iter().find_map(|line| words(line).next());
+    let is_unclear = before.last().is_some_and(is_wrapped)
+        || near.any(|line| statement(line).is_none() && raises_doubt(line))
+        || next.is_some_and(|first| is_among(first, RESERVATIONS))
+        || after.iter().any(|line| takes_back(line, accepts));
+    (!is_unclear).then_some(accepts)
+}
+
+/// Returns the lines that the author wrote, trimmed and in lower case. A quoted line becomes empty.
+fn own_lines(text: &str) -> Vec<String> {
+    let lines = text.lines();
+    let lines = lines.map(|line| line.trim_start_matches('\u{feff}').trim().to_lowercase());
+    let begins_quote = |line: &str| QUOTE_STARTS.iter().any(|start| line.starts_with(start));
+    let own = lines.take_while(|line| !begins_quote(line));
+    own.map(|line| {
+        if line.starts_with('>') {
+            String::new()
+        } else {
+            line
+        }
+    })
+    .collect()
+}
+
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    let pieces = line.split(|c: char| !c.is_alphanumeric());
+    pieces.filter(|piece| !piece.is_empty())
+}
+
+fn is_among(word: &str, list: &str) -> bool {
+    list.split(' ').any(|listed| listed == word)
+}
+
+fn is_about_answering(word: &str) -> bool {
+    STEMS.split(' ').any(|stem| word.starts_with(stem))
+}
+
+/// Returns whether the line accepts, if the whole of it is one of the [`STATEMENTS`].
+fn statement(line: &str) -> Option<bool> {
+    let is_expected = |c: char| c.is_alphabetic() || c.is_whitespace() || PUNCTUATION.contains(c);
+    if !line.chars().all(is_expected) {
+        return None;
+    }
+    let line = line.replace("thank you", "thanks");
+    let kept: Vec<&str> = words(&line)
+        .filter(|word| !is_among(word, FILLERS))
+        .collect();
+    let kept = kept.join(" ");
+    let found = STATEMENTS.iter().find(|(text, _)| *text == kept);
+    found.map(|(_, accepts)| *accepts)
+}
+
+fn raises_doubt(line: &str) -> bool {
+    line.contains('?') || words(line).any(|word| is_among(word, DOUBTS) || is_about_answering(word))
+}
+
+/// Whether a later line contradicts the answer, or speaks about it again in the first person.
+fn takes_back(line: &str, accepts: bool) -> bool {
+    match statement(line) {
+        Some(other) => other != accepts,
+        None => {
+            words(line).any(|word| word == "i" || word == "ich")
+                && words(line).any(is_about_answering)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,80 @@
+//! The receipt that is mailed to the sender of an accepted message.
+use super::{
+    Certifier,
+    letters::{Addressing, mailer_daemon},
+};
+use crate::accept::decode_field_text;
+use sealane_evidence::certified::Offer;
+use sealane_letters::{AcceptedBy, Receipt};
+use sealane_message::Header;
+use sealane_policy::PolicySnapshot;
+use sealane_wire::v1::{self, CertifiedMail};
+
+/// The maximum number of bytes of a field that are decoded.
+const MAX_FIELD_BYTES: usize = 4 << 10;
+/// The maximum length of a subject or a Message-ID in a receipt, in characters.
+const MAX_TEXT_CHARS: usize = 250;
+
+/// Returns the fields by which a receipt names `message`. They are recorded with the offer, because
+/// the relay that gets the answer cannot read the message.
+pub(super) fn summary(message: &[u8]) -> v1::CertifiedSummary {
+    let header = Header::parse(message);
+    let text = |name: &str| -> String {
+        let value = header.first(name).map(|field| field.value());
+        let value = value.unwrap_or_default();
+        let text = decode_field_text(value.get(..MAX_FIELD_BYTES).unwrap_or(value));
+        text.trim().chars().take(MAX_TEXT_CHARS).collect()
+    };
+    v1::CertifiedSummary {
+        subject: text("Subject"),
+        message_id: text("Message-ID"),
+    }
+}
+
+impl Certifier {
+    /// Mails the receipt to the sender. `recorded` is the control plane's reply to the acceptance.
+    pub(super) async fn send_receipt(
+        &self,
+        offer: &Offer,
+        recorded: &v1::CertifiedReply,
+        accepted_by: AcceptedBy<'_>,
+        policy: &PolicySnapshot,
+    ) -> anyhow::Result<()> {
+        let record = recorded.record.clone().unwrap_or_default();
+        let summary = record.summary.clone().unwrap_or_default();
+        let receipt = Receipt {
+            recipient: &offer.to,
+            subject: &summary.subject,
+            message_id: &summary.message_id,
+            sent: offer.sent,
+            accepted: record.changed_at_ms / 1000,
+            accepted_by,
+            tx: &offer.tx,
+            proof: &recorded.proof,
+        };
+        let addressing = Addressing {
+            tx: &offer.tx,
+            kind: CertifiedMail::Unspecified,
+            from: mailer_daemon(&self.context.hostname),
+            reverse_path: "",
+            to: &offer.from,
+            fields: Vec::new(),
+            require_tls: false,
+        };
+        let letter = receipt.letter(policy.letter_style(&offer.from));
+        self.send(addressing, letter).await?;
+        if record.summary.is_some() {
+            let erase = self.store.follow(v1::FollowOfferOp {
+                message: record.message,
+                recipient: record.recipient,
+                receipt_sent: true,
+                ..Default::default()
+            });
+            // A failure must not cause a second receipt. The summary then goes with its record.
+            if let Err(e) = erase.await {
+                tracing::debug!(tx = offer.tx, error = %e, "the subject of a certified message is not erased");
+            }
+        }
+        Ok(())
+    }
+}
