@@ -132,9 +132,11 @@ async fn serve(
         tasks.spawn(last.clone().run_until_cancelled_owned(running));
     }
     let pickups = Arc::new(Pickups::new(pickup::Context {
+        name: config.name.clone(),
+        hostname: config.hostname.clone(),
         url: config.pickup.url()?,
         members: members.clone(),
-        mailer: MAILER,
+        submit: submit.clone(),
         memory_bytes: config.body_budget.0 / 4,
         tasks: tasks.clone(),
     }));
@@ -184,6 +186,7 @@ async fn serve(
         submit: submit.clone(),
         members: members.clone(),
         key: trace_key.clone(),
+        pickups: pickups.clone(),
         resolver: resolver.clone(),
     });
     let (inbox, arrived) = Inbox::new(policy.clone());

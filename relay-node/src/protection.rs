@@ -160,7 +160,9 @@ impl Protector {
         let rule = policy.protection(&letter.domain);
         let rule = rule.filter(|rule| rule.document().pickup);
         let keys = rule.and_then(|rule| self.keys(policy, rule).ok());
-        keys.map_or_else(BTreeSet::new, |keys| letter.pickups(&keys, discovered, policy, now))
+        keys.map_or_else(BTreeSet::new, |keys| {
+            letter.pickups(&keys, discovered, policy, now)
+        })
     }
 
     /// Decides how a message is signed and encrypted for the recipients of `letter`.

@@ -54,6 +54,9 @@ pub struct Relay {
     pub mx: SocketAddr,
     pub submission: SocketAddr,
     pub submissions: SocketAddr,
+    /// The HTTPS listener, which is open only in a cluster with pick-up.
+    #[serde(default)]
+    pub https: Option<SocketAddr>,
     pub metrics: SocketAddr,
     /// The path of its network namespace, if it has its own.
     #[serde(default)]
@@ -147,6 +150,16 @@ impl Layout {
     #[must_use]
     pub fn control_addresses(&self) -> String {
         joined(self.control_planes.iter().map(|node| node.listen))
+    }
+
+    /// Returns the base URL of pick-up links, which is that of the first relay node's HTTPS port.
+    #[must_use]
+    pub fn pickup_url(&self) -> Option<String> {
+        let address = self.relays.first()?.https?;
+        Some(match address.ip().is_unspecified() {
+            true => format!("https://localhost:{}", address.port()),
+            false => format!("https://{address}"),
+        })
     }
 
     /// Returns the effective replication factor.
@@ -400,6 +413,12 @@ impl Layout {
             Some(_) => String::new(),
             None => format!("name: {}\n", node.name),
         };
+        let https = node
+            .https
+            .map(|address| format!("  https: \"{address}\"\n"));
+        let pickup = self
+            .pickup_url()
+            .map(|url| format!("pickup:\n  url: {url:?}\n"));
         format!(
             "{named}hostname: {name}.{cluster}.example\nlisteners:\n  mx: \"{mx}\"\n  submission: \"{submission}\"\n  \
              submissions: \"{submissions}\"\n{listeners}certificate:\n  certificate: {certificate}\n  key: {key}\n{identity}\
@@ -407,8 +426,8 @@ impl Layout {
              metricsListen: \"{metrics}\"\ndrainTimeout: {drain}\nsessions:\n  senderDomains: {domains}\n{sessions}{telemetry}{more}",
             name = node.name,
             cluster = self.cluster,
-            more = self.settings.relay_lines,
-            listeners = self.settings.listener_lines,
+            more = pickup.unwrap_or_default() + &self.settings.relay_lines,
+            listeners = https.unwrap_or_default() + &self.settings.listener_lines,
             domains = self.settings.sender_domains,
             mx = node.mx,
             submission = node.submission,

@@ -5,6 +5,7 @@ mod cluster;
 mod dns;
 mod held;
 mod next_hops;
+mod pickup;
 mod processes;
 mod records;
 mod revoked;
@@ -125,6 +126,11 @@ pub(crate) async fn run(
         policy
             .iter()
             .flat_map(|p| next_hops::check(p, relay.is_some())),
+    );
+    all.extend(
+        relay
+            .iter()
+            .filter_map(|r| pickup::check(r, policy.as_ref())),
     );
     let hostname = relay.as_ref().map(|r| r.hostname.as_str());
     let mut acme_state = None;

@@ -24,6 +24,10 @@ pub(crate) struct RelayConfig {
     #[serde(default)]
     pub(crate) listeners: Listeners,
     pub(crate) certificate: Certificates,
+    #[serde(default)]
+    pub(crate) resolver: Resolver,
+    #[serde(default)]
+    pub(crate) pickup: Pickup,
     pub(crate) identity: IdentityConfig,
     pub(crate) metrics_listen: Option<SocketAddr>,
     pub(crate) telemetry: Option<Telemetry>,
@@ -33,6 +37,17 @@ pub(crate) struct RelayConfig {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Telemetry {
     pub(crate) otlp_endpoint: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Resolver {
+    pub(crate) exchange_names: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct Pickup {
+    pub(crate) url: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]

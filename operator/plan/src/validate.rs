@@ -260,6 +260,14 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
         "the same port twice",
     );
     acme::check(e, r);
+    e.check(
+        r.listeners.https
+            || r.config
+                .get("pickup")
+                .is_none_or(|p| p.get("url").is_none()),
+        "relay.listeners.https",
+        "is needed with config.pickup.url: the relay nodes serve the pick-up pages on that port",
+    );
     for (n, certificate) in r.additional_certificates.iter().enumerate() {
         let field = format!("relay.additionalCertificates[{n}].secretName");
         object_name(e, &field, &certificate.secret_name);

@@ -61,7 +61,9 @@ impl MessageView {
         }
         view.text.truncate(view.text.trim_end().len());
         let files = parts.files.iter().enumerate();
-        view.files = files.map(|(n, part)| (part.name(n), part.content().len())).collect();
+        view.files = files
+            .map(|(n, part)| (part.name(n), part.content().len()))
+            .collect();
         view
     }
 
@@ -217,7 +219,8 @@ fn safe_name(given: &str) -> String {
     let name = given.rsplit(['/', '\\']).next().unwrap_or_default();
     let name = name.replace(|c: char| is_deceptive(c) || "<>:\"|?*".contains(c), "_");
     let name = &name[name.ceil_char_boundary(name.len().saturating_sub(MAX_NAME_BYTES))..];
-    name.trim_matches(|c: char| c == '.' || c.is_whitespace()).to_owned()
+    name.trim_matches(|c: char| c == '.' || c.is_whitespace())
+        .to_owned()
 }
 
 #[cfg(test)]
@@ -244,13 +247,23 @@ mod tests {
                      Content-Transfer-Encoding: quoted-printable\r\n\r\nGr=FC=DFe\r\nAnn\r\n";
         let page = "Content-Type: text/html; name=a.html\r\n\r\n<p>";
         let text = multipart("alternative", &[plain, &multipart("related", &[HTML, PDF])]);
-        let body = multipart("mixed", &[&text, page, "Content-Type: image/png\r\n\r\nPNG"]);
-        let message = format!("Subject: =?utf-8?q?B=C3=BCro?=\r\nFrom: Ann <ann@a.example>\r\n{body}");
+        let body = multipart(
+            "mixed",
+            &[&text, page, "Content-Type: image/png\r\n\r\nPNG"],
+        );
+        let message =
+            format!("Subject: =?utf-8?q?B=C3=BCro?=\r\nFrom: Ann <ann@a.example>\r\n{body}");
         let view = MessageView::of(message.as_bytes());
-        assert_eq!((&*view.subject, &*view.from), ("Büro", "Ann <ann@a.example>"));
+        assert_eq!(
+            (&*view.subject, &*view.from),
+            ("Büro", "Ann <ann@a.example>")
+        );
         assert_eq!((&*view.text, view.is_partial), ("Grüße\nAnn", false));
         let files = [("Grüße.pdf", 3), ("a.html", 3), ("attachment-3.png", 3)];
-        assert_eq!(view.files, files.map(|(name, size)| (name.to_owned(), size)));
+        assert_eq!(
+            view.files,
+            files.map(|(name, size)| (name.to_owned(), size))
+        );
         let first = MessageView::file(message.as_bytes(), 0).unwrap();
         assert_eq!(first, ("Grüße.pdf".to_owned(), b"abc".to_vec()));
         assert_eq!(MessageView::file(message.as_bytes(), 3), None);
@@ -258,7 +271,10 @@ mod tests {
 
     #[test]
     fn html_is_shown_as_text_if_there_is_nothing_else() {
-        for message in [HTML.to_owned(), multipart("alternative", &["\r\n \r\n", HTML])] {
+        for message in [
+            HTML.to_owned(),
+            multipart("alternative", &["\r\n \r\n", HTML]),
+        ] {
             assert_eq!(MessageView::of(message.as_bytes()).text, "In HTML");
         }
     }

@@ -12,7 +12,10 @@ use sealane_evidence::certified::{DomainAnswer, Offer, OfferDsn, answered, attac
 use sealane_letters::{AcceptedBy, AnswerFault, InvalidAnswer};
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{blocking, world};
-use sealane_wire::v1::{self, CertifiedMail, certified_record::State};
+use sealane_wire::{
+    message_id,
+    v1::{self, CertifiedMail, certified_record::State},
+};
 
 /// The name of the attachment that carries a domain's automatic answer.
 pub(super) const DOMAIN: &str = "answer.txt";
@@ -215,11 +218,17 @@ impl Certifier {
         if counted.await?.explanations > MAX_EXPLANATIONS {
             return Ok(());
         }
+        let id = message_id("record.message", &delivery.record.message)?;
+        let link = self
+            .context
+            .pickups
+            .offer_url(id, delivery.record.recipient);
+        let link = link.await?;
         let explanation = InvalidAnswer {
             sender: &offer.from,
             fault,
             answer_by: offer.answer_by,
-            link: None,
+            link: link.as_deref(),
         };
         let addressing = Addressing {
             tx: &offer.tx,

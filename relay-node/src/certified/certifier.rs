@@ -6,8 +6,9 @@ use super::{
     receipt,
     store::Cluster,
 };
-use crate::delivery::{
-    ControlPlane, HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome,
+use crate::{
+    delivery::{ControlPlane, HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
+    pickup::Pickups,
 };
 use anyhow::{Context as _, ensure};
 use futures_util::StreamExt;
@@ -53,6 +54,7 @@ pub(crate) struct Context {
     /// The key that signs offers.
     pub(crate) key: watch::Receiver<Option<Arc<SigningKey>>>,
     pub(crate) resolver: Arc<Resolver>,
+    pub(crate) pickups: Arc<Pickups>,
 }
 
 /// The service that carries out certified delivery. There is one per process.
@@ -191,7 +193,13 @@ impl Certifier {
         policy: &PolicySnapshot,
     ) -> Partition {
         let mut states = Vec::with_capacity(lease.recipients.len());
+        let mut sorted = Partition::default();
         for recipient in &lease.recipients {
+            // This recipient accepted before an earlier attempt kept the message for pick-up.
+            if recipient.awaits_pickup {
+                sorted.deliverable.push(recipient.clone());
+                continue;
+            }
             let state = Box::pin(self.offered(control, lease, policy, recipient)).await;
             states.push((recipient, state));
         }
@@ -211,8 +219,12 @@ impl Certifier {
                 }
             }
         }
-        let mut sorted = Partition::default();
-        for (recipient, state) in states {
+        for (recipient, mut state) in states {
+            if let Ok(record) = &state {
+                let receipt =
+                    Box::pin(self.send_mailbox_receipt(lease.key.id, record, policy)).await;
+                state = receipt.and(state);
+            }
             match settled(&recipient.mailbox.to_string(), &state) {
                 None => sorted.deliverable.push(recipient.clone()),
                 Some(failure) => {
@@ -308,7 +320,12 @@ impl Certifier {
             ],
             require_tls: lease.require_tls,
         };
-        let letter = offer_letter(&offer, note, sealed, None, policy);
+        let link = self
+            .context
+            .pickups
+            .new_offer_url(lease, recipient.number, &offer);
+        let link = link.await?;
+        let letter = offer_letter(&offer, note, sealed, link.as_deref(), policy);
         self.send(addressing, letter).await?;
         tracing::info!(message_id = %id, to = offer.to, "certified message offered");
         self.follow(lease, recipient, true).await

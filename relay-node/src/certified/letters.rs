@@ -17,27 +17,27 @@ const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The envelope and the main header fields of a generated message.
 #[derive(Debug, Clone)]
-pub(super) struct Addressing<'a> {
+pub(crate) struct Addressing<'a> {
     /// The transaction id of the certified delivery that the message concerns.
-    pub(super) tx: &'a str,
-    pub(super) kind: CertifiedMail,
+    pub(crate) tx: &'a str,
+    pub(crate) kind: CertifiedMail,
     /// The address in the From field.
-    pub(super) from: String,
+    pub(crate) from: String,
     /// The envelope sender, who gets any bounce. An empty string is the null sender.
-    pub(super) reverse_path: &'a str,
-    pub(super) to: &'a str,
+    pub(crate) reverse_path: &'a str,
+    pub(crate) to: &'a str,
     /// Further header fields.
-    pub(super) fields: Vec<(&'static str, String)>,
-    pub(super) require_tls: bool,
+    pub(crate) fields: Vec<(&'static str, String)>,
+    pub(crate) require_tls: bool,
 }
 
 /// Returns the From address for automatically generated mail.
-pub(super) fn mailer_daemon(hostname: &str) -> String {
+pub(crate) fn mailer_daemon(hostname: &str) -> String {
     format!("MAILER-DAEMON@{hostname}")
 }
 
 /// Composes a message and submits it to the queue.
-pub(super) async fn send(
+pub(crate) async fn send(
     submit: &SubmitClient,
     relay: &str,
     hostname: &str,

@@ -338,7 +338,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
         let lease = part.as_ref().unwrap_or(lease);
         let mut sent = None;
-        if let Some(pickups) = self.pickups.as_ref().filter(|_| pickup::applies(lease, &policy)) {
+        if let Some(pickups) = self
+            .pickups
+            .as_ref()
+            .filter(|_| pickup::applies(lease, &policy))
+        {
             let diverting = Box::pin(self.divert_to_pickup(pickups, lease, clock, &policy));
             let (kept, recipients) = diverting.await?;
             if recipients.is_empty() {
@@ -346,7 +350,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             }
             if !kept.is_empty() {
                 self.report_outcomes(lease, kept, ledger).await;
-                sent = Some(Box::new(Lease { recipients, ..lease.clone() }));
+                sent = Some(Box::new(Lease {
+                    recipients,
+                    ..lease.clone()
+                }));
             }
         }
         let lease = sent.as_deref().unwrap_or(lease);

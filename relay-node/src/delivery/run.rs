@@ -7,8 +7,8 @@ use super::{
     quota_task,
 };
 use crate::{
-    body_cache::BodyCache, certified::Certifier, pickup::Pickups, protection::Protector, resolve::Resolver,
-    tls::TlsConnector, tls_reports::Sessions,
+    body_cache::BodyCache, certified::Certifier, pickup::Pickups, protection::Protector,
+    resolve::Resolver, tls::TlsConnector, tls_reports::Sessions,
 };
 use sealane_client::{DeliverClient, LeasedWork, ShareClient, TransportClient};
 use sealane_policy::PolicySnapshot;

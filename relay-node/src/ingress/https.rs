@@ -19,7 +19,16 @@ use sealane_runtime::{
     reload::Live,
 };
 use sealane_types::Network;
-use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::{Arc, atomic::{AtomicBool, Ordering}}, time::Duration};
+use std::{
+    convert::Infallible,
+    net::SocketAddr,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpListener, TcpStream},
@@ -123,7 +132,9 @@ impl HttpsServer {
             }
             response
         };
-        let service = service_fn(|request: Request<Incoming>| self.router.clone().oneshot(request).map(note_download));
+        let service = service_fn(|request: Request<Incoming>| {
+            self.router.clone().oneshot(request).map(note_download)
+        });
         let mut connection = pin!(
             http1::Builder::new()
                 .timer(TokioTimer::new())

@@ -54,7 +54,9 @@ impl ContentReader {
         convert: impl FnOnce(Vec<u8>) -> (T, Vec<u8>) + Send + 'static,
     ) -> Result<(T, Bytes), PickupError> {
         let busy = || PickupError::Unavailable("too many messages are being read".to_owned());
-        let needed = usize::try_from(size).unwrap_or(usize::MAX).saturating_mul(COPIES);
+        let needed = usize::try_from(size)
+            .unwrap_or(usize::MAX)
+            .saturating_mul(COPIES);
         let reservation = self.memory.reserve(needed, WAIT_TIMEOUT).await;
         let mut reservation = reservation.ok_or_else(busy)?;
         let turn = timeout(WAIT_TIMEOUT, self.turns.acquire()).await;
@@ -70,6 +72,8 @@ impl ContentReader {
             };
             (other, Bytes::from_owner(body))
         });
-        converted.await.map_err(|e| PickupError::Unavailable(e.to_string()))
+        converted
+            .await
+            .map_err(|e| PickupError::Unavailable(e.to_string()))
     }
 }

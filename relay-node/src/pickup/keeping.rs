@@ -3,8 +3,11 @@
 //! The message stays in the queue. Each attempt defers the recipient until the deadline has passed.
 //! The first attempt after it reports a delivery if the message was opened, and otherwise a failure,
 //! which bounces. The queue thus keeps the message safe, and gives the recipient one final result.
-use super::{Link, Pickups, Subject, link::new_secret};
-use crate::delivery::{HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome};
+use super::{Pickups, Subject, link::new_secret};
+use crate::{
+    certified::letters::mailer_daemon,
+    delivery::{HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
+};
 use anyhow::Context as _;
 use sealane_letters::PickupNotice;
 use sealane_policy::PolicySnapshot;
@@ -31,12 +34,12 @@ impl Pickups {
         // After a failure the other recipients are deferred at once, and not after the same timeout.
         let mut failed: Option<HopFailure> = None;
         for recipient in recipients {
-            if self.url.is_none() && !recipient.awaits_pickup {
+            if self.context.url.is_none() && !recipient.awaits_pickup {
                 let unset = HopFailure::own((4, 3, 5), format!("pick-up: {NO_URL}"));
                 outcomes.push(unset.for_recipient(recipient.number));
                 continue;
             }
-            let result = match failed.clone() {
+            let outcome = match failed.clone() {
                 Some(failure) => failure,
                 None => match self.notify(lease, recipient, is_copy, policy).await {
                     Ok(reply) => result(&recipient.mailbox, &reply),
@@ -48,7 +51,7 @@ impl Pickups {
             };
             outcomes.push(RecipientOutcome {
                 protection: PICKUP_PROTECTION.to_owned(),
-                ..result.for_recipient(recipient.number)
+                ..outcome.for_recipient(recipient.number)
             });
         }
         outcomes
@@ -71,7 +74,10 @@ impl Pickups {
         let from = lease.reverse_path.mailbox();
         let op = subject.op(Step::Register(v1::PickupRegistration {
             secret: new_secret(),
-            sender: from.map_or_else(|| self.mailer.daemon(), ToString::to_string),
+            sender: from.map_or_else(
+                || mailer_daemon(&self.context.hostname),
+                ToString::to_string,
+            ),
             mailbox: recipient.mailbox.to_string(),
             deadline_ms: deadline_ms(world::now_ms(), end_ms(lease, policy)),
             require_tls: lease.require_tls,
@@ -81,8 +87,7 @@ impl Pickups {
             return Ok(reply);
         }
         let registration = reply.registration.unwrap_or_default();
-        let secret = registration.secret.clone();
-        let url = self.url_of(&Link { subject, secret }).context(NO_URL)?;
+        let url = self.url_of(subject, &registration).context(NO_URL)?;
         let notice = PickupNotice {
             sender: &registration.sender,
             recipient: &registration.mailbox,
@@ -96,9 +101,13 @@ impl Pickups {
         let domain = from.and_then(Mailbox::domain);
         let is_own = !is_copy && domain.is_some_and(|d| policy.protection(d).is_some());
         let reverse_path = if is_own { &registration.sender[..] } else { "" };
-        self.mail(subject, &registration, reverse_path, letter).await?;
+        self.mail(subject, &registration, reverse_path, letter)
+            .await?;
         tracing::info!(message_id = %subject.id, to = registration.mailbox, "message kept for pick-up");
-        Ok(self.client.advance(&subject.op(Step::Notified(true))).await?)
+        Ok(self
+            .client
+            .advance(&subject.op(Step::Notified(true)))
+            .await?)
     }
 }
 
@@ -122,19 +131,22 @@ fn result(to: &Mailbox, reply: &v1::PickupReply) -> HopFailure {
     let until = date(reply.registration.as_ref().map_or(0, |r| r.deadline_ms));
     let opened = format!("pick-up: {to} opened it at {}", date(reply.opened_at_ms));
     match reply.state() {
-        PickupState::Waiting => {
-            HopFailure::own((4, 7, 0), format!("pick-up: {to} can open it until {until}"))
-        }
-        PickupState::Opened => {
-            HopFailure::own((4, 7, 0), format!("{opened}, and can read it until {until}"))
-        }
+        PickupState::Waiting => HopFailure::own(
+            (4, 7, 0),
+            format!("pick-up: {to} can open it until {until}"),
+        ),
+        PickupState::Opened => HopFailure::own(
+            (4, 7, 0),
+            format!("{opened}, and can read it until {until}"),
+        ),
         PickupState::Closed => HopFailure {
             kind: OutcomeKind::Delivered,
             ..HopFailure::own((2, 0, 0), opened)
         },
-        PickupState::Expired => {
-            HopFailure::own((5, 4, 7), format!("pick-up: {to} did not open it by {until}"))
-        }
+        PickupState::Expired => HopFailure::own(
+            (5, 4, 7),
+            format!("pick-up: {to} did not open it by {until}"),
+        ),
         PickupState::Unknown | PickupState::Accepted | PickupState::Refused => {
             HopFailure::own((4, 3, 0), "pick-up: the control plane has no such link")
         }
@@ -144,7 +156,9 @@ fn result(to: &Mailbox, reply: &v1::PickupReply) -> HopFailure {
 /// Formats Unix milliseconds as in RFC 3339, to the second.
 fn date(ms: u64) -> String {
     let seconds = i64::try_from(ms / 1000).unwrap_or_default();
-    jiff::Timestamp::from_second(seconds).unwrap_or_default().to_string()
+    jiff::Timestamp::from_second(seconds)
+        .unwrap_or_default()
+        .to_string()
 }
 
 #[cfg(test)]

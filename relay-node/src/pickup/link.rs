@@ -48,7 +48,9 @@ impl fmt::Debug for Link {
 impl Link {
     /// Parses the last segment of a link's path, in any letter case.
     pub(crate) fn parse(token: &str) -> Option<Self> {
-        let bytes = BASE32_NOPAD.decode(token.to_ascii_uppercase().as_bytes()).ok()?;
+        let bytes = BASE32_NOPAD
+            .decode(token.to_ascii_uppercase().as_bytes())
+            .ok()?;
         let (id, rest) = bytes.split_first_chunk::<16>()?;
         let (&[high, low, kind], secret) = rest.split_first_chunk::<3>()?;
         let subject = Subject {
@@ -64,11 +66,18 @@ impl Link {
 
     /// Returns the path of the link's page.
     pub(crate) fn path(&self) -> String {
-        let Subject { id, recipient, kind } = self.subject;
+        let Subject {
+            id,
+            recipient,
+            kind,
+        } = self.subject;
         let [_, _, high, low] = recipient.to_be_bytes();
         let [.., kind] = i32::from(kind).to_be_bytes();
         let bytes = [&id.as_bytes()[..], &[high, low, kind][..], &self.secret[..]].concat();
-        format!("{PREFIX}{}", BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+        format!(
+            "{PREFIX}{}",
+            BASE32_NOPAD.encode(&bytes).to_ascii_lowercase()
+        )
     }
 }
 

@@ -63,10 +63,18 @@ impl Pickups {
         let (this, link) = (self.clone(), link.clone());
         let visiting = async move {
             let _turn = turn;
-            let work = contain(Scope::Connection, Box::pin(this.act(&link, action, &policy)));
+            let work = contain(
+                Scope::Connection,
+                Box::pin(this.act(&link, action, &policy)),
+            );
             tokio::join!(work, sleep(MIN_VISIT_DURATION)).0
         };
-        match self.tasks.spawn(visiting.instrument(debug_span!("pickup.visit"))).await {
+        match self
+            .context
+            .tasks
+            .spawn(visiting.instrument(debug_span!("pickup.visit")))
+            .await
+        {
             Ok(Ok(visit)) => visit,
             _ => Err(unavailable("the visit failed")),
         }
@@ -86,7 +94,9 @@ impl Pickups {
             Action::Refuse(code) => (Bytes::new(), Some((PickupAction::Refuse, code))),
         };
         let subject = link.subject;
-        let mut reply = self.step(link, PickupAction::Look, String::new(), session).await?;
+        let mut reply = self
+            .step(link, PickupAction::Look, String::new(), session)
+            .await?;
         let is_open = matches!(reply.state(), PickupState::Waiting | PickupState::Opened);
         let mut size = None;
         // A message that an administrator has removed or held must not count as opened.
@@ -137,7 +147,9 @@ impl Pickups {
         policy: &PolicySnapshot,
     ) -> anyhow::Result<()> {
         let registration = reply.registration.clone().unwrap_or_default();
-        let valid_until_ms = registration.deadline_ms.min(world::now_ms() + PICKUP_CODE_VALIDITY_MS);
+        let valid_until_ms = registration
+            .deadline_ms
+            .min(world::now_ms() + PICKUP_CODE_VALIDITY_MS);
         let code = Code {
             sender: &registration.sender,
             code: &reply.code,

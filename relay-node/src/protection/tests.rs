@@ -405,12 +405,25 @@ fn only_recipients_whose_missing_key_would_stop_the_message_pick_it_up() {
         (all, "", END + 1, &[0, 1, 2][..]),
         (all, "encrypted: smime\nto: bob@law.example", NOW, &[2][..]),
         ("require: '*'", "", NOW, &[][..]),
-        ("require: bob@law.example, prefer: '*', otherwise: pickup", "", NOW, &[1][..]),
+        (
+            "require: bob@law.example, prefer: '*', otherwise: pickup",
+            "",
+            NOW,
+            &[1][..],
+        ),
         // The clerk's copy is encrypted, and the others could not read it.
-        ("require: clerk@law.example, otherwise: pickup", "", NOW, &[1, 2][..]),
+        (
+            "require: clerk@law.example, otherwise: pickup",
+            "",
+            NOW,
+            &[1, 2][..],
+        ),
     ] {
         let found = pickups(fields, rule, DiscoveredKeys::default(), now);
         assert_eq!(found, expected, "{fields} {rule}");
     }
-    assert_eq!(pickups(all, "", DiscoveredKeys::failed("bob@law.example"), NOW), [2]);
+    assert_eq!(
+        pickups(all, "", DiscoveredKeys::failed("bob@law.example"), NOW),
+        [2]
+    );
 }

@@ -107,8 +107,12 @@ async fn submit(
     body: Body,
 ) -> Response {
     let form = timeout(FORM_TIMEOUT, to_bytes(body, MAX_FORM_BYTES)).await;
-    let action = form.ok().and_then(Result::ok).and_then(|form| action(&form));
-    let (is_malformed, asks_for_code) = (action.is_none(), matches!(action, Some(Action::SendCode)));
+    let action = form
+        .ok()
+        .and_then(Result::ok)
+        .and_then(|form| action(&form));
+    let (is_malformed, asks_for_code) =
+        (action.is_none(), matches!(action, Some(Action::SendCode)));
     let action = action.unwrap_or(Action::Look(Bytes::new()));
     let (link, visit, screens) = match site.visit(&token, action, &fields).await {
         Ok(found) => found,
@@ -149,12 +153,20 @@ async fn download(
     let extract = move |message: Vec<u8>| {
         let found = match file.as_str() {
             screens::WHOLE_MESSAGE => Some(("message.eml".to_owned(), message)),
-            index => index.parse().ok().and_then(|n| MessageView::file(&message, n)),
+            index => index
+                .parse()
+                .ok()
+                .and_then(|n| MessageView::file(&message, n)),
         };
         let (name, content) = found.unzip();
         (name, content.unwrap_or_default())
     };
-    match site.pickups.contents.read(link.subject, size, extract).await {
+    match site
+        .pickups
+        .contents
+        .read(link.subject, size, extract)
+        .await
+    {
         Ok((Some(name), content)) => headers::attachment(&name, content),
         Ok((None, _)) => screens.unknown().response(),
         Err(e) => failure(&screens, &e),

@@ -33,6 +33,7 @@ pub struct Builder {
     pub(super) bare: bool,
     disks: bool,
     links: bool,
+    pickup: bool,
     namespaces: bool,
     exempt_from_limit: bool,
     alone: bool,
@@ -122,6 +123,14 @@ impl Builder {
         self
     }
 
+    /// Opens the HTTPS port of each relay node, and switches pick-up on. Links lead to
+    /// [`Layout::pickup_url`], whose certificate is from [`Layout::ca`].
+    #[must_use]
+    pub fn pickup(mut self) -> Self {
+        self.pickup = true;
+        self
+    }
+
     /// Each process of the product has a network namespace of its own.
     #[must_use]
     pub fn namespaces(mut self) -> Self {
@@ -179,6 +188,7 @@ impl Builder {
                     mx: local(&name)?,
                     submission: local(&name)?,
                     submissions: local(&name)?,
+                    https: self.pickup.then(|| local(&name)).transpose()?,
                     metrics: local(&name)?,
                     namespace: namespace(&name)?,
                     name,
@@ -315,6 +325,7 @@ impl Cluster {
             bare: false,
             disks: false,
             links: false,
+            pickup: false,
             namespaces: false,
             exempt_from_limit: false,
             alone: false,

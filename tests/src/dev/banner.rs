@@ -28,6 +28,7 @@ pub(super) fn welcome(state: &State, folder: &Path, detached: bool) -> String {
             .map(|relay| relay.submissions)
             .collect(),
     );
+    let https = list(layout.relays.iter().filter_map(|r| r.https).collect());
     let token = BASE64.encode(format!("\0{SUBMITTER}\0{PASSWORD}").as_bytes());
     let first = layout.relays.first();
     let one = |address: Option<SocketAddr>| {
@@ -59,6 +60,7 @@ Sealane runs: {control} control-plane nodes, {relays} relay nodes, a mail sink.
   submission   STARTTLS, AUTH      {submission}
   submissions  TLS at once, AUTH   {submissions}
   MX           STARTTLS            {mx}   (mail for {SERVED})
+  pick-up      HTTPS               {https}
   user {SUBMITTER}   password {PASSWORD}
   all mail goes to {goes}
 

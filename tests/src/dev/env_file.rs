@@ -33,6 +33,7 @@ pub(super) fn text(state: &State) -> String {
         "SUBMISSIONS_ADDR",
         &relays(&layout.relays, |relay| relay.submissions),
     );
+    put("PICKUP_URL", &layout.pickup_url().unwrap_or_default());
     put("CONTROL_ADDRS", &layout.control_addresses());
     put(
         "ADMIN_CERT",

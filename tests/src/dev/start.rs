@@ -89,6 +89,7 @@ fn plan(folder: &RunFolder, args: &RunArgs) -> Result<State> {
                 mx: address(args.mx_port, index)?,
                 submission: address(args.submission_port, index)?,
                 submissions: address(args.submissions_port, index)?,
+                https: Some(address(args.https_port, index)?),
                 metrics: address(args.metrics_port, CONTROL_PLANES + index)?,
             })
         })
@@ -136,6 +137,7 @@ fn free_ports(state: &State) -> Result<()> {
         .relays
         .iter()
         .flat_map(|node| [node.mx, node.submission, node.submissions, node.metrics]);
+    let relays = relays.chain(layout.relays.iter().filter_map(|node| node.https));
     let mut seen = Vec::new();
     for address in control.chain(relays).chain([state.sink]) {
         ensure!(

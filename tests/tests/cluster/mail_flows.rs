@@ -14,6 +14,7 @@ mod interop;
 mod lenient_clients;
 mod log;
 mod machines;
+mod pickup;
 mod policy_history;
 mod protected;
 mod queue_management;

@@ -14,10 +14,11 @@ use sealane_tests::process::{ProcessId, send};
 use sealane_tests::{ports, tools, wait};
 
 /// The flags that choose a port, each with the number of consecutive ports that it uses.
-pub(super) const PORTS: [(&str, u16); 6] = [
+pub(super) const PORTS: [(&str, u16); 7] = [
     ("--mx-port", 2),
     ("--submission-port", 2),
     ("--submissions-port", 2),
+    ("--https-port", 2),
     ("--control-port", 3),
     ("--metrics-port", 5),
     ("--sink-port", 1),

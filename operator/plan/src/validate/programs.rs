@@ -8,7 +8,7 @@ mod lists;
 
 use crate::file_reference::FileReference;
 use lists::Items;
-use sealane_types::DomainName;
+use sealane_types::{BaseUrl, DomainName};
 use sealane_yaml::{ByteSize, ConfigSpan};
 use serde_json::Value;
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
@@ -40,6 +40,8 @@ pub(crate) enum FieldType {
     Words(&'static [&'static str]),
     /// A string that is not empty.
     Text,
+    /// An https URL without a path.
+    BaseUrl,
     /// A program and its arguments.
     Command,
     /// A list of maps.
@@ -177,6 +179,7 @@ pub(crate) const RELAY: &[Field] = &[
     ("resolver", "trustAnchors", FieldType::File),
     ("resolver", "insecureZones", FieldType::Domains),
     ("resolver", "mtaSts", FieldType::Flag),
+    ("pickup", "url", FieldType::BaseUrl),
 ];
 
 /// Returns the paths of the fields that `controlPlane.config` accepts, such as `raft.heartbeat`.
@@ -264,6 +267,7 @@ impl FieldType {
             Self::Words(words) => Err(format!("needs a list out of {}", words.join(", "))),
             Self::Text if text.is_empty() => Err("must not be empty".to_owned()),
             Self::Text => Ok(()),
+            Self::BaseUrl => text.parse::<BaseUrl>().map(drop),
             Self::Command => Err("needs a list: the program, then each argument".to_owned()),
             Self::List(_) => Err("needs a list".to_owned()),
         }

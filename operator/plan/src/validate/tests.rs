@@ -336,6 +336,17 @@ fn acme_needs_https_and_fields_that_a_relay_node_accepts() {
 }
 
 #[test]
+fn pickup_needs_https_and_a_url_without_a_path() {
+    for (https, url, expected) in [
+        (false, "https://mail.example", "listeners.https"),
+        (true, "https://mail.example/pickup", "pickup.url"),
+    ] {
+        let relay = json!({"listeners": {"https": https}, "config": {"pickup": {"url": url}}});
+        assert_refused("relay", &relay, expected);
+    }
+}
+
+#[test]
 fn an_invalid_cluster_is_observed_unless_a_required_field_is_wrong() {
     let looked_after = |change: fn(&mut Value)| {
         let c = cluster(change);

@@ -29,7 +29,9 @@ pub(super) fn text(html: &str) -> String {
         at = after(&lower, start, ">");
         let tag = &lower[start + 1..at];
         let is_end = tag.starts_with('/');
-        let mut words = tag.trim_start_matches('/').split(|c: char| !c.is_ascii_alphanumeric());
+        let mut words = tag
+            .trim_start_matches('/')
+            .split(|c: char| !c.is_ascii_alphanumeric());
         let name = words.next().unwrap_or_default();
         match name {
             _ if HIDDEN.contains(&name) && !is_end => {
@@ -137,13 +139,31 @@ mod tests {
     #[test]
     fn html_keeps_its_text_its_lines_and_the_targets_of_its_links() {
         for (html, expected) in [
-            ("<div dir=ltr>One</div>\r\n<DIV>two<br class=x>three</DIV>", "One\ntwo\nthree"),
-            ("<p>One\r\n  two</p><p>3 < 4 &amp; &uuml;&#228; &x &ü;</p>", "One two\n\n3 < 4 & üä &x &ü;"),
-            ("<style type=x>p{}</STYLE>a<!-- <p> -->b<script>1<a</script>", "ab"),
+            (
+                "<div dir=ltr>One</div>\r\n<DIV>two<br class=x>three</DIV>",
+                "One\ntwo\nthree",
+            ),
+            (
+                "<p>One\r\n  two</p><p>3 < 4 &amp; &uuml;&#228; &x &ü;</p>",
+                "One two\n\n3 < 4 & üä &x &ü;",
+            ),
+            (
+                "<style type=x>p{}</STYLE>a<!-- <p> -->b<script>1<a</script>",
+                "ab",
+            ),
             ("<tr><td>1</td><td>2</td></tr><tr><td>3", "1 2\n3"),
-            ("<a HREF=\"https://a.example/?A&amp;b\">here</a>", "here <https://a.example/?A&b>"),
-            ("<a href='https://a.example/'>https://a.example</a>", "https://a.example"),
-            ("<a href=javascript:x>x</a><pre>a\n  b</pre>c  d", "x\n\na\n  b\n\nc d"),
+            (
+                "<a HREF=\"https://a.example/?A&amp;b\">here</a>",
+                "here <https://a.example/?A&b>",
+            ),
+            (
+                "<a href='https://a.example/'>https://a.example</a>",
+                "https://a.example",
+            ),
+            (
+                "<a href=javascript:x>x</a><pre>a\n  b</pre>c  d",
+                "x\n\na\n  b\n\nc d",
+            ),
             ("a<img src=\"b", "a"),
             ("a<!-- b", "a"),
         ] {

@@ -53,7 +53,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Err(Ending::LeaseOver) => return Err(Ended::LeaseLost),
             Err(_) => return Err(Ended::NotStarted),
         }
-        outcomes.extend(pickups.keep(lease, &kept, flow::is_copy(lease), policy).await);
+        outcomes.extend(
+            pickups
+                .keep(lease, &kept, flow::is_copy(lease), policy)
+                .await,
+        );
         Ok((outcomes, others))
     }
 
@@ -75,7 +79,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let letters = slice::from_ref(&letter);
         let discovered = self.protector.look_up(policy, letters, true).await;
         let now = world::now_ms() / 1000;
-        let keyless = blocking::in_place(|| self.protector.pickups(policy, &letter, &discovered, now));
+        let keyless =
+            blocking::in_place(|| self.protector.pickups(policy, &letter, &discovered, now));
         if keyless.is_empty() {
             return Ok(keyless);
         }

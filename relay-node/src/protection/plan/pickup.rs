@@ -46,7 +46,10 @@ impl OutboundMessage {
     pub(crate) fn without(&self, indexes: &BTreeSet<usize>) -> Option<Self> {
         let mut rest = self.clone();
         let all = std::mem::take(&mut rest.recipients).into_iter().enumerate();
-        rest.recipients = all.filter(|(n, _)| !indexes.contains(n)).map(|(_, r)| r).collect();
+        rest.recipients = all
+            .filter(|(n, _)| !indexes.contains(n))
+            .map(|(_, r)| r)
+            .collect();
         (!rest.recipients.is_empty()).then_some(rest)
     }
 }

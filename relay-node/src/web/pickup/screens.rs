@@ -79,7 +79,9 @@ impl Screens {
         Page {
             further: Some(Anchor {
                 path: self.path.clone(),
-                label: self.pick("Open the page again", "Seite erneut öffnen").to_owned(),
+                label: self
+                    .pick("Open the page again", "Seite erneut öffnen")
+                    .to_owned(),
                 size: String::new(),
             }),
             ..self.page(StatusCode::SERVICE_UNAVAILABLE, title, text)
@@ -88,7 +90,10 @@ impl Screens {
 
     /// Returns the page of a message that an administrator has removed or held.
     pub(super) fn withdrawn(&self) -> Page {
-        let title = self.pick("The message is not available", "Die Nachricht ist nicht abrufbar");
+        let title = self.pick(
+            "The message is not available",
+            "Die Nachricht ist nicht abrufbar",
+        );
         let text = self.pick(
             "It has been withdrawn or held back. Please contact the sender.",
             "Sie wurde zurückgezogen oder angehalten. Bitte wenden Sie sich an den Absender.",
@@ -191,7 +196,10 @@ impl Screens {
         for (n, (name, size)) in view.files.into_iter().enumerate() {
             page.files.push(self.file(&n.to_string(), name, size));
         }
-        let whole = self.pick("Download the whole message", "Ganze Nachricht herunterladen");
+        let whole = self.pick(
+            "Download the whole message",
+            "Ganze Nachricht herunterladen",
+        );
         page.further = Some(self.file(WHOLE_MESSAGE, whole.to_owned(), size));
         page
     }

@@ -98,11 +98,7 @@ impl Protection {
         let plans: Result<Vec<_>, _> = letters.iter().map(plan).collect();
         let plans = plans.map_err(refused)?;
         let mut out = Protected::default();
-        let Some((first, letter)) = plans
-            .first()
-            .zip(letters.first())
-            .filter(|_| has_rules)
-        else {
+        let Some((first, letter)) = plans.first().zip(letters.first()).filter(|_| has_rules) else {
             return Ok(out);
         };
         let encrypted = |plan: &Plan| plan.encryption.as_ref().map(RecipientKeys::kind);

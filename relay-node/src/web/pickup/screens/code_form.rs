@@ -21,17 +21,28 @@ pub(in crate::web::pickup) enum Problem {
 
 impl Screens {
     /// `tries_left` is 0 if no code is valid.
-    pub(super) fn code_form(&self, mailbox: &str, tries_left: u32, problem: Option<Problem>) -> Page {
+    pub(super) fn code_form(
+        &self,
+        mailbox: &str,
+        tries_left: u32,
+        problem: Option<Problem>,
+    ) -> Page {
         let (title, introduction) = self.introduction();
         let mut page = self.page(StatusCode::OK, title, introduction);
         if let Some(problem) = problem {
             (page.status, page.alert) = self.alert(problem, tries_left);
         }
-        let button = |value, class, label| Button { value, class, label };
+        let button = |value, class, label| Button {
+            value,
+            class,
+            label,
+        };
         if tries_left == 0 {
             page.paragraphs.push(self.pick(
                 format!("To make sure that it is you, we first send a code to {mailbox}."),
-                format!("Um sicherzugehen, dass Sie es sind, senden wir zuerst einen Code an {mailbox}."),
+                format!(
+                    "Um sicherzugehen, dass Sie es sind, senden wir zuerst einen Code an {mailbox}."
+                ),
             ));
             let label = self.pick("Send me a code", "Code senden");
             page.send_button = Some(button("code", "primary", label));
@@ -47,7 +58,11 @@ impl Screens {
                 button("accept", "primary", self.pick("Accept", "Annehmen")),
                 button("refuse", "secondary", self.pick("Refuse", "Ablehnen")),
             ],
-            false => vec![button("open", "primary", self.pick("Open the message", "Nachricht öffnen"))],
+            false => vec![button(
+                "open",
+                "primary",
+                self.pick("Open the message", "Nachricht öffnen"),
+            )],
         };
         let label = self.pick("Send the code again", "Code noch einmal senden");
         page.send_button = Some(button("code", "quiet", label));
@@ -58,7 +73,10 @@ impl Screens {
     fn introduction(&self) -> (&'static str, &'static str) {
         if !self.is_offer {
             return (
-                self.pick("A protected message for you", "Eine geschützte Nachricht für Sie"),
+                self.pick(
+                    "A protected message for you",
+                    "Eine geschützte Nachricht für Sie",
+                ),
                 self.pick(
                     "You can read the message and download its attachments here.",
                     "Hier können Sie die Nachricht lesen und ihre Anhänge herunterladen.",

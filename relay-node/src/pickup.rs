@@ -1,0 +1,108 @@
+//! Pick-up: a recipient without a key answers a certified offer, or reads a message, in a browser.
+//!
+//! ```text
+//!  delivery ── offer or notice, with a link ──mail──► recipient ─► browser
+//!     │                                                  ▲            │ HTTPS, to any relay
+//!     ▼                                             code │ mail       ▼
+//!  control plane: links, codes, answers ◄──────────── `visit` ◄── crate::web
+//! ```
+//!
+//! The link shows who writes and until when. Everything else takes a code, which is mailed to the
+//! same mailbox. A relay keeps no state: the control plane decides every step.
+mod content;
+mod keeping;
+mod link;
+mod offers;
+mod visit;
+
+pub(crate) use link::{Link, Subject, parse_code};
+pub(crate) use visit::{Action, Visit};
+
+use crate::certified::letters::{self, Addressing, mailer_daemon};
+use content::ContentReader;
+use sealane_client::{Members, PickupClient, SubmitClient};
+use sealane_evidence::certified::tx;
+use sealane_letters::Letter;
+use sealane_types::BaseUrl;
+use sealane_wire::v1::{self, CertifiedMail};
+use std::{fmt, sync::Arc};
+use tokio::sync::Semaphore;
+use tokio_util::task::TaskTracker;
+
+/// The dependencies and settings of [`Pickups`].
+pub(crate) struct Context {
+    /// The name of this relay in the cluster.
+    pub(crate) name: String,
+    pub(crate) hostname: String,
+    /// The setting `pickup.url`. Without it, this relay sends no links.
+    pub(crate) url: Option<BaseUrl>,
+    pub(crate) submit: SubmitClient,
+    pub(crate) members: Members,
+    /// The memory for messages that are being read, in bytes.
+    pub(crate) memory_bytes: u64,
+    pub(crate) tasks: TaskTracker,
+}
+
+/// The service that carries out pick-up. There is one per process.
+pub(crate) struct Pickups {
+    context: Context,
+    client: PickupClient,
+    visits: Arc<Semaphore>,
+    pub(crate) contents: ContentReader,
+}
+
+impl fmt::Debug for Pickups {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pickups").finish_non_exhaustive()
+    }
+}
+
+impl Pickups {
+    pub(crate) fn new(context: Context) -> Self {
+        let client = PickupClient::new(context.members.clone());
+        Self {
+            contents: ContentReader::new(client.clone(), context.memory_bytes),
+            visits: Arc::new(Semaphore::new(visit::MAX_CONCURRENT_VISITS)),
+            client,
+            context,
+        }
+    }
+
+    /// Returns the URL of a registered link, or `None` if this relay has no `pickup.url`.
+    fn url_of(&self, subject: Subject, registration: &v1::PickupRegistration) -> Option<String> {
+        let secret = registration.secret.clone();
+        let (base, link) = (self.context.url.as_ref()?, Link { subject, secret });
+        Some(format!("{base}{}", link.path()))
+    }
+
+    /// Queues a mail to the recipient of a link. With an empty `reverse_path`, it is from this relay
+    /// and causes no bounce.
+    async fn mail(
+        &self,
+        subject: Subject,
+        registration: &v1::PickupRegistration,
+        reverse_path: &str,
+        letter: Letter,
+    ) -> anyhow::Result<()> {
+        let Context {
+            name,
+            hostname,
+            submit,
+            ..
+        } = &self.context;
+        let tx = tx(subject.id, subject.recipient);
+        let addressing = Addressing {
+            tx: &tx,
+            kind: CertifiedMail::Unspecified,
+            from: match reverse_path {
+                "" => mailer_daemon(hostname),
+                sender => sender.to_owned(),
+            },
+            reverse_path,
+            to: &registration.mailbox,
+            fields: Vec::new(),
+            require_tls: registration.require_tls,
+        };
+        Box::pin(letters::send(submit, name, hostname, addressing, letter)).await
+    }
+}
