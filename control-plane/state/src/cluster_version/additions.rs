@@ -84,6 +84,9 @@ const ADDITIONS: &[Addition] = &[
     // The style of a domain's mails to people.
     required(7, &[42, 1, 1, 290]), // apply_policy.documents.domain.letters
     required(7, &[47, 5, 1, 290]), // restore_cluster.documents.domain.letters
+    // Flow rules that ask for certified delivery.
+    required(7, &[42, 1, 120, 3, 290]), // apply_policy.documents.flow.rules.certified
+    required(7, &[47, 5, 120, 3, 290]), // restore_cluster.documents.flow.rules.certified
     // Without these, a receipt names no subject, and an offer that bounced stays open.
     optional(7, &[75, 290]), // offer_message.summary
     optional(7, &[76, 290]), // follow_offer.bounce

@@ -16,6 +16,8 @@ pub enum Action<'a> {
     SubjectPrefix(&'a str),
     /// Replace the envelope sender and the address in the From field.
     RewriteFrom(&'a str),
+    /// Deliver the message only against a receipt.
+    Certified,
     /// Add these recipients, without telling the sender.
     CopyTo(&'a [String]),
     /// Hold the message for an operator, for this reason.
@@ -34,6 +36,7 @@ impl<'a> Action<'a> {
             add_headers,
             subject_prefix,
             rewrite_from,
+            certified,
             copy_to,
             hold,
             route,
@@ -43,6 +46,7 @@ impl<'a> Action<'a> {
             (!add_headers.is_empty()).then_some(Self::AddHeaders(add_headers)),
             (!subject_prefix.is_empty()).then_some(Self::SubjectPrefix(subject_prefix)),
             (!rewrite_from.is_empty()).then_some(Self::RewriteFrom(rewrite_from)),
+            certified.then_some(Self::Certified),
             (!copy_to.is_empty()).then_some(Self::CopyTo(copy_to)),
             (!hold.is_empty()).then_some(Self::Hold(hold)),
             route.as_ref().map(Self::Route),
@@ -57,6 +61,7 @@ impl<'a> Action<'a> {
             Self::AddHeaders(_) => "addHeaders",
             Self::SubjectPrefix(_) => "subjectPrefix",
             Self::RewriteFrom(_) => "rewriteFrom",
+            Self::Certified => "certified",
             Self::CopyTo(_) => "copyTo",
             Self::Hold(_) => "hold",
             Self::Route(_) => "route",
@@ -69,7 +74,7 @@ impl<'a> Action<'a> {
             | Self::AddHeaders(_)
             | Self::SubjectPrefix(_)
             | Self::RewriteFrom(_) => true,
-            Self::CopyTo(_) | Self::Hold(_) | Self::Route(_) => false,
+            Self::Certified | Self::CopyTo(_) | Self::Hold(_) | Self::Route(_) => false,
         }
     }
 }
@@ -85,6 +90,7 @@ impl fmt::Display for Action<'_> {
             }
             Self::SubjectPrefix(text) | Self::Hold(text) => write!(f, " \"{text}\""),
             Self::RewriteFrom(address) => write!(f, " {address}"),
+            Self::Certified => Ok(()),
             // `policy explain` shows the route with each delivery.
             Self::Route(_) => Ok(()),
         }

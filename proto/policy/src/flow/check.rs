@@ -62,8 +62,14 @@ fn rule(x: &v1::FlowRule) -> Result<(), FieldError> {
         let why = "is for listener: submission, because nobody logs in at mx";
         return err("submitter", why);
     }
+    let only_submissions =
+        !when.listener.is_empty() && when.listener().all(|l| l == Listener::Submission);
+    if x.certified && !only_submissions {
+        let why = "is only for listener: submission, because the answers go to your own senders";
+        return err("certified", why);
+    }
     if Action::all(x).next().is_none() {
-        let all = "copyTo, subjectPrefix, removeHeaders, addHeaders, hold, rewriteFrom or route";
+        let all = "copyTo, subjectPrefix, removeHeaders, addHeaders, hold, rewriteFrom, certified or route";
         return err("action", format!("is missing: write {all}"));
     }
     Action::all(x).try_for_each(action)
@@ -78,6 +84,7 @@ fn action(action: Action<'_>) -> Result<(), FieldError> {
             "{address:?} is not ASCII: next hops without SMTPUTF8 would refuse the mail"
         )),
         Action::RewriteFrom(address) => mailbox(address),
+        Action::Certified => Ok(()),
         Action::CopyTo(addresses) => each(addresses, |address| mailbox(address)),
         Action::Hold(reason) => one_line(reason, MAX_REASON_BYTES),
         Action::Route(route) => return crate::route::check(route),

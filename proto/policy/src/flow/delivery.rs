@@ -13,6 +13,8 @@ pub struct FlowPlan<'a> {
     pub copies: Vec<(Mailbox, &'a FlowRule)>,
     /// The reasons for holding the message.
     pub holds: Vec<String>,
+    /// Whether a rule asks for certified delivery.
+    pub is_certified: bool,
     /// The rule that routes each mailbox, by the position of the mailbox.
     pub(crate) routed: BTreeMap<u32, &'a FlowRule>,
 }
@@ -29,6 +31,7 @@ impl<'a> FlowPlan<'a> {
                         let all = addresses.iter().flat_map(|a| expanded(policy, a));
                         plan.copies.extend(all.map(|mailbox| (mailbox, rule)));
                     }
+                    Action::Certified => plan.is_certified = true,
                     Action::Hold(why) => plan.holds.push(format!("rule {}: {why}", rule.key())),
                     Action::Route(_) => plan.routed.extend(recipients.iter().map(|n| (*n, rule))),
                     Action::RemoveHeaders(_)

@@ -40,6 +40,7 @@ fn about(action: Action<'_>, when: &v1::AccessRule, policy: &PolicySnapshot) -> 
         Action::AddHeaders(_)
         | Action::SubjectPrefix(_)
         | Action::RewriteFrom(_)
+        | Action::Certified
         | Action::Hold(_) => Vec::new(),
     }
 }

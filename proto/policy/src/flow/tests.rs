@@ -105,6 +105,27 @@ next hop   MX records of vault.example (default)"
 }
 
 #[test]
+fn a_rule_asks_for_certified_delivery_of_submissions_only() {
+    let rule = flow(&["name: r, if: \"subject.startsWith('[certified]')\", certified: true"]);
+    let documents = read(&rule).unwrap();
+    assert_eq!(read(&to_yaml(&documents)).unwrap(), documents);
+    let mut message = ReceivedMessage::default();
+    message.add_field("Subject", "[Certified] Notice");
+    let submission = question(
+        "ann@clinic.example",
+        "x@b.example",
+        ListenerRole::Submission,
+    );
+    let answer = explain_message(&policy(&rule), &submission, &message);
+    assert_eq!(answer.flow[0].actions, ["certified"]);
+    let why = read(&flow(&[
+        "name: r, listener: [mx, submission], certified: true",
+    ]))
+    .unwrap_err();
+    assert!(why.contains("is only for listener: submission"), "{why}");
+}
+
+#[test]
 fn a_rule_for_an_alias_holds_the_message_but_routes_no_mailbox() {
     let rule = "name: r, to: ward@clinic.example, hold: x, route: other.example";
     let answer = crate::explain(&policy(&flow(&[rule])), &inbound("ward@clinic.example"));

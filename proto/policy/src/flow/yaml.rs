@@ -26,7 +26,8 @@ pub(crate) struct YamlFlow {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct YamlFlowRule {
     name: Word,
-    /// `mx`, `submission` or both. Default: `mx`, or `submission` in a rule with `submitter`.
+    /// `mx`, `submission` or both. Default: `mx`, or `submission` in a rule with `submitter`
+    /// or `certified`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     listener: Words,
     #[serde(default, skip_serializing_if = "Words::is_empty")]
@@ -61,6 +62,9 @@ struct YamlFlowRule {
     subject_prefix: Option<Word>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rewrite_from: Option<Word>,
+    /// Whether the message is delivered only against a receipt.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    certified: bool,
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     copy_to: Words,
     /// The reason for holding the message, which operators see.
@@ -123,7 +127,7 @@ impl YamlFlowRule {
         };
         let mut when = conditions.into_wire()?;
         Selector::check_cost(&when.condition).or_else(|why| wrong("if", why))?;
-        if when.listener.is_empty() && !self.submitter.is_empty() {
+        if when.listener.is_empty() && (!self.submitter.is_empty() || self.certified) {
             when.listener.push(Listener::Submission.into());
         }
         let mailbox = |field, text: &str| stored_mailbox(text).or_else(|e| wrong(field, e));
@@ -137,6 +141,7 @@ impl YamlFlowRule {
             add_headers: self.add_headers.into_iter().map(field).collect(),
             subject_prefix: text("subjectPrefix", self.subject_prefix)?,
             rewrite_from: mailbox("rewriteFrom", &text("rewriteFrom", self.rewrite_from)?)?,
+            certified: self.certified,
             copy_to: copy_to.collect::<Result<_, _>>()?,
             hold: text("hold", self.hold)?,
             route: self.route.map(YamlRoute::into_wire).transpose()?,
@@ -167,6 +172,7 @@ impl YamlFlowRule {
             add_headers: rule.add_headers.iter().map(field).collect(),
             subject_prefix: word(&rule.subject_prefix),
             rewrite_from: word(&rule.rewrite_from),
+            certified: rule.certified,
             copy_to: words(&rule.copy_to),
             hold: word(&rule.hold),
             route: rule.route.as_ref().map(YamlRoute::readable),

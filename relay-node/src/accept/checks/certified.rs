@@ -1,18 +1,46 @@
-//! The check that a request for certified delivery can be fulfilled.
-use super::check::{Check, Context, Message, Verdict};
+//! Checks that a request for certified delivery can be fulfilled, and marks the bounces of offers.
+use super::check::{Check, Chunk, Context, Message, Verdict};
 use crate::{
     accept::Refused,
     certified::{MAX_CERTIFIED_BYTES, MAX_RECIPIENTS},
     metrics::Refusal,
 };
+use memchr::memmem::find;
+use sealane_evidence::certified::TOKEN_FIELD;
 use sealane_policy::PolicySnapshot;
 use sealane_types::{Reply, ReversePath};
 use sealane_wire::v1::{self, CertifiedMail};
 
 #[derive(Debug, Default)]
-pub(super) struct Certified;
+pub(super) struct Certified {
+    /// Whether the message has the null sender and may return the header of an offer. Few servers
+    /// name the offer in the header of their DSN, so its body is searched.
+    returns_offer: bool,
+    /// The last bytes of the content so far, for a field name that spans two chunks.
+    tail: Vec<u8>,
+}
+
+impl Certified {
+    fn search(&mut self, bytes: &[u8]) {
+        let name = TOKEN_FIELD.as_bytes();
+        let (start, rest) = bytes.split_at(bytes.len().min(name.len()));
+        self.tail.extend_from_slice(start);
+        self.returns_offer = find(&self.tail, name).is_some() || find(bytes, name).is_some();
+        self.tail
+            .extend_from_slice(&rest[rest.len().saturating_sub(name.len())..]);
+        self.tail
+            .drain(..self.tail.len().saturating_sub(name.len()));
+    }
+}
 
 impl Check for Certified {
+    async fn stream(&mut self, cx: Context<'_>, chunk: &Chunk<'_>) -> Result<(), Refused> {
+        if cx.envelope.reverse_path.mailbox().is_none() && !self.returns_offer {
+            self.search(chunk.bytes);
+        }
+        Ok(())
+    }
+
     async fn finish(
         &mut self,
         cx: Context<'_>,
@@ -20,8 +48,24 @@ impl Check for Certified {
     ) -> Result<Verdict, Refused> {
         let (asked, size) = (message.summary.certified_request(), message.size());
         mark(&cx.envelope.policy, &mut message.envelope, &asked, size)?;
+        if self.returns_offer && message.envelope.certified() == CertifiedMail::Unspecified {
+            message.envelope.set_certified(CertifiedMail::Answer);
+        }
         Ok(Verdict::Accept)
     }
+}
+
+/// Asks for certified delivery on behalf of a Flow rule. Mail with the null sender is left alone,
+/// because nobody could get its receipt, and so are offers and their answers.
+pub(super) fn request_by_rule(
+    policy: &PolicySnapshot,
+    message: &mut Message<'_>,
+) -> Result<(), Refused> {
+    let (size, envelope) = (message.size(), &mut message.envelope);
+    if envelope.reverse_path.is_empty() || envelope.certified() != CertifiedMail::Unspecified {
+        return Ok(());
+    }
+    mark(policy, envelope, "request", size)
 }
 
 /// Checks the size of certified mail again, after the edits of other checks.
@@ -34,7 +78,7 @@ impl Check for CertifiedSize {
         _: Context<'_>,
         message: &mut Message<'_>,
     ) -> Result<Verdict, Refused> {
-        if !message.summary.certified_request().is_empty() {
+        if message.envelope.certified() == CertifiedMail::Request {
             check_size(message.size())?;
         }
         Ok(Verdict::Accept)
@@ -95,6 +139,25 @@ fn mark(
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_token_of_an_offer_is_found_in_chunks_of_any_size() {
+        let dsn =
+            format!("Subject: Undelivered Mail Returned to Sender\r\n\r\n{TOKEN_FIELD}: x\r\n");
+        for size in 1..=dsn.len() {
+            let finds = |text: &str| {
+                let mut check = Certified::default();
+                text.as_bytes().chunks(size).any(|chunk| {
+                    check.search(chunk);
+                    check.returns_offer
+                })
+            };
+            assert!(
+                finds(&dsn) && !finds(&dsn.replace("Token", "Other")),
+                "{size}"
+            );
+        }
+    }
 
     #[test]
     fn a_request_that_cannot_be_met_is_refused_with_the_reason() {

@@ -11,6 +11,7 @@ pub(super) mod text;
 
 use super::{
     access::{facts, look_up, recipient_facts},
+    certified,
     check::{Check, Chunk, Context, Edit, Message, Needs, Verdict},
     content::{self, DemandedSignature},
 };
@@ -224,6 +225,9 @@ impl Run {
         }
         let mut plan = FlowPlan::new(&cx.envelope.policy, &matches, &self.mailboxes);
         let original_sender = self.rewrite_sender(&mut message.envelope);
+        if plan.is_certified {
+            certified::request_by_rule(&cx.envelope.policy, message)?;
+        }
         let delivery = v1::FlowDelivery {
             copies: add_copies(&plan, &mut message.envelope)?,
             routes: plan.routes(),

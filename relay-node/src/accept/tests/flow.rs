@@ -106,6 +106,40 @@ async fn every_matching_rule_acts_in_one_commit_and_is_recorded() {
 }
 
 #[tokio::test]
+async fn a_rule_asks_for_certified_delivery_under_the_same_limits_as_the_field() {
+    let rules = flow(&["name: c, if: \"subject.startsWith('[certified]')\", certified: true"]);
+    let fixture = start(vec![rules]).await;
+    let to = ["bob@elsewhere.example"];
+    for (header, expected) in [
+        ("Subject: [certified] Notice", v1::CertifiedMail::Request),
+        (
+            "Subject: Re: [certified] Notice",
+            v1::CertifiedMail::Unspecified,
+        ),
+        (
+            "Subject: [certified]\r\nIn-Reply-To: <certified.x@y>",
+            v1::CertifiedMail::Answer,
+        ),
+    ] {
+        let sent = send(
+            &fixture,
+            submitter(),
+            &to,
+            &format!("{header}\r\n\r\ntext\r\n"),
+        )
+        .await;
+        assert_eq!(sent.envelope.certified(), expected, "{header}");
+    }
+    let mut large = fixture.data(submitter(), to[0]).await;
+    write(
+        &mut large,
+        format!("Subject: [certified]\r\n\r\n{}", lines(10 << 20)),
+    )
+    .await;
+    assert_eq!(finish(large).await, 552);
+}
+
+#[tokio::test]
 async fn a_large_message_streams_behind_its_edited_header_and_is_judged_by_its_size() {
     let rules = flow(&[
         "name: tag, subjectPrefix: '[X] '",
