@@ -20,7 +20,8 @@ mod tests;
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use sealane_records::v1;
+use sealane_letters::Style;
+use sealane_records::v1::{self, CertifiedMail};
 use sealane_types::{CHUNK_SIZE, MessageId, sanitize};
 
 /// Maximum number of recipients in one DSN. With this limit a DSN fits into one Raft log entry,
@@ -71,6 +72,9 @@ pub struct Outcome<'a> {
     /// When the last attempt ended, in milliseconds since the Unix epoch. 0 if unknown, or if there
     /// was no attempt.
     pub last_attempt_ms: u64,
+    /// For the delay of a certified message, the deadline of its offer in milliseconds since the Unix
+    /// epoch, if it is known.
+    pub answer_by_ms: Option<u64>,
 }
 
 /// The input from which a DSN is built.
@@ -91,8 +95,20 @@ pub struct Dsn<'a> {
     pub original: Option<&'a [u8]>,
     /// Our host name, for the Reporting-MTA field.
     pub reporting_mta: &'a str,
+    /// The style of the sender's domain.
+    pub style: &'a Style,
     /// The current time, in milliseconds since the Unix epoch.
     pub now_ms: u64,
+}
+
+impl Dsn<'_> {
+    /// Whether the message is the offer of a certified message that this cluster holds. The offers
+    /// of other clusters pass through as ordinary mail.
+    fn is_about_own_offer(&self) -> bool {
+        let (envelope, entry) = (self.record.envelope.as_ref(), self.record.entry.as_ref());
+        envelope.is_some_and(|e| e.certified() == CertifiedMail::Offer)
+            && entry.is_some_and(|e| e.listener == "certified")
+    }
 }
 
 /// A DSN that is ready to be enqueued.
@@ -119,18 +135,6 @@ fn line(out: &mut String, text: &str) {
     out.push_str("\r\n");
 }
 
-/// Chooses the Subject by the most severe outcome in the DSN.
-fn subject(r: &Dsn<'_>) -> &'static str {
-    let any = |is: fn(Disposition) -> bool| r.outcomes.iter().any(|o| is(o.end));
-    if any(Disposition::is_failure) {
-        "Undelivered Mail Returned to Sender"
-    } else if any(|end| end != Disposition::Relayed) {
-        "Delayed Mail (still being retried)"
-    } else {
-        "Mail Relayed Successfully"
-    }
-}
-
 /// Builds the envelope and the content of a DSN.
 pub fn build(r: &Dsn<'_>) -> BuiltDsn {
     let envelope = r.record.envelope.as_ref();
@@ -140,10 +144,10 @@ pub fn build(r: &Dsn<'_>) -> BuiltDsn {
     // 6.7).
     let boundary = format!("=_{}", r.id);
     let mut out = String::new();
-    let from = format!("From: Mail Delivery System <MAILER-DAEMON@{host}>");
-    line(&mut out, &from);
+    let explanation = explain::explanation(r);
+    out.push_str(&explanation.from_field);
     out.push_str(&address::to(reverse_path));
-    line(&mut out, &format!("Subject: {}", subject(r)));
+    out.push_str(&explanation.subject_field);
     line(&mut out, &format!("Date: {}", date(r.now_ms)));
     line(&mut out, &format!("Message-ID: <{}@{host}>", r.id));
     line(&mut out, "Auto-Submitted: auto-replied");
@@ -151,12 +155,12 @@ pub fn build(r: &Dsn<'_>) -> BuiltDsn {
     let kind = "Content-Type: multipart/report; report-type=delivery-status;";
     line(&mut out, kind);
     line(&mut out, &format!(" boundary=\"{boundary}\""));
-    let parts: [fn(&mut String, &Dsn<'_>); 2] = [explain::part, status::part];
-    for part in parts {
-        line(&mut out, "");
-        line(&mut out, &format!("--{boundary}"));
-        part(&mut out, r);
-    }
+    line(&mut out, "");
+    line(&mut out, &format!("--{boundary}"));
+    out.push_str(&explanation.part);
+    line(&mut out, "");
+    line(&mut out, &format!("--{boundary}"));
+    status::part(&mut out, r);
     line(&mut out, "");
     line(&mut out, &format!("--{boundary}"));
     let room = CHUNK_SIZE.saturating_sub(out.len() + LINE_LIMIT);
@@ -180,6 +184,13 @@ pub fn build(r: &Dsn<'_>) -> BuiltDsn {
     } else {
         v1::BodyType::BodyType8bitmime
     };
+    // The relay that delivers the bounce of an offer ends that offer, as it does for a remote host's.
+    let has_failed = r.outcomes.iter().any(|o| o.end.is_failure());
+    let certified = if has_failed && r.is_about_own_offer() {
+        CertifiedMail::Answer
+    } else {
+        CertifiedMail::Unspecified
+    };
     BuiltDsn {
         envelope: v1::Envelope {
             reverse_path: String::new(),
@@ -195,6 +206,7 @@ pub fn build(r: &Dsn<'_>) -> BuiltDsn {
             smtputf8: !reverse_path.is_ascii(),
             // A DSN inherits the priority of the original message (RFC 6710 section 4.6).
             priority: envelope.map_or(0, |e| e.priority),
+            certified: certified.into(),
             ..Default::default()
         },
         body: body.into(),

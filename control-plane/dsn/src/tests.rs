@@ -1,4 +1,6 @@
 //! Tests of complete DSNs.
+mod letters;
+
 use super::*;
 use sealane_records::v1::reply::Origin;
 use sealane_types::{CHUNK_SIZE, ShardId};
@@ -42,6 +44,7 @@ fn outcome<'a>(
         rule: "",
         attempts: if reply.is_some() { 12 } else { 0 },
         last_attempt_ms: 0,
+        answer_by_ms: None,
     }
 }
 
@@ -65,6 +68,7 @@ fn report(outcomes: &[Outcome<'_>], header: &[u8]) -> String {
         original_header: header,
         original: None,
         reporting_mta: "relay.near.example",
+        style: &Style::default(),
         now_ms: ACCEPTED + 5 * DAY,
     });
     assert!(built.envelope.reverse_path.is_empty());
@@ -321,6 +325,7 @@ fn build_dsn(
         original_header: HEADER,
         original,
         reporting_mta: "relay.near.example",
+        style: &Style::default(),
         now_ms: ACCEPTED + DAY / 6,
     });
     (built.envelope, built.body.to_vec())
@@ -429,6 +434,7 @@ fn a_dsn_states_the_deliver_by_and_release_times() {
             original_header: HEADER,
             original: None,
             reporting_mta: "relay.example",
+            style: &Style::default(),
             now_ms: ACCEPTED + DAY,
         });
         let text = String::from_utf8(built.body.to_vec()).unwrap();

@@ -1,6 +1,7 @@
 //! `sealane doctor`: checks an installation for problems and suggests fixes.
 mod acme;
 mod certificates;
+mod certified;
 mod cluster;
 mod dns;
 mod held;
@@ -136,6 +137,7 @@ pub(crate) async fn run(
         }
         let evaluate = |state| acme::evaluate(state, policy, now_ms());
         all.extend(acme_state.iter().flat_map(evaluate));
+        all.extend(Box::pin(certified::check(connection, policy)).await);
     }
     if !args.no_dns {
         let hosts = crate::dns::hosts(Vec::new(), relay.as_ref(), acme_state.as_ref());

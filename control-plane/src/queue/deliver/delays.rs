@@ -8,7 +8,7 @@ use crate::raft::{Committed, Group};
 use sealane_dsn::Disposition;
 use sealane_policy::PolicySnapshot;
 use sealane_state::{
-    MIN_DELAY_DSN_AGE_MS, TableError,
+    MIN_DELAY_DSN_AGE_MS, TableError, evidence,
     queries::{self, StoredMessage},
 };
 use sealane_types::{GroupId, MessageId, Notify};
@@ -182,6 +182,14 @@ impl ResultRecorder {
         Ok((found, next))
     }
 
+    /// Returns the deadline of the offer to a recipient in Unix milliseconds, if this node has it.
+    fn answer_deadline(&self, id: MessageId, recipient: u32) -> Option<u64> {
+        let meta = self.groups.meta().store().reader();
+        let find = || evidence::certified::find(&meta, id, recipient);
+        let record = sealane_runtime::blocking::in_place(find).ok()??;
+        Some(record.answer_by_ms)
+    }
+
     async fn send_delay_dsn(
         &self,
         group: &Group,
@@ -191,6 +199,7 @@ impl ResultRecorder {
         let Some(envelope) = &message.record.envelope else {
             return;
         };
+        let is_certified = envelope.certified() == v1::CertifiedMail::Request;
         let outcomes: Vec<sealane_dsn::Outcome<'_>> = late
             .iter()
             .filter_map(|l| {
@@ -203,6 +212,11 @@ impl ResultRecorder {
                     rule: &l.rule,
                     attempts: stored.attempts,
                     last_attempt_ms: stored.last_attempt_ms,
+                    answer_by_ms: if is_certified {
+                        self.answer_deadline(message.id, l.number)
+                    } else {
+                        None
+                    },
                 })
             })
             .collect();

@@ -54,6 +54,7 @@ impl ResultRecorder {
                 } else {
                     now
                 },
+                answer_by_ms: None,
             })
             .collect();
         (!outcomes.is_empty()).then(|| self.compose(group, message, &outcomes, now))
@@ -91,6 +92,7 @@ impl ResultRecorder {
             original_header: &self.content(group, message, HEADER_LIMIT),
             original: whole.as_deref(),
             reporting_mta: &self.hostname,
+            style: policy.letter_style(envelope.map_or("", |e| e.reverse_path.as_str())),
             now_ms: now,
         });
         let reverse_path = envelope.map(|e| &e.reverse_path);

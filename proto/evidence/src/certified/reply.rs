@@ -122,6 +122,9 @@ fn own_lines(text: &str) -> Vec<String> {
     let lines = text.lines();
     let lines = lines.map(|line| line.trim_start_matches('\u{feff}').trim().to_lowercase());
     let begins_quote = |line: &str| QUOTE_STARTS.iter().any(|start| line.starts_with(start));
+    // With inline OpenPGP, the text still has its armor.
+    let lines =
+        lines.skip_while(|line| line.is_empty() || line == "-----begin pgp signed message-----");
     let own = lines.take_while(|line| !begins_quote(line));
     own.map(|line| {
         if line.starts_with('>') {

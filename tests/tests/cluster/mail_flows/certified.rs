@@ -1,4 +1,5 @@
 //! A certified message, from its submission to a receipt that a third party verifies.
+mod dead_ends;
 mod people;
 
 use super::*;

@@ -22,6 +22,10 @@ fn a_statement_on_a_line_of_its_own_counts() {
         ),
         ("*ANNEHMEN*", true),
         (
+            "-----BEGIN PGP SIGNED MESSAGE-----\nHash: SHA512\n\nACCEPT\n-----BEGIN PGP SIGNATURE-----\n\nnot",
+            true,
+        ),
+        (
             "Guten Tag,\nhiermit nehme ich die Nachricht an.\n\nMit freundlichen Grüßen",
             true,
         ),

@@ -99,15 +99,24 @@ impl KeyFolder {
     }
 
     /// Writes and returns the MIME part that a mail client would sign: a reply above the quoted
-    /// offer.
+    /// offer. Cid's client writes only HTML.
     fn reply(&self, name: &str, offer: &str) -> Result<String> {
-        let (_, text) = offer.split_once("us-ascii\r\n\r\n").context("no text")?;
+        let (_, text) = offer
+            .split_once("charset=utf-8\r\n\r\n")
+            .context("no text")?;
         let text = text.split("\r\n--").next().unwrap_or_default();
         let quoted = text.replace("\r\n", "\r\n> ");
-        let part = format!(
-            "Content-Type: text/plain; charset=utf-8; format=flowed\r\nContent-Transfer-Encoding: 8bit\r\n\r\n\
-             Accept\r\n\r\nOn Monday Alice wrote:\r\n> {quoted}\r\n-- \r\nJos\u{e9}\r\n"
-        );
+        let part = if name == "cid" {
+            format!(
+                "Content-Type: text/html; charset=utf-8\r\n\r\n<div>I accept.</div><br>\r\n\
+                 <blockquote type=cite><pre>{text}</pre></blockquote>\r\n"
+            )
+        } else {
+            format!(
+                "Content-Type: text/plain; charset=utf-8; format=flowed\r\nContent-Transfer-Encoding: 8bit\r\n\r\n\
+                 Accept\r\n\r\nOn Monday Alice wrote:\r\n> {quoted}\r\n-- \r\nJos\u{e9}\r\n"
+            )
+        };
         self.write(&format!("{name}.part"), part.as_bytes())?;
         Ok(part)
     }
@@ -143,7 +152,7 @@ impl Drop for KeyFolder {
     }
 }
 
-fn field<'a>(mail: &'a str, name: &str) -> Option<&'a str> {
+pub(super) fn field<'a>(mail: &'a str, name: &str) -> Option<&'a str> {
     let named = mail.split("\r\n\r\n").next()?.split("\r\n");
     named
         .filter_map(|line| line.split_once(": "))
@@ -152,7 +161,7 @@ fn field<'a>(mail: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Waits for a message to `to` that contains `words`, and returns the newest one.
-async fn mail(cluster: &Cluster, to: &str, words: &str) -> Result<String> {
+pub(super) async fn mail(cluster: &Cluster, to: &str, words: &str) -> Result<String> {
     let found = |one: Received| {
         let text = String::from_utf8_lossy(&one.bytes().ok()?).into_owned();
         let is_for = one.envelope.recipients.iter().any(|r| r == to);
@@ -165,7 +174,7 @@ async fn mail(cluster: &Cluster, to: &str, words: &str) -> Result<String> {
     .await
 }
 
-async fn send(cluster: &Cluster, from: &str, to: &str, mail: &str) -> Result<()> {
+pub(super) async fn send(cluster: &Cluster, from: &str, to: &str, mail: &str) -> Result<()> {
     let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     let reply = client
         .transaction(from, &[to.to_owned()], mail.as_bytes())
@@ -193,6 +202,33 @@ async fn policy(cluster: &Cluster, folder: &KeyFolder) -> Result<()> {
     let file = folder.path("policy.yaml");
     let apply = ["policy", "apply", "--wait", "-f", &file.to_string_lossy()];
     cluster.admin_json(&apply).await.map(drop)
+}
+
+/// Saves the attachments of a receipt in an empty folder and runs its command there, as printed and
+/// with the sender's own copy of the message.
+fn run_printed_command(cluster: &Cluster, receipt: &str, own_copy: &str) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    for attached in receipt.split("attachment; filename=\"").skip(1) {
+        let (name, content) = attached.split_once("\"\r\n\r\n").context("a file name")?;
+        let content = content.split("\r\n\r\n--").next().unwrap_or_default();
+        fs::write(
+            folder.path().join(name),
+            BASE64_MIME.decode(content.as_bytes())?,
+        )?;
+    }
+    fs::write(folder.path().join("message.eml"), own_copy)?;
+    let printed = |start: &str| receipt.lines().find(|line| line.starts_with(start));
+    let command = printed("sealane ").context("no command")?;
+    for addition in ["", printed("--message ").context("no addition")?] {
+        let arguments = command
+            .split_whitespace()
+            .skip(1)
+            .chain(addition.split_whitespace());
+        let mut alone = Command::new("unshare");
+        alone.arg("--net").arg(cluster.layout.sealane());
+        tools::run(alone.args(arguments).current_dir(folder.path()))?;
+    }
+    Ok(())
 }
 
 /// Checks that an administrator can bounce a certified message while its offer is still open.
@@ -352,6 +388,12 @@ async fn accepted_refused_and_unanswered_offers_each_have_evidence() -> Result<(
             );
             // The sender received the same receipt by mail.
             let receipt = mail(&cluster, &alice, &format!("\r\nSubject: Receipt: {to} ")).await?;
+            ensure!(
+                receipt.contains("Subject:    Contract\r\n")
+                    && receipt.contains(&format!("Message-ID: <{token}@")),
+                "{receipt}"
+            );
+            run_printed_command(&cluster, &receipt, &content)?;
             let (_, attached) = receipt
                 .split_once("filename=\"receipt.json\"\r\n\r\n")
                 .context("attachment")?;

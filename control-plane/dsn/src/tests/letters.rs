@@ -1,0 +1,176 @@
+//! Tests of DSNs in a domain's style, and of those about certified mail.
+use super::*;
+use sealane_letters::{CertifiedStatus, Language};
+
+fn record(certified: CertifiedMail, listener: &str) -> v1::MessageRecord {
+    v1::MessageRecord {
+        envelope: Some(v1::Envelope {
+            reverse_path: "alice@near.example".into(),
+            certified: certified.into(),
+            ..Default::default()
+        }),
+        entry: Some(v1::EntryRecord {
+            listener: listener.into(),
+            ..Default::default()
+        }),
+        enqueued_at_ms: ACCEPTED,
+        ..Default::default()
+    }
+}
+
+fn styled(
+    record: &v1::MessageRecord,
+    outcomes: &[Outcome<'_>],
+    style: &Style,
+) -> (v1::Envelope, String) {
+    let shard = ShardId::new(1).unwrap();
+    let built = build(&Dsn {
+        id: MessageId::new(shard, 2, [2; 9]),
+        original_id: MessageId::new(shard, 1, [1; 9]),
+        record,
+        outcomes,
+        original_header: HEADER,
+        original: None,
+        reporting_mta: "relay.near.example",
+        style,
+        now_ms: ACCEPTED + DAY,
+    });
+    assert!(built.body.is_ascii() && built.body.len() <= CHUNK_SIZE);
+    (
+        built.envelope,
+        String::from_utf8(built.body.to_vec()).unwrap(),
+    )
+}
+
+/// Returns a DSN from its machine-readable part on.
+fn for_programs(dsn: &str) -> &str {
+    dsn.split_once("Content-Type: message/delivery-status")
+        .unwrap()
+        .1
+}
+
+#[test]
+fn a_style_changes_only_what_people_read() {
+    let style = Style {
+        organisation: Some("Bank".into()),
+        language: Language::German,
+        ..Style::default()
+    };
+    let unknown = reply(550, "5.1.1", &"'=".repeat(256), Origin::Host);
+    let bob = recipient(&format!("{}@far.example", "'".repeat(240)));
+    let outcomes = [outcome(&bob, Some(&unknown), Disposition::Refused); MAX_RECIPIENTS];
+    let record = record(CertifiedMail::Unspecified, "submission");
+    let (envelope, german) = styled(&record, &outcomes, &style);
+    let (classic_envelope, classic) = styled(&record, &outcomes, &Style::default());
+    assert_eq!(envelope, classic_envelope);
+    assert!(for_programs(&german) == for_programs(&classic));
+    for expected in [
+        "From: \"Bank\" <MAILER-DAEMON@relay.near.example>\r\n",
+        "\r\nSubject: Nachricht nicht zustellbar\r\n",
+        "\r\nContent-Type: multipart/report; report-type=delivery-status;\r\n",
+        "\r\nContent-Type: multipart/alternative;",
+    ] {
+        assert!(german.contains(expected), "{expected}");
+    }
+    assert!(!classic.contains("text/html"));
+}
+
+#[test]
+fn the_first_sentence_says_what_became_of_an_offer() {
+    use CertifiedStatus::{OfferBounced, Open, Refused, Unanswered};
+    let bob = recipient("b@far.example");
+    let delayed = Disposition::Delayed(ACCEPTED + 5 * DAY);
+    for (status, code, end, first) in [
+        (
+            Open,
+            "4.7.0",
+            delayed,
+            "Your certified message has not been accepted yet by",
+        ),
+        (
+            Refused,
+            "5.7.1",
+            Disposition::Refused,
+            "Your certified message was refused by",
+        ),
+        (
+            Unanswered,
+            "5.4.7",
+            Disposition::Refused,
+            "Your certified message was not accepted in time",
+        ),
+        (
+            Open,
+            "4.7.0",
+            Disposition::Expired,
+            "Your certified message was not accepted in time",
+        ),
+        (
+            Open,
+            "4.7.0",
+            Disposition::BouncedByAdmin,
+            "Your certified message to b@far.example was withdrawn",
+        ),
+        (
+            OfferBounced,
+            "5.1.1",
+            Disposition::Refused,
+            "The offer of your certified message could not",
+        ),
+    ] {
+        let last = v1::Reply {
+            remote: String::new(),
+            ..reply(0, code, &status.diagnostic(&bob.mailbox), Origin::Relay)
+        };
+        let outcomes = [outcome(&bob, Some(&last), end)];
+        let dsn = |certified| {
+            styled(
+                &record(certified, "submission"),
+                &outcomes,
+                &Style::default(),
+            )
+            .1
+        };
+        let (text, ordinary) = (dsn(CertifiedMail::Request), dsn(CertifiedMail::Unspecified));
+        assert!(
+            text.contains(&format!("charset=utf-8\r\n\r\n{first}")),
+            "{text}"
+        );
+        assert!(text.contains("\r\nSubject: Certified message "), "{text}");
+        assert_eq!(for_programs(&text), for_programs(&ordinary));
+    }
+    // A remote host cannot make the sender believe that the recipient refused.
+    let imitation = reply(
+        550,
+        "5.7.1",
+        &Refused.diagnostic(&bob.mailbox),
+        Origin::Host,
+    );
+    let outcomes = [outcome(&bob, Some(&imitation), Disposition::Refused)];
+    let record = record(CertifiedMail::Request, "submission");
+    let (_, text) = styled(&record, &outcomes, &Style::default());
+    assert!(text.contains("\r\nSubject: Undelivered Mail"), "{text}");
+}
+
+#[test]
+fn only_the_failure_of_our_own_offer_is_marked_for_the_relay() {
+    let (bob, unknown) = (
+        recipient("bob@far.example"),
+        reply(550, "5.1.1", "no", Origin::Host),
+    );
+    for (listener, end, expected) in [
+        ("certified", Disposition::Refused, CertifiedMail::Answer),
+        ("certified", Disposition::Expired, CertifiedMail::Answer),
+        (
+            "certified",
+            Disposition::Delayed(0),
+            CertifiedMail::Unspecified,
+        ),
+        ("mx", Disposition::Refused, CertifiedMail::Unspecified),
+    ] {
+        let outcomes = [outcome(&bob, Some(&unknown), end)];
+        let record = record(CertifiedMail::Offer, listener);
+        let (envelope, _) = styled(&record, &outcomes, &Style::default());
+        assert_eq!(envelope.certified(), expected, "{listener} {end:?}");
+    }
+}
