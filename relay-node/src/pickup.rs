@@ -92,6 +92,7 @@ impl Pickups {
         } = &self.context;
         let tx = tx(subject.id, subject.recipient);
         let addressing = Addressing {
+            purpose: "pick-up",
             tx: &tx,
             kind: CertifiedMail::Unspecified,
             from: match reverse_path {

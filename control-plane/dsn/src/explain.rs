@@ -97,7 +97,10 @@ fn event(f: &Outcome<'_>, r: &Dsn<'_>) -> Event {
     }
     let origin = f.reply.map(|reply| reply.effective_origin());
     let problem = origin.map_or(Problem::NotTried, |origin| problem(status(f), origin));
+    let is_pickup = f.reply.is_some_and(|reply| reply.is_pickup());
     match f.end {
+        Disposition::Relayed if is_pickup => Event::PickedUp,
+        Disposition::Refused if is_pickup => Event::NotPickedUp,
         Disposition::Relayed if deliver_by(r).is_some_and(|by| by.at_ms > r.now_ms) => {
             Event::RelayedInTime
         }

@@ -33,7 +33,9 @@ impl Report<'_> {
     /// or its domain has a style.
     pub fn needs_letter(&self, style: &Style) -> bool {
         let mut events = self.recipients.iter().map(|(_, event)| event);
-        self.is_about_offer || *style != Style::default() || events.any(Event::is_certified)
+        self.is_about_offer
+            || *style != Style::default()
+            || events.any(|event| event.is_certified() || event.is_pickup())
     }
 
     /// Returns the first of the most severe events.

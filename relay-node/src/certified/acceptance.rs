@@ -109,6 +109,7 @@ impl Certifier {
         let Offer { tx, to, from, .. } = &acceptance.offer;
         let send = || {
             let addressing = Addressing {
+                purpose: "certified delivery",
                 tx,
                 kind: CertifiedMail::Answer,
                 from: mailer_daemon(&self.context.hostname),

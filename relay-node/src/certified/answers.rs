@@ -231,6 +231,7 @@ impl Certifier {
             link: link.as_deref(),
         };
         let addressing = Addressing {
+            purpose: "certified delivery",
             tx: &offer.tx,
             kind: CertifiedMail::Unspecified,
             from: mailer_daemon(&self.context.hostname),

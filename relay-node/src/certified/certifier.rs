@@ -309,6 +309,7 @@ impl Certifier {
             return Ok(record);
         }
         let addressing = Addressing {
+            purpose: "certified delivery",
             tx: &offer.tx,
             kind: CertifiedMail::Offer,
             from: offer.from.clone(),

@@ -1,5 +1,5 @@
-//! Queues the messages that this relay generates for certified delivery: offers, answers and
-//! receipts. `sealane-letters` has their wording.
+//! Queues the messages that this relay generates for certified delivery and pick-up: offers,
+//! answers, receipts, notices and codes. `sealane-letters` has their wording.
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -18,7 +18,9 @@ const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The envelope and the main header fields of a generated message.
 #[derive(Debug, Clone)]
 pub(crate) struct Addressing<'a> {
-    /// The transaction id of the certified delivery that the message concerns.
+    /// What the message is part of, for its entry record: "certified delivery" or "pick-up".
+    pub(crate) purpose: &'static str,
+    /// The transaction id of the delivery that the message concerns.
     pub(crate) tx: &'a str,
     pub(crate) kind: CertifiedMail,
     /// The address in the From field.
@@ -86,7 +88,7 @@ pub(crate) async fn send(
         },
         entry: v1::EntryRecord {
             listener: "certified".into(),
-            rule: format!("certified delivery {}", addressing.tx),
+            rule: format!("{} {}", addressing.purpose, addressing.tx),
             relay: relay.to_owned(),
             accepted_at_ms: u64::try_from(now.as_millisecond()).unwrap_or_default(),
             message_id,

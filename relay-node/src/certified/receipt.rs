@@ -53,6 +53,7 @@ impl Certifier {
             proof: &recorded.proof,
         };
         let addressing = Addressing {
+            purpose: "certified delivery",
             tx: &offer.tx,
             kind: CertifiedMail::Unspecified,
             from: mailer_daemon(&self.context.hostname),

@@ -76,6 +76,31 @@ fn a_style_changes_only_what_people_read() {
 }
 
 #[test]
+fn the_first_sentence_says_whether_a_message_was_picked_up() {
+    let bob = recipient("b@far.example");
+    for (code, end, first) in [
+        ("2.0.0", Disposition::Relayed, "Your message was opened by"),
+        (
+            "5.4.7",
+            Disposition::Refused,
+            "Your message was not opened in time by",
+        ),
+    ] {
+        let last = v1::Reply {
+            protection: sealane_records::PICKUP_PROTECTION.into(),
+            ..reply(0, code, "pick-up", Origin::Relay)
+        };
+        let record = record(CertifiedMail::Unspecified, "submission");
+        let (_, dsn) = styled(
+            &record,
+            &[outcome(&bob, Some(&last), end)],
+            &Style::default(),
+        );
+        assert!(dsn.contains(first), "{dsn}");
+    }
+}
+
+#[test]
 fn the_first_sentence_says_what_became_of_an_offer() {
     use CertifiedStatus::{OfferBounced, Open, Refused, Unanswered};
     let bob = recipient("b@far.example");

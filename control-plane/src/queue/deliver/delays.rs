@@ -69,9 +69,11 @@ fn late(m: &StoredMessage, policy: &PolicySnapshot, now_ms: u64) -> Vec<DelayedR
             .record
             .expires_at_ms
             .min(accepted.saturating_add(lifetime));
+        // A message whose pick-up link is open is not delayed: it stays queued until the link ends.
+        let is_offered = last.is_some_and(|reply| reply.is_pickup() && reply.enhanced == "4.7.0");
         let late = match wanted {
             Some(by) => now_ms >= by.at_ms && age >= MIN_DELAY_DSN_AGE_MS,
-            None => after > 0 && age >= after.max(MIN_DELAY_DSN_AGE_MS),
+            None => !is_offered && after > 0 && age >= after.max(MIN_DELAY_DSN_AGE_MS),
         };
         // A recipient that is about to expire gets a bounce instead.
         let due = late && until_ms > now_ms;
@@ -293,6 +295,20 @@ mod tests {
                 ..Default::default()
             },
             recipients: vec![stored],
+        }
+    }
+
+    #[test]
+    fn mail_that_waits_for_pickup_is_delayed_only_if_its_notice_is() {
+        for (status, expected) in [("4.7.0", 0), ("4.3.0", 1)] {
+            let mut message = message(Notify::UNSPECIFIED, None, "");
+            message.recipients[0].last_reply = Some(v1::Reply {
+                enhanced: status.into(),
+                protection: sealane_wire::PICKUP_PROTECTION.into(),
+                ..Default::default()
+            });
+            let found = late(&message, &PolicySnapshot::default(), 5 * HOUR);
+            assert_eq!(found.len(), expected, "{status}");
         }
     }
 

@@ -81,7 +81,11 @@ impl ResultRecorder {
         let envelope = message.record.envelope.as_ref();
         // Never return the body of mail that must be encrypted: the queue holds it in clear, and so
         // would the DSN.
-        let is_secret = envelope.is_some_and(|e| policy.has_to_be_encrypted(e));
+        let is_secret = envelope.is_some_and(|e| policy.has_to_be_encrypted(e))
+            || message
+                .recipients
+                .iter()
+                .any(v1::RecipientRecord::awaits_pickup);
         let whole = (!is_secret && is_returned_whole(&message.record, outcomes))
             .then(|| self.content(group, message, usize::MAX));
         let notification = sealane_dsn::build(&sealane_dsn::Dsn {

@@ -39,6 +39,10 @@ pub enum Event {
     OfferWithdrawn,
     /// The offer bounced, for this cause if it is known.
     OfferBounced(Option<Problem>),
+    /// The message could not be encrypted, and the recipient opened it in a browser.
+    PickedUp,
+    /// The message could not be encrypted, and the recipient did not open it before its link expired.
+    NotPickedUp,
 }
 
 impl Event {
@@ -53,12 +57,16 @@ impl Event {
         )
     }
 
+    pub(super) fn is_pickup(&self) -> bool {
+        matches!(self, Self::PickedUp | Self::NotPickedUp)
+    }
+
     pub(super) fn is_delay(self) -> bool {
         matches!(self, Self::Delayed { .. } | Self::OfferOpen(_))
     }
 
     pub(super) fn is_failure(self) -> bool {
-        !self.is_delay() && !matches!(self, Self::Relayed | Self::RelayedInTime)
+        !self.is_delay() && !matches!(self, Self::Relayed | Self::RelayedInTime | Self::PickedUp)
     }
 
     pub(super) fn subject(self, language: Language) -> &'static str {
@@ -82,6 +90,11 @@ impl Event {
             Self::OfferUnanswered => (
                 "Certified message not accepted in time",
                 "Nachricht nicht rechtzeitig angenommen",
+            ),
+            Self::PickedUp => ("Protected message opened", "Geschützte Nachricht abgerufen"),
+            Self::NotPickedUp => (
+                "Protected message not opened in time",
+                "Geschützte Nachricht nicht abgerufen",
             ),
             Self::OfferWithdrawn => ("Certified message withdrawn", "Nachricht zurückgezogen"),
             Self::OfferBounced(_) => (
@@ -138,6 +151,14 @@ impl Wording<'_> {
                 format!("{mail} has not been accepted yet by {to}."),
                 format!("{post} wurde von {to} noch nicht angenommen."),
             ),
+            Event::PickedUp => (
+                format!("{mail} was opened by {to}."),
+                format!("{post} wurde von {to} abgerufen."),
+            ),
+            Event::NotPickedUp => (
+                format!("{mail} was not opened in time by {to}."),
+                format!("{post} wurde von {to} nicht rechtzeitig abgerufen."),
+            ),
             Event::OfferRefused => (
                 format!("{mail} was refused by {to}."),
                 format!("{post} wurde von {to} abgelehnt."),
@@ -164,6 +185,12 @@ impl Wording<'_> {
         let no_more = language.pick(
             "You hear no more of the message,\nunless it comes back.",
             "Sie hören nur dann wieder von ihr, wenn sie zurückkommt.",
+        );
+        let pickup = language.pick(
+            "It could not be encrypted for this address, so the recipient was sent a link to read it \
+             in a browser.",
+            "Sie ließ sich für diese Adresse nicht verschlüsseln. Deshalb wurde dem Empfänger ein Link \
+             gesendet, um sie im Browser zu lesen.",
         );
         match event {
             Event::Relayed => language.pick(
@@ -205,6 +232,11 @@ impl Wording<'_> {
             Event::OfferUnanswered => language.pick(
                 format!("{unread} Send it again, or reach the recipient in another way."),
                 format!("{unread} Senden Sie sie erneut, oder erreichen Sie den Empfänger auf anderem Weg."),
+            ),
+            Event::PickedUp => pickup.to_owned(),
+            Event::NotPickedUp => language.pick(
+                format!("{pickup} That link has expired. Send the message again, or reach the recipient in another way."),
+                format!("{pickup} Dieser Link ist abgelaufen. Senden Sie die Nachricht erneut, oder erreichen Sie den Empfänger auf anderem Weg."),
             ),
             Event::OfferBounced(None) => language.pick(
                 format!("{unread} The reason is below."),

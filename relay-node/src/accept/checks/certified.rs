@@ -112,8 +112,13 @@ fn mark(
             why: Refusal::Content,
         })
     };
-    if !asked.eq_ignore_ascii_case("request") {
-        return refused(550, (5, 6, 0), "write request, or leave the field out");
+    let needs_signature = asked.eq_ignore_ascii_case("signature");
+    if !needs_signature && !asked.eq_ignore_ascii_case("request") {
+        return refused(
+            550,
+            (5, 6, 0),
+            "write request or signature, or leave the field out",
+        );
     }
     check_size(size)?;
     if envelope.recipients.len() > MAX_RECIPIENTS {
@@ -132,6 +137,7 @@ fn mark(
         return refused(550, (5, 7, 1), why);
     }
     envelope.set_certified(CertifiedMail::Request);
+    envelope.needs_signature = needs_signature;
     Ok(())
 }
 
@@ -191,6 +197,7 @@ mod tests {
         let (alice, bob) = ("alice@a.example", "bob@b.example");
         let good = ask(alice, bob, 1, "Request", 9);
         assert_eq!(good, (None, CertifiedMail::Request));
+        assert_eq!(ask(alice, bob, 1, "Signature", 9), good);
         assert_eq!(ask("", bob, 1, "", 9), (None, CertifiedMail::Unspecified));
         for (asked, expected) in [
             (ask(alice, bob, 1, "yes", 9), "write request"),
