@@ -6,7 +6,7 @@
 use crate::{Letter, date, letter::printable};
 use mail_builder::{
     encoders::{Base64Encoder, QuotedPrintableEncoder},
-    headers::{Header, address::Address, text::Text},
+    headers::{Header, address::Address, raw::Raw, text::Text},
 };
 
 /// The boundaries. `=_` occurs neither in quoted-printable nor in Base64 (RFC 2045 section 6.7).
@@ -80,7 +80,13 @@ impl Letter {
     pub fn subject_field(&self) -> Vec<u8> {
         let mut out = b"Subject: ".to_vec();
         let column = out.len();
-        Text::new(self.subject.as_str()).write_header(&mut out, column);
+        let subject = self.subject.as_str();
+        // `Text` would also encode a subject that is merely long, and hide it from simple filters.
+        if subject.is_ascii() && !subject.contains("=?") {
+            Raw::new(subject).write_header(&mut out, column);
+        } else {
+            Text::new(subject).write_header(&mut out, column);
+        }
         out
     }
 

@@ -59,7 +59,7 @@ impl OfferDsn {
             .next()?
             .text();
         let status = Header::parse(from_line("Content-Type: message/delivery-status")?).body();
-        let mut rest = status.get(..find(status, b"\n--")?)?;
+        let mut rest = status.get(..=find(status, b"\n--")?)?;
         let mut failed = Vec::new();
         for _ in 0..MAX_GROUPS {
             let group = Header::parse(rest);

@@ -99,15 +99,7 @@ async fn a_bounced_offer_ends_and_a_futile_reply_is_explained_three_times() -> R
     send(&cluster, "", &alice, &dsn(&offer, bob, "Real")?).await?;
     let bounce = mail(&cluster, &alice, &format!("the offer bounced for {bob}")).await?;
     ensure!(bounce.contains("552 5.2.2 over quota"), "{bounce}");
-    wait::until("an empty queue", TIMEOUT, || async {
-        let queue = cluster.admin_json(&["queue", "list"]).await?;
-        ensure!(
-            queue["messages"].as_array().is_some_and(Vec::is_empty),
-            "{queue}"
-        );
-        Ok(())
-    })
-    .await?;
+    cluster.drained(TIMEOUT).await?;
 
     let list = cluster.admin_json(&["certified", "list"]).await?;
     let states = [0, 1].map(|n: usize| list["deliveries"][n]["state"].as_str());
