@@ -237,6 +237,10 @@ fn reports_match_their_golden_files() {
             false,
         )]
     });
+    let pickup = [Event::PickedUp, Event::NotPickedUp];
+    golden("pickup-report", |style| {
+        pickup.map(|event| report(style, &[event], false)).into()
+    });
     let certified = [
         Event::OfferRefused,
         Event::OfferUnanswered,
