@@ -14,6 +14,7 @@ pub(crate) mod history;
 pub(crate) mod large_request;
 mod limited_summary;
 mod messages;
+pub(crate) mod pickup;
 pub(crate) mod pki;
 pub(crate) mod policy;
 pub(crate) mod queue;

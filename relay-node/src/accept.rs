@@ -37,7 +37,7 @@ pub(crate) mod tests;
 mod transaction;
 
 pub use acceptor::Acceptor;
-pub(crate) use checks::{Inspector, future_release_offer, listener_role, trust};
+pub(crate) use checks::{Inspector, decode_field_text, future_release_offer, listener_role, trust};
 pub(crate) use client::Client;
 pub(crate) use refusal_log::{RefusalLog, RefusedMail};
 pub(crate) use refused::{RecipientRefused, Refused, RefusingRule};

@@ -13,7 +13,10 @@ mod acceptance;
 mod answers;
 mod certifier;
 mod keys;
-mod letters;
+pub(crate) mod letters;
+mod mailbox;
+mod receipt;
+mod reply;
 mod store;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]

@@ -1,5 +1,7 @@
 //! Checks the health of the cluster, as its nodes report it.
-use super::{Finding, Severity, fail, held, next_hops, ok, revoked, routes, warn, zones};
+use super::{
+    Finding, Severity, certified, fail, held, next_hops, ok, revoked, routes, warn, zones,
+};
 use sealane_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability};
 use sealane_admin_client::{
     nodes::{describe, list as list_nodes},
@@ -67,6 +69,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         let renew = |what: String| warn("policy", what, "renew it: sealane policy apply");
         all.extend(expiring(&policy.documents).into_iter().map(renew));
         all.extend(next_hops::check(policy));
+        all.extend(Box::pin(certified::check(cluster, policy)).await);
     }
     ClusterReport {
         findings: all,

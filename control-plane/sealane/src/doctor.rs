@@ -2,6 +2,7 @@
 //!
 //! The checks of this machine are here. Those of the cluster and of DNS are in `sealane-doctor`.
 mod certificates;
+mod pickup;
 mod processes;
 mod sockets;
 mod telemetry;
@@ -81,6 +82,9 @@ pub(crate) async fn run(
             policy = report.policy;
         }
         Err(e) => all.push(no_cluster(format!("{e:#}"))),
+    }
+    if let Some(relay) = &relay {
+        all.extend(pickup::check(relay, policy.as_ref()));
     }
     if !args.no_dns {
         let hostname = relay.as_ref().map(|r| r.hostname.as_str());

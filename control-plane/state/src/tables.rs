@@ -71,11 +71,13 @@ pub enum Table {
     Refusal = 33,
     /// number of the five-minute interval within its day (u64 BE) → `TrafficBucket`
     Traffic = 38,
+    /// The links of pick-up. `evidence/pickup.rs` lists the keys.
+    Pickup = 40,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 30] = [
+    pub const ALL: [Table; 31] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -106,6 +108,7 @@ impl Table {
         Table::Revocation,
         Table::Refusal,
         Table::Traffic,
+        Table::Pickup,
     ];
 
     /// Returns the table with this on-disk number.

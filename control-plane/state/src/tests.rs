@@ -26,6 +26,7 @@ mod moving;
 mod nodes;
 mod notices;
 mod owners;
+mod pickup;
 mod policy_history;
 mod policy_secrets;
 mod refusals;

@@ -6,6 +6,7 @@
 
 mod access_scope;
 mod address;
+mod base_url;
 mod ids;
 mod message_id_field;
 mod milter_address;
@@ -18,6 +19,7 @@ mod tls;
 
 pub use access_scope::{AccessScope, ScopeError};
 pub use address::{AddressError, DomainName, Mailbox, ReversePath, displayable};
+pub use base_url::BaseUrl;
 pub use ids::{GroupId, IdError, MessageId, NodeId, ShardId};
 pub use message_id_field::message_id_field;
 pub use milter_address::MilterAddress;

@@ -17,6 +17,7 @@
 //! - [`ThrottleClient`] asks how long SMTP clients must be delayed.
 //! - [`RefusalClient`] reports refused mail.
 //! - [`AcmeClient`] shares the relays' certificate, and the work of ordering it.
+//! - [`PickupClient`] keeps the links and codes of pick-up, and reads the messages that wait for it.
 //!
 //! All share one [`Members`], which holds the control plane's addresses: the configured ones, and
 //! those that its nodes report.
@@ -32,6 +33,7 @@ mod backoff;
 mod deliver;
 mod leaders;
 mod members;
+mod pickup;
 mod policy_watch;
 mod refusals;
 mod revoked_nodes;
@@ -47,6 +49,7 @@ mod transport;
 pub use acme::AcmeClient;
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
 pub use members::{Dial, InstanceInterceptor, Members, NodeChannel, mtls};
+pub use pickup::{PickupClient, PickupError};
 pub use policy_watch::PolicyWatch;
 pub use refusals::RefusalClient;
 pub use revoked_nodes::RevokedNodesWatch;

@@ -3,7 +3,7 @@ use super::{
     Acceptor, Client, RecipientRefused, Refused, RefusedMail,
     accounting::{self, Finished},
     body::{Body, INITIAL_CAPACITY},
-    checks::{Checks, Chunk, Context, Message, Needs, decode_unstructured},
+    checks::{Checks, Chunk, Context, Message, Needs, decode_field_text},
     envelope::{Envelope, Recipient},
     header::{Prefix, Summary},
     submit::{Enqueue, Submitted},
@@ -370,7 +370,7 @@ pub(super) fn subject(summary: &Summary) -> String {
     let Some(value) = summary.fields.subject() else {
         return String::new();
     };
-    contain_sync(SCOPE, || subject_text(&decode_unstructured(value))).unwrap_or_default()
+    contain_sync(SCOPE, || subject_text(&decode_field_text(value))).unwrap_or_default()
 }
 
 /// Runs a step before the submission, and defers the message if it panics.

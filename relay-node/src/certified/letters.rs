@@ -1,9 +1,11 @@
-//! The messages that this relay generates for certified delivery: offers, answers and receipts.
+//! Queues the messages that this relay generates for certified delivery and pick-up: offers,
+//! answers, receipts, notices and codes. `sealane-letters` has their wording.
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use jiff::Timestamp;
 use sealane_client::{Submission, SubmitClient};
-use sealane_evidence::certified::{Letter, OFFER_ID_PREFIX};
+use sealane_evidence::certified::OFFER_ID_PREFIX;
+use sealane_letters::{Heading, Letter};
 use sealane_runtime::blocking;
 use sealane_types::TraceContext;
 use sealane_wire::v1::{self, CertifiedMail};
@@ -15,26 +17,29 @@ const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The envelope and the main header fields of a generated message.
 #[derive(Debug, Clone)]
-pub(super) struct Addressing<'a> {
-    /// The transaction id of the certified delivery that the message concerns.
-    pub(super) tx: &'a str,
-    pub(super) kind: CertifiedMail,
-    /// The value of the From field.
-    pub(super) from: String,
+pub(crate) struct Addressing<'a> {
+    /// What the message is part of, for its entry record: "certified delivery" or "pick-up".
+    pub(crate) purpose: &'static str,
+    /// The transaction id of the delivery that the message concerns.
+    pub(crate) tx: &'a str,
+    pub(crate) kind: CertifiedMail,
+    /// The address in the From field.
+    pub(crate) from: String,
     /// The envelope sender, who gets any bounce. An empty string is the null sender.
-    pub(super) reverse_path: &'a str,
-    pub(super) to: &'a str,
-    pub(super) subject: String,
-    pub(super) require_tls: bool,
+    pub(crate) reverse_path: &'a str,
+    pub(crate) to: &'a str,
+    /// Further header fields.
+    pub(crate) fields: Vec<(&'static str, String)>,
+    pub(crate) require_tls: bool,
 }
 
-/// Returns the From value for automatically generated mail.
-pub(super) fn mailer_daemon(hostname: &str) -> String {
-    format!("Mail Delivery System <MAILER-DAEMON@{hostname}>")
+/// Returns the From address for automatically generated mail.
+pub(crate) fn mailer_daemon(hostname: &str) -> String {
+    format!("MAILER-DAEMON@{hostname}")
 }
 
 /// Composes a message and submits it to the queue.
-pub(super) async fn send(
+pub(crate) async fn send(
     submit: &SubmitClient,
     relay: &str,
     hostname: &str,
@@ -48,27 +53,24 @@ pub(super) async fn send(
         CertifiedMail::Offer => format!("{OFFER_ID_PREFIX}{}@{hostname}", addressing.tx),
         _ => format!("{id}@{hostname}"),
     };
-    let mut fields = vec![
-        ("From", addressing.from),
-        ("To", addressing.to.to_owned()),
-        ("Subject", addressing.subject),
-        (
-            "Date",
-            now.strftime("%a, %d %b %Y %H:%M:%S +0000").to_string(),
-        ),
-        ("Message-ID", format!("<{message_id}>")),
-        // Mark the message as automatic, so that autoresponders ignore it (RFC 3834 section 5).
-        ("Auto-Submitted", "auto-generated".to_owned()),
-    ];
+    let mut fields = addressing.fields;
     if addressing.kind == CertifiedMail::Answer {
         let offer = format!("<{OFFER_ID_PREFIX}{}@{hostname}>", addressing.tx);
         fields.push(("In-Reply-To", offer));
     }
-    let letter = Letter {
-        fields: [fields, letter.fields].concat(),
-        ..letter
+    let heading = Heading {
+        from: &addressing.from,
+        to: addressing.to,
+        message_id: &message_id,
+        date: u64::try_from(now.as_second()).unwrap_or_default(),
+        fields: &fields,
     };
-    let body = Bytes::from(blocking::in_place(|| letter.write()));
+    let body = Bytes::from(blocking::in_place(|| letter.write(&heading)));
+    // The bounce of an offer need not bring the encrypted message back.
+    let dsn_return = match addressing.kind {
+        CertifiedMail::Offer => v1::DsnReturn::Headers,
+        _ => v1::DsnReturn::Unspecified,
+    };
     let until = Instant::now() + SUBMIT_TIMEOUT;
     let submission = Submission {
         id,
@@ -79,13 +81,14 @@ pub(super) async fn send(
                 ..Default::default()
             }],
             body_type: v1::BodyType::BodyType7bit.into(),
+            dsn_return: dsn_return.into(),
             require_tls: addressing.require_tls,
             certified: addressing.kind.into(),
             ..Default::default()
         },
         entry: v1::EntryRecord {
             listener: "certified".into(),
-            rule: format!("certified delivery {}", addressing.tx),
+            rule: format!("{} {}", addressing.purpose, addressing.tx),
             relay: relay.to_owned(),
             accepted_at_ms: u64::try_from(now.as_millisecond()).unwrap_or_default(),
             message_id,

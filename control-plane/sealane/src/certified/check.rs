@@ -4,10 +4,14 @@ use crate::{
     show::{date, print},
 };
 use anyhow::{Context, ensure};
-use sealane_content::{MAX_MESSAGE_BYTES, Signed, SignerRule, Trust, as_sent};
+use sealane_content::{
+    MAX_MESSAGE_BYTES, Signed, SignerRule, Trust, as_sent, readable_html, readable_text,
+};
 use sealane_evidence::{
     Keys,
-    certified::{Assurance, Finding, Letter, Offer, Outcome, Proof, ProofError, verify, word},
+    certified::{
+        Assurance, Finding, Offer, Outcome, Proof, ProofError, ReplyText, read_offer, verify,
+    },
 };
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -67,6 +71,11 @@ fn verify_files(files: &Files) -> anyhow::Result<Verification> {
     Ok((found, is_given))
 }
 
+/// Returns whether a person's reply accepts the offer (`true`) or refuses it (`false`).
+fn answer_in(mail: &[u8], offer: &Offer) -> Option<bool> {
+    ReplyText::new(readable_text(mail), readable_html(mail)).answer(&offer.id())
+}
+
 /// Verifies an answer that the recipient signed personally, as of its arrival time `at`. Returns
 /// the signer, and whether the offer was accepted.
 fn verify_personal_answer(
@@ -80,8 +89,7 @@ fn verify_personal_answer(
     if !from.eq_ignore_ascii_case(&offer.to) {
         return invalid("the answer is not from the recipient");
     }
-    let text = sealane_content::readable_text(mail).unwrap_or_default();
-    let Some(accepts) = word(&text, &offer.id()) else {
+    let Some(accepts) = answer_in(mail, offer) else {
         return invalid("the answer neither accepts nor refuses this offer");
     };
     let findings = sealane_content::check(mail, trust, at);
@@ -110,6 +118,23 @@ fn status(found: &Result<Finding, ProofError>, wanted: Assurance) -> u8 {
         Err(ProofError::Unknown(_)) => 2,
         Err(ProofError::Unsupported(_)) => 4,
     }
+}
+
+/// Explains what an answer on the pick-up page proves. It is empty for other answers.
+fn caveat(assurance: Option<Assurance>, status: u8) -> String {
+    if assurance != Some(Assurance::Mailbox) {
+        return String::new();
+    }
+    let mut text = "assurance    mailbox\n\n\
+        The recipient signed nothing. The sender's cluster vouches that it mailed a code to this\n\
+        address, and that somebody entered the code on its web page and gave this answer.\n"
+        .to_owned();
+    if status == 3 {
+        text.push_str(
+            "That is less than --assurance requires. If it is enough, add --assurance mailbox.\n",
+        );
+    }
+    text
 }
 
 /// Replaces control characters, so that untrusted text cannot send escape sequences to the
@@ -145,10 +170,8 @@ pub(super) fn run(files: &Files, wanted: Assurance, output: Output) -> u8 {
         at,
         ..
     } = &found;
-    let assurance = assurance.map(|assurance| match assurance {
-        Assurance::Domain => "domain",
-        Assurance::Person => "person",
-    });
+    let caveat = caveat(*assurance, status);
+    let assurance = assurance.map(Assurance::word);
     let about = files.message.is_some() && *outcome == Outcome::Received;
     let value = json!({
         "outcome": outcome.word(), "status": status, "tx": offer.tx, "from": offer.from, "to": offer.to,
@@ -174,22 +197,20 @@ pub(super) fn run(files: &Files, wanted: Assurance, output: Output) -> u8 {
             "\nThe key of the log is the one in the file: whoever made the file could have made it, too.\n\
              Ask for the right one, as sealane trace keys prints it, and add --keys."
         };
-        text + whose
+        text + &caveat + whose
     });
     status
 }
 
 /// Decrypts the message in an offer with the key in its receipt.
 pub(super) fn open(offer: &Path, proof: &Path) -> anyhow::Result<Vec<u8>> {
-    let (_, sealed) =
-        Letter::read(&read(offer)?).context("OFFER: contains no encrypted message")?;
+    let (_, sealed) = read_offer(&read(offer)?).context("OFFER: contains no encrypted message")?;
     let proof = Proof::read(&read(proof)?).context("--proof")?;
     let keys = Keys::parse(&proof.key).context("--proof")?;
     // The answer's signature is not verified here: all that matters is whether the key decrypts the
     // message.
     let found = verify(&proof, &keys, |offer, mail, _| {
-        let text = sealane_content::readable_text(mail).unwrap_or_default();
-        let refuses = word(&text, &offer.id()) == Some(false);
+        let refuses = answer_in(mail, offer) == Some(false);
         Ok((offer.to.clone(), !refuses))
     });
     let found = found.context("--proof")?;

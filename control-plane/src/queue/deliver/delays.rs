@@ -8,7 +8,7 @@ use crate::raft::{Committed, Group};
 use sealane_dsn::Disposition;
 use sealane_policy::PolicySnapshot;
 use sealane_state::{
-    MIN_DELAY_DSN_AGE_MS, TableError,
+    MIN_DELAY_DSN_AGE_MS, TableError, evidence,
     queries::{self, StoredMessage},
 };
 use sealane_types::{GroupId, MessageId, Notify};
@@ -69,9 +69,11 @@ fn late(m: &StoredMessage, policy: &PolicySnapshot, now_ms: u64) -> Vec<DelayedR
             .record
             .expires_at_ms
             .min(accepted.saturating_add(lifetime));
+        // A message whose pick-up link is open is not delayed: it stays queued until the link ends.
+        let is_offered = last.is_some_and(|reply| reply.is_pickup() && reply.enhanced == "4.7.0");
         let late = match wanted {
             Some(by) => now_ms >= by.at_ms && age >= MIN_DELAY_DSN_AGE_MS,
-            None => after > 0 && age >= after.max(MIN_DELAY_DSN_AGE_MS),
+            None => !is_offered && after > 0 && age >= after.max(MIN_DELAY_DSN_AGE_MS),
         };
         // A recipient that is about to expire gets a bounce instead.
         let due = late && until_ms > now_ms;
@@ -182,6 +184,14 @@ impl ResultRecorder {
         Ok((found, next))
     }
 
+    /// Returns the deadline of the offer to a recipient in Unix milliseconds, if this node has it.
+    fn answer_deadline(&self, id: MessageId, recipient: u32) -> Option<u64> {
+        let meta = self.groups.meta().store().reader();
+        let find = || evidence::certified::find(&meta, id, recipient);
+        let record = sealane_runtime::blocking::in_place(find).ok()??;
+        Some(record.answer_by_ms)
+    }
+
     async fn send_delay_dsn(
         &self,
         group: &Group,
@@ -191,6 +201,7 @@ impl ResultRecorder {
         let Some(envelope) = &message.record.envelope else {
             return;
         };
+        let is_certified = envelope.certified() == v1::CertifiedMail::Request;
         let outcomes: Vec<sealane_dsn::Outcome<'_>> = late
             .iter()
             .filter_map(|l| {
@@ -203,6 +214,11 @@ impl ResultRecorder {
                     rule: &l.rule,
                     attempts: stored.attempts,
                     last_attempt_ms: stored.last_attempt_ms,
+                    answer_by_ms: if is_certified {
+                        self.answer_deadline(message.id, l.number)
+                    } else {
+                        None
+                    },
                 })
             })
             .collect();
@@ -279,6 +295,20 @@ mod tests {
                 ..Default::default()
             },
             recipients: vec![stored],
+        }
+    }
+
+    #[test]
+    fn mail_that_waits_for_pickup_is_delayed_only_if_its_notice_is() {
+        for (status, expected) in [("4.7.0", 0), ("4.3.0", 1)] {
+            let mut message = message(Notify::UNSPECIFIED, None, "");
+            message.recipients[0].last_reply = Some(v1::Reply {
+                enhanced: status.into(),
+                protection: sealane_wire::PICKUP_PROTECTION.into(),
+                ..Default::default()
+            });
+            let found = late(&message, &PolicySnapshot::default(), 5 * HOUR);
+            assert_eq!(found.len(), expected, "{status}");
         }
     }
 

@@ -54,6 +54,7 @@ impl ResultRecorder {
                 } else {
                     now
                 },
+                answer_by_ms: None,
             })
             .collect();
         (!outcomes.is_empty()).then(|| self.compose(group, message, &outcomes, now))
@@ -80,7 +81,11 @@ impl ResultRecorder {
         let envelope = message.record.envelope.as_ref();
         // Never return the body of mail that must be encrypted: the queue holds it in clear, and so
         // would the DSN.
-        let is_secret = envelope.is_some_and(|e| policy.has_to_be_encrypted(e));
+        let is_secret = envelope.is_some_and(|e| policy.has_to_be_encrypted(e))
+            || message
+                .recipients
+                .iter()
+                .any(v1::RecipientRecord::awaits_pickup);
         let whole = (!is_secret && is_returned_whole(&message.record, outcomes))
             .then(|| self.content(group, message, usize::MAX));
         let notification = sealane_dsn::build(&sealane_dsn::Dsn {
@@ -91,6 +96,7 @@ impl ResultRecorder {
             original_header: &self.content(group, message, HEADER_LIMIT),
             original: whole.as_deref(),
             reporting_mta: &self.hostname,
+            style: policy.letter_style(envelope.map_or("", |e| e.reverse_path.as_str())),
             now_ms: now,
         });
         let reverse_path = envelope.map(|e| &e.reverse_path);

@@ -85,10 +85,32 @@ const ADDITIONS: &[Addition] = &[
     optional(7, &[21, 4, 3, 2, 220]), // restore.message.record.entry.subject
     optional(7, &[24, 1, 4, 3, 220]), // return_recipients.results.dsn.entry.subject
     optional(7, &[57, 3, 3, 220]),    // notice.report.entry.subject
+    // Pick-up, and certified mail that excludes it.
+    required(7, &[42, 1, 6, 270]), // apply_policy.documents.protection.pickup
+    required(7, &[47, 5, 6, 270]), // restore_cluster.documents.protection.pickup
+    required(7, &[42, 1, 6, 271]), // apply_policy.documents.protection.no_keys
+    required(7, &[47, 5, 6, 271]), // restore_cluster.documents.protection.no_keys
+    required(7, &[10, 2, 270]),    // enqueue.envelope.needs_signature
+    required(7, &[15, 4, 2, 270]), // results.dsn.envelope.needs_signature
+    required(7, &[18, 1, 4, 2, 270]), // results_batch.items.dsn.envelope.needs_signature
+    required(7, &[21, 4, 3, 1, 270]), // restore.message.record.envelope.needs_signature
+    required(7, &[24, 1, 4, 2, 270]), // return_recipients.results.dsn.envelope.needs_signature
+    required(7, &[57, 3, 2, 270]), // notice.report.envelope.needs_signature
     // MTA-STS policies, and the keys and certificate of ACME.
     required(6, &[42, 1, 1, 200]), // apply_policy.documents.domain.mta_sts
     required(6, &[47, 5, 1, 200]), // restore_cluster.documents.domain.mta_sts
     required(6, &[47, 200]),       // restore_cluster.acme
+    // The style of a domain's mails to people.
+    required(7, &[42, 1, 1, 290]), // apply_policy.documents.domain.letters
+    required(7, &[47, 5, 1, 290]), // restore_cluster.documents.domain.letters
+    // Flow rules that ask for certified delivery.
+    required(7, &[42, 1, 120, 3, 290]), // apply_policy.documents.flow.rules.certified
+    required(7, &[47, 5, 120, 3, 290]), // restore_cluster.documents.flow.rules.certified
+    // Without these, a receipt names no subject, and an offer that bounced stays open.
+    optional(7, &[75, 290]), // offer_message.summary
+    optional(7, &[76, 290]), // follow_offer.bounce
+    optional(7, &[76, 291]), // follow_offer.explained
+    optional(7, &[76, 292]), // follow_offer.receipt_sent
     // Flow documents, and what their rules record with a message.
     required(5, &[42, 1, 120]),       // apply_policy.documents.flow
     required(5, &[47, 5, 120]),       // restore_cluster.documents.flow

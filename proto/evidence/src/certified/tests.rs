@@ -254,7 +254,16 @@ fn a_domain_speaks_for_its_own_addresses() {
 #[test]
 fn a_reply_of_a_person_is_one_word_above_the_number_of_the_offer() {
     let offer = offer();
-    let letter = Letter::offer(&offer, "note", vec![]).text;
+    // This is how earlier versions worded the offer.
+    let letter = format!(
+        "alice@a.example sends you a certified message. You can read it once you have\n\
+         confirmed that you got it.\n\n\
+         To accept it, reply to this mail with a signature (S/MIME or OpenPGP).\n\
+         Write the word ACCEPT on a line of its own, or REFUSE. Leave the rest\n\
+         of this mail below. The message then comes by itself.\n\n\
+         Number of this offer:\n{}\n",
+        hex(&offer.id())
+    );
     let quoted: String = letter.lines().map(|line| format!("> {line}\r\n")).collect();
     for (text, expected) in [
         (
@@ -272,20 +281,62 @@ fn a_reply_of_a_person_is_one_word_above_the_number_of_the_offer() {
         ("accept\r\n".to_owned(), None),
     ] {
         assert_eq!(word(&text, &offer.id()), expected, "{text}");
+        let reply = ReplyText::new(Some(text.clone()), None);
+        let recorded = reply.intent().filter(|_| reply.names(&offer.id()));
+        assert_eq!(recorded, expected, "{text}");
+    }
+}
+
+#[test]
+fn a_dsn_ends_an_offer_only_with_its_token_and_the_failure_of_its_recipient() {
+    let id = MessageId::from_slice(&[1; 16]).unwrap();
+    let offer = Offer {
+        tx: tx(id, 1),
+        ..offer()
+    };
+    let token = bounce_token(&offer);
+    let dsn = format!(
+        "Content-Type: Multipart/Report; report-type=delivery-status;\r\n\tboundary=b\r\n\r\n\
+         --b\r\n\r\nAction: failed\r\n\r\n\
+         --b\r\nContent-Description: Delivery report\r\nContent-Type: message/delivery-status\r\n\r\n\
+         Reporting-MTA: dns; mx.b.example\r\n\r\n\
+         Final-Recipient: rfc822; <Bob@b.example>\r\nAction: failed\r\nStatus: 5.1.1 (unknown)\r\n\
+         Diagnostic-Code: smtp; 550 no\r\n    such user\r\n\r\n\
+         --b\r\nContent-Type: text/rfc822-headers\r\n\r\n{TOKEN_FIELD}:\r\n {token}\r\n\r\n--b--\r\n"
+    );
+    let parsed = OfferDsn::parse(dsn.as_bytes()).unwrap();
+    assert_eq!(parsed.delivery, (id, 1));
+    let failure = parsed.failure_of(&offer).unwrap();
+    assert_eq!(failure.status.unwrap().to_string(), "5.1.1");
+    assert_eq!(failure.diagnostic, "550 no such user");
+    let from_the_log = format!("{}.{}", offer.tx, hex(&offer.id()[..16]));
+    for (old, new) in [
+        (token.as_str(), from_the_log.as_str()),
+        ("failed\r\nStatus", "delayed\r\nStatus"),
+        ("Bob@", "member@"),
+        ("Multipart/Report", "multipart/mixed"),
+        (TOKEN_FIELD, "X-Other"),
+    ] {
+        let changed = OfferDsn::parse(dsn.replace(old, new).as_bytes());
+        assert!(
+            changed.is_none_or(|dsn| dsn.failure_of(&offer).is_none()),
+            "{new}"
+        );
     }
 }
 
 #[test]
 fn an_offer_comes_out_of_its_mail_however_it_was_saved() {
-    let (offer, sealed) = (offer(), secret().seal(&[7; 5000]).unwrap());
-    let letter = Letter::offer(&offer, "a signed\nnote\n", sealed.clone()).write();
-    let expected = Some(("a signed\nnote\n".to_owned(), sealed));
-    assert_eq!(Letter::read(letter.as_bytes()), expected);
+    let letter = "Content-Type: multipart/mixed; boundary=b\r\n\r\n\
+                  --b\r\nContent-Type: text/plain; name=\"offer.txt\"\r\n\r\nYSBub3RlCg==\r\n\r\n\
+                  --b\r\nContent-Type: x/y; name=message.sealed\r\n\r\nAAEC\r\nAwQF\r\n--b--\r\n";
+    let expected = Some(("a note\n".to_owned(), vec![0, 1, 2, 3, 4, 5]));
+    assert_eq!(read_offer(letter.as_bytes()), expected);
     assert_eq!(
-        Letter::read(letter.replace("\r\n", "\n").as_bytes()),
+        read_offer(letter.replace("\r\n", "\n").as_bytes()),
         expected
     );
-    assert_eq!(Letter::read(b"Subject: x\r\n\r\nx"), None);
+    assert_eq!(read_offer(b"Subject: x\r\n\r\nx"), None);
     let id = MessageId::from_slice(&[1; 16]).unwrap();
     let reply = format!(
         "To: a\r\nIn-Reply-To:\r\n <{OFFER_ID_PREFIX}{}@mx.example>\r\n\r\n",
@@ -349,4 +400,108 @@ fn an_independent_receipt_verifier_agrees() {
             assert_eq!(ours, others.starts_with("0 "), "byte {at}: {text}");
         }
     }
+}
+
+/// Returns the answer of Bob on the pick-up page.
+fn on_the_page(accepts: bool) -> MailboxAnswer {
+    MailboxAnswer {
+        offer: offer().id(),
+        accepts,
+        mailbox: "bob@b.example".into(),
+        code_sent: SENT + 2,
+    }
+}
+
+/// Returns a proof whose log has `answer` as an acceptance.
+fn picked_up(answer: &MailboxAnswer) -> Proof {
+    let (offer, secret, answer) = (offer(), secret(), answer.text());
+    let hash = sha256(answer.as_bytes());
+    let steps = [
+        ("offer", &offer.id()[..], SENT + 1),
+        ("accept", &hash, SENT + 3),
+        ("release", secret.bytes(), SENT + 3),
+    ];
+    proof(&offer, &answer, &steps)
+}
+
+#[test]
+fn an_answer_on_the_page_has_the_weakest_assurance() {
+    let file = picked_up(&on_the_page(true)).write();
+    let found = check(&Proof::read(file.as_bytes()).unwrap()).unwrap();
+    assert_eq!(
+        (found.outcome, found.assurance),
+        (Outcome::Received, Some(Assurance::Mailbox))
+    );
+    assert!(Assurance::Mailbox < Assurance::Domain);
+    assert_eq!(found.is_about(MESSAGE), Some(true));
+    assert!(why(&picked_up(&on_the_page(false))).contains("answered otherwise"));
+    let of_eve = MailboxAnswer {
+        mailbox: "eve@b.example".into(),
+        ..on_the_page(true)
+    };
+    assert!(why(&picked_up(&of_eve)).contains("of another mailbox"));
+}
+
+#[test]
+fn an_answer_on_the_page_cannot_pass_in_the_format_of_signed_answers() {
+    let (signed, by_code) = (
+        "\"sealane-certified/v1\"",
+        "\"sealane-certified-mailbox/v1\"",
+    );
+    for (proof, from, to) in [
+        (picked_up(&on_the_page(true)), by_code, signed),
+        (received(), signed, by_code),
+    ] {
+        let file = proof.write();
+        assert!(file.contains(from), "{file}");
+        let relabelled = Proof::read(file.replace(from, to).as_bytes()).unwrap();
+        assert!(why(&relabelled).contains("format is not that of its answer"));
+    }
+}
+
+#[test]
+fn an_answer_on_the_page_has_the_same_bytes_in_every_version() {
+    let answer = MailboxAnswer {
+        offer: [0xab; 32],
+        ..on_the_page(false)
+    };
+    let expected = format!(
+        "sealane-mailbox-answer/v1\noffer: {}\nanswer: refuse\nmailbox: bob@b.example\n\
+         code-sent: 1795435202\nmeaning: the signer of the offer states that this answer was given \
+         on its web page, with a code that it had mailed to this mailbox\n",
+        "ab".repeat(32)
+    );
+    assert_eq!(answer.text(), expected);
+    assert_eq!(MailboxAnswer::parse(&expected), Some(answer));
+    assert_eq!(
+        MailboxAnswer::parse(&expected.replace("refuse", "no")),
+        None
+    );
+}
+
+#[test]
+fn an_independent_verifier_names_the_assurance_of_an_answer_on_the_page() {
+    let folder = tempfile::tempdir().unwrap();
+    let verdict = |receipt: String| {
+        let mut python = std::process::Command::new("python3");
+        python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/certified.py"));
+        let keys = cluster().public().line();
+        let files = [
+            ("receipt", receipt.as_bytes()),
+            ("keys", keys.as_bytes()),
+            ("m", MESSAGE),
+        ];
+        for (name, bytes) in files {
+            std::fs::write(folder.path().join(name), bytes).unwrap();
+            python.arg(folder.path().join(name));
+        }
+        let output = python.output().expect("python3 and openssl are installed");
+        let printed = String::from_utf8(output.stdout).unwrap();
+        output.status.success().then_some(printed)
+    };
+    let good = picked_up(&on_the_page(true)).write();
+    let relabelled = good.replace("certified-mailbox/v1", "certified/v1");
+    assert_eq!(verdict(good).as_deref(), Some("assurance: mailbox\n"));
+    assert_eq!(verdict(relabelled), None);
+    assert_eq!(verdict(picked_up(&on_the_page(false)).write()), None);
 }
