@@ -51,6 +51,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".sealane.v1.Envelope.flow")
         .boxed(".sealane.v1.EntryRecord.flow")
         .boxed(".sealane.v1.Lease.flow")
+        .boxed(".sealane.v1.MessageHistoryReply.refusal")
+        .boxed(".sealane.v1.FoundMessages.refusal")
         // These messages contain secrets. `src/lib.rs` implements `Debug` without them.
         .skip_debug([
             ".sealane.v1.RouteLogin",

@@ -77,7 +77,7 @@ impl HistoryRpc {
             let (found, more): (Vec<v1::MessageHistory>, bool) = match id {
                 Some(id) => {
                     let refusal = refusals::refusal(&reader, id).map_err(storage)?;
-                    reply.refusal = refusal.and_then(|refusal| view.refusal(refusal));
+                    reply.refusal = refusal.and_then(|r| view.refusal(r)).map(Box::new);
                     let found = history::message(&reader, id).map_err(storage)?;
                     (found.into_iter().collect(), false)
                 }
