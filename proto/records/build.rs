@@ -47,6 +47,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".sealane.v1.DomainDocument.mta_sts")
         // Most mail has none of these, and then pays for a pointer only.
         .boxed(".sealane.v1.Envelope.flow")
+        .boxed(".sealane.v1.EntryRecord.manifest")
         .boxed(".sealane.v1.EntryRecord.flow")
         .boxed(".sealane.v1.Lease.flow")
         // These messages contain secrets. `src/lib.rs` implements `Debug` without them.

@@ -33,6 +33,7 @@ mod digest;
 mod header_protection;
 mod keys;
 mod legacy_rsa;
+mod manifest;
 mod mime;
 mod oid;
 mod openpgp;
@@ -51,6 +52,7 @@ pub use check::{
 pub use crl_service::answer_revocation_request;
 pub use dates::expiring;
 pub use header_protection::is_signed_field;
+pub use manifest::{Attachment, Manifest};
 pub use openpgp::{OpenpgpKey, RecipientKey};
 pub use protect::{
     Author, DecryptionKey, Identities, Identity, ImportedKey, Keyring, NotDecrypted, Pkcs12Error,

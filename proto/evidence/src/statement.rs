@@ -28,6 +28,9 @@ pub fn delivery(id: &str, server: &str, field: &str, only: &str, m: &v1::Message
     s.line("message-id", &entry.message_id);
     s.line("from", &format!("<{}>", envelope.reverse_path));
     s.line("size", &m.size.to_string());
+    for (name, value) in manifest(&entry) {
+        s.line(name, &value);
+    }
     s.line("accepted", &date(entry.accepted_at_ms));
     s.line("accepted-by", &entry.relay);
     s.line("accepted-over", &record::tls(entry.tls.as_ref(), " "));
@@ -48,6 +51,24 @@ pub fn delivery(id: &str, server: &str, field: &str, only: &str, m: &v1::Message
         s.failed_attempts(m, n, room);
     }
     s.text
+}
+
+/// Returns the names and values of the lines about a message's subject and attachments.
+pub(crate) fn manifest(entry: &v1::EntryRecord) -> Vec<(&'static str, String)> {
+    let Some(manifest) = &entry.manifest else {
+        return Vec::new();
+    };
+    let mut lines = vec![("subject", manifest.subject.clone())];
+    for a in &manifest.attachments {
+        let value = format!("{} {} {}", hex(&a.sha256), a.size, a.name);
+        lines.push(("attachment", value));
+    }
+    let extent = match manifest.incomplete {
+        true => "incomplete",
+        false => "complete",
+    };
+    lines.push(("attachments", extent.to_owned()));
+    lines
 }
 
 /// A delivery statement under construction.
@@ -160,7 +181,7 @@ fn state_name(m: &v1::MessageHistory, state: State) -> &'static str {
     }
 }
 
-fn date(ms: u64) -> String {
+pub(crate) fn date(ms: u64) -> String {
     let at = i64::try_from(ms).ok().filter(|ms| *ms > 0);
     let at = at.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     at.map(|at| at.to_string()).unwrap_or_default()

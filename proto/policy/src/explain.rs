@@ -77,6 +77,9 @@ pub struct Explanation {
     pub not_asked: Vec<String>,
     /// The Content documents that the message has to meet, as "Content/name".
     pub content_rules: Vec<String>,
+    /// The field that has the subject and the attachments recorded for proofs, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proof_manifest: Option<Source>,
     /// The Flow rules that act on the message, in their order.
     pub flow: Vec<FlowStep>,
     /// One delivery for each mailbox that the recipient expands to, and for each copy.
@@ -174,6 +177,7 @@ pub fn explain_message(
         rule: None,
         not_asked: directory_login.iter().map(ToString::to_string).collect(),
         content_rules: Vec::new(),
+        proof_manifest: None,
         flow: Vec::new(),
         deliveries: Vec::new(),
     };
@@ -249,6 +253,10 @@ pub fn explain_message(
             let rules = policy.content_rules(&question.from, &taken.named);
             let rules = rules.map(|rule| format!("Content/{}", rule.document().name));
             out.content_rules = rules.collect();
+            let sender = question.from.mailbox().into_iter();
+            let mut parties = sender.chain([&taken.named]).chain(&taken.mailboxes);
+            let keeper = parties.find(|mailbox| policy.keeps_manifest(mailbox));
+            out.proof_manifest = keeper.map(|m| source(policy.domain_key_of(m), "proofManifest"));
             let ways = taken.mailboxes.iter().map(|mailbox| {
                 let alias = || addresses::expanding_field(policy, &taken.named);
                 policy.way(mailbox, (*mailbox != taken.named).then(alias))

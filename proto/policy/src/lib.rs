@@ -25,6 +25,7 @@ mod flow;
 mod lint;
 mod listeners;
 mod logins;
+mod manifest;
 mod mta_sts;
 mod names;
 mod networks;

@@ -29,6 +29,7 @@ pub(crate) struct ServedDomain {
     pub(crate) name: String,
     pub(crate) alias_of: Option<DomainName>,
     pub(crate) srs: Option<v1::Srs>,
+    pub(crate) proof_manifest: bool,
     pub(crate) route: Option<v1::Route>,
     /// The valid local parts. If empty, any is accepted.
     recipients: HashSet<String>,
@@ -69,6 +70,7 @@ impl ServedDomain {
             name: document.name.clone(),
             alias_of: DomainName::parse(&document.alias_of).ok(),
             srs: document.srs.clone(),
+            proof_manifest: document.proof_manifest,
             recipients: document.recipients.iter().map(lower).collect(),
             delimiter: document.recipient_delimiter.chars().next(),
             catch_all: aliases.remove(CATCH_ALL),
@@ -87,6 +89,7 @@ impl ServedDomain {
     pub(crate) fn inheriting(&self, target: &Self) -> Self {
         let mut out = self.clone();
         out.delimiter = self.delimiter.or(target.delimiter);
+        out.proof_manifest |= target.proof_manifest;
         if self.dmarc == DmarcRule::default() {
             out.dmarc = target.dmarc.clone();
         }

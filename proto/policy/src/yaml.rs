@@ -153,6 +153,9 @@ pub(crate) struct YamlDomain {
     /// Whether mail that is forwarded to other sites gets a rewritten envelope sender.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     srs: bool,
+    /// Whether proofs name the subject and the attachments of this domain's mail.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    proof_manifest: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_reports: Option<Word>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -443,6 +446,7 @@ impl Yaml {
                 aliases,
                 alias_of,
                 srs,
+                proof_manifest,
                 tls_reports,
                 mta_sts,
                 dmarc: given_dmarc,
@@ -473,6 +477,7 @@ impl Yaml {
                         .collect::<Result<_, _>>()?,
                     alias_of: domain_name("aliasOf", alias_of)?,
                     srs: srs.then(v1::Srs::default),
+                    proof_manifest,
                     tls_reports: tls_reports
                         .map_or_else(|| Ok(String::new()), |w| local_part(&w.0))
                         .or_else(|e| wrong("tlsReports", e))?,

@@ -19,6 +19,7 @@ mod hooks;
 mod hops;
 mod inspector;
 mod mail_auth;
+mod manifest;
 mod own_results;
 mod queue_space;
 mod relay;
@@ -148,6 +149,8 @@ ordered_checks! {
     flow: flow::FlowRules,
     srs: srs::SrsAuthors,
     content: content::ContentRules,
+    // The manifest follows all edits, so that it describes the message that is queued.
+    manifest: manifest::RecordManifest,
     results: results::ResultsField,
     certified_size: certified::CertifiedSize,
     #[cfg(test)]

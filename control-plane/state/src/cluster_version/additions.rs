@@ -77,6 +77,15 @@ const ADDITIONS: &[Addition] = &[
     optional(6, &[21, 4, 3, 2, 180]), // restore.message.record.entry.user
     optional(6, &[24, 1, 4, 3, 180]), // return_recipients.results.dsn.entry.user
     optional(6, &[57, 3, 3, 180]),    // notice.report.entry.user
+    // The subject and attachments that a proof names.
+    required(7, &[42, 1, 1, 300]), // apply_policy.documents.domain.proof_manifest
+    required(7, &[47, 5, 1, 300]), // restore_cluster.documents.domain.proof_manifest
+    optional(7, &[10, 3, 300]),    // enqueue.entry.manifest
+    optional(7, &[15, 4, 3, 300]), // results.dsn.entry.manifest
+    optional(7, &[18, 1, 4, 3, 300]), // results_batch.items.dsn.entry.manifest
+    optional(7, &[21, 4, 3, 2, 300]), // restore.message.record.entry.manifest
+    optional(7, &[24, 1, 4, 3, 300]), // return_recipients.results.dsn.entry.manifest
+    optional(7, &[57, 3, 3, 300]), // notice.report.entry.manifest
     // MTA-STS policies, and the keys and certificate of ACME.
     required(6, &[42, 1, 1, 200]), // apply_policy.documents.domain.mta_sts
     required(6, &[47, 5, 1, 200]), // restore_cluster.documents.domain.mta_sts

@@ -31,6 +31,9 @@ impl fmt::Display for Explanation {
         for rule in &self.content_rules {
             write!(f, "\ncontent    has to meet {rule}")?;
         }
+        if let Some(by) = &self.proof_manifest {
+            write!(f, "\nproof      names subject and attachments ({by})")?;
+        }
         for step in &self.flow {
             write!(f, "\nflow       {}: {}", step.rule, step.actions.join("; "))?;
         }

@@ -172,6 +172,13 @@ fn domain(fields: &str) -> v1::DomainDocument {
 }
 
 #[test]
+fn proof_manifest_survives_a_round_trip() {
+    let once = wire("kind: Domain\nname: a.example\nrecipients: any\nproofManifest: true\n");
+    assert!(matches!(&once[0].kind, Some(Kind::Domain(d)) if d.proof_manifest));
+    assert_eq!(wire(&to_yaml(&once)), once);
+}
+
+#[test]
 fn a_domain_accepts_certified_mail_or_leaves_that_to_its_users() {
     let text = "kind: Domain\nname: served.example\nrecipients: any\ncertified: accept\n";
     let once = wire(text);

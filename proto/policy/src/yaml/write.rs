@@ -64,6 +64,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                     }),
                     alias_of: (!x.alias_of.is_empty()).then(|| x.alias_of.clone()),
                     srs: x.srs.is_some(),
+                    proof_manifest: x.proof_manifest,
                     tls_reports: (!x.tls_reports.is_empty())
                         .then(|| Word(written_local_part(&x.tls_reports))),
                     mta_sts: x.mta_sts.as_deref().map(|x| YamlMtaSts::readable(x).into()),

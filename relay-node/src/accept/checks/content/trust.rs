@@ -28,7 +28,7 @@ impl TrustCache {
     }
 
     /// Waits for a permit to evaluate a message.
-    pub(super) async fn permit(&self) -> Option<SemaphorePermit<'_>> {
+    pub(in crate::accept::checks) async fn permit(&self) -> Option<SemaphorePermit<'_>> {
         // The semaphore is never closed.
         self.permits.acquire().await.ok()
     }
