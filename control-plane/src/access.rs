@@ -74,6 +74,7 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("/sealane.v1.Evidence/ListTraceKeys", &[Admin, Viewer]),
     ("/sealane.v1.Evidence/RotateTraceKey", &[Admin]),
     ("/sealane.v1.Evidence/OpenEvidence", &[Admin, Viewer]),
+    ("/sealane.v1.Evidence/GetTimestampStatus", &[Admin, Viewer]),
     ("/sealane.v1.Certified/Offer", &[Relay]),
     ("/sealane.v1.Certified/Follow", &[Relay]),
     ("/sealane.v1.Certified/Answer", &[Relay]),

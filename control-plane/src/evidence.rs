@@ -9,16 +9,23 @@
 //!  signer     the active key, and signed checkpoints of the log
 //!  cosigner   each node verifies that the log is append-only, and co-signs its checkpoints
 //!  witnesses  external witnesses are asked to do the same
+//!  timestamps an outside authority stamps the checkpoints (RFC 3161)
+//!  outcomes   while it does, the shards log the outcomes of deliveries too
+//!  page       what goes into the proof page of a message
 //! ```
 pub(crate) mod batches;
 mod certified;
 mod cosigner;
 mod files;
+pub(crate) mod outcomes;
+mod page;
 mod rpc;
 mod signer;
+mod timestamps;
 pub(crate) mod witnesses;
 
 pub(crate) use certified::{CertifiedRpc, withdraw};
 pub(crate) use cosigner::Cosigner;
 pub(crate) use files::Files;
 pub(crate) use rpc::EvidenceRpc;
+pub(crate) use timestamps::{Authority, Timestamper};

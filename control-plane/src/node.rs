@@ -179,6 +179,7 @@ pub async fn serve_on(
         config: config.clone(),
         cluster_name: node.cluster_name.clone(),
         witnesses: config.trace.witnesses()?,
+        timestamper: Arc::new(config.trace.timestamper()?),
         policy: PolicyView::new(groups.meta().store().clone())?,
         groups: groups.clone(),
         proposer: proposer.clone(),

@@ -61,6 +61,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".sealane.v1.Srs",
             ".sealane.v1.TraceKeyRecord",
             ".sealane.v1.MakeTraceKeyOp",
+            ".sealane.v1.LogOutcomesOp",
             ".sealane.v1.CosignerRecord",
             ".sealane.v1.AcmeKeys",
             ".sealane.v1.OfferMessageOp",

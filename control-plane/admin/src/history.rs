@@ -15,6 +15,9 @@ use tonic::Status;
 
 /// Timeout for one node's TLS summary. It is long, because the node may scan many messages.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum size of a reply with a proof page, in bytes. The page has the statement twice more, as
+/// tables and as a file.
+const MAX_PAGE_RESPONSE_BYTES: usize = 4 * MAX_RESPONSE_BYTES;
 
 impl Cluster {
     /// Looks up messages by queue id or Message-ID. Asks all nodes, because a replica may lag.
@@ -65,18 +68,37 @@ impl Cluster {
         id: MessageId,
         recipient: &str,
     ) -> Result<(v1::OpenEvidenceReply, Vec<v1::UnreachedNode>), CallError> {
+        let request = v1::OpenEvidenceRequest {
+            id: id.to_string(),
+            recipient: recipient.to_owned(),
+            page: false,
+        };
+        self.open_evidence_with(&request).await
+    }
+
+    /// Like [`Self::open_evidence`], for a request that may ask for the proof page. Of equally recent
+    /// answers it prefers one with a page, and then the one with the most time stamps.
+    pub async fn open_evidence_with(
+        &self,
+        request: &v1::OpenEvidenceRequest,
+    ) -> Result<(v1::OpenEvidenceReply, Vec<v1::UnreachedNode>), CallError> {
+        let max_bytes = match request.page {
+            true => MAX_PAGE_RESPONSE_BYTES,
+            false => MAX_RESPONSE_BYTES,
+        };
         let answers = self.ask_all(NODE_TIMEOUT, |channel| {
-            let request = v1::OpenEvidenceRequest {
-                id: id.to_string(),
-                recipient: recipient.to_owned(),
-            };
+            let request = request.clone();
             let client = EvidenceClient::new(channel);
-            let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
+            let mut client = client.max_decoding_message_size(max_bytes);
             async move { client.open_evidence(request).await }
         });
         let Answers { replies, unreached } = answers.await;
         let held = replies.into_iter().filter(|reply| reply.held);
-        match held.max_by_key(|r| (!r.delivery.is_empty(), r.ended_at_ms, r.proof.is_some())) {
+        let rank = |r: &v1::OpenEvidenceReply| {
+            let extras = (!r.page.is_empty(), r.timestamps, r.proof.is_some());
+            (!r.delivery.is_empty(), r.ended_at_ms, extras)
+        };
+        match held.max_by_key(rank) {
             Some(best) => Ok((best, unreached)),
             None => Err(CallError::Unreachable(unreached)),
         }

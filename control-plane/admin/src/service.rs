@@ -126,8 +126,8 @@ impl ClusterAdmin for ClusterAdminRpc {
         request: Request<v1::OpenEvidenceRequest>,
     ) -> Reply<v1::OpenEvidenceReply> {
         let (cluster, request) = self.parts(request)?;
-        let id = parse_id("id", &request.id)?;
-        let (evidence, _unreached) = cluster.open_evidence(id, &request.recipient).await?;
+        parse_id("id", &request.id)?;
+        let (evidence, _unreached) = cluster.open_evidence_with(&request).await?;
         Ok(Response::new(evidence))
     }
 

@@ -10,6 +10,7 @@ mod records;
 mod revoked;
 mod routes;
 mod telemetry;
+mod timestamps;
 mod zones;
 
 use crate::{

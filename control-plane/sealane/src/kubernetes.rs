@@ -60,6 +60,7 @@ fn needs_cluster(command: &Command) -> bool {
             | Command::Completion { .. }
             | Command::Man { .. }
             | Command::Content(_)
+            | Command::Proof(_)
             | Command::Node(NodeCommand::Invite(_))
             | Command::Pki(PkiCommand::Authority(_))
             | Command::Policy(Lint { .. } | Schema | Verifier)

@@ -192,6 +192,9 @@ enum Command {
     /// Verify a message's signed trace, or show what is recorded about it.
     #[command(subcommand)]
     Trace(trace::TraceCommand),
+    /// Verify the proof page of a message.
+    #[command(subcommand)]
+    Proof(proof::ProofCommand),
     /// Certified delivery: receipts that a court can check, and answers to offers.
     #[command(subcommand)]
     Certified(certified::CertifiedCommand),
@@ -349,6 +352,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
             | Command::Setup(_)
             | Command::Join(_)
             | Command::Import(_)
+            | Command::Proof(_)
             | Command::Context(_)
             | Command::Completion { .. }
             | Command::Man { .. }
@@ -419,6 +423,10 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Dkim(c) => Box::pin(dkim::run(c, &cli.connection, cli.output, output)).await,
         Command::Tls(c) => tls_report::run(c, &cli.connection, cli.output, output).await,
         Command::Trace(c) => match Box::pin(trace::run(c, &cli.connection, output)).await? {
+            0 => Ok(()),
+            status => std::process::exit(status.into()),
+        },
+        Command::Proof(c) => match proof::check(&c, output) {
             0 => Ok(()),
             status => std::process::exit(status.into()),
         },

@@ -29,17 +29,8 @@ pub(crate) enum MessageCommand {
     /// Write a proof of delivery: an HTML page signed by the cluster.
     ///
     /// It states the sender, the recipients, the times, the receiving server, the TLS parameters
-    /// and the server's reply. Anyone can verify it with openssl.
-    Proof {
-        /// The queue id or the Message-ID, as for `message show`.
-        id: String,
-        /// Include only this recipient. By default the page names all recipients, including Bcc.
-        #[arg(long, default_value = "", hide_default_value = true)]
-        recipient: String,
-        /// The HTML file to write. An existing file is not overwritten.
-        #[arg(long)]
-        to: std::path::PathBuf,
-    },
+    /// and the server's reply. Anyone can verify it with `sealane proof verify` or with openssl.
+    Proof(crate::proof::ProofArgs),
 }
 
 pub(crate) async fn run(
@@ -49,8 +40,8 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let id = match command {
         MessageCommand::Show { id } => id,
-        MessageCommand::Proof { id, recipient, to } => {
-            let page = crate::proof::run(connection, &id, recipient.trim(), &to);
+        MessageCommand::Proof(args) => {
+            let page = crate::proof::run(args, connection, output);
             return Box::pin(page).await;
         }
     };

@@ -119,15 +119,10 @@ fn cosigners(cosigned: &[Cosigned]) -> String {
 }
 
 /// Fetches a message's evidence from all nodes, and returns the most recent answer, preferring one
-/// with an inclusion proof. A non-empty `recipient` restricts the delivery statement to that
-/// recipient.
-pub(crate) async fn open(
-    connection: &Connection,
-    id: MessageId,
-    recipient: &str,
-) -> anyhow::Result<v1::OpenEvidenceReply> {
+/// with an inclusion proof.
+async fn open(connection: &Connection, id: MessageId) -> anyhow::Result<v1::OpenEvidenceReply> {
     let cluster = connection.cluster().await?;
-    let (best, unreached) = cluster.open_evidence(id, recipient).await?;
+    let (best, unreached) = cluster.open_evidence(id, "").await?;
     report_unreached(&unreached);
     let best = Some(best).filter(|evidence| !evidence.delivery.is_empty());
     best.with_context(|| {
@@ -140,7 +135,7 @@ pub(crate) async fn open(
 async fn show(connection: &Connection, id: &str, output: Output) -> anyhow::Result<()> {
     let id = id.trim().parse::<MessageId>();
     let id = id.context("ID: 26 characters, as in the Relay-Trace field")?;
-    let found = open(connection, id, "").await?;
+    let found = open(connection, id).await?;
     if found.record.is_empty() {
         bail!("{id} has no signed trace: its relay had no key, or the cluster wrote it itself");
     }

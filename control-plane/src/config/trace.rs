@@ -1,5 +1,6 @@
-//! Configuration of the evidence log of signed traces: retention, public listener and witnesses.
-use crate::evidence::witnesses;
+//! Configuration of the evidence log of signed traces: retention, public listener, witnesses and
+//! time stamps.
+use crate::evidence::{Authority, Timestamper, witnesses};
 use sealane_evidence::witness::{self, Witness};
 use sealane_runtime::{
     config::{ConfigError, ConfigSpan},
@@ -7,11 +8,16 @@ use sealane_runtime::{
     reload::CertificateMetrics,
 };
 use serde::Deserialize;
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{net::SocketAddr, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 /// Default retention of certified deliveries. It is longer than the message history, because the
 /// sender explicitly asked for this evidence.
 const CERTIFIED: Duration = Duration::from_secs(90 * 24 * 3600);
+/// Default of `timestampInterval`. Public authorities limit the rate of requests, and others charge
+/// for each.
+const TIMESTAMP_INTERVAL: Duration = Duration::from_secs(60);
+const TIMESTAMP_INTERVALS: RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
 
 /// Settings of the evidence log of signed traces.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -28,6 +34,10 @@ pub struct TraceConfig {
     pub key: Option<PathBuf>,
     /// The file that lists witnesses outside the cluster (C2SP tlog-policy).
     pub witnesses: Option<PathBuf>,
+    /// The URL of the authority that stamps the log's checkpoints (RFC 3161).
+    pub timestamps: Option<String>,
+    /// The minimum time between two time stamps. Default: 1m.
+    pub timestamp_interval: Option<ConfigSpan>,
 }
 
 impl TraceConfig {
@@ -57,6 +67,20 @@ impl TraceConfig {
             .try_for_each(witnesses::check)
             .map_err(wrong)?;
         Ok(witnesses)
+    }
+
+    /// Validates the settings for time stamps, and returns what acts on them.
+    pub(crate) fn timestamper(&self) -> Result<Timestamper, ConfigError> {
+        let authority = self.timestamps.as_deref().map(Authority::new).transpose();
+        let authority = authority.map_err(|why| ConfigError::field("trace.timestamps", why))?;
+        let interval = self
+            .timestamp_interval
+            .map_or(TIMESTAMP_INTERVAL, |span| span.0);
+        if !TIMESTAMP_INTERVALS.contains(&interval) {
+            let why = "must be between 1s and 1d";
+            return Err(ConfigError::field("trace.timestampInterval", why));
+        }
+        Ok(Timestamper::new(authority, interval))
     }
 
     /// Checks that the certificate, key and witness files can be loaded.
@@ -89,7 +113,7 @@ impl TraceConfig {
                 );
             }
         }
-        Ok(())
+        self.timestamper().map(drop)
     }
 }
 

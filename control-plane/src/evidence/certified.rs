@@ -69,7 +69,7 @@ fn check(o: &mut v1::OfferMessageOp) -> Result<(), Status> {
 
 /// Builds the self-contained proof of a delivery for a third party. Every node produces the same
 /// bytes at any time.
-fn proof(meta: &impl ReadTables, r: &v1::CertifiedRecord) -> Result<String, TableError> {
+pub(super) fn proof(meta: &impl ReadTables, r: &v1::CertifiedRecord) -> Result<String, TableError> {
     let signed = offer(&r.offer).map(|offer| offer.log).unwrap_or_default();
     let Some(key) = signer::key_by_id(meta, &signed)? else {
         return Ok(String::new());

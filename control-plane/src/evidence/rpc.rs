@@ -1,6 +1,6 @@
 //! The `Evidence` gRPC service: signing keys for relays, and trace records, delivery statements and
 //! proofs for administrators.
-use super::{files, signer};
+use super::{Timestamper, files, page, signer};
 use crate::{
     members::proposer::Proposer,
     raft::{Group, Groups},
@@ -34,6 +34,7 @@ pub(crate) struct EvidenceRpc {
     cluster_name: String,
     /// The public keys of the configured witnesses, as lines of a key file.
     witnesses: Vec<String>,
+    timestamper: Arc<Timestamper>,
     /// Lock held while the first key is created, because several relays ask for it at the same
     /// time.
     making: Arc<Mutex<()>>,
@@ -49,11 +50,13 @@ impl EvidenceRpc {
         proposer: Proposer,
         cluster_name: String,
         witnesses: &[Witness],
+        timestamper: Arc<Timestamper>,
     ) -> Self {
         Self {
             groups,
             proposer,
             witnesses: witnesses.iter().map(|w| w.key.line()).collect(),
+            timestamper,
             cluster_name,
             making: Arc::default(),
         }
@@ -123,7 +126,12 @@ impl EvidenceRpc {
         }
     }
 
-    fn open(&self, id: MessageId, recipient: &str) -> Result<v1::OpenEvidenceReply, Status> {
+    fn open(
+        &self,
+        id: MessageId,
+        request: &v1::OpenEvidenceRequest,
+    ) -> Result<v1::OpenEvidenceReply, Status> {
+        let recipient = request.recipient.as_str();
         let mut reply = v1::OpenEvidenceReply::default();
         let group = id.shard().group();
         let held = self.groups.holds(group);
@@ -152,6 +160,21 @@ impl EvidenceRpc {
             reply.cosigners = checkpoints::cosigners(&meta).map_err(unreadable)?;
             reply.cosigners.extend_from_slice(&self.witnesses);
             reply.proof = prove(&meta, &shard, id, &key).map_err(unreadable)?;
+            if request.page {
+                let found = page::enclosures(&meta, &shard.store().reader(), id, &m, recipient);
+                let found = found.map_err(unreadable)?;
+                let contents = sealane_proof::Contents {
+                    statement: &text,
+                    outcomes: &found.outcomes,
+                    receipts: &found.receipts,
+                    now: self.groups.clock().wall_ms() / 1000,
+                };
+                reply.page = sealane_proof::write(&contents, &key);
+                reply.timestamps = u32::try_from(found.outcomes.len()).unwrap_or(u32::MAX);
+                if self.timestamper.is_enabled() {
+                    reply.pending_timestamps = found.pending;
+                }
+            }
         }
         Ok(reply)
     }
@@ -246,6 +269,14 @@ impl Evidence for EvidenceRpc {
         let request = request.into_inner();
         let id = request.id.parse::<MessageId>();
         let id = id.map_err(|e| Status::invalid_argument(format!("id: {e}")))?;
-        blocking::in_place(|| self.open(id, &request.recipient)).map(Response::new)
+        blocking::in_place(|| self.open(id, &request)).map(Response::new)
+    }
+
+    async fn get_timestamp_status(
+        &self,
+        _: Request<v1::GetTimestampStatusRequest>,
+    ) -> Result<Response<v1::TimestampStatus>, Status> {
+        let status = blocking::in_place(|| self.timestamper.status(&self.groups));
+        status.map(Response::new).map_err(unreadable)
     }
 }

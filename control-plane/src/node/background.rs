@@ -5,7 +5,7 @@ use super::{
 };
 use crate::{
     destinations::tokens::TokenClient,
-    evidence::{Cosigner, batches, witnesses},
+    evidence::{Cosigner, batches, outcomes, witnesses},
     members::{leadership, membership, peer_check, quorum, reclaim, report, zone},
     policy_view::expiry,
     volume::{compaction, conversion, disk, erasure, policy_secrets, scrub},
@@ -79,6 +79,10 @@ fn keep_members(
     let witnesses = common.witnesses.clone();
     let asked = witnesses::run(witnesses, groups(), proposer(), stop());
     tasks.spawn("witnesses", asked);
+    let timestamper = common.timestamper.clone();
+    let logs_outcomes = timestamper.is_enabled();
+    tasks.spawn("outcomes", outcomes::run(groups(), logs_outcomes, stop()));
+    tasks.spawn("time stamps", timestamper.run(groups(), proposer(), stop()));
     let peer_check = peer_check::run(
         common.config.clone(),
         common.identity.clone(),

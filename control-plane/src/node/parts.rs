@@ -2,6 +2,7 @@
 use crate::{
     config::ControlPlaneConfig,
     destinations::coordinator::LocalCoordinator,
+    evidence::Timestamper,
     members::{leadership::LeaderAdvertisements, proposer::Proposer, reachability::Reachability},
     metrics::Metrics,
     policy_view::PolicyView,
@@ -23,6 +24,7 @@ pub(super) struct NodeHandles {
     pub(super) cluster_name: String,
     /// The external witnesses that are asked to co-sign the evidence log.
     pub(super) witnesses: Vec<Witness>,
+    pub(super) timestamper: Arc<Timestamper>,
     pub(super) groups: Arc<Groups>,
     pub(super) policy: PolicyView,
     pub(super) proposer: Proposer,

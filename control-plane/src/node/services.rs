@@ -119,6 +119,7 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         proposer.clone(),
         common.cluster_name.clone(),
         &common.witnesses,
+        common.timestamper.clone(),
     ));
     let certified = CertifiedServer::new(CertifiedRpc {
         groups: groups.clone(),

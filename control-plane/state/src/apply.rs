@@ -6,7 +6,7 @@ use crate::{
         tls_reports, warm_up,
     },
     cluster_version,
-    evidence::{batches, certified, checkpoints, keys, logged_batches},
+    evidence::{batches, certified, checkpoints, keys, logged_batches, outcomes, timestamps},
     policy_owners,
     queue::{body, hold, leases, message, notices, results, steer, sweep},
     records::{clock, put},
@@ -50,7 +50,8 @@ pub fn apply(
             if !mail {
                 cluster_version::reach(tables, cluster_version::needed_by(header))?;
             }
-            let latest = advance_clock(tables, group, now_ms, witness(&op))?;
+            let advanced = advance_clock(tables, group, now_ms, witness(&op))?;
+            let latest = advanced.now_ms;
             let mut step = ApplyContext {
                 tables,
                 group,
@@ -64,8 +65,11 @@ pub fn apply(
                 bytes: header.len(),
                 body_len,
                 effects,
+                outcomes: advanced.logs_outcomes.then(Vec::new),
             };
-            run(&mut step, op)?
+            let result = run(&mut step, op)?;
+            outcomes::add_to_batch(&mut step)?;
+            result
         }
     };
     if body_len > 0 && !keeps_body {
@@ -80,7 +84,8 @@ pub fn apply(
 /// milliseconds.
 const JUMP_MS: u64 = 3_600_000;
 
-/// Advances the group's time for a command that the leader timestamped `stamp`, and returns it.
+/// Advances the group's time for a command that the leader timestamped `stamp`, and returns the
+/// record that holds it.
 ///
 /// The group's time is the upper bound for the time of commands. It never runs backwards, and a
 /// single wrong timestamp cannot push a shard far ahead:
@@ -102,7 +107,7 @@ fn advance_clock(
     group: GroupId,
     stamp: u64,
     witness: u64,
-) -> Result<u64, TableError> {
+) -> Result<v1::ClockRecord, TableError> {
     let before = clock(tables)?;
     let mut record = before.clone();
     let unquestioned = group == GroupId::META || before.now_ms == 0;
@@ -122,7 +127,7 @@ fn advance_clock(
     if record != before {
         put(tables, Table::Clock, b"", &record);
     }
-    Ok(record.now_ms)
+    Ok(record)
 }
 
 /// Returns the creation time of the message that `op` submits or aborts, by the relay's clock, in
@@ -180,6 +185,8 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::ForgetCertified(o) if meta => without_body(certified::forget(s, o.before_ms)?),
         Op::PublishCheckpoint(o) if meta => without_body(checkpoints::publish(s, &o.origin)?),
         Op::Cosign(o) if meta => without_body(checkpoints::cosign(s, o)?),
+        Op::AddTimestamp(o) if meta => without_body(timestamps::add(s, o)?),
+        Op::LogOutcomes(o) if !meta => without_body(outcomes::switch(s, &o)?),
         Op::CloseTraceBatch(_) if !meta => without_body(batches::close(s)?),
         Op::Enqueue(o) if !meta => message::enqueue(s, o),
         Op::Chunk(o) if !meta => body::chunk(s, o),

@@ -182,6 +182,8 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (80, 2, &ONE),             // forget_certified
     (81, 2, &ONE),             // publish_checkpoint
     (82, 2, &ONE),             // cosign
+    (300, 7, &ONE),            // log_outcomes
+    (301, 7, &ONE),            // add_timestamp
     (83, 4, &ONE),             // record_cluster_version
     (84, 4, &ONE),             // forget_trace_batches
     (90, 4, &ONE),             // change_revocations

@@ -1,7 +1,7 @@
 //! Evidence for signed traces. Group 0 holds the signing keys and the evidence log, an append-only
 //! Merkle tree. Shards collect their trace records in batches, and the batches of all shards are
 //! joined into one leaf of the log per checkpoint. The steps of certified deliveries are leaves of
-//! the same log.
+//! the same log. If checkpoints get time stamps, the outcomes of deliveries are records too.
 //!
 //! ```text
 //!  shard: enqueue ─► record ─► batch ──root──► group 0: pending ─► joined batch ─► log
@@ -17,6 +17,8 @@ mod inclusion;
 pub(crate) mod keys;
 mod log;
 pub(crate) mod logged_batches;
+pub mod outcomes;
+pub mod timestamps;
 
 pub use batches::{InBatch, find, first_kept, is_open, log_command, next_batch};
 pub use inclusion::inclusion;

@@ -23,6 +23,8 @@ pub(crate) struct ApplyContext<'a, T> {
     pub(crate) bytes: usize,
     pub(crate) body_len: usize,
     pub(crate) effects: &'a mut Vec<Effect>,
+    /// The outcomes that the entry has recorded so far, or `None` if the shard does not log them.
+    pub(crate) outcomes: Option<Vec<v1::OutcomeLeaf>>,
 }
 
 /// A handler's reply, and whether the state now refers to the entry's body.

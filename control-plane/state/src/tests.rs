@@ -24,6 +24,7 @@ mod leases;
 mod moving;
 mod nodes;
 mod notices;
+mod outcomes;
 mod owners;
 mod policy_history;
 mod policy_secrets;

@@ -1,4 +1,5 @@
 //! Decides who owns a certificate and whether it may sign mail (RFC 8550, RFC 5280).
+mod authority;
 mod constraints;
 mod extensions;
 mod name;
@@ -6,12 +7,13 @@ mod parsed;
 mod path;
 pub(crate) mod signature;
 
+pub(crate) use authority::Authority;
 pub(crate) use extensions::{Extension, KeyUsage, full_names};
 pub(crate) use name::Name;
 pub(crate) use parsed::Certificate;
 
 use crate::{Signature, Signed, Trust, ber, oid};
-use path::Rejection;
+use path::{Purpose, Rejection};
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
 
 /// Certificates of a message that are considered as issuers. Chains have about five.
@@ -47,7 +49,7 @@ pub(crate) fn evaluate(
     let others = others.take(MAX_INTERMEDIATES);
     let others: Vec<_> = others.flat_map(|der| Certificate::parse(der)).collect();
     let time = i64::try_from(now).unwrap_or(i64::MAX);
-    let revocations = match path::validate(&signer, &others, trust, time) {
+    let revocations = match path::validate(&signer, &others, trust, time, Purpose::Mail) {
         Ok(list) => list.map(|list| list.describe(now)),
         Err(Rejection::Refused(why)) => return answer(Signed::Policy, &why),
         Err(Rejection::Untrusted) => {

@@ -34,7 +34,7 @@ pub(crate) struct SignedData<'a> {
     pub(crate) content: Option<Cow<'a, [u8]>>,
     pub(crate) certificates: Vec<&'a [u8]>,
     pub(crate) signers: Vec<Signer<'a>>,
-    content_type: &'a [u8],
+    pub(crate) content_type: &'a [u8],
 }
 
 #[derive(Debug)]

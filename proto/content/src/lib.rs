@@ -6,7 +6,7 @@
 //! whole body counts, because unsigned text next to a signed part would look signed too.
 //!
 //! Entry points: [`check`] with [`Trust`]; [`sign`], [`encrypt`] and [`decrypt`] for a domain that
-//! wants it.
+//! wants it. [`Manifest`] and [`timestamp`] serve proofs of delivery.
 //!
 //! # Why CMS and path validation are written here
 //!
@@ -43,6 +43,7 @@ mod relabelled;
 mod revocations;
 mod saved;
 mod smime;
+pub mod timestamp;
 mod trust;
 
 pub use check::{

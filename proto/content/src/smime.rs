@@ -106,7 +106,8 @@ fn check_signer(
     }
 }
 
-fn verify_signer(
+/// Verifies one signature over `content` with the key in `certificate`.
+pub(crate) fn verify_signer(
     data: &SignedData<'_>,
     signer: &Signer<'_>,
     certificate: &[u8],

@@ -24,6 +24,7 @@ mod protect;
 mod relabelled;
 mod revocations;
 mod smime;
+mod timestamp;
 
 use crate::{ContentFormat, Finding, Signed, Trust, as_sent, check};
 use std::time::SystemTime;

@@ -6,7 +6,7 @@ mod tests;
 
 pub(crate) use header::is_displayed;
 
-use crate::{Hash, hex, sha256};
+use crate::{Hash, field::tag, hex, sha256};
 use aws_lc_rs::digest::{Context, SHA256};
 use data_encoding::HEXLOWER;
 use header::HeaderHasher;
@@ -105,6 +105,34 @@ impl Covered {
             body: hash()?,
             extra,
         })
+    }
+
+    /// Reads the hashes from the value of a trace field without white space.
+    pub fn from_field(value: &str) -> Option<Self> {
+        let hash = |name: &str| -> Option<Hash> {
+            HEXLOWER
+                .decode(tag(value, name)?.as_bytes())
+                .ok()?
+                .try_into()
+                .ok()
+        };
+        Some(Self {
+            coverage: Coverage::parse(tag(value, "c")?)?,
+            trace_fields: hash("th")?,
+            content: hash("hh")?,
+            body: hash("bh")?,
+            extra: hash("xh"),
+        })
+    }
+
+    /// Whether both messages have the same fields that a reader sees. Trace fields do not count.
+    pub fn has_header_of(&self, other: &Self) -> bool {
+        self.content == other.content && self.extra == other.extra
+    }
+
+    /// Whether both messages have the same body.
+    pub fn has_body_of(&self, other: &Self) -> bool {
+        self.body == other.body
     }
 
     /// Whether the whole message is covered.

@@ -16,6 +16,12 @@ pub(crate) fn strip_white_space(text: &[u8]) -> String {
     squeezed
 }
 
+/// Looks up a tag in a field value without white space.
+pub fn tag<'v>(value: &'v str, name: &str) -> Option<&'v str> {
+    let mut tags = value.split(';').filter_map(|tag| tag.split_once('='));
+    tags.find(|(n, _)| *n == name).map(|(_, value)| value)
+}
+
 /// Signs a field that is written up to `s=`, and returns the value of that tag.
 pub(crate) fn signature(key: &SigningKey, field: &str) -> String {
     BASE64.encode(&key.sign(format!("relay-trace:{}", value(field)).as_bytes()))

@@ -8,6 +8,7 @@
 //!  verify      checks the trace fields of a message
 //!  statement   the delivery status of a message                         signed by the control plane
 //!  merkle      the Merkle tree of the append-only log                   RFC 6962
+//!  outcome     the final result for one recipient, and its path to a time stamp
 //!  joined      several batches as one tree, for one log entry
 //!  proof       inclusion proofs for trace fields
 //!  checkpoint  signed tree heads and cosignatures
@@ -28,6 +29,7 @@ pub mod joined;
 mod key;
 pub mod merkle;
 pub mod note;
+pub mod outcome;
 pub mod proof;
 pub mod record;
 mod reseal;

@@ -101,10 +101,7 @@ fn leaf<'t>(tag_value: impl Fn(&str) -> Option<&'t str>) -> Option<Hash> {
 /// Verifies the inclusion proof of a trace field, given its value without white space. Returns
 /// `None` if the proof is invalid.
 pub fn check(field: &str, p: &v1::TraceProof, keys: &Keys) -> Option<InLog> {
-    let tag_value = |name: &str| {
-        let mut tags = field.split(';').filter_map(|tag| tag.split_once('='));
-        tags.find(|(n, _)| *n == name).map(|(_, value)| value)
-    };
+    let tag_value = |name: &str| crate::field::tag(field, name);
     root_from_path(leaf(tag_value)?, p, keys)
 }
 

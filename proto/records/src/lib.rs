@@ -96,6 +96,15 @@ impl std::fmt::Debug for v1::MakeTraceKeyOp {
     }
 }
 
+impl std::fmt::Debug for v1::LogOutcomesOp {
+    /// Omits the key, to keep it out of logs.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LogOutcomesOp")
+            .field("enabled", &self.enabled)
+            .finish_non_exhaustive()
+    }
+}
+
 impl std::fmt::Debug for v1::Srs {
     /// Omits the secret, to keep it out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -112,6 +112,7 @@ pub(crate) fn content(bytes: &[u8]) {
     sealane_content::check(&message, &TRUST, NOW);
     sealane_content::is_encrypted(&message);
     sealane_content::is_protected(&message);
+    sealane_content::Manifest::of(&message);
     sealane_content::sender(&message);
     sealane_content::visible_recipients(&message);
     let _ = Trust::default().with_keys(bytes);

@@ -15,6 +15,7 @@ mod lenient_clients;
 mod log;
 mod machines;
 mod policy_history;
+mod proofs;
 mod protected;
 mod queue_management;
 mod reasons;

@@ -1,5 +1,5 @@
 //! Checks the health of the cluster, as its nodes report it.
-use super::{Finding, Severity, fail, held, ok, revoked, routes, warn, zones};
+use super::{Finding, Severity, fail, held, ok, revoked, routes, timestamps, warn, zones};
 use crate::{
     Connection,
     node::fetch_nodes,
@@ -30,12 +30,17 @@ pub(super) async fn check(connection: &Connection) -> (Vec<Finding>, Option<v1::
             .get(v1::PolicyGetRequest {})
             .await
     });
+    let timestamps = async {
+        let cluster = connection.cluster().await.unwrap_or_default();
+        timestamps::check(&cluster).await
+    };
     // Ask concurrently, because a node that hangs costs each of these a timeout.
-    let (nodes, reports, held, routes, policy) = tokio::join!(
+    let (nodes, reports, held, routes, timestamps, policy) = tokio::join!(
         Box::pin(fetch_nodes(connection)),
         Box::pin(reachability::gather(connection)),
         Box::pin(held::check(connection)),
         Box::pin(routes::check(connection, &view.groups)),
+        Box::pin(timestamps),
         Box::pin(policy)
     );
     let zones = nodes.as_ref().ok().and_then(zones::check);
@@ -50,6 +55,7 @@ pub(super) async fn check(connection: &Connection) -> (Vec<Finding>, Option<v1::
     all.extend(Box::pin(revoked::check(connection, &unreachable)).await);
     all.extend(held);
     all.extend(routes);
+    all.extend(timestamps);
     (all, policy.ok())
 }
 

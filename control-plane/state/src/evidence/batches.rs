@@ -4,10 +4,12 @@
 //! | key | value |
 //! |---|---|
 //! | empty | first log index whose record is not yet in a batch |
-//! | 0, log index | hash of the record, message id |
+//! | 0, log index | hash of the record, message id; or the root of that entry's outcomes alone |
 //! | 1, message id | log index |
 //! | 2, log index of the last record | `TraceBatchRecord` |
-use super::{broken, counter, hash, key, number};
+//!
+//! `outcomes.rs` lists the other keys of the table.
+use super::{broken, counter, hash, key, number, outcomes};
 use crate::{
     queue::history,
     records::{decode, put},
@@ -43,6 +45,13 @@ pub(crate) fn add<T: WriteTables>(
     let row = [&merkle::leaf(&trace.hashes)[..], id.as_bytes()].concat();
     s.tables.put(TABLE, &key(RECORD, &[&index]), &row);
     s.tables.put(TABLE, &key(BY_ID, &[id.as_bytes()]), &index);
+}
+
+/// Adds the root of the current entry's outcomes as its record. An entry that records results has
+/// no other, because the DSN that it may enqueue has no trace field.
+pub(super) fn add_outcomes<T: WriteTables>(s: &mut ApplyContext<'_, T>, root: &Hash) {
+    let index = s.index.to_be_bytes();
+    s.tables.put(TABLE, &key(RECORD, &[&index]), root);
 }
 
 fn first_open(t: &impl ReadTables) -> Result<u64, TableError> {
@@ -88,18 +97,19 @@ pub(crate) fn close<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<Answe
 }
 
 /// Returns the log index, hash and message id of the records with indexes in `first..=last`, at
-/// most `MAX_BATCH_RECORDS` of them.
+/// most `MAX_BATCH_RECORDS` of them. A record of outcomes has no message id.
 fn rows(
     t: &impl ReadTables,
     first: u64,
     last: u64,
-) -> Result<Vec<(u64, Hash, MessageId)>, TableError> {
+) -> Result<Vec<(u64, Hash, Option<MessageId>)>, TableError> {
     let from = key(RECORD, &[&first.to_be_bytes()]);
     let to = key(RECORD, &[&last.to_be_bytes(), &[0]]);
     let rows = t.scan(TABLE, &from, &to, MAX_BATCH_RECORDS)?.into_iter();
     let rows = rows.map(|(at, row)| {
-        let id = row.get(32..).map(MessageId::from_slice);
-        let id = id.and_then(Result::ok).ok_or_else(|| broken(TABLE))?;
+        let id = row.get(32..).filter(|id| !id.is_empty());
+        let id = id.map(MessageId::from_slice).transpose();
+        let id = id.map_err(|_| broken(TABLE))?;
         Ok((number(TABLE, at.get(1..))?, hash(TABLE, row.get(..32))?, id))
     });
     rows.collect()
@@ -111,7 +121,7 @@ pub fn next_batch(
     behind: u64,
 ) -> Result<Option<v1::TraceBatchRecord>, TableError> {
     let from = key(BATCH, &[&behind.saturating_add(1).to_be_bytes()]);
-    let row = t.scan(TABLE, &from, b"", 1)?.into_iter().next();
+    let row = t.scan(TABLE, &from, &[BATCH + 1], 1)?.into_iter().next();
     row.map(|(_, row)| decode(TABLE, row)).transpose()
 }
 
@@ -169,7 +179,11 @@ pub fn find(t: &impl ReadTables, id: MessageId) -> Result<Option<InBatch>, Table
     let Some(index) = t.get(TABLE, &key(BY_ID, &[id.as_bytes()]))? else {
         return Ok(None);
     };
-    let index = number(TABLE, Some(&index))?;
+    find_at(t, number(TABLE, Some(&index))?)
+}
+
+/// Like [`find`], for the record of the log entry at `index`.
+pub(super) fn find_at(t: &impl ReadTables, index: u64) -> Result<Option<InBatch>, TableError> {
     let Some(batch) = next_batch(t, index.saturating_sub(1))? else {
         return Ok(None);
     };
@@ -221,6 +235,10 @@ fn delete<T: WriteTables>(
     for (index, _, id) in &rows {
         let record = key(RECORD, &[&index.to_be_bytes()]);
         s.tables.delete(TABLE, &record);
+        let Some(id) = id else {
+            outcomes::delete(s.tables, *index)?;
+            continue;
+        };
         s.tables.delete(TABLE, &key(BY_ID, &[id.as_bytes()]));
         history::delete_retained(s, *id)?;
     }

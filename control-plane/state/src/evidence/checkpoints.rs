@@ -8,10 +8,12 @@
 //! | 1, "name+1a2b3c4d" | public key of a control-plane node, as a line of a key file |
 //! | 2 | `CheckpointCursor` |
 //!
+//! `timestamps.rs` lists the other keys of the table.
+//!
 //! The first checkpoint that covers an entry is the best evidence of when the entry existed, so it
 //! is kept for as long as a shard can prove a record of that entry. Of older checkpoints, one a day
 //! is kept.
-use super::{broken, key, log, logged_batches};
+use super::{broken, key, log, logged_batches, timestamps};
 use crate::{
     records::{decode, get, put},
     step::{ApplyContext, refused},
@@ -144,6 +146,7 @@ pub(crate) fn forget_batches<T: WriteTables>(
     let first_needed = logged_batches::first_needed_entry(s.tables)?.saturating_add(1);
     let before = first_needed.min(last_two(s.tables)?.1);
     thin_out(s.tables, before)?;
+    timestamps::delete_below(s.tables, first_needed)?;
     Ok(Answer::Counted(v1::Counted {
         effective: u32::try_from(forgotten).unwrap_or(u32::MAX),
         accepted: Vec::new(),
@@ -170,7 +173,7 @@ fn thin_out(t: &mut impl WriteTables, before: u64) -> Result<(), TableError> {
     Ok(())
 }
 
-fn counted(is_new: bool) -> Answer {
+pub(super) fn counted(is_new: bool) -> Answer {
     Answer::Counted(v1::Counted {
         effective: is_new.into(),
         accepted: Vec::new(),

@@ -19,7 +19,16 @@ pub fn inclusion(
     let Some(found) = batches::find(shard, id)? else {
         return Ok(None);
     };
-    let shard_number = id.shard().group().0;
+    of_record(meta, shard, id.shard().group().0, found)
+}
+
+/// Like [`inclusion`], for any record of a batch.
+pub(super) fn of_record(
+    meta: &impl ReadTables,
+    shard: &impl ReadTables,
+    shard_number: u32,
+    found: batches::InBatch,
+) -> Result<Option<v1::TraceProof>, TableError> {
     let Some(position) = logged_batches::position(meta, shard_number, found.batch.last)? else {
         return Ok(None);
     };

@@ -122,6 +122,7 @@ fn records_are_encoded_as_ever() {
         finished: 3,
         claimed_ms: 4,
         swept_to: Bytes::from_static(b"k"),
+        logs_outcomes: false,
     };
     check(&record, CLOCK);
     let record = v1::ClusterRecord {

@@ -130,11 +130,14 @@ fn telemetry(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
     })
 }
 
-/// Allows the control plane to connect to the ports of its witnesses and to those that the spec
-/// lists. A NetworkPolicy cannot name hosts, so any address is allowed.
+/// Allows the control plane to connect to the ports of its witnesses and its time-stamping
+/// authority, and to those that the spec lists. A NetworkPolicy cannot name hosts, so any address is
+/// allowed.
 fn outside(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
     let witnesses = trace_log::witnesses(c.spec()).iter();
     let mut numbers: BTreeSet<u16> = witnesses.filter_map(|w| url::port(&w.url).ok()).collect();
+    let authority = trace_log::timestamps(c.spec());
+    numbers.extend(authority.and_then(|a| url::port_with_any_scheme(a).ok()));
     numbers.extend(&c.spec().network_policy.control_plane_egress_ports);
     // A rule without ports would allow all of them.
     (!numbers.is_empty()).then(|| NetworkPolicyEgressRule {

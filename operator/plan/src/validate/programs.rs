@@ -83,6 +83,12 @@ pub(crate) const CONTROL: &[Field] = &[
     ("trace", "certificate", FieldType::File),
     ("trace", "key", FieldType::File),
     ("trace", "witnesses", FieldType::File),
+    ("trace", "timestamps", FieldType::Text),
+    (
+        "trace",
+        "timestampInterval",
+        FieldType::Duration(1000, 86_400_000),
+    ),
     ("raft", "heartbeat", FieldType::Duration(20, UNBOUNDED)),
     ("raft", "electionMin", FieldType::Duration(0, UNBOUNDED)),
     ("raft", "electionMax", FieldType::Duration(0, UNBOUNDED)),

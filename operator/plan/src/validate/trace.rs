@@ -23,6 +23,9 @@ pub(super) fn check(e: &mut Errors, spec: &RelayClusterSpec) {
         e.check(false, &format!("{}.key", field(line - 1)), why);
     }
 
+    if let Some(Err(why)) = trace_log::timestamps(spec).map(url::port_with_any_scheme) {
+        e.check(false, "controlPlane.config.trace.timestamps", why);
+    }
     if let Some(publication) = trace_log::publication(spec) {
         let field = "controlPlane.trace.publish.certificate.secretName";
         object_name(e, field, &publication.certificate.secret_name);

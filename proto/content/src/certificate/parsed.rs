@@ -92,8 +92,13 @@ impl Certificate {
 
     /// Whether extendedKeyUsage is absent, or includes mail (RFC 8550 section 4.4.4).
     pub(crate) fn is_for_mail(&self) -> bool {
-        let is_mail = |id: &Vec<u8>| matches!(&id[..], oid::EMAIL_PROTECTION | oid::ANY_PURPOSE);
+        self.is_for(oid::EMAIL_PROTECTION)
+    }
+
+    /// Whether extendedKeyUsage is absent, or includes `purpose`.
+    pub(super) fn is_for(&self, purpose: &[u8]) -> bool {
+        let allows = |id: &Vec<u8>| id[..] == *purpose || id[..] == *oid::ANY_PURPOSE;
         let purposes = self.extensions.purposes.as_ref();
-        purposes.is_none_or(|purposes| purposes.iter().any(is_mail))
+        purposes.is_none_or(|purposes| purposes.iter().any(allows))
     }
 }

@@ -31,6 +31,13 @@ const MAX_COMPARISONS: usize = 250_000;
 /// Bytes of untrusted certificates whose names and keys are compared in the search, for one signer.
 const MAX_SEARCHED_BYTES: usize = 32 << 20;
 
+/// What the certificates of a path must be meant for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Mail,
+    TimeStamping,
+}
+
 /// Why a certificate is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Rejection {
@@ -50,11 +57,13 @@ pub(super) fn validate<'a>(
     intermediates: &'a [Certificate],
     trust: &'a Trust,
     now: i64,
+    purpose: Purpose,
 ) -> Result<Option<&'a Crl>, Rejection> {
     let mut search = Search {
         issuers: Vec::new(),
         trust,
         now,
+        purpose,
         path: vec![signer],
         steps: Budget(MAX_STEPS),
         signatures: Budget(MAX_SIGNATURES),
@@ -93,6 +102,7 @@ struct Search<'a> {
     issuers: Vec<&'a Certificate>,
     trust: &'a Trust,
     now: i64,
+    purpose: Purpose,
     /// The signer's certificate, followed by each one's issuer.
     path: Vec<&'a Certificate>,
     steps: Budget,
@@ -281,6 +291,11 @@ impl<'a> Search<'a> {
         } else if self.now < certificate.not_before {
             let start = day(certificate.not_before);
             format!("is not valid yet: it begins on {start}")
+        } else if self.purpose == Purpose::TimeStamping {
+            if certificate.is_for(oid::TIME_STAMPING) {
+                return Ok(());
+            }
+            "is not for time stamps: it lacks the purpose timeStamping".to_owned()
         } else if !certificate.is_for_mail() {
             "is not for mail: it lacks the purpose emailProtection".to_owned()
         } else if netscape_type.is_some_and(|bits| bits & netscape_mail == 0) {

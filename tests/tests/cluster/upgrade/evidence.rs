@@ -100,6 +100,25 @@ impl SavedEvidence {
                     .arg(proof),
             )?;
         }
+        self.verify_page(cluster, build)
+    }
+
+    /// Writes the proof page with this build's `sealane`, and verifies it with the new one. The old
+    /// build, in either role, signs only the statement, which is exit code 4.
+    fn verify_page(&self, cluster: &Cluster, build: Build) -> Result<()> {
+        let folder = tempfile::tempdir()?;
+        let page = folder.path().join("proof.html");
+        let mut write = build.admin(cluster)?;
+        tools::run(
+            write
+                .args(["message", "proof", &self.id, "--to"])
+                .arg(&page),
+        )?;
+        let mut verify = Build::New.admin(cluster)?;
+        verify.args(["proof", "verify", "--keys"]);
+        verify.arg(&self.keys).arg(&page);
+        let output = verify.arg("--message").arg(&self.letter).output()?;
+        ensure!(matches!(output.status.code(), Some(0 | 4)), "{output:?}");
         Ok(())
     }
 }

@@ -157,6 +157,17 @@ fn the_control_plane_may_reach_its_witnesses_and_restarts_when_they_change() {
 }
 
 #[test]
+fn the_control_plane_may_reach_its_time_stamping_authority() {
+    let mut spec = minimal();
+    let trace = json!({"timestamps": "http://tsa.example/", "timestampInterval": "5m"});
+    spec["controlPlane"] = json!({"config": {"trace": trace}});
+    assert_eq!(control_config(&spec)["trace"], trace);
+    let policy = built(&spec, "NetworkPolicy/mail-control");
+    let ports = json!([{"port": 80, "protocol": "TCP"}]);
+    assert_eq!(policy["spec"]["egress"][1], json!({"ports": ports}));
+}
+
+#[test]
 fn a_published_log_gets_a_service_and_keeps_its_other_settings() {
     let mut spec = minimal();
     spec["controlPlane"] = json!({

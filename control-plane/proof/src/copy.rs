@@ -1,0 +1,155 @@
+//! Compares somebody's copy of a message with the hashes in a statement.
+use crate::{Attachment, Statement};
+use jiff::{Timestamp, fmt::rfc2822, tz::TimeZone};
+use sealane_content::{Manifest, as_sent};
+use sealane_evidence::{Covered, Hasher, field, hex};
+use sealane_message::{Field, Header};
+
+/// What a copy has in common with the message that the server accepted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Comparison {
+    /// Whether it has the same header fields that a reader sees, such as From, To, Subject and Date.
+    pub header: bool,
+    /// Whether it has the same body, byte for byte, with all attachments.
+    pub body: bool,
+    /// Whether `header` holds only without the copy's Bcc fields, which a relay removes.
+    pub without_bcc: bool,
+    /// Whether `header` holds only with the Date or Message-ID field that a relay adds.
+    pub with_added_fields: bool,
+    /// Whether it has the recorded subject. `None` if subjects were not recorded.
+    pub subject: Option<bool>,
+    /// The recorded attachments, each with whether the copy has a file of that name and content.
+    pub attachments: Vec<(Attachment, bool)>,
+    /// The names of the copy's other attachments, if the recorded list is complete.
+    pub other_attachments: Vec<String>,
+}
+
+impl Comparison {
+    /// Whether the copy is the message.
+    pub fn is_same(&self) -> bool {
+        self.header && self.body
+    }
+}
+
+/// Why a copy cannot be compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum CopyError {
+    /// The file does not begin with a header.
+    #[error("it is not a mail message: save it as .eml, with all header fields")]
+    NotAMessage,
+    /// The statement has no hashes of the whole message.
+    #[error(
+        "the proof has no hashes of the whole message to compare it with, for example because its relay \
+         had no key yet, or because the cluster was restored from a backup"
+    )]
+    NoHashes,
+}
+
+/// Compares `file`, a message as a mail program has saved it, with the message of `statement`.
+pub fn compare(statement: &Statement, file: &[u8]) -> Result<Comparison, CopyError> {
+    let copy = as_sent(file);
+    let header = Header::parse(&copy);
+    if header.fields().next().is_none_or(|f| f.is_malformed()) {
+        return Err(CopyError::NotAMessage);
+    }
+    let trace = statement.message.get("relay-trace");
+    let signed = Covered::from_field(trace).filter(Covered::is_whole);
+    let signed = signed.ok_or(CopyError::NoHashes)?;
+
+    let is_body = |body: &[u8]| hashes(b"", body).has_body_of(&signed);
+    // Binary content has line ends that `as_sent` must not convert.
+    let body = is_body(header.body())
+        || is_body(&unquoted(header.body()))
+        || is_body(Header::parse(file).body());
+    let edits = header_match(statement, &header, &signed);
+    let (without_bcc, with_added_fields) = edits.unwrap_or_default();
+
+    let own = Manifest::of(&copy);
+    let mut files: Vec<_> = (own.attachments.into_iter())
+        .map(|file| (file.name, hex(&file.sha256)))
+        .collect();
+    let mut attachments = Vec::new();
+    for recorded in statement.attachments() {
+        let mut candidates = files.iter();
+        let at =
+            candidates.position(|(name, hash)| *name == recorded.name && *hash == recorded.sha256);
+        let found = at.map(|at| files.remove(at));
+        attachments.push((recorded, found.is_some()));
+    }
+    let extent = statement.message.get("attachments");
+    if extent != "complete" {
+        files.clear();
+    }
+    Ok(Comparison {
+        header: edits.is_some(),
+        body,
+        without_bcc,
+        with_added_fields,
+        subject: (!extent.is_empty()).then(|| own.subject == statement.message.get("subject")),
+        attachments,
+        other_attachments: files.into_iter().map(|(name, _)| name).collect(),
+    })
+}
+
+fn hashes(fields: &[u8], body: &[u8]) -> Covered {
+    let mut hasher = Hasher::default();
+    hasher.push(fields);
+    hasher.push(b"\r\n");
+    hasher.push(body);
+    hasher.finish()
+}
+
+/// Removes the `>` that an mbox file puts in front of lines that begin with "From " (RFC 4155
+/// appendix A).
+fn unquoted(body: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(body.len());
+    for line in body.split_inclusive(|b| *b == b'\n') {
+        let quotes = line.iter().take_while(|b| **b == b'>').count();
+        let is_quoted = quotes > 0 && line[quotes..].starts_with(b"From ");
+        out.extend_from_slice(&line[usize::from(is_quoted)..]);
+    }
+    out
+}
+
+/// Tries the header with each combination of the edits that a relay makes to a submission. Returns
+/// whether Bcc had to be removed and whether fields had to be added, or `None` if none matches.
+fn header_match(
+    statement: &Statement,
+    header: &Header<'_>,
+    signed: &Covered,
+) -> Option<(bool, bool)> {
+    let is_blind = |f: &Field<'_>| f.is("Bcc") || f.is("Resent-Bcc");
+    let visible = header.fields().filter(|f| !is_blind(f));
+    let visible: Vec<u8> = visible.flat_map(|f| f.raw()).copied().collect();
+    // The relay reads its clock for the Date field just before it does for the trace field.
+    let [now, earlier] = [0, 1].map(|seconds| added_fields(statement, header, seconds));
+    for added in [String::new(), now, earlier] {
+        for (without_bcc, fields) in [(false, header.as_bytes()), (true, &visible[..])] {
+            if hashes(&[added.as_bytes(), fields].concat(), b"").has_header_of(signed) {
+                return Some((without_bcc, !added.is_empty()));
+            }
+        }
+    }
+    None
+}
+
+/// Returns the fields that a relay adds to a submission with this header, if it does so `earlier`
+/// seconds before the time in the trace field.
+fn added_fields(statement: &Statement, header: &Header<'_>, earlier: i64) -> String {
+    let date = || {
+        let at: i64 = field::tag(statement.message.get("relay-trace"), "t")?
+            .parse()
+            .ok()?;
+        let at = Timestamp::from_second(at.checked_sub(earlier)?).ok()?;
+        rfc2822::to_string(&at.to_zoned(TimeZone::UTC)).ok()
+    };
+    let mut fields = String::new();
+    if header.first("Date").is_none() {
+        fields = format!("Date: {}\r\n", date().unwrap_or_default());
+    }
+    if header.first("Message-ID").is_none() {
+        let id = statement.message.get("message-id");
+        fields = format!("{fields}Message-ID: <{id}>\r\n");
+    }
+    fields
+}

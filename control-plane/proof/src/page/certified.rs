@@ -1,0 +1,64 @@
+//! What the page says about a certified delivery.
+use super::rows::{Row, date};
+use sealane_evidence::{
+    Keys,
+    certified::{Finding, Outcome, Proof, ProofError, verify},
+};
+
+/// The proof of a certified delivery to one recipient, whatever its outcome.
+#[derive(Debug, Clone)]
+pub struct Receipt {
+    /// The recipient, as the statement names it.
+    pub recipient: String,
+    /// The file that `sealane certified verify` reads.
+    pub file: String,
+    /// Whether the cluster has recorded an acceptance.
+    pub is_accepted: bool,
+}
+
+/// The rows about a certified delivery.
+pub(super) struct Acceptance {
+    pub(super) rows: Vec<Row>,
+    pub(super) is_received: bool,
+}
+
+const LABEL: &str = "Certified delivery";
+
+impl Acceptance {
+    pub(super) fn new(receipt: &Receipt) -> Self {
+        let finding = match read(receipt) {
+            Ok(finding) => finding,
+            Err(why) => {
+                return Self {
+                    rows: vec![Row::new(LABEL, &format!("no valid receipt: {why}"))],
+                    is_received: false,
+                };
+            }
+        };
+        let mut rows = vec![Row::new(LABEL, finding.outcome.word())];
+        if finding.assurance.is_some() {
+            rows.push(Row::new("\u{2013} answered by", &finding.signer));
+            rows.push(Row::new("\u{2013} answered at", &date(finding.at)));
+        } else {
+            rows.push(Row::new(
+                "\u{2013} deadline",
+                &date(finding.offer.answer_by),
+            ));
+        }
+        Self {
+            rows,
+            is_received: finding.outcome == Outcome::Received,
+        }
+    }
+}
+
+fn read(receipt: &Receipt) -> Result<Finding, ProofError> {
+    let proof = Proof::read(receipt.file.as_bytes())?;
+    let keys = Keys::parse(&proof.key).map_err(|e| ProofError::Invalid(e.to_string()))?;
+    // A person's signature was verified by the relay that received it, against the policy of that
+    // time. The reader can verify it again from the receipt.
+    verify(&proof, &keys, |offer, _, _| {
+        let signer = format!("{}, by a signed message", offer.to);
+        Ok((signer, receipt.is_accepted))
+    })
+}

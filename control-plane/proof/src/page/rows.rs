@@ -1,0 +1,108 @@
+//! The rows of the page's tables, in words for people who do not run mail servers.
+use crate::Section;
+use jiff::Timestamp;
+
+/// The names of a statement's lines with their labels. Other lines are only in the file.
+type Labels = &'static [(&'static str, &'static str)];
+
+const MESSAGE: Labels = &[
+    ("from", "Sender"),
+    ("subject", "Subject"),
+    ("accepted", "Taken from the sender"),
+    ("message-id", "Message-ID"),
+    ("size", "Size in bytes"),
+];
+const OUTCOME: Labels = &[("to", "Recipient"), ("state", "Outcome")];
+const ATTEMPTS: Labels = &[
+    ("taken-by", "Server that answered"),
+    ("reply", "Reply"),
+    ("over", "Connection encrypted with"),
+    ("verification", "How that server was checked"),
+    ("protection", "Protection that was applied"),
+    ("attempts", "Attempts"),
+    ("attempt-at", "Attempt that did not deliver"),
+    ("attempt-taken-by", "\u{2013} server"),
+    ("attempt-over", "\u{2013} encrypted with"),
+    ("attempt-reply", "\u{2013} reason"),
+];
+const ARRIVAL: Labels = &[
+    ("id", "Queue id"),
+    ("accepted-over", "Connection encrypted with"),
+    ("check", "Check of the message"),
+    ("content", "Signature and encryption"),
+    ("access-rule", "Rule that let it pass"),
+];
+
+#[derive(Debug, Clone)]
+pub(super) struct Row {
+    pub(super) label: &'static str,
+    pub(super) value: String,
+}
+
+impl Row {
+    /// Creates a row. Characters that override the direction of writing are replaced, because a reader
+    /// would see another text than the one that is signed.
+    pub(super) fn new(label: &'static str, value: &str) -> Self {
+        let is_override = |c: char| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        let value = value.replace(is_override, "\u{fffd}");
+        Self { label, value }
+    }
+}
+
+fn readable(at: Timestamp) -> String {
+    at.strftime("%-d %B %Y, %H:%M:%S UTC").to_string()
+}
+
+/// Formats seconds since 1970 as "23 November 2026, 12:00:04 UTC".
+pub(super) fn date(seconds: u64) -> String {
+    let at = i64::try_from(seconds).ok();
+    let at = at.and_then(|seconds| Timestamp::from_second(seconds).ok());
+    at.map(readable).unwrap_or_default()
+}
+
+/// Returns the row for a line of the statement.
+fn row(label: &'static str, name: &str, value: &str) -> Row {
+    let is_time = matches!(name, "accepted" | "at" | "attempt-at");
+    let address = value.strip_prefix('<').and_then(|v| v.strip_suffix('>'));
+    match (value.parse::<Timestamp>(), address) {
+        (Ok(at), _) if is_time => Row::new(label, &readable(at)),
+        (_, Some("")) if name == "from" => Row::new(label, "none: the message is a notification"),
+        (_, Some(address)) if name == "from" => Row::new(label, address),
+        _ => Row::new(label, value),
+    }
+}
+
+/// Returns a row for each line that has a label, in the order of the labels.
+fn by_label(section: &Section, labels: Labels) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for &(name, label) in labels {
+        rows.extend(section.all(name).into_iter().map(|v| row(label, name, v)));
+    }
+    rows
+}
+
+pub(super) fn of_message(message: &Section) -> Vec<Row> {
+    by_label(message, MESSAGE)
+}
+
+/// Returns the technical details of how the message arrived.
+pub(super) fn of_arrival(message: &Section) -> Vec<Row> {
+    by_label(message, ARRIVAL)
+}
+
+/// Returns the rows about a recipient. `added` follows the outcome and its time.
+pub(super) fn of_recipient(recipient: &Section, added: Vec<Row>) -> Vec<Row> {
+    let time: Labels = match recipient.get("state") {
+        "delivered" => &[("at", "Delivered at")],
+        _ => &[("at", "Last attempt at")],
+    };
+    let mut rows = by_label(recipient, OUTCOME);
+    rows.extend(by_label(recipient, time));
+    rows.extend(added);
+    // Failed attempts keep the order of the statement, because each has several lines.
+    for (name, value) in recipient.lines() {
+        let label = ATTEMPTS.iter().find(|(known, _)| *known == name);
+        rows.extend(label.map(|&(_, label)| row(label, name, value)));
+    }
+    rows
+}

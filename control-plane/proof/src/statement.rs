@@ -1,0 +1,74 @@
+//! A parsed statement: the facts about a message, and those about each of its recipients.
+use sealane_evidence::statement::lines;
+
+/// The "name: value" lines about the message or about one recipient.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Section(Vec<(String, String)>);
+
+impl Section {
+    /// Returns the value of the first line with this name, or an empty text.
+    pub fn get(&self, name: &str) -> &str {
+        let found = self.lines().find(|(n, _)| *n == name);
+        found.map_or("", |(_, value)| value)
+    }
+
+    /// Returns the values of all lines with this name.
+    pub(crate) fn all(&self, name: &str) -> Vec<&str> {
+        let found = self.lines().filter(|(n, _)| *n == name);
+        found.map(|(_, value)| value).collect()
+    }
+
+    pub(crate) fn lines(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(n, value)| (n.as_str(), value.as_str()))
+    }
+}
+
+/// An attachment that a statement names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Attachment {
+    /// The file name, or else the media type in parentheses.
+    pub name: String,
+    /// The size in bytes.
+    pub size: u64,
+    /// The SHA-256 of the file, in hexadecimal.
+    pub sha256: String,
+}
+
+/// A delivery statement or the text of an outcome, as docs/evidence.md and docs/proofs.md define
+/// them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Statement {
+    /// The lines before the first recipient.
+    pub message: Section,
+    /// The lines of each recipient, beginning with `to`.
+    pub recipients: Vec<Section>,
+}
+
+impl Statement {
+    pub(crate) fn parse(text: &str) -> Self {
+        let mut parsed = Self::default();
+        for (name, value) in lines(text) {
+            if name == "to" {
+                parsed.recipients.push(Section::default());
+            }
+            let section = parsed.recipients.last_mut().unwrap_or(&mut parsed.message);
+            section.0.push((name.to_owned(), value.to_owned()));
+        }
+        parsed
+    }
+
+    /// Returns the attachments that were recorded.
+    pub fn attachments(&self) -> Vec<Attachment> {
+        let parse = |line: &str| {
+            let (sha256, rest) = line.split_once(' ')?;
+            let (size, name) = rest.split_once(' ')?;
+            Some(Attachment {
+                name: name.to_owned(),
+                size: size.parse().ok()?,
+                sha256: sha256.to_owned(),
+            })
+        };
+        let all = self.message.all("attachment");
+        all.into_iter().filter_map(parse).collect()
+    }
+}
