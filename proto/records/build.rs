@@ -53,6 +53,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".sealane.v1.DomainDocument.letters")
         // Most mail has none of these, and then pays for a pointer only.
         .boxed(".sealane.v1.Envelope.flow")
+        .boxed(".sealane.v1.EntryRecord.manifest")
         .boxed(".sealane.v1.EntryRecord.flow")
         .boxed(".sealane.v1.Lease.flow")
         .boxed(".sealane.v1.MessageHistoryReply.refusal")
@@ -68,6 +69,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".sealane.v1.Srs",
             ".sealane.v1.TraceKeyRecord",
             ".sealane.v1.MakeTraceKeyOp",
+            ".sealane.v1.LogOutcomesOp",
             ".sealane.v1.CosignerRecord",
             ".sealane.v1.AcmeKeys",
             ".sealane.v1.OfferMessageOp",

@@ -123,6 +123,7 @@ fn records_are_encoded_as_ever() {
         claimed_ms: 4,
         swept_to: Bytes::from_static(b"k"),
         traffic: None,
+        logs_outcomes: false,
     };
     check(&record, CLOCK);
     let record = v1::ClockRecord {
