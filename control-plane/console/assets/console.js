@@ -6,10 +6,9 @@ const all = (selector, root = document) => [...root.querySelectorAll(selector)];
 
 // ---- Local times. The server writes UTC.
 
-const clock = { hour: "2-digit", minute: "2-digit" };
 const formats = {
   full: new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" }),
-  clock: new Intl.DateTimeFormat(undefined, clock),
+  clock: new Intl.DateTimeFormat(undefined, { timeStyle: "short" }),
   exact: new Intl.DateTimeFormat(undefined, { dateStyle: "full", timeStyle: "long" }),
   relative: {
     format(date) {

@@ -56,6 +56,10 @@ fn needs_cluster(command: &Command) -> bool {
         Command::Setup(_)
             | Command::Join(_)
             | Command::Import(_)
+            | Command::Console(crate::console::ConsoleArgs {
+                config: Some(_),
+                ..
+            })
             | Command::Context(_)
             | Command::Completion { .. }
             | Command::Man { .. }

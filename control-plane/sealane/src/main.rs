@@ -17,6 +17,7 @@ mod certificate;
 mod certified;
 mod completion;
 mod connect;
+mod console;
 mod content;
 mod context;
 mod dkim;
@@ -133,6 +134,8 @@ enum Command {
     /// Check for problems with certificates, processes, ports, disks, the cluster, its policy and
     /// DNS.
     Doctor(doctor::DoctorArgs),
+    /// Serve the web console: for yourself on this machine, or with --config for a team.
+    Console(console::ConsoleArgs),
     /// Manage contexts: saved cluster addresses and identities.
     #[command(subcommand)]
     Context(context::ContextCommand),
@@ -349,6 +352,10 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
             | Command::Setup(_)
             | Command::Join(_)
             | Command::Import(_)
+            | Command::Console(console::ConsoleArgs {
+                config: Some(_),
+                ..
+            })
             | Command::Context(_)
             | Command::Completion { .. }
             | Command::Man { .. }
@@ -361,6 +368,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Join(args) => Box::pin(setup::join::run(args, output)).await,
         Command::Import(c) => import::run(c, cli.output),
         Command::Doctor(args) => Box::pin(doctor::run(&args, &cli.connection, output)).await,
+        Command::Console(args) => Box::pin(console::run(args, &cli.connection, output)).await,
         Command::Context(c) => context::run(c, &cli.connection, output),
         Command::Completion { shell } => completion::completion(shell),
         Command::Man { dir } => completion::manual(&dir),

@@ -45,6 +45,7 @@ const DRIVERS: &[&str] = &[
     "sealane-store",
     "sealane-backup-file",
     "sealane-policy-check",
+    "sealane-console",
 ];
 
 const PROGRAMS: &[&str] = &["relay-node", "control-plane", "sealane", "operator"];

@@ -159,6 +159,8 @@ mod tests {
         for line in ["policy verifier", "policy lint a", "backup inspect a"] {
             assert!(!needs_cluster(&parsed(line).0.command), "{line}");
         }
+        assert!(!needs_cluster(&parsed("console --config a").0.command));
+        assert!(needs_cluster(&parsed("console").0.command));
         for line in ["queue list", "policy get", "backup create --to a"] {
             assert!(needs_cluster(&parsed(line).0.command), "{line}");
         }

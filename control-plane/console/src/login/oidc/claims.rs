@@ -1,0 +1,99 @@
+//! Finds a person's name and groups in the claims of a provider.
+use crate::config::OidcConfig;
+use serde_json::Value;
+
+/// What the provider says about a person.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Account {
+    pub(super) name: String,
+    /// `None` if the provider has sent no such claim.
+    pub(super) groups: Option<Vec<String>>,
+}
+
+/// Whether `claims` have both the name and the groups.
+pub(super) fn are_complete(config: &OidcConfig, claims: &Value) -> bool {
+    find(claims, &config.name_claim).is_some() && find(claims, &config.groups_claim).is_some()
+}
+
+/// Takes each claim from the first of the `sources` that has it. Without a usable name, the person
+/// is known by their `subject`.
+pub(super) fn account(config: &OidcConfig, subject: &str, sources: &[Value]) -> Account {
+    let name = sources.iter().find_map(|c| name(c, &config.name_claim));
+    let groups = sources.iter().find_map(|c| find(c, &config.groups_claim));
+    Account {
+        name: name.unwrap_or(subject).to_owned(),
+        groups: groups.map(texts),
+    }
+}
+
+fn name<'a>(claims: &'a Value, claim: &str) -> Option<&'a str> {
+    // A person could otherwise enter a colleague's address, and appear as them in the audit log.
+    let verified = &claims["email_verified"];
+    let is_unverified = verified.as_bool() == Some(false) || verified.as_str() == Some("false");
+    if claim == "email" && is_unverified {
+        return None;
+    }
+    let name = find(claims, claim)?.as_str();
+    name.filter(|name| !name.trim().is_empty())
+}
+
+/// Returns the claim with this name, or else at this path, such as `realm_access.roles`.
+fn find<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
+    let nested = || {
+        name.split('.')
+            .try_fold(claims, |value, key| value.get(key))
+    };
+    claims.get(name).or_else(nested).filter(|v| !v.is_null())
+}
+
+/// Returns the strings of a list. Some providers send a single group without a list around it.
+fn texts(value: &Value) -> Vec<String> {
+    let items = match value {
+        Value::Array(items) => items.as_slice(),
+        single => std::slice::from_ref(single),
+    };
+    let texts = items.iter().filter_map(Value::as_str);
+    texts.map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn read(groups_claim: &str, claims: Value) -> Account {
+        let config = json!({ "issuer": "", "clientId": "", "groupsClaim": groups_claim });
+        account(&serde_json::from_value(config).unwrap(), "u1", &[claims])
+    }
+
+    #[test]
+    fn groups_are_a_list_or_one_name_at_any_depth() {
+        for (claim, claims) in [
+            ("groups", json!({ "groups": ["a", 7] })),
+            ("groups", json!({ "groups": "a" })),
+            ("realm.roles", json!({ "realm": { "roles": ["a"] } })),
+            (
+                "https://x.example/g",
+                json!({ "https://x.example/g": ["a"] }),
+            ),
+        ] {
+            assert_eq!(read(claim, claims).groups.unwrap(), ["a"], "{claim}");
+        }
+        assert_eq!(read("groups", json!({ "groups": null })).groups, None);
+    }
+
+    #[test]
+    fn an_address_that_the_provider_calls_unverified_names_nobody() {
+        for (claims, expected) in [
+            (json!({ "email": "a@b" }), "a@b"),
+            (json!({ "email": "a@b", "email_verified": true }), "a@b"),
+            (json!({ "email": "a@b", "email_verified": false }), "u1"),
+            (json!({ "email": "a@b", "email_verified": "false" }), "u1"),
+            (json!({ "email": " " }), "u1"),
+            (json!({}), "u1"),
+        ] {
+            assert_eq!(read("groups", claims).name, expected);
+        }
+    }
+}

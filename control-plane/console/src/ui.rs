@@ -1,0 +1,52 @@
+//! Values and components for templates. Those that need no computation are macros in
+//! `templates/ui.html`.
+//!
+//! A template inserts each of these as `{{ value }}`. None needs the filter `safe`.
+mod diff;
+mod gaps;
+mod pager;
+mod share_bar;
+mod text;
+mod time;
+mod time_series;
+
+pub use diff::Diff;
+pub use gaps::Gaps;
+pub use pager::Pager;
+pub use share_bar::{Share, ShareBar};
+pub(crate) use text::render;
+pub use text::{Count, url};
+pub use time::{Age, Time};
+pub use time_series::{Series, TimeSeries};
+
+use std::fmt;
+
+/// The colour of a badge, a notice or a line of a chart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tone {
+    Neutral,
+    /// Blue: accepted, or in progress.
+    Info,
+    /// Green: delivered, or healthy.
+    Good,
+    /// Amber: deferred, held or degraded.
+    Warning,
+    /// Red: bounced, or failing.
+    Bad,
+    /// Refused, or another category that is neither good nor bad.
+    Violet,
+}
+
+/// Writes the name that the style sheet uses.
+impl fmt::Display for Tone {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Neutral => "neutral",
+            Self::Info => "info",
+            Self::Good => "good",
+            Self::Warning => "warning",
+            Self::Bad => "bad",
+            Self::Violet => "violet",
+        })
+    }
+}

@@ -1,0 +1,49 @@
+//! `sealane console`: the web console, for one person or as a service.
+use crate::{Connection, Output, show::print};
+use clap::Args;
+use sealane_runtime::{config, exit_code, shutdown};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+#[derive(Args, Debug)]
+pub(crate) struct ConsoleArgs {
+    /// The port on loopback. Default: any free port.
+    #[arg(long, conflicts_with = "config")]
+    port: Option<u16>,
+    /// Serve a team over HTTPS, with logins by OpenID Connect, as this file describes.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+}
+
+pub(crate) async fn run(
+    args: ConsoleArgs,
+    connection: &Connection,
+    output: Output,
+) -> anyhow::Result<()> {
+    match &args.config {
+        Some(file) => Box::pin(service(file)).await,
+        None => Box::pin(local(args.port.unwrap_or(0), connection, output)).await,
+    }
+}
+
+async fn service(file: &Path) -> anyhow::Result<()> {
+    let config = config::load(file, |_| Ok(())).unwrap_or_else(|error| {
+        eprintln!("sealane: {error}");
+        std::process::exit(exit_code::CONFIG.into())
+    });
+    sealane_console::run_service(config, shutdown::token()).await
+}
+
+async fn local(port: u16, connection: &Connection, output: Output) -> anyhow::Result<()> {
+    let channels = connection.channels()?.into_iter();
+    let nodes = channels.map(|(address, channel)| (address, channel.into()));
+    let print_link = move |link: &str| {
+        print(output, &json!({ "url": link }), || {
+            format!(
+                "Open the console with this link, which works once. Ctrl-C ends it.\n\n  {link}\n"
+            )
+        });
+    };
+    let (identity, stop) = (connection.identity()?, shutdown::token());
+    sealane_console::run_local(identity, nodes.collect(), port, print_link, stop).await
+}
