@@ -4,7 +4,7 @@
 #                                 ARGS="--help" shows all
 #   make kill NAME=relay-node-1   SIGKILL one process      make start NAME=relay-node-1   start it again
 #   make stop                     stop all of it; with NAME=relay-node-1 one process, in order
-#   make status                   say what runs
+#   make status                   say what runs            make console                   a new link to the console
 #   make test                     the whole suite; TESTS="--test cluster failover" runs a part of it
 #   make test-upgrade             upgrade a cluster from an older commit, which is built once, and roll it back;
 #                                 OLD=FOLDER takes older programs that are built already; not part of the gate
@@ -85,6 +85,10 @@ stop: built
 
 status: built
 	@exec $(DEV) status
+
+.PHONY: console
+console: built
+	@exec $(DEV) console
 
 # These act on a cluster that `make run` started: they build nothing.
 built:

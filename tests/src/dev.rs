@@ -5,6 +5,7 @@
 //! folder, so `make kill` is safe while `make run` runs in the foreground.
 
 mod banner;
+mod console;
 mod env_file;
 mod start;
 mod state;
@@ -20,7 +21,8 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::sink::{Sink, SinkConfig};
 
-/// A local Sealane cluster: 3 control-plane nodes, 2 relay nodes, a TLS mail sink, a demo policy.
+/// A local Sealane cluster: 3 control-plane nodes, 2 relay nodes, a TLS mail sink, the console, a
+/// demo policy.
 #[derive(Debug, Parser)]
 #[command(name = "sealane-dev", version)]
 pub struct Cli {
@@ -37,21 +39,23 @@ enum Command {
     Run(RunArgs),
     /// SIGKILL one process.
     Kill {
-        /// control-plane-1..3, relay-node-1..2, sink
+        /// control-plane-1..3, relay-node-1..2, sink, console
         name: String,
     },
     /// Start a process that does not run, with the data it had.
     Start {
-        /// control-plane-1..3, relay-node-1..2, sink
+        /// control-plane-1..3, relay-node-1..2, sink, console
         name: String,
     },
     /// Stop the whole cluster, or shut down one process gracefully (SIGTERM).
     Stop {
-        /// control-plane-1..3, relay-node-1..2, sink; omit it to stop all
+        /// control-plane-1..3, relay-node-1..2, sink, console; omit it to stop all
         name: Option<String>,
     },
     /// Show which processes are running.
     Status,
+    /// Print a new one-time link to the console.
+    Console,
     /// Run only the mail sink.
     Sink(SinkArgs),
 }
@@ -88,6 +92,9 @@ struct RunArgs {
     /// Port of the mail sink.
     #[arg(long, default_value_t = 2625, value_name = "PORT")]
     sink_port: u16,
+    /// Port of the console, which listens only on loopback. Default: any free port.
+    #[arg(long, value_name = "PORT")]
+    console_port: Option<u16>,
     /// Added to every port above, so that a second cluster can run beside the first.
     #[arg(long, default_value_t = 0, value_name = "N")]
     port_offset: u16,
@@ -120,6 +127,7 @@ pub fn main(cli: Cli) -> Result<ExitCode> {
         Command::Stop { name: None } => stop::stop(&cli.dir),
         Command::Stop { name: Some(name) } => stop::stop_one(&cli.dir, &name),
         Command::Status => stop::status(&cli.dir),
+        Command::Console => console::print_link(&cli.dir),
         Command::Sink(args) => sink(args),
     }
 }

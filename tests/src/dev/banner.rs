@@ -54,7 +54,7 @@ pub(super) fn welcome(state: &State, folder: &Path, detached: bool) -> String {
     };
     format!(
         "
-Sealane runs: {control} control-plane nodes, {relays} relay nodes, a mail sink.
+Sealane runs: {control} control-plane nodes, {relays} relay nodes, a mail sink, the console.
 
   submission   STARTTLS, AUTH      {submission}
   submissions  TLS at once, AUTH   {submissions}
@@ -80,6 +80,10 @@ Look inside:
   sealane cluster status
   sealane queue list
 
+Open the console. The link works once; `make console` prints another:
+
+  {link}
+
 Break it:  make kill NAME=control-plane-1   make start NAME=control-plane-1
 Logs: {logs}
 
@@ -87,6 +91,7 @@ Logs: {logs}
         control = layout.control_planes.len(),
         relays = layout.relays.len(),
         env = folder.join(super::env_file::NAME).display(),
+        link = super::console::link(state).unwrap_or_default(),
         logs = folder.join("log").display(),
     )
 }

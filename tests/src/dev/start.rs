@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use super::state::{RunFolder, SINK, State};
-use super::{RunArgs, banner, runtime, stop, supervise};
+use super::{RunArgs, banner, console, runtime, stop, supervise};
 use crate::cluster::{http_ok, in_place, settled};
 use crate::layout::{ControlPlane, Layout, Relay, Settings};
 use crate::{policy, tools};
@@ -94,6 +94,7 @@ fn plan(folder: &RunFolder, args: &RunArgs) -> Result<State> {
         })
         .collect::<Result<_>>()?;
     let sink = address(args.sink_port, 0)?;
+    let console = args.console_port.map(|port| address(port, 0)).transpose()?;
     let destination = match &args.destination {
         None => sink,
         Some(text) => text
@@ -120,6 +121,7 @@ fn plan(folder: &RunFolder, args: &RunArgs) -> Result<State> {
         },
         sink,
         destination,
+        console_port: console.map(|address| address.port()),
         processes: std::collections::BTreeMap::new(),
         supervisor: None,
     })
@@ -185,7 +187,10 @@ fn bring_up(
             runtime.block_on(http_ok(relay.metrics, "/readyz"))
         })?;
     }
-    Ok(())
+    let what = "the console prints its link";
+    wait(state, children, interrupt, deadline, what, || {
+        console::link(state).map(drop)
+    })
 }
 
 /// Polls until `probe` succeeds. Fails immediately if a process exits or the user presses Ctrl-C.
@@ -250,6 +255,7 @@ pub(super) fn start_one(dir: &Path, name: &str) -> Result<ExitCode> {
             None if name == SINK => {
                 TcpListener::bind(state.sink).map_or(Ok(()), |_| bail!("not yet"))
             }
+            None if name == console::NAME => console::link(&state).map(|link| println!("{link}")),
             None => Ok(()),
         };
         if ready.is_ok() {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
-use super::env_file;
+use super::{console, env_file};
 use crate::layout::Layout;
 use crate::process::{Lifetime, ProcessId, Spec};
 
@@ -25,6 +25,8 @@ pub(super) struct State {
     pub(super) sink: SocketAddr,
     /// The next hop for all mail: the sink, or the value of `--destination`.
     pub(super) destination: SocketAddr,
+    /// The console's port, or `None` for any free one.
+    pub(super) console_port: Option<u16>,
     /// The running processes, by name.
     pub(super) processes: BTreeMap<String, ProcessId>,
     /// The foreground `run` that watches them.
@@ -133,6 +135,7 @@ impl State {
     pub(super) fn names(&self) -> Vec<String> {
         std::iter::once(SINK.to_owned())
             .chain(self.layout.names())
+            .chain([console::NAME.to_owned()])
             .collect()
     }
 
@@ -150,6 +153,9 @@ impl State {
     }
 
     pub(super) fn spec(&self, name: &str) -> Result<Spec> {
+        if name == console::NAME {
+            return Ok(console::spec(self));
+        }
         if name != SINK {
             return self.layout.spec(name).with_context(|| {
                 format!("processes of this cluster: {}", self.names().join(", "))
@@ -176,6 +182,9 @@ impl State {
 
     /// Starts a process and records its id. The caller must reap the child if it outlives it.
     pub(super) fn spawn(&mut self, name: &str) -> Result<std::process::Child> {
+        if name == console::NAME {
+            console::start_log(self)?;
+        }
         let child = self.spec(name)?.spawn(Lifetime::Detached)?;
         let id = ProcessId::of(child.id()).with_context(|| format!("{name} ended at once"))?;
         self.processes.insert(name.to_owned(), id);

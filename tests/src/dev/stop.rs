@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use nix::sys::signal::Signal;
 
-use super::banner;
 use super::state::{RunFolder, SINK, State};
+use super::{banner, console};
 
 /// How long processes may take to exit after SIGTERM. A relay node first drains its sessions.
 const GRACE: Duration = Duration::from_secs(20);
@@ -61,7 +61,7 @@ pub(super) fn stop(dir: &Path) -> Result<ExitCode> {
 }
 
 /// Stops all processes. Relay nodes go first, because they need the control plane to return their
-/// leases. The sink goes last.
+/// leases. The console and the sink go last.
 pub(super) fn all(
     folder: &RunFolder,
     state: &mut State,
@@ -79,7 +79,8 @@ pub(super) fn all(
         .iter()
         .map(|node| node.name.clone())
         .collect();
-    for group in [relays, control, vec![SINK.to_owned()]] {
+    let last = vec![console::NAME.to_owned(), SINK.to_owned()];
+    for group in [relays, control, last] {
         end(state, &group);
         folder.save(state)?;
     }

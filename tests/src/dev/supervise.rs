@@ -13,7 +13,7 @@ use anyhow::Result;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::state::{RunFolder, SINK, State};
-use super::{runtime, stop};
+use super::{console, runtime, stop};
 
 const TICK: Duration = Duration::from_millis(200);
 
@@ -59,6 +59,7 @@ pub(super) fn watch(
     interrupt: &Interrupt,
 ) -> Result<ExitCode> {
     let mut deliveries = Deliveries::open(path)?;
+    let mut shown_link = console::link(&RunFolder::open(path, false)?.state()?).ok();
     loop {
         std::thread::sleep(TICK);
         deliveries.show();
@@ -69,6 +70,12 @@ pub(super) fn watch(
             println!("stopped");
             return Ok(ExitCode::SUCCESS);
         };
+        if let Ok(link) = console::link(&state)
+            && shown_link.as_ref() != Some(&link)
+        {
+            println!("console: {link}");
+            shown_link = Some(link);
+        }
         if interrupt.came() {
             println!("\nstopping ...");
             state.supervisor = None;

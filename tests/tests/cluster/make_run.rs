@@ -104,6 +104,20 @@ fn in_sink(folder: &Path, text: &str) -> Result<()> {
     Ok(())
 }
 
+/// Signs in to the console with the one-time link in `output`, and returns the page at `path`.
+fn console_page(output: &str, path: &str) -> Result<String> {
+    let link = output
+        .split_whitespace()
+        .find(|word| word.contains("/login?token="));
+    let link = link.with_context(|| format!("no link to the console: {output}"))?;
+    let mut curl = Command::new(tools::find("curl").context("curl is missing")?);
+    curl.args(["--silent", "--show-error", "--fail", "--location"])
+        .args(["--noproxy", "*", "--max-time", "60", "--cookie", ""])
+        .args(["--connect-to", "::127.0.0.1:"])
+        .arg(format!("{link}&next={path}"));
+    Ok(String::from_utf8(tools::run(&mut curl)?.stdout)?)
+}
+
 /// A guard that stops the cluster, even if the test fails.
 struct StopGuard<'a>(&'a Path);
 
@@ -129,6 +143,15 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
         "no command to paste: {stdout}"
     );
 
+    let page = console_page(&stdout, "/cluster")?;
+    for text in ["control-plane-3", "relay-node-2", "Shard 1"] {
+        ensure!(page.contains(text), "the console lacks {text}: {page}");
+    }
+    ensure!(console_page(&stdout, "/").is_err(), "a link worked twice");
+    let fresh = tools::run(&mut dev(&folder, &["console"])?)?.stdout;
+    let page = console_page(&String::from_utf8(fresh)?, "/cluster/audit")?;
+    ensure!(page.contains("init</th>"), "no audit record: {page}");
+
     let all = variables(&folder)?;
     let sink = Path::new(all.get("SINK_DIR").context("no SINK_DIR")?).to_owned();
     for name in [
@@ -144,6 +167,7 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
         "PID_CONTROL_PLANE_2",
         "PID_RELAY_NODE_1",
         "PID_SINK",
+        "PID_CONSOLE",
     ] {
         ensure!(all.get(name).is_some_and(|v| !v.is_empty()), "no {name}");
     }
