@@ -50,6 +50,7 @@ const DRIVERS: &[&str] = &[
     "sealane-doctor",
     "sealane-policy-check",
     "sealane-proof",
+    "sealane-console",
 ];
 
 const PROGRAMS: &[&str] = &["relay-node", "control-plane", "sealane", "operator"];
