@@ -69,6 +69,37 @@ document.addEventListener("keydown", (event) => {
   search.select();
 });
 
+// ---- Filters. A day is chosen in local time and sent as an instant, so that a link means the same
+// period in every time zone. The end of a period is the midnight after its last day.
+
+for (const note of all("[data-without-script]")) note.hidden = true;
+for (const input of all("input[data-instant]")) {
+  if (!input.dataset.instant) continue;
+  const date = new Date(Date.parse(input.dataset.instant) - ("end" in input.dataset ? 1 : 0));
+  input.defaultValue = new Date(date - date.getTimezoneOffset() * 60000).toISOString().slice(0, 10);
+}
+
+function instant(input) {
+  if (input.value === input.defaultValue) return input.dataset.instant;
+  const date = new Date(`${input.value}T00:00`);
+  if ("end" in input.dataset) date.setHours(24);
+  return Number.isNaN(date.getTime()) ? input.value : date.toISOString().replace(".000", "");
+}
+
+for (const form of all("form[role=search]")) {
+  form.addEventListener("formdata", ({ formData }) => {
+    for (const input of all("input[data-instant]", form)) formData.set(input.name, instant(input));
+    for (const [name, value] of [...formData]) if (value === "") formData.delete(name);
+  });
+}
+
+// A click anywhere in a row follows its link, unless it selects text or has a modifier key.
+document.addEventListener("click", (event) => {
+  const link = event.target.closest("tr")?.querySelector("[data-row-link]");
+  const isPlain = !event.ctrlKey && !event.metaKey && !event.shiftKey && getSelection().isCollapsed;
+  if (link && isPlain && !event.target.closest("a")) link.click();
+});
+
 // ---- The live region. The server sends its whole content whenever that has changed.
 
 const RECONNECT_DELAY_MS = 10000;

@@ -1,5 +1,7 @@
 //! The sections of the console. One table makes both the routes and the navigation.
 mod cluster;
+mod messages;
+mod queue;
 
 use crate::{page::StatusPage, router::SignedIn};
 use axum::{Extension, Router, response::Redirect, routing::get};
@@ -31,14 +33,14 @@ static SECTIONS: [Section; 7] = [
         label: "Messages",
         icon: "messages",
         ability: Ability::SeeMessage,
-        routes: None,
+        routes: Some(messages::routes),
     },
     Section {
         path: "/queue",
         label: "Queue",
         icon: "queue",
         ability: Ability::SeeQueue,
-        routes: None,
+        routes: Some(queue::routes),
     },
     Section {
         path: "/tls",

@@ -62,6 +62,13 @@ impl Selection {
         self.ids.values().flatten()
     }
 
+    /// Keeps only the messages for which `keep` is true, such as those that somebody has confirmed.
+    pub fn retain(&mut self, keep: impl Fn(&MessageId) -> bool) {
+        for ids in self.ids.values_mut() {
+            ids.retain(&keep);
+        }
+    }
+
     /// Splits the selection into the batches for [`Cluster::change`].
     pub fn batches(&self) -> Vec<Batch> {
         let mut batches = Vec::new();
@@ -214,6 +221,10 @@ mod tests {
             .collect();
         assert_eq!(sizes, [(2, false), (1, true), (2, false), (1, true)]);
         assert_eq!(selection.gaps.missing_shards, [3]);
+        let mut confirmed = selection;
+        confirmed.retain(|id| id.time_ms() == 2);
+        let batches = confirmed.batches();
+        assert!(batches.len() == 2 && batches.iter().all(|b| b.scope.is_partial));
     }
 
     #[tokio::test]

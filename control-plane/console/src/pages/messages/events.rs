@@ -1,0 +1,178 @@
+//! The items of a message's timeline.
+use super::labels::{abridged, message_url};
+use crate::ui::{Time, Tone};
+use sealane_admin_client::{
+    message::{
+        AttemptOutcome,
+        timeline::{Attempt, Check, Event, EventKind},
+    },
+    text::last_reply,
+};
+use sealane_wire::v1;
+
+/// A line of a description list.
+pub(super) struct Fact {
+    pub(super) label: &'static str,
+    pub(super) value: String,
+}
+
+/// Returns the facts that have a value.
+pub(super) fn facts<const N: usize>(all: [(&'static str, &str); N]) -> Vec<Fact> {
+    let known = all.into_iter().filter(|(_, value)| !value.is_empty());
+    let known = known.map(|(label, value)| Fact {
+        label,
+        value: value.to_owned(),
+    });
+    known.collect()
+}
+
+pub(super) struct Item {
+    pub(super) tone: Tone,
+    pub(super) title: &'static str,
+    pub(super) at: Time,
+    pub(super) facts: Vec<Fact>,
+    pub(super) checks: Vec<CheckLine>,
+    /// An SMTP reply, or a local error.
+    pub(super) reply: String,
+    pub(super) retry_at: Option<Time>,
+    pub(super) bounce_url: Option<String>,
+}
+
+pub(super) struct CheckLine {
+    pub(super) tone: Tone,
+    pub(super) name: &'static str,
+    pub(super) result: String,
+}
+
+impl Item {
+    fn new(tone: Tone, title: &'static str, at: Time, facts: Vec<Fact>) -> Self {
+        Self {
+            tone,
+            title,
+            at,
+            facts,
+            checks: Vec::new(),
+            reply: String::new(),
+            retry_at: None,
+            bounce_url: None,
+        }
+    }
+}
+
+/// Returns an item for each event, except that consecutive checks share one.
+pub(super) fn of_message(events: Vec<Event>) -> Vec<Item> {
+    let mut items: Vec<Item> = Vec::new();
+    for Event { at_ms, kind } in events {
+        let at = Time::from_ms(at_ms);
+        let item = match kind {
+            EventKind::Received(entry) => Item::new(Tone::Info, "Received", at, client(&entry)),
+            EventKind::Generated { node, purpose } => {
+                let origin = facts([("Purpose", purpose.as_str()), ("Node", node.as_str())]);
+                Item::new(Tone::Info, "Written by Sealane", at, origin)
+            }
+            EventKind::Checked(check) => {
+                let earlier = items.pop_if(|item| !item.checks.is_empty());
+                let first = || Item::new(Tone::Neutral, "Checked", at, Vec::new());
+                let mut item = earlier.unwrap_or_else(first);
+                item.checks.push(check_line(&check));
+                item
+            }
+            EventKind::Attempted(attempt) => attempted(attempt, at),
+            EventKind::GivenUp {
+                recipients,
+                by_administrator,
+                bounce_id,
+            } => {
+                let title = match by_administrator {
+                    true => "Bounced by an administrator",
+                    false => "Bounced because its time in the queue ran out",
+                };
+                let to = abridged(&recipients);
+                Item {
+                    bounce_url: bounce_id.as_deref().map(message_url),
+                    ..Item::new(Tone::Bad, title, at, facts([("To", to.as_str())]))
+                }
+            }
+            EventKind::Deleted { recipients, actor } => {
+                let to = abridged(&recipients);
+                let who = facts([("To", to.as_str()), ("By", actor.as_str())]);
+                Item::new(Tone::Neutral, "Deleted", at, who)
+            }
+        };
+        items.push(item);
+    }
+    items
+}
+
+pub(super) fn of_refusal(refusal: &v1::RefusalRecord, at: Time) -> Vec<Item> {
+    let entry = refusal.entry.clone().unwrap_or_default();
+    let cause = facts([
+        ("Reason", refusal.reason.as_str()),
+        ("Rule", entry.rule.as_str()),
+    ]);
+    let refused = Item {
+        reply: refusal.reply.as_ref().map(last_reply).unwrap_or_default(),
+        ..Item::new(Tone::Violet, "Refused", at, cause)
+    };
+    let offered = Item::new(Tone::Info, "Offered", at, client(&entry));
+    vec![offered, refused]
+}
+
+/// Says who brought the message, and how.
+fn client(entry: &v1::EntryRecord) -> Vec<Fact> {
+    let tls = entry.tls.clone().unwrap_or_default();
+    let session = format!("{} {}", tls.version, tls.cipher);
+    facts([
+        ("Client", entry.peer.as_str()),
+        ("HELO", entry.helo.as_str()),
+        ("Submitter", entry.submitter.as_str()),
+        ("User", entry.user.as_str()),
+        ("TLS", session.trim()),
+        ("Relay", entry.relay.as_str()),
+        ("Listener", entry.listener.as_str()),
+    ])
+}
+
+fn check_line(check: &Check) -> CheckLine {
+    let tone = match check {
+        Check::Policy { .. } | Check::AccessRule(_) => Tone::Good,
+        // The results are those of RFC 8601 section 2.7.
+        Check::Authentication(check) => match check.result.as_str() {
+            "pass" => Tone::Good,
+            "fail" | "permerror" => Tone::Bad,
+            "softfail" | "temperror" | "policy" => Tone::Warning,
+            _ => Tone::Neutral,
+        },
+        Check::Hold(_) | Check::WithheldAction(_) => Tone::Warning,
+        Check::FlowRule(_) | Check::OriginalSender(_) | Check::Content(_) => Tone::Neutral,
+    };
+    CheckLine {
+        tone,
+        name: check.name(),
+        result: check.to_string(),
+    }
+}
+
+fn attempted(attempt: Attempt, at: Time) -> Item {
+    let (tone, title) = match attempt.outcome {
+        AttemptOutcome::Delivered => (Tone::Good, "Delivered"),
+        AttemptOutcome::Deferred => (Tone::Warning, "Deferred"),
+        AttemptOutcome::Failed => (Tone::Bad, "Bounced"),
+        AttemptOutcome::Expired => (Tone::Bad, "Bounced after the last attempt"),
+    };
+    let to = abridged(&attempt.recipients);
+    let session = facts([
+        ("To", to.as_str()),
+        ("Host", attempt.host.as_str()),
+        ("TLS", attempt.tls.as_str()),
+        ("Relay", attempt.relay.as_str()),
+    ]);
+    let is_deferred = attempt.outcome == AttemptOutcome::Deferred;
+    let retry_at_ms = attempt.retry_at_ms.filter(|_| is_deferred);
+    Item {
+        reply: attempt.reply,
+        retry_at: retry_at_ms.map(Time::from_ms),
+        bounce_url: attempt.bounce_id.as_deref().map(message_url),
+        ..Item::new(tone, title, at, session)
+    }
+}

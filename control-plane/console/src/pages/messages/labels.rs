@@ -1,0 +1,96 @@
+//! The words, colours and links that all pages use for mail.
+use crate::ui::{Count, Tone};
+use sealane_wire::v1::{MailState, queued_recipient::Reason};
+
+/// The colour and the text of a badge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Badge {
+    pub(crate) tone: Tone,
+    pub(crate) label: &'static str,
+}
+
+impl Badge {
+    pub(crate) fn of_state(state: MailState) -> Self {
+        let (tone, label) = match state {
+            MailState::Held => (Tone::Warning, "Held"),
+            MailState::Deferred => (Tone::Warning, "Deferred"),
+            MailState::Queued => (Tone::Info, "Queued"),
+            MailState::Bounced => (Tone::Bad, "Bounced"),
+            MailState::Deleted => (Tone::Neutral, "Deleted"),
+            MailState::Delivered => (Tone::Good, "Delivered"),
+            MailState::Refused => (Tone::Violet, "Refused"),
+            MailState::Unspecified => (Tone::Neutral, "Unknown"),
+        };
+        Self { tone, label }
+    }
+
+    pub(crate) fn of_reason(reason: Reason) -> Self {
+        let (tone, label) = match reason {
+            Reason::Unspecified => (Tone::Info, "Queued"),
+            Reason::Ready => (Tone::Info, "Ready"),
+            Reason::Delivering => (Tone::Info, "Being delivered"),
+            Reason::Connections => (Tone::Info, "Connection limit"),
+            Reason::Rate => (Tone::Info, "Rate limit"),
+            Reason::Deferred => (Tone::Warning, "Deferred"),
+            Reason::Paused => (Tone::Warning, "Paused"),
+            Reason::Held => (Tone::Warning, "Held"),
+            Reason::Relays => (Tone::Bad, "No relay"),
+            Reason::Majority => (Tone::Bad, "No quorum"),
+            Reason::Finished => (Tone::Neutral, "Finished"),
+        };
+        Self { tone, label }
+    }
+}
+
+/// An option of a list in a form.
+pub(crate) struct Choice {
+    pub(crate) value: String,
+    pub(crate) label: &'static str,
+    pub(crate) is_selected: bool,
+}
+
+impl Choice {
+    pub(crate) fn new(value: &str, label: &'static str, selected: &str) -> Self {
+        Self {
+            value: value.to_owned(),
+            label,
+            is_selected: value.eq_ignore_ascii_case(selected),
+        }
+    }
+}
+
+pub(crate) fn message_url(id: &str) -> String {
+    format!("{}/{id}", super::PATH)
+}
+
+pub(crate) fn sender(reverse_path: &str) -> String {
+    match reverse_path {
+        "" => "<> (null sender)".to_owned(),
+        address => address.to_owned(),
+    }
+}
+
+/// Returns "1 message" or "1,200 messages", for a noun with a regular plural.
+pub(crate) fn counted(count: usize, noun: &str) -> String {
+    let ending = if count == 1 { "" } else { "s" };
+    format!("{} {noun}{ending}", Count(count as u64))
+}
+
+/// Returns "and 2 more" for a list of 3 whose first item is shown, and nothing for a shorter one.
+pub(crate) fn others(count: usize) -> String {
+    match count {
+        0 | 1 => String::new(),
+        count => format!("and {} more", Count(count as u64 - 1)),
+    }
+}
+
+/// Joins the first few `names`, and counts the rest.
+pub(crate) fn abridged(names: &[String]) -> String {
+    const MAX_NAMES: usize = 5;
+    match names.split_at_checked(MAX_NAMES) {
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", first.join(", "), rest.len())
+        }
+        _ => names.join(", "),
+    }
+}

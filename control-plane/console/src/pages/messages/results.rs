@@ -1,0 +1,84 @@
+//! One page of search results.
+use super::{
+    PATH,
+    labels::{Badge, counted, message_url, others, sender},
+    search::Search,
+};
+use crate::ui::{Count, Gaps, Time};
+use askama::Template;
+use sealane_wire::v1::{self, MailState};
+
+#[derive(Template)]
+#[template(path = "messages/results.html")]
+pub(super) struct Results {
+    gaps: Gaps,
+    rows: Vec<Row>,
+    has_subjects: bool,
+    has_conditions: bool,
+    /// Whether the search has words that could be meant for a subject.
+    may_mean_subject: bool,
+    summary: String,
+    since: Option<Time>,
+    until: Option<Time>,
+    dropped_refusals: Option<Count>,
+    newest_url: Option<String>,
+    older_url: Option<String>,
+}
+
+struct Row {
+    url: String,
+    at: Time,
+    badge: Badge,
+    sender: String,
+    recipient: String,
+    /// Such as "and 2 more".
+    others: String,
+    subject: String,
+    /// Why the message has its state.
+    detail: String,
+}
+
+impl Results {
+    pub(super) fn new(page: &v1::MessagePage, search: &Search) -> Self {
+        let time = |ms: Option<u64>| ms.filter(|ms| *ms > 0).map(Time::from_ms);
+        let token = page.next_page_token.as_str();
+        let is_whole = token.is_empty() && search.page.is_empty();
+        let place = if is_whole { "" } else { " on this page" };
+        let may_be_refused = search.state.is_empty()
+            || (search.state).eq_ignore_ascii_case(MailState::Refused.name());
+        let dropped = page.dropped_refusals;
+        Self {
+            gaps: Gaps::new(page.gaps.as_ref()),
+            rows: page.messages.iter().map(row).collect(),
+            has_subjects: page.messages.iter().any(|m| !m.subject.is_empty()),
+            has_conditions: search.has_conditions(),
+            may_mean_subject: !search.q.is_empty() || !search.subject.is_empty(),
+            summary: format!("{}{place}", counted(page.messages.len(), "message")),
+            since: time(search.since_ms()),
+            until: time(search.until_ms()),
+            dropped_refusals: (may_be_refused && dropped > 0).then_some(Count(dropped)),
+            newest_url: (!search.page.is_empty()).then(|| search.url(PATH, "")),
+            older_url: (!token.is_empty()).then(|| search.url(PATH, token)),
+        }
+    }
+}
+
+fn row(m: &v1::MessageSummary) -> Row {
+    let reply = m.reply_text();
+    let detail = match m.state() {
+        MailState::Held => m.reason.clone(),
+        MailState::Refused if !reply.contains(&m.rule) => format!("{}: {reply}", m.rule),
+        _ => reply,
+    };
+    let recipient = m.recipients.first().map_or("–", |r| r.mailbox.as_str());
+    Row {
+        url: message_url(&m.id),
+        at: Time::from_ms(m.at_ms),
+        badge: Badge::of_state(m.state()),
+        sender: sender(&m.reverse_path),
+        recipient: recipient.to_owned(),
+        others: others(m.recipient_count as usize),
+        subject: m.subject.clone(),
+        detail,
+    }
+}

@@ -1,0 +1,151 @@
+//! The conditions of a search, as they are in the URL and in the form.
+use super::labels::{Badge, Choice};
+use crate::ui;
+use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+use sealane_wire::v1::{self, MailState};
+use serde::Deserialize;
+use tonic::Status;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// The parameters in the URL. They have the meaning of the flags of `sealane message list`.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Search {
+    pub(super) q: String,
+    pub(super) from: String,
+    pub(super) to: String,
+    pub(super) subject: String,
+    pub(super) submitter: String,
+    pub(super) client: String,
+    pub(super) state: String,
+    /// A time with an offset, which the script sends, or else a day or a time in UTC.
+    pub(super) since: String,
+    /// Like `since`. A day is included, and a time is not.
+    pub(super) until: String,
+    /// The page token.
+    pub(super) page: String,
+}
+
+impl Search {
+    /// Returns `path` with these conditions, and the page token `page`.
+    pub(super) fn url(&self, path: &str, page: &str) -> String {
+        let parameters: [(&str, &str); 10] = [
+            ("q", &self.q),
+            ("from", &self.from),
+            ("to", &self.to),
+            ("subject", &self.subject),
+            ("submitter", &self.submitter),
+            ("client", &self.client),
+            ("state", &self.state),
+            ("since", &self.since),
+            ("until", &self.until),
+            ("page", page),
+        ];
+        ui::url(path, &parameters)
+    }
+
+    pub(super) fn has_conditions(&self) -> bool {
+        !self.url("", "").is_empty()
+    }
+
+    /// Fails with `InvalidArgument`, as a node does for the conditions that it checks.
+    pub(super) fn filter(&self) -> Result<v1::MessageFilter, Status> {
+        let states = MailState::named(&self.state).into_iter();
+        let states: Vec<i32> = states.map(i32::from).collect();
+        if states.is_empty() && !self.state.is_empty() {
+            let mistake = "state: choose one from the list";
+            return Err(Status::invalid_argument(mistake));
+        }
+        let (Some(since_ms), Some(until_ms)) = (self.since_ms(), self.until_ms()) else {
+            let mistake = "since, until: write 2026-03-01 or 2026-03-01T14:30Z, after 1970";
+            return Err(Status::invalid_argument(mistake));
+        };
+        if until_ms > 0 && until_ms <= since_ms {
+            let mistake = "The period ends before it begins.";
+            return Err(Status::invalid_argument(mistake));
+        }
+        Ok(v1::MessageFilter {
+            from: self.from.clone(),
+            to: self.to.clone(),
+            subject: self.subject.clone(),
+            submitter: self.submitter.clone(),
+            client: self.client.clone(),
+            states,
+            since_ms,
+            until_ms,
+            text: self.q.clone(),
+        })
+    }
+
+    pub(super) fn since_ms(&self) -> Option<u64> {
+        parse_time(&self.since, 0)
+    }
+
+    pub(super) fn until_ms(&self) -> Option<u64> {
+        parse_time(&self.until, DAY_MS)
+    }
+}
+
+/// Returns milliseconds since 1970, or 0 for an empty text. `into_day_ms` is added to a bare day.
+fn parse_time(text: &str, into_day_ms: u64) -> Option<u64> {
+    if text.is_empty() {
+        return Some(0);
+    }
+    let in_utc = || {
+        TimeZone::UTC
+            .to_timestamp(text.parse::<DateTime>().ok()?)
+            .ok()
+    };
+    let at = text.parse::<Timestamp>().ok().or_else(in_utc)?;
+    let added_ms = if text.contains(':') { 0 } else { into_day_ms };
+    Some(u64::try_from(at.as_millisecond()).ok()? + added_ms)
+}
+
+/// The values of the form's fields.
+pub(super) struct SearchForm {
+    pub(super) search: Search,
+    pub(super) states: Vec<Choice>,
+    pub(super) since: DayField,
+    pub(super) until: DayField,
+    /// Whether one of the filters that are folded away is in use.
+    pub(super) is_unfolded: bool,
+}
+
+/// One end of the period. Both fields are empty if it is open.
+#[derive(Default)]
+pub(super) struct DayField {
+    /// The first or last day in UTC.
+    pub(super) day: String,
+    /// The exact time, from which the script computes the local day.
+    pub(super) instant: String,
+}
+
+impl SearchForm {
+    pub(super) fn new(search: Search) -> Self {
+        let choice = |value: &str, label: &'static str| Choice::new(value, label, &search.state);
+        let mut states = vec![choice("", "Any"), choice("waiting", "Still in the queue")];
+        states.extend(MailState::ALL.map(|s| choice(s.name(), Badge::of_state(s).label)));
+        let folded = [&search.subject, &search.submitter, &search.client];
+        let is_unfolded = folded.iter().any(|value| !value.is_empty());
+        Self {
+            states,
+            since: DayField::new(search.since_ms(), 0).unwrap_or_default(),
+            until: DayField::new(search.until_ms(), 1).unwrap_or_default(),
+            is_unfolded,
+            search,
+        }
+    }
+}
+
+impl DayField {
+    /// The day is that of `earlier_ms` before the time, because the end of a period is exclusive.
+    fn new(at_ms: Option<u64>, earlier_ms: i64) -> Option<Self> {
+        let at_ms = i64::try_from(at_ms?).ok().filter(|ms| *ms > 0)?;
+        let within = Timestamp::from_millisecond(at_ms - earlier_ms).ok()?;
+        Some(Self {
+            day: within.strftime("%Y-%m-%d").to_string(),
+            instant: Timestamp::from_millisecond(at_ms).ok()?.to_string(),
+        })
+    }
+}

@@ -1,0 +1,248 @@
+//! The two steps of an action on queued mail: the confirmation, and the change.
+//!
+//! The confirmation carries the id of every message that it has counted, and the change touches no
+//! other. Mail that arrives while somebody reads the question is therefore left alone.
+use super::{ActionButton, PATH};
+use crate::{
+    page::{Form, StatusPage, Visit},
+    pages::messages::labels::{abridged, counted},
+    ui::{Count, Gaps, Tone},
+};
+use askama::Template;
+use axum::response::Response;
+use sealane_admin::{CallError, Change, Selection, access::Ability};
+use sealane_admin_client::{queue, unreached};
+use sealane_types::MessageId;
+use sealane_wire::v1::{self, change_messages_request::Action};
+use std::collections::BTreeSet;
+
+/// Maximum number of messages in one action. Their ids have to fit into a form of 1 MiB.
+const MAX_MESSAGES: usize = 30_000;
+/// Maximum number of destinations in one action. The queue is read once for each.
+const MAX_DESTINATIONS: usize = 500;
+
+/// What a form asks for.
+pub(super) struct Order {
+    button: ActionButton,
+    /// The domains whose recipients are changed. Empty: all recipients of the messages.
+    pub(super) destinations: Vec<String>,
+    pub(super) ids: BTreeSet<MessageId>,
+    /// The page to return to.
+    pub(super) back: String,
+}
+
+impl Order {
+    pub(super) fn parse(form: &Form) -> Result<Self, StatusPage> {
+        let destinations = form.all("destination");
+        let destinations = destinations.iter().map(|d| queue::destination(d.trim()));
+        let destinations: BTreeSet<String> = destinations.collect();
+        // To the cluster, an empty destination means all of them.
+        if destinations.contains("") || destinations.len() > MAX_DESTINATIONS {
+            let detail = format!("destination: give up to {MAX_DESTINATIONS} domains");
+            return Err(StatusPage::bad_request(detail));
+        }
+        let ids = form.all("id").join(" ");
+        let ids: Result<BTreeSet<MessageId>, _> = ids.split_whitespace().map(str::parse).collect();
+        let back = form.get("back");
+        let is_own = back.starts_with(PATH) || back.starts_with("/messages");
+        let is_valid = is_own && back.bytes().all(|byte| byte.is_ascii_graphic());
+        Ok(Self {
+            button: ActionButton::named(form.get("action"))?,
+            destinations: destinations.into_iter().collect(),
+            ids: ids.map_err(|error| StatusPage::bad_request(error.to_string()))?,
+            back: (if is_valid { back } else { PATH }).to_owned(),
+        })
+    }
+
+    fn change(&self, destination: &str, reason: &str) -> Change {
+        Change {
+            action: self.button.action,
+            reason: reason.to_owned(),
+            destination: destination.to_owned(),
+        }
+    }
+
+    /// Whether the destinations themselves are held or released too, as by `sealane queue`.
+    fn covers_later_mail(&self, visit: &Visit) -> bool {
+        matches!(self.button.action, Action::Hold | Action::Release)
+            && !self.destinations.is_empty()
+            && visit.may(Ability::HoldDestination)
+    }
+}
+
+#[derive(Template)]
+#[template(path = "queue/confirm.html")]
+pub(super) struct Confirmation {
+    /// Such as "Bounce 12 messages".
+    command: String,
+    question: String,
+    style: &'static str,
+    button: ActionButton,
+    needs_reason: bool,
+    covers_later_mail: bool,
+    destinations: Vec<String>,
+    destination_names: String,
+    /// The ids, separated by spaces, because a form may have only so many fields.
+    ids: String,
+    back: String,
+    gaps: Gaps,
+    /// The CSRF token.
+    token: String,
+}
+
+impl Confirmation {
+    pub(super) fn new(order: Order, covers_later_mail: bool, gaps: &v1::Gaps, token: &str) -> Self {
+        let button = order.button;
+        let object = match order.ids.len() {
+            0 => counted(order.destinations.len(), "destination"),
+            count => counted(count, "message"),
+        };
+        let ids: Vec<String> = order.ids.iter().map(MessageId::to_string).collect();
+        Self {
+            command: format!("{} {object}", button.label),
+            question: format!("{} {object}?", button.label),
+            style: match button.action {
+                Action::Return => "danger",
+                _ => "primary",
+            },
+            button,
+            needs_reason: button.action == Action::Hold,
+            covers_later_mail,
+            destination_names: abridged(&order.destinations),
+            destinations: order.destinations,
+            ids: ids.join(" "),
+            back: order.back,
+            gaps: Gaps::new(Some(gaps)),
+            token: token.to_owned(),
+        }
+    }
+}
+
+/// Counts the messages of a selection, and asks whether to change them.
+pub(super) async fn confirm(visit: Visit, form: Form) -> Result<Response, StatusPage> {
+    let mut order = Order::parse(&form)?;
+    visit.require(Ability::Change(order.button.action))?;
+    let mut gaps = v1::Gaps::default();
+    for destination in &order.destinations {
+        let change = order.change(destination, "");
+        let selection = Box::pin(visit.cluster.select(&change)).await?;
+        order.ids.extend(selection.ids().copied());
+        if order.ids.len() > MAX_MESSAGES {
+            let text = format!(
+                "The console changes up to {} messages at once. Select fewer, or use the command \
+                 \"sealane queue\".",
+                Count(MAX_MESSAGES as u64)
+            );
+            return Ok(visit.redirect(&order.back, Tone::Warning, text));
+        }
+        if !selection.gaps.missing_shards.is_empty() {
+            gaps = selection.gaps;
+        }
+    }
+    let covers_later_mail = order.covers_later_mail(&visit);
+    if order.ids.is_empty() && !covers_later_mail {
+        let text = format!("The selection has no mail to {}.", order.button.name);
+        return Ok(visit.redirect(&order.back, Tone::Info, text));
+    }
+    let page = Confirmation::new(order, covers_later_mail, &gaps, visit.csrf());
+    Ok(visit.page(&page.question, &page))
+}
+
+/// The ids of the messages that a change has reached. A message with several of the destinations
+/// counts once.
+#[derive(Default)]
+pub(super) struct Progress {
+    pub(super) changed: BTreeSet<String>,
+    pub(super) delivering: BTreeSet<String>,
+}
+
+/// Changes the confirmed messages, and says on the next page what has happened.
+pub(super) async fn apply(visit: Visit, form: Form) -> Result<Response, StatusPage> {
+    let order = Order::parse(&form)?;
+    visit.require(Ability::Change(order.button.action))?;
+    let reason = form.get("reason").trim();
+    if order.button.action == Action::Hold && reason.is_empty() {
+        return Err(StatusPage::bad_request("Say why the mail is held."));
+    }
+    let mut progress = Progress::default();
+    let result = Box::pin(change_all(&visit, &order, reason, &mut progress)).await;
+    let (tone, text) = match result {
+        Ok(()) => progress.report(&order),
+        Err(error) if progress.changed.is_empty() => return Err(error.into()),
+        Err(error) => {
+            let done = counted(progress.changed.len(), "message");
+            let (outcome, cause) = (order.button.outcome, unreached::describe(&error));
+            let text = format!("At least {done} {outcome}, and then the action failed: {cause}");
+            (Tone::Bad, text)
+        }
+    };
+    Ok(visit.redirect(&order.back, tone, text))
+}
+
+async fn change_all(
+    visit: &Visit,
+    order: &Order,
+    reason: &str,
+    progress: &mut Progress,
+) -> Result<(), CallError> {
+    let cluster = &visit.cluster;
+    if order.destinations.is_empty() {
+        let ids: Vec<String> = order.ids.iter().map(MessageId::to_string).collect();
+        let (change, selection) = (order.change("", reason), Selection::of_ids(&ids)?);
+        return progress.apply(visit, &change, &selection).await;
+    }
+    for destination in &order.destinations {
+        if order.covers_later_mail(visit) {
+            match order.button.action {
+                Action::Hold => queue::hold_destination(cluster, destination, reason).await?,
+                _ => queue::release_destination(cluster, destination).await?,
+            };
+        }
+        // Only a new selection knows which messages have other recipients that must be spared.
+        let change = order.change(destination, reason);
+        let mut selection = Box::pin(cluster.select(&change)).await?;
+        selection.retain(|id| order.ids.contains(id));
+        progress.apply(visit, &change, &selection).await?;
+    }
+    Ok(())
+}
+
+impl Progress {
+    async fn apply(
+        &mut self,
+        visit: &Visit,
+        change: &Change,
+        selection: &Selection,
+    ) -> Result<(), CallError> {
+        for batch in selection.batches() {
+            let reply = Box::pin(visit.cluster.change(change, &batch)).await?;
+            self.changed.extend(reply.changed);
+            self.delivering.extend(reply.delivering);
+        }
+        Ok(())
+    }
+
+    /// Accounts for every confirmed message.
+    pub(super) fn report(&self, order: &Order) -> (Tone, String) {
+        let (changed, outcome) = (self.changed.len(), order.button.outcome);
+        if order.ids.is_empty() && !order.destinations.is_empty() {
+            let destinations = counted(order.destinations.len(), "destination");
+            return (Tone::Good, format!("{destinations} {outcome}."));
+        }
+        let delivering = self.delivering.difference(&self.changed).count();
+        let rest = order.ids.len().saturating_sub(changed + delivering);
+        let mut text = format!("{} {outcome}.", counted(changed, "message"));
+        if delivering > 0 {
+            let count = counted(delivering, "message");
+            text += &format!(" {count} not changed, because a delivery is in progress.");
+        }
+        if rest > 0 {
+            let count = counted(rest, "message");
+            text += &format!(" {count} not changed: gone, out of reach, or in another state.");
+        }
+        match delivering + rest {
+            0 => (Tone::Good, text),
+            _ => (Tone::Warning, text),
+        }
+    }
+}
