@@ -28,7 +28,7 @@ pub(crate) struct CallerView {
 struct Recipients {
     /// Their numbers in the stored envelope, in ascending order.
     visible: Vec<u32>,
-    /// Their addresses, in lower case.
+    /// The addresses of the others, each as the last of its [`address_words`].
     hidden: HashSet<String>,
 }
 
@@ -145,7 +145,7 @@ impl CallerView {
         let numbered = (0u32..).zip(&envelope.recipients);
         let hidden = numbered.filter(|(number, _)| visible.binary_search(number).is_err());
         let hidden = hidden
-            .map(|(_, r)| r.mailbox.to_ascii_lowercase())
+            .map(|(_, r)| address_words(&r.mailbox).last().unwrap_or_default())
             .collect();
         let recipients = Recipients { visible, hidden };
 
@@ -209,6 +209,15 @@ impl sealane_search::View for CallerView {
     }
 }
 
+/// Returns the words of `text` that contain "@", in lower case. Punctuation such as `'` and `=` may
+/// stand inside an address as well as around it, so it always ends a word. An address that contains
+/// some is then recognised by its last word.
+fn address_words(text: &str) -> impl Iterator<Item = String> {
+    text.split(|c: char| !c.is_ascii_alphanumeric() && !"@.-_+".contains(c))
+        .filter(|word| word.contains('@'))
+        .map(|word| word.trim_matches('.').to_ascii_lowercase())
+}
+
 fn remove_hashes(entry: Option<&mut v1::EntryRecord>) {
     if let Some(entry) = entry {
         entry.relay_trace = None;
@@ -242,10 +251,8 @@ impl Recipients {
 
     /// Replaces `text` if one of its words is the address of a hidden recipient.
     fn censor(&self, text: &mut String) {
-        let lower = text.to_ascii_lowercase();
-        let words = lower.split(|c: char| c.is_whitespace() || "<>()[]\"',;:".contains(c));
-        let mut addresses = words.map(|word| word.trim_end_matches(['.', '!', '?']));
-        if addresses.any(|address| self.hidden.contains(address)) {
+        let names_hidden = address_words(text).any(|word| self.hidden.contains(&word));
+        if names_hidden {
             *text = WITHHELD.to_owned();
         }
     }

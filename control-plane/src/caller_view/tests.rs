@@ -75,6 +75,24 @@ fn of_received_mail_nothing_names_another_team_or_a_copy() {
 }
 
 #[test]
+fn a_reply_that_names_a_hidden_recipient_is_withheld_whatever_the_punctuation() {
+    for (hidden, text, is_withheld) in [
+        ("O'Brien@b.example", "<o'brien@b.example> is full", true),
+        ("\"a b\"@b.example", "\"a b\"@b.example is full", true),
+        ("bob@b.example", "rcpt=bob@b.example/INBOX is full", true),
+        ("bob@b.example", "no room for 'bob@b.example'.", true),
+        ("bob@b.example", "<ann@a.example> is full", false),
+    ] {
+        let mut stored = message("", "eve@far.example");
+        stored.record.envelope.as_mut().unwrap().recipients[0].mailbox = hidden.into();
+        stored.recipients[1].last_reply.as_mut().unwrap().text = text.into();
+        let shown = team_a().queued(stored).unwrap();
+        let reply = shown.recipients[0].last_reply.as_ref().unwrap();
+        assert_eq!(reply.text == WITHHELD, is_withheld, "{text}");
+    }
+}
+
+#[test]
 fn of_sent_mail_all_recipients_are_visible_but_the_copies() {
     let shown = team_a().queued(message("app", "boss@a.example")).unwrap();
     assert_eq!(
