@@ -197,6 +197,7 @@ fn sees_only_its_own(cluster: &Cluster, shared: &str, foreign: &str) -> Result<(
         format!("queue hold --reason x {shared}"),
         "policy get".to_owned(),
         "audit".to_owned(),
+        "doctor --no-dns".to_owned(),
     ] {
         let (code, text) = desk(cluster, &command)?;
         let is_clear = text.contains("role helpdesk may") && text.contains("use an identity");
