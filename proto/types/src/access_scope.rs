@@ -120,22 +120,6 @@ impl AccessScope {
                 && (limits.submitters.contains(submitter) || self.covers_address(sender))
         })
     }
-
-    /// Whether this recipient of a message is visible. See [`Self::covers_origin`].
-    pub fn shows_recipient(&self, submitter: &str, sender: &str, recipient: &str) -> bool {
-        self.covers_origin(submitter, sender) || self.covers_address(recipient)
-    }
-
-    /// Whether anything of a message is visible. See [`Self::covers_origin`].
-    pub fn shows_message(
-        &self,
-        submitter: &str,
-        sender: &str,
-        recipients: impl IntoIterator<Item = impl AsRef<str>>,
-    ) -> bool {
-        let mut recipients = recipients.into_iter();
-        self.covers_origin(submitter, sender) || recipients.any(|r| self.covers_address(r.as_ref()))
-    }
 }
 
 /// Writes, for example, `domain a.example, submitter "app"`, or `all mail`.
@@ -242,21 +226,10 @@ mod tests {
     #[test]
     fn a_sender_counts_only_if_a_submitter_gave_it() {
         let team = scope(&["a.example"], &["billing"]);
-        let to = ["bob@b.example"];
-        assert!(team.shows_message("app", "ann@a.example", to));
-        assert!(team.shows_message("billing", "", to));
-        assert!(!team.shows_message("", "ann@a.example", to), "forged");
-        assert!(!team.shows_message("Billing", "eve@b.example", to));
-        assert!(AccessScope::UNLIMITED.shows_message("", "", [""; 0]));
-    }
-
-    #[test]
-    fn of_received_mail_only_the_own_recipients_are_visible() {
-        let team = scope(&["a.example"], &[]);
-        let (ann, bob) = ("ann@a.example", "bob@b.example");
-        assert!(team.shows_message("", "eve@far.example", [bob, ann]));
-        assert!(team.shows_recipient("", "eve@far.example", ann));
-        assert!(!team.shows_recipient("", "eve@far.example", bob));
-        assert!(team.shows_recipient("app", ann, bob));
+        assert!(team.covers_origin("app", "ann@a.example"));
+        assert!(team.covers_origin("billing", ""));
+        assert!(!team.covers_origin("", "ann@a.example"), "forged");
+        assert!(!team.covers_origin("Billing", "eve@b.example"));
+        assert!(AccessScope::UNLIMITED.covers_origin("", ""));
     }
 }
