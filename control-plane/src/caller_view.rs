@@ -221,6 +221,7 @@ fn address_words(text: &str) -> impl Iterator<Item = String> {
 fn remove_hashes(entry: Option<&mut v1::EntryRecord>) {
     if let Some(entry) = entry {
         entry.relay_trace = None;
+        entry.manifest = None;
     }
 }
 

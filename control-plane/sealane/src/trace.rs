@@ -119,15 +119,10 @@ fn cosigners(cosigned: &[Cosigned]) -> String {
 }
 
 /// Fetches a message's evidence from all nodes, and returns the most recent answer, preferring one
-/// with an inclusion proof. A non-empty `recipient` restricts the delivery statement to that
-/// recipient.
-pub(crate) async fn open(
-    connection: &Connection,
-    id: MessageId,
-    recipient: &str,
-) -> anyhow::Result<v1::OpenEvidenceReply> {
+/// with an inclusion proof.
+async fn open(connection: &Connection, id: MessageId) -> anyhow::Result<v1::OpenEvidenceReply> {
     let cluster = connection.cluster().await?;
-    let (best, unreached) = cluster.open_evidence(id, recipient).await?;
+    let (best, unreached) = cluster.open_evidence(id, "").await?;
     report_unreached(&unreached);
     let best = Some(best).filter(|evidence| !evidence.delivery.is_empty());
     best.with_context(|| {
@@ -145,7 +140,7 @@ async fn show(connection: &Connection, id: &str, output: Output) -> anyhow::Resu
             "a trace names all recipients and has hashes of the content, so it needs the role admin or viewer without limits: use sealane message show or sealane message proof"
         );
     }
-    let found = open(connection, id, "").await?;
+    let found = open(connection, id).await?;
     if found.record.is_empty() {
         bail!("{id} has no signed trace: its relay had no key, or the cluster wrote it itself");
     }

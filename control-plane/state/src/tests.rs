@@ -25,6 +25,7 @@ mod leases;
 mod moving;
 mod nodes;
 mod notices;
+mod outcomes;
 mod owners;
 mod pickup;
 mod policy_history;

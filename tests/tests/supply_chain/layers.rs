@@ -49,6 +49,7 @@ const DRIVERS: &[&str] = &[
     "sealane-admin-client",
     "sealane-doctor",
     "sealane-policy-check",
+    "sealane-proof",
 ];
 
 const PROGRAMS: &[&str] = &["relay-node", "control-plane", "sealane", "operator"];

@@ -64,6 +64,7 @@ pub(super) const LIMITS: &[(&str, Limited)] = &[
     ("/sealane.v1.Encryption/GetEncryption", Denied),
     ("/sealane.v1.Encryption/RotateEncryption", Denied),
     ("/sealane.v1.Evidence/RotateTraceKey", Denied),
+    ("/sealane.v1.Evidence/GetTimestampStatus", Denied),
     ("/sealane.v1.Acme/GetState", Denied),
     ("/sealane.v1.Acme/Renew", Denied),
     ("/sealane.v1.Pki/Revoke", Denied),
