@@ -178,7 +178,10 @@ fn sees_only_its_own(cluster: &Cluster, shared: &str, foreign: &str) -> Result<(
     let page = cluster.layout.root.join("proof.html");
     let proof = format!("message proof --to {}", page.display());
     let (code, text) = desk(cluster, &format!("{proof} {shared}"))?;
-    ensure!(code == Some(0), "{text}");
+    ensure!(
+        code == Some(0) && !text.contains("only the statement"),
+        "{text}"
+    );
     let page = fs::read_to_string(&page)?;
     let leaks = [BOB, ARCHIVE, "relay-trace"].map(|text| page.contains(text));
     ensure!(page.contains(ANN) && leaks == [false; 3], "{page}");
