@@ -3,11 +3,11 @@
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use jiff::Timestamp;
-use sealane_client::{Submission, SubmitClient};
+use sealane_client::{Submission, SubmitClient, SubmitError};
 use sealane_evidence::certified::OFFER_ID_PREFIX;
 use sealane_letters::{Heading, Letter};
 use sealane_runtime::blocking;
-use sealane_types::TraceContext;
+use sealane_types::{CHUNK_SIZE, MessageId, TraceContext};
 use sealane_wire::v1::{self, CertifiedMail};
 use sha2::{Digest, Sha256};
 use std::time::Duration;
@@ -46,8 +46,49 @@ pub(crate) async fn send(
     addressing: Addressing<'_>,
     letter: Letter,
 ) -> anyhow::Result<()> {
+    queue(submit, relay, hostname, None, addressing, letter).await
+}
+
+/// Like [`send`], under an id that every relay derives alike, so that its shard ignores a repetition.
+/// If the shard does not take that id, the message gets a new one: a duplicate is better than a loss.
+pub(super) async fn send_once(
+    submit: &SubmitClient,
+    relay: &str,
+    hostname: &str,
+    id: MessageId,
+    addressing: Addressing<'_>,
+    letter: Letter,
+) -> anyhow::Result<()> {
+    let first = queue(
+        submit,
+        relay,
+        hostname,
+        Some(id),
+        addressing.clone(),
+        letter.clone(),
+    );
+    match Box::pin(first).await {
+        Err(e) if e.downcast_ref::<SubmitError>() != Some(&SubmitError::Unknown) => {
+            tracing::debug!(message_id = %id, error = %e, "a generated message gets a new id");
+            Box::pin(send(submit, relay, hostname, addressing, letter)).await
+        }
+        settled => settled,
+    }
+}
+
+async fn queue(
+    submit: &SubmitClient,
+    relay: &str,
+    hostname: &str,
+    fixed_id: Option<MessageId>,
+    addressing: Addressing<'_>,
+    letter: Letter,
+) -> anyhow::Result<()> {
     let now = Timestamp::now();
-    let id = submit.new_id(submit.choose_shard().context("no shard has a leader")?);
+    let id = match fixed_id {
+        Some(id) => id,
+        None => submit.new_id(submit.choose_shard().context("no shard has a leader")?),
+    };
     // An offer's Message-ID has a fixed prefix, by which its answers are recognized in In-Reply-To.
     let message_id = match addressing.kind {
         CertifiedMail::Offer => format!("{OFFER_ID_PREFIX}{}@{hostname}", addressing.tx),
@@ -66,6 +107,11 @@ pub(crate) async fn send(
         fields: &fields,
     };
     let body = Bytes::from(blocking::in_place(|| letter.write(&heading)));
+    // Chunks that two attempts upload under one id could be mixed.
+    ensure!(
+        fixed_id.is_none() || body.len() <= CHUNK_SIZE,
+        "too large for a fixed id"
+    );
     // The bounce of an offer need not bring the encrypted message back.
     let dsn_return = match addressing.kind {
         CertifiedMail::Offer => v1::DsnReturn::Headers,

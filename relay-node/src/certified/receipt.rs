@@ -1,13 +1,15 @@
 //! The receipt that is mailed to the sender of an accepted message.
 use super::{
     Certifier,
-    letters::{Addressing, mailer_daemon},
+    certifier::Context,
+    letters::{self, Addressing, mailer_daemon},
 };
 use crate::accept::decode_field_text;
-use sealane_evidence::certified::Offer;
+use sealane_evidence::{certified::Offer, sha256};
 use sealane_letters::{AcceptedBy, Receipt};
 use sealane_message::Header;
 use sealane_policy::PolicySnapshot;
+use sealane_types::MessageId;
 use sealane_wire::v1::{self, CertifiedMail};
 
 /// The maximum number of bytes of a field that are decoded.
@@ -31,8 +33,19 @@ pub(super) fn summary(message: &[u8]) -> v1::CertifiedSummary {
     }
 }
 
+/// Returns the queue id of the receipt for an accepted delivery. A shard remembers an id for an hour
+/// after its time, which here is that of the acceptance.
+fn receipt_id(record: &v1::CertifiedRecord) -> anyhow::Result<MessageId> {
+    let shard = MessageId::from_slice(&record.message)?.shard();
+    let delivery = [&record.message[..], &record.recipient.to_be_bytes()[..]].concat();
+    let hash = sha256(&delivery);
+    let unique = *hash.first_chunk::<9>().expect("a hash has 32 bytes");
+    Ok(MessageId::new(shard, record.changed_at_ms, unique))
+}
+
 impl Certifier {
     /// Mails the receipt to the sender. `recorded` is the control plane's reply to the acceptance.
+    /// A repetition, as after the death of a relay, queues no second receipt.
     pub(super) async fn send_receipt(
         &self,
         offer: &Offer,
@@ -63,7 +76,17 @@ impl Certifier {
             require_tls: false,
         };
         let letter = receipt.letter(policy.letter_style(&offer.from));
-        self.send(addressing, letter).await?;
+        let Context {
+            submit,
+            name,
+            hostname,
+            ..
+        } = &self.context;
+        let id = receipt_id(&record)?;
+        Box::pin(letters::send_once(
+            submit, name, hostname, id, addressing, letter,
+        ))
+        .await?;
         if record.summary.is_some() {
             let erase = self.store.follow(v1::FollowOfferOp {
                 message: record.message,
@@ -77,5 +100,30 @@ impl Certifier {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_accepted_delivery_has_one_receipt_id() {
+        let message = MessageId::from_slice(&[1; 16]).unwrap();
+        let id = |recipient, summary| {
+            let record = v1::CertifiedRecord {
+                message: message.as_bytes().to_vec().into(),
+                recipient,
+                changed_at_ms: 5000,
+                summary,
+                ..Default::default()
+            };
+            receipt_id(&record).unwrap()
+        };
+        let first = id(0, Some(v1::CertifiedSummary::default()));
+        assert_eq!((first.shard(), first.time_ms()), (message.shard(), 5000));
+        assert_eq!(id(0, None), first, "after the summary is erased");
+        assert_ne!(id(1, None), first);
     }
 }
