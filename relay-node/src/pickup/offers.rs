@@ -63,7 +63,7 @@ impl Pickups {
         Ok(registration.and_then(|registration| self.url_of(subject, &registration)))
     }
 
-    /// Returns whether an offer was accepted on its page, and no receipt has been mailed yet.
+    /// Returns whether no receipt has been mailed yet for an offer that was accepted on its page.
     pub(crate) async fn owes_receipt(
         &self,
         id: MessageId,
@@ -71,7 +71,8 @@ impl Pickups {
     ) -> Result<bool, PickupError> {
         let op = subject(id, recipient).op(Step::Notified(false));
         let reply = self.client.advance(&op).await?;
-        Ok(reply.state() == PickupState::Accepted && !reply.notified)
+        // A deposed leader may not know of the answer yet, so the state need not be `Accepted`.
+        Ok(reply.state() != PickupState::Unknown && !reply.notified)
     }
 
     /// Records that the receipt has been mailed.
