@@ -160,6 +160,7 @@ impl ResultRecorder {
             };
             let mut result = as_reported(r);
             if r.outcome() == Outcome::Deferred {
+                keep_pickup(stored, &mut result);
                 let schedule = policy.retry(&given.domain());
                 let lifetime = if r.tls_caused {
                     schedule.tls_lifetime_ms.min(schedule.lifetime_ms)
@@ -172,7 +173,7 @@ impl ResultRecorder {
                 } else {
                     result.retry_at_ms =
                         retry_at(&schedule.delays_ms, stored.attempts, now, jitter);
-                    if r.reply.as_ref().is_some_and(v1::Reply::is_pickup) {
+                    if result.reply.as_ref().is_some_and(v1::Reply::is_pickup) {
                         let left = message.record.expires_at_ms.saturating_sub(now);
                         let left = left.min(lifetime.saturating_sub(age));
                         result.retry_at_ms = pickup_retry_at(result.retry_at_ms, now, left);
@@ -380,6 +381,15 @@ fn has_flow_route(group: &Group, id: MessageId, report: &v1::Report) -> bool {
     first.is_some_and(|(flow, r)| flow.route_of(r.recipient).is_some())
 }
 
+/// Keeps the mark of a recipient that awaits pick-up through a deferral that lacks it, such as that
+/// after a panic. Without the mark, its page would be closed and a later attempt might send by mail.
+fn keep_pickup(stored: &v1::RecipientRecord, deferral: &mut v1::RecipientResult) {
+    if stored.awaits_pickup() {
+        let reply = deferral.reply.get_or_insert_default();
+        sealane_wire::PICKUP_PROTECTION.clone_into(&mut reply.protection);
+    }
+}
+
 /// Brings forward the next attempt for a recipient that awaits pick-up, if its lifetime ends in
 /// `left_ms`. The pick-up ends before the lifetime does, and only an attempt between the two can
 /// record an opened message as delivered.
@@ -480,6 +490,22 @@ mod tests {
         let mut full = report(452, Origin::Host, false);
         full.recipients[0].reply.get_or_insert_default().remote = "unix:/run/lmtp".into();
         assert_eq!(destination_outcome(&full), Some(Of::Answered));
+    }
+
+    #[test]
+    fn no_deferral_takes_a_recipient_out_of_pickup() {
+        for (protection, expected) in [(sealane_wire::PICKUP_PROTECTION, true), ("", false)] {
+            let stored = v1::RecipientRecord {
+                last_reply: Some(v1::Reply {
+                    protection: protection.into(),
+                    ..Default::default()
+                }),
+                ..Default::default()
+            };
+            let mut deferral = v1::RecipientResult::default();
+            keep_pickup(&stored, &mut deferral);
+            assert_eq!(deferral.reply.is_some_and(|r| r.is_pickup()), expected);
+        }
     }
 
     #[test]
