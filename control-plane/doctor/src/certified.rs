@@ -1,5 +1,5 @@
-//! Warns about certified mail whose recipients cannot answer by a signed reply, because no Content
-//! document trusts their signatures.
+//! Warns about certified mail whose recipients cannot answer, because it has no pick-up link and no
+//! Content document trusts their signatures.
 use super::{Finding, warn};
 use sealane_admin::Cluster;
 use sealane_evidence::certified::Offer;
@@ -13,15 +13,18 @@ const MAX_PAGES: usize = 25;
 /// The maximum size of a page, in bytes. Its records include the answers.
 const MAX_PAGE_BYTES: usize = 64 << 20;
 const SUBJECT: &str = "certified mail";
-const HELP: &str = "apply a Content document with the recipients' CAs or keys and otherwise: tag, as in docs/certified.md";
+const HELP: &str = "set pickup.url on the relay nodes, or apply a Content document with the recipients' CAs or keys and otherwise: tag, as in docs/certified.md";
 
 /// Returns at most one warning. A cluster that does not use certified delivery gets none.
 pub(super) async fn check(cluster: &Cluster, policy: &v1::PolicySet) -> Option<Finding> {
-    evaluate(policy, &open_offers(cluster).await)
+    let (open, uses_pickup) = open_offers(cluster).await;
+    evaluate(policy, &open, uses_pickup)
 }
 
-async fn open_offers(cluster: &Cluster) -> Vec<Offer> {
+/// Returns the open offers that have no link, and whether any offer has one.
+async fn open_offers(cluster: &Cluster) -> (Vec<Offer>, bool) {
     let (mut offers, mut behind) = (Vec::new(), bytes::Bytes::new());
+    let mut uses_pickup = false;
     for _ in 0..MAX_PAGES {
         let request = v1::ListCertifiedRequest { behind };
         let page = cluster.ask_first(|channel| {
@@ -35,6 +38,8 @@ async fn open_offers(cluster: &Cluster) -> Vec<Offer> {
         // A cluster that cannot list deliveries is too old to have any, or is reported elsewhere.
         let page = page.await.unwrap_or_default();
         let open = page.records.iter().filter(|r| r.state() == State::Offered);
+        let open = open.filter(|r| !page.offers_with_link.contains(&r.offer_id));
+        uses_pickup |= !page.offers_with_link.is_empty();
         offers.extend(open.filter_map(|record| {
             let (text, _) = record.offer.rsplit_once("\n\n")?;
             Offer::parse(&format!("{text}\n"))
@@ -44,10 +49,10 @@ async fn open_offers(cluster: &Cluster) -> Vec<Offer> {
         }
         behind = page.next;
     }
-    offers
+    (offers, uses_pickup)
 }
 
-fn evaluate(policy: &v1::PolicySet, open: &[Offer]) -> Option<Finding> {
+fn evaluate(policy: &v1::PolicySet, open: &[Offer], uses_pickup: bool) -> Option<Finding> {
     let kinds = || policy.documents.iter().filter_map(|d| d.kind.as_ref());
     if !open.is_empty() {
         let snapshot = PolicySnapshot::from_wire(policy).ok()?;
@@ -67,7 +72,7 @@ fn evaluate(policy: &v1::PolicySet, open: &[Offer]) -> Option<Finding> {
     let text = format!(
         "Flow/{flow} asks for certified delivery, but no signed reply can count: no Content document trusts any signature"
     );
-    (!kinds().any(has_trust)).then(|| warn(SUBJECT, text, HELP))
+    (!uses_pickup && !kinds().any(has_trust)).then(|| warn(SUBJECT, text, HELP))
 }
 
 #[cfg(test)]
@@ -107,13 +112,15 @@ mod tests {
             "kind: Content\nname: b\nfrom: '@b.example'\nsigned: openpgp\notherwise: tag\ntrust:\n  openpgpKeys: |\n    {}\n",
             KEYS.replace('\n', "\n    ")
         );
-        let text = |policy: &v1::PolicySet, open: &[Offer]| evaluate(policy, open).map(|f| f.text);
+        let text =
+            |policy: &v1::PolicySet, open: &[Offer]| evaluate(policy, open, false).map(|f| f.text);
         let (nothing, both) = (
             v1::PolicySet::default(),
             policy(&format!("{flow}---\n{content}")),
         );
         assert_eq!(text(&nothing, &[]), None);
         assert!(text(&policy(flow), &[]).unwrap().starts_with("Flow/f asks"));
+        assert!(evaluate(&policy(flow), &[], true).is_none());
         assert_eq!(text(&both, &[offer("bob@b.example")]), None);
         for policy in [&nothing, &both] {
             let found = text(policy, &[offer("cid@c.example")]).unwrap();

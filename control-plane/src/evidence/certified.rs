@@ -265,6 +265,10 @@ impl Certified for CertifiedRpc {
         let found = found.map_err(unreadable)?;
         let last = found.last().filter(|_| found.len() == PAGE);
         let next = last.map(evidence::certified::key).unwrap_or_default();
+        let has_link =
+            |r: &&v1::CertifiedRecord| evidence::pickup::has_link(&meta, r).unwrap_or(false);
+        let with_link = found.iter().filter(has_link).map(|r| r.offer_id.clone());
+        let offers_with_link: Vec<_> = blocking::in_place(|| with_link.collect());
         let (mut records, mut may_write) = (Vec::with_capacity(found.len()), true);
         for mut record in found {
             if may_write {
@@ -281,6 +285,7 @@ impl Certified for CertifiedRpc {
         Ok(Response::new(v1::ListCertifiedReply {
             next: next.into(),
             records,
+            offers_with_link,
         }))
     }
 

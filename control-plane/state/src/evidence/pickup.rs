@@ -33,6 +33,9 @@ use sealane_types::MessageId;
 const TABLE: Table = Table::Pickup;
 const RECORD: u8 = 0;
 const DEADLINE: u8 = 1;
+/// The last byte of a record's key, which is the kind of its link.
+const OFFER: u8 = 1;
+const MESSAGE: u8 = 2;
 /// The length of a key of the index of deadlines, without the record's key at its end.
 const DEADLINE_PREFIX_BYTES: usize = 9;
 /// The length of a link's secret, in bytes.
@@ -60,6 +63,12 @@ pub fn preview(
     Ok(transition.write.is_none().then_some(transition.reply))
 }
 
+/// Returns whether the offer of this delivery has a link.
+pub fn has_link(t: &impl ReadTables, offer: &v1::CertifiedRecord) -> Result<bool, TableError> {
+    let key = super::key(RECORD, &[&certified::key(offer)[..], &[OFFER][..]]);
+    Ok(get::<v1::PickupRecord>(t, TABLE, &key)?.is_some())
+}
+
 /// Applies one step. Repeating it changes nothing more.
 pub(crate) fn apply<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
@@ -85,8 +94,8 @@ fn transition(t: &impl ReadTables, op: &v1::PickupOp, now: u64) -> Result<Transi
         return Ok(Transition::default());
     };
     let (kind, offer) = match op.kind() {
-        PickupKind::Offer => (1, certified::find(t, id, op.recipient)?),
-        PickupKind::Message => (2, None),
+        PickupKind::Offer => (OFFER, certified::find(t, id, op.recipient)?),
+        PickupKind::Message => (MESSAGE, None),
         PickupKind::Unspecified => return Ok(Transition::default()),
     };
     let key = super::key(RECORD, &[&recipient_key(id, op.recipient), &[kind]]);

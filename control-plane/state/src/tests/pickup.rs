@@ -149,6 +149,15 @@ fn an_earlier_signed_reply_or_the_deadline_wins_over_the_page() {
 }
 
 #[test]
+fn only_an_offer_that_was_registered_has_a_link() {
+    let link = Link::new(Kind::Offer);
+    let mut offer = link.offer();
+    assert!(pickup::has_link(&link.log.tables, &offer).unwrap());
+    offer.recipient = 1;
+    assert!(!pickup::has_link(&link.log.tables, &offer).unwrap());
+}
+
+#[test]
 fn a_wrong_link_learns_nothing_and_a_look_changes_nothing() {
     let mut link = Link::new(Kind::Message);
     let index = link.log.index;
