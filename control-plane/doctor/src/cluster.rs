@@ -1,6 +1,7 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
-    Finding, Severity, certified, fail, held, next_hops, ok, revoked, routes, warn, zones,
+    Finding, Severity, certified, fail, held, next_hops, ok, revoked, routes, timestamps, warn,
+    zones,
 };
 use sealane_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability};
 use sealane_admin_client::{
@@ -45,11 +46,12 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         }
     };
     // Ask concurrently, because a node that hangs costs each of these a timeout.
-    let (nodes, reports, (held, held_mail_gaps), routes, policy) = tokio::join!(
+    let (nodes, reports, (held, held_mail_gaps), routes, timestamps, policy) = tokio::join!(
         Box::pin(list_nodes(cluster)),
         Box::pin(cluster.peer_reports()),
         Box::pin(held::check(cluster)),
         Box::pin(routes::check(cluster, &view.groups)),
+        Box::pin(timestamps::check(cluster)),
         Box::pin(current_within(cluster, NODE_TIMEOUT))
     );
     let zones = nodes.as_ref().ok().and_then(zones::check);
@@ -64,6 +66,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     all.extend(Box::pin(revoked::check(cluster, &unreachable)).await);
     all.extend(held);
     all.extend(routes);
+    all.extend(timestamps);
     let policy = policy.ok();
     if let Some(policy) = &policy {
         let renew = |what: String| warn("policy", what, "renew it: sealane policy apply");

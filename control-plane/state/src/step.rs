@@ -25,6 +25,8 @@ pub(crate) struct ApplyContext<'a, T> {
     pub(crate) effects: &'a mut Vec<Effect>,
     /// The mail that this entry has counted. It is stored once the handler has returned.
     pub(crate) traffic: v1::TrafficBucket,
+    /// The outcomes that the entry has recorded so far, or `None` if the shard does not log them.
+    pub(crate) outcomes: Option<Vec<v1::OutcomeLeaf>>,
 }
 
 /// A handler's reply, and whether the state now refers to the entry's body.
