@@ -97,9 +97,21 @@ fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+/// Puts quotation marks around a line that is only the keyword ACCEPT or REFUSE. Some mail programs
+/// quote without any mark, and such a line would then turn every reply into an answer.
+pub(crate) fn without_keyword(line: &str) -> String {
+    let word = line.trim_end_matches(['.', '!']);
+    if word.eq_ignore_ascii_case("accept") || word.eq_ignore_ascii_case("refuse") {
+        format!("\"{line}\"")
+    } else {
+        line.to_owned()
+    }
+}
+
 /// Splits a text at its empty lines.
 fn paragraphs(text: &str) -> Vec<Vec<String>> {
-    let lines: Vec<String> = text.lines().map(one_line).collect();
+    let lines = text.lines().map(|line| without_keyword(&one_line(line)));
+    let lines: Vec<String> = lines.collect();
     let groups = lines.split(String::is_empty);
     let groups = groups.filter(|group| !group.is_empty());
     groups.map(<[String]>::to_vec).collect()

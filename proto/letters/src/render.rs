@@ -1,5 +1,8 @@
 //! Renders a letter as plain text and as HTML.
-use crate::{Letter, letter::Block};
+use crate::{
+    Letter,
+    letter::{Block, without_keyword},
+};
 use askama::Template;
 
 /// The width at which plain text is wrapped, in characters. It leaves room for quoting a reply
@@ -78,6 +81,6 @@ fn wrap(line: &str) -> String {
         out.push_str(word);
         column += length;
     }
-    out.push('\n');
-    out
+    let lines = out.split('\n');
+    lines.map(|line| without_keyword(line) + "\n").collect()
 }

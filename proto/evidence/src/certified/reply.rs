@@ -1,12 +1,13 @@
 //! Reads what a person wrote in reply to an offer.
 //!
-//! A reply answers an offer only if it is unambiguous:
+//! The bare keyword ACCEPT or REFUSE in the plain text counts whatever surrounds it, unless the
+//! author plainly contradicts it. Any other reply answers an offer only if it is unambiguous:
 //!
 //! 1. Quoted text is set aside.
 //! 2. One line is a whole statement, such as "ACCEPT", "I accept." or "Ich lehne ab".
 //! 3. Nothing before that line or in its paragraph asks, negates or sets a condition.
 //! 4. Nothing after it takes it back. Less is demanded there, because that is where mail servers put
-//!    their disclaimers.
+//!    their disclaimers. After one of the [`KEYWORDS`], only the opposite statement matters.
 //!
 //! Receipts are verified with these rules for years, so a reply that counts must always count.
 mod html;
@@ -36,13 +37,17 @@ const STATEMENTS: [(&str, bool); 19] = [
     ("ich verweigere annahme", false),
     ("annahme verweigert", false),
 ];
+/// The words that offers tell their recipients to write.
+const KEYWORDS: &str = "accept refuse annehmen ablehnen";
+/// The endings of a line that negate a keyword which wrapping has moved to the next line.
+const NEGATIONS: [&str; 5] = [" not", " cannot", " never", "n't", "n’t"];
 /// Words that do not change the meaning of a statement.
 const FILLERS: &str = "yes hereby thanks it this the your certified message letter offer \
                        ja hiermit danke die diese ihre nachricht";
 /// The punctuation that a statement may have. A question mark is not among it.
 const PUNCTUATION: &str = ".,!*\"'„“”";
-/// Words that negate or set a condition. "t" is the end of "don't".
-const DOUBTS: &str = "no not t never nothing cannot cant dont wont if unless but only provided \
+/// Words that negate or set a condition.
+const DOUBTS: &str = "no not never nothing cannot cant dont wont if unless but only provided \
                       whether would should maybe nein nicht nichts nie kein keine falls wenn ob \
                       sofern aber nur vielleicht vorbehalt";
 /// Words with which a new paragraph restricts the one before it.
@@ -79,8 +84,10 @@ impl ReplyText {
     /// Returns whether the reply accepts (`true`) or refuses (`false`), if that is unambiguous.
     pub fn intent(&self) -> Option<bool> {
         // A verifier looks for the bare keyword first, and must not find another answer.
-        let agrees = |accepts: &bool| verb(&self.plain).is_none_or(|other| other == *accepts);
-        intent(self.body()).filter(agrees)
+        match verb(&self.plain) {
+            Some(accepts) => (!contradicts(&self.plain, accepts)).then_some(accepts),
+            None => intent(self.body()),
+        }
     }
 
     /// Whether a line of the plain text is the bare keyword ACCEPT or REFUSE.
@@ -90,7 +97,8 @@ impl ReplyText {
 
     /// Whether the reply contains the id of the offer.
     pub fn names(&self, offer: &Hash) -> bool {
-        has_offer_id(self.body(), offer)
+        let mut texts = self.from_html.iter().chain([&self.plain]);
+        texts.any(|text| has_offer_id(text, offer))
     }
 
     /// Returns the answer that a receipt with this reply proves. Earlier versions recorded any reply
@@ -100,6 +108,15 @@ impl ReplyText {
     }
 }
 
+/// Whether the author negates the bare keyword, or also gives the opposite answer.
+fn contradicts(text: &str, accepts: bool) -> bool {
+    let lines = own_lines(text);
+    let is_negation = |line: &str| NEGATIONS.iter().any(|end| line.ends_with(*end));
+    let mut pairs = lines.iter().zip(lines.iter().skip(1));
+    pairs.any(|(line, next)| is_negation(line) && verb(next).is_some())
+        || lines.iter().any(|line| statement(line) == Some(!accepts))
+}
+
 fn intent(text: &str) -> Option<bool> {
     let lines = own_lines(text);
     let mut numbered = lines.iter().enumerate();
@@ -107,14 +124,25 @@ fn intent(text: &str) -> Option<bool> {
     let (before, after) = (lines.get(..at)?, lines.get(at + 1..)?);
     let is_wrapped =
         |line: &String| line.len() >= WRAPPED_LINE_BYTES && !line.ends_with(['.', ',', '!', ':']);
-    let paragraph = after.iter().take_while(|line| !line.is_empty());
-    let mut near = before.iter().chain(paragraph);
-    let next = after.iter().find_map(|line| words(line).next());
-    let is_unclear = before.last().is_some_and(is_wrapped)
-        || near.any(|line| statement(line).is_none() && raises_doubt(line))
+    if before.last().is_some_and(is_wrapped) || before.iter().any(|line| raises_doubt(line)) {
+        return None;
+    }
+    // Whoever writes what the offer asks for must get past any signature and disclaimer.
+    let is_taken_back = if words(lines.get(at)?).all(|word| is_among(word, KEYWORDS)) {
+        after.iter().any(|line| statement(line) == Some(!accepts))
+    } else {
+        is_restricted(after) || after.iter().any(|line| takes_back(line, accepts))
+    };
+    (!is_taken_back).then_some(accepts)
+}
+
+/// Whether the lines after a statement restrict it. A signature, which begins with "--", does not.
+fn is_restricted(after: &[String]) -> bool {
+    let text = || after.iter().take_while(|line| line.as_str() != "--");
+    let mut paragraph = text().take_while(|line| !line.is_empty());
+    let next = text().find_map(|line| words(line).next());
+    paragraph.any(|line| statement(line).is_none() && raises_doubt(line))
         || next.is_some_and(|first| is_among(first, RESERVATIONS))
-        || after.iter().any(|line| takes_back(line, accepts));
-    (!is_unclear).then_some(accepts)
 }
 
 /// Returns the lines that the author wrote, trimmed and in lower case. A quoted line becomes empty.
@@ -165,7 +193,8 @@ fn statement(line: &str) -> Option<bool> {
 }
 
 fn raises_doubt(line: &str) -> bool {
-    line.contains('?') || words(line).any(|word| is_among(word, DOUBTS) || is_about_answering(word))
+    ["?", "n't", "n’t"].iter().any(|mark| line.contains(*mark))
+        || words(line).any(|word| is_among(word, DOUBTS) || is_about_answering(word))
 }
 
 /// Whether a later line contradicts the answer, or speaks about it again in the first person.

@@ -37,12 +37,51 @@ fn a_statement_on_a_line_of_its_own_counts() {
             "Accept\n\nBob\n\nIf you are not the addressee, note that we do not accept liability.",
             true,
         ),
-        ("I refuse\n\n-----Original Message-----\nACCEPT", false),
+        ("I refuse\n\n-----Original Message-----\nI accept", false),
         ("Ich lehne die Nachricht ab.\n\nVon: Alice\nannehmen", false),
         ("REFUSE\nI refuse.", false),
     ] {
-        assert_eq!(intent(text), Some(accepts), "{text}");
+        assert_eq!(plain(text).intent(), Some(accepts), "{text}");
     }
+}
+
+#[test]
+fn a_keyword_counts_above_any_signature_and_disclaimer() {
+    for below in [
+        "Bob T. Miller\nT +44 20 7946 0000, registered no. 123",
+        "-- \nBob\nIf you are not the addressee, delete this mail.",
+        "\nNur für den Adressaten bestimmt.",
+        "\nBob\n\nI do not accept service by e-mail.",
+    ] {
+        for keyword in ["ACCEPT", "ANNEHMEN"] {
+            let text = format!("{keyword}\n{below}");
+            assert_eq!(plain(&text).intent(), Some(true), "{text}");
+            let source = text.replace('\n', "<br>");
+            assert_eq!(html(&source).intent(), Some(true), "{source}");
+        }
+    }
+    for text in [
+        "I accept.\nBob T. Miller",
+        "I accept.\n-- \nIf you are not the addressee, delete this mail.",
+    ] {
+        assert_eq!(plain(text).intent(), Some(true), "{text}");
+    }
+}
+
+#[test]
+fn the_bare_keyword_counts_below_other_text() {
+    for above in [
+        "Dear Alice, how are you?\n",
+        "Sorry that I did not answer earlier.",
+        "On Monday no-reply@a.example wrote:\n> The offer\n",
+        "-----Original Message-----\nFrom: Alice\n\nThe offer\n",
+    ] {
+        let text = format!("{above}\nACCEPT");
+        assert_eq!(plain(&text).intent(), Some(true), "{text}");
+    }
+    let number = "ab".repeat(32);
+    let both = ReplyText::new(Some(format!("ACCEPT\n{number}")), Some("<p>Logo".into()));
+    assert_eq!((both.intent(), both.names(&OFFER)), (Some(true), true));
 }
 
 #[test]
@@ -64,13 +103,14 @@ fn questions_negations_conditions_and_quotations_do_not_count() {
         "I accept.\n\nBob\n\nPS: On second thought I do not accept.",
         "ACCEPT\n\nREFUSE",
         "[ ] accept\n[x] refuse",
-        "Should I write this?\n\nACCEPT",
+        "Should I write this?\n\nI accept",
         "My lawyer has yet to tell me under which terms I can\naccept it.",
         "> I accept",
-        "Thanks\n\nFrom: Alice\n\nACCEPT",
+        "Thanks\n\nFrom: Alice\n\nANNEHMEN",
+        "Ich kann das nicht\nannehmen.",
         "I am out of the office, and cannot accept mail until Monday.",
     ] {
-        assert_eq!(intent(text), None, "{text}");
+        assert_eq!(plain(text).intent(), None, "{text}");
     }
 }
 
