@@ -88,7 +88,9 @@ impl Reply<'_> {
                 .map(|field| field.text().to_ascii_lowercase())
         };
         let is_bulk = |value: String| matches!(&*value, "bulk" | "junk" | "list" | "auto_reply");
+        // Some programs send read receipts without any of the other marks.
         self.has_null_sender
+            || value("Content-Type").is_some_and(|value| value.starts_with("multipart/report"))
             || value("Auto-Submitted").is_some_and(|value| !value.starts_with("no"))
             || value("Precedence").is_some_and(is_bulk)
             || value("X-Autoreply")

@@ -243,6 +243,12 @@ fn automatic_mail_and_the_remarks_of_others_get_no_response() {
             "{mail}"
         );
     }
+    let read_receipt =
+        format!("{BOB}\r\nContent-Type: multipart/report; boundary=b\r\n\r\n--b--\r\n");
+    assert_eq!(
+        meaning(read_receipt.as_bytes(), &trusted),
+        ReplyMeaning::Nothing
+    );
 }
 
 #[test]
