@@ -18,6 +18,7 @@ pub(crate) fn hints(document: &str, policy: &PolicySnapshot) -> Vec<String> {
         let Some(name) = own.and_then(|rest| rest.strip_prefix('/')) else {
             continue;
         };
+        let had_budget = budget.get() > 0;
         let mut before = rules.iter().take(n);
         let skips_role = |listener_role| !rule.is_for(listener_role);
         let earlier = before.find(|earlier| {
@@ -34,6 +35,12 @@ pub(crate) fn hints(document: &str, policy: &PolicySnapshot) -> Vec<String> {
             out.push(format!(
                 "rules: {name}: never decides: {} fits wherever it does",
                 earlier.key()
+            ));
+        }
+        if had_budget && budget.get() == 0 {
+            out.push(format!(
+                "rules: {name}: from this rule on, not every rule that never decides is reported: \
+                 the search ends after {MAX_DOCUMENT_PAIRS} comparisons of entries"
             ));
         }
         let is_ours = |from: &&String| {

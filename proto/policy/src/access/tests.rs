@@ -515,6 +515,26 @@ fn lint_finds_rules_that_never_decide() {
     }
 }
 
+#[test]
+fn lint_says_where_it_stops_comparing_rules() {
+    let rule = |n: u32| {
+        let names: Vec<String> = (0..100).map(|k| format!("h{k}.r{n}.example")).collect();
+        format!(
+            "  - {{ name: r{n}, helo: [{}], then: reject }}",
+            names.join(", ")
+        )
+    };
+    let rules = (0..150).map(rule).collect::<Vec<_>>().join("\n");
+    let all = hints(&parsed(&format!("{SERVED}kind: Access\nname: a\nrules:\n{rules}\n")).unwrap());
+    let ends = all.iter().filter(|hint| hint.contains("the search ends"));
+    let ends: Vec<&String> = ends.collect();
+    assert_eq!(ends.len(), 1, "{all:?}");
+    assert!(
+        ends[0].starts_with("Access/a: rules: r141: from this rule on"),
+        "{all:?}"
+    );
+}
+
 /// Returns the rate limit query to the cluster, as "rule and key, unit".
 fn counted(policy: &PolicySnapshot, change: impl FnOnce(&mut Facts<'static>)) -> String {
     match ask(policy, &Findings::default(), change) {
