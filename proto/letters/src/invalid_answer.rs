@@ -32,8 +32,8 @@ impl AnswerFault {
                 "Aus ihr geht nicht eindeutig hervor, ob Sie die Nachricht annehmen oder ablehnen.",
             ),
             Self::NoNumber => (
-                "It lacks the number of the offer.",
-                "Ihr fehlt die Nummer der Ankündigung.",
+                "It does not quote the reference number at the end of the original notice.",
+                "Sie enthält nicht die Referenznummer, die am Ende der Ankündigung steht.",
             ),
             Self::Unreadable => (
                 "This mail system cannot read it. It must not be encrypted or have large attachments, \
@@ -42,10 +42,13 @@ impl AnswerFault {
                  Anhänge haben, und ihr Text muss in UTF-8 vorliegen.",
             ),
             Self::OtherAuthor => (
-                "It is not from the address to which the offer was sent.",
+                "It is not from the address to which the notice was sent.",
                 "Sie kommt nicht von der Adresse, an die die Ankündigung ging.",
             ),
-            Self::Unsigned => ("It is not signed.", "Sie ist nicht signiert."),
+            Self::Unsigned => (
+                "It is not digitally signed.",
+                "Sie ist nicht digital signiert.",
+            ),
             Self::BadSignature(_) => (
                 "This mail system does not trust its signature.",
                 "Dieses Mailsystem vertraut ihrer Signatur nicht.",
@@ -57,7 +60,7 @@ impl AnswerFault {
                  Antwort hilft deshalb nicht.",
             ),
             Self::TooLate => (
-                "It came too late: the message is no longer on offer.",
+                "It came too late: the message is no longer available.",
                 "Sie kam zu spät: Die Nachricht liegt nicht mehr bereit.",
             ),
         };
@@ -87,14 +90,14 @@ impl InvalidAnswer<'_> {
             }
             _ => language.pick(
                 "Your answer does not count yet",
-                "Ihre Antwort zählt noch nicht",
+                "Ihre Antwort konnte nicht berücksichtigt werden",
             ),
         };
         let mut letter = Letter::new(style, subject);
         let why = self.fault.sentence(language);
         letter.paragraph(&language.pick(
             format!("Your answer to the certified message from {sender} does not count. {why}"),
-            format!("Ihre Antwort auf die Nachricht von {sender} zählt nicht. {why}"),
+            format!("Ihre Antwort auf die Nachricht von {sender} konnte nicht berücksichtigt werden. {why}"),
         ));
         if *self.fault == AnswerFault::TooLate {
             letter.paragraph(language.pick(
@@ -106,7 +109,7 @@ impl InvalidAnswer<'_> {
         self.advise(&mut letter);
         let deadline = style.date(self.answer_by);
         letter.paragraph(&language.pick(
-            format!("The message is on offer until {deadline}."),
+            format!("The message is available until {deadline}."),
             format!("Die Nachricht liegt bis {deadline} bereit."),
         ));
         if let AnswerFault::BadSignature(reason) = self.fault {
@@ -127,7 +130,8 @@ impl InvalidAnswer<'_> {
             AnswerFault::NoTrust | AnswerFault::BadSignature(_)
         );
         if !needs_trust {
-            letter.paragraph(answer_by_mail(language));
+            let offer = language.pick("the original notice", "die ursprüngliche Ankündigung");
+            answer_by_mail(letter, offer);
         }
         if self.link.is_some() {
             return;
@@ -135,14 +139,14 @@ impl InvalidAnswer<'_> {
         if needs_trust {
             letter.paragraph(language.pick(
                 "Contact the sender, who can send you the message in another way, or have the \
-                 administrator trust your certificate or key. After that, a new signed reply counts.",
+                 administrator trust your certificate or key. After that, you can send a signed reply again.",
                 "Wenden Sie sich an den Absender. Er kann Ihnen die Nachricht auf anderem Weg senden \
                  oder Ihr Zertifikat oder Ihren Schlüssel als vertrauenswürdig eintragen lassen. \
-                 Danach zählt eine neue signierte Antwort.",
+                 Danach können Sie erneut mit einer signierten E-Mail antworten.",
             ));
         } else {
             letter.paragraph(language.pick(
-                "If you cannot sign mail, ask the sender to send you the message in another way.",
+                "If you cannot sign email digitally, ask the sender to send you the message in another way.",
                 "Wenn Sie E-Mails nicht signieren können, bitten Sie den Absender, Ihnen die Nachricht \
                  auf anderem Weg zu senden.",
             ));

@@ -1,5 +1,5 @@
 //! The offer of a certified message.
-use crate::{Language, Letter, Style};
+use crate::{Letter, Style};
 
 /// The facts of an offer. It says nothing about the content of the message.
 #[derive(Debug, Clone, Copy)]
@@ -35,8 +35,8 @@ impl Offer<'_> {
                  accepted it."
             ),
             format!(
-                "{sender} hat Ihnen eine Nachricht mit Empfangsbestätigung gesendet. Wenn Sie die \
-                 Nachricht annehmen, können Sie sie lesen."
+                "{sender} hat Ihnen eine Nachricht mit Empfangsbestätigung gesendet. Sie können \
+                 die Nachricht lesen, sobald Sie die Annahme bestätigt haben."
             ),
         ));
         letter.own_text(&style.texts.offer);
@@ -51,25 +51,29 @@ impl Offer<'_> {
             answer_on_page(&mut letter, link);
         }
         if self.link.is_none() || self.trusts_signatures {
-            letter.paragraph(answer_by_mail(language));
+            answer_by_mail(
+                &mut letter,
+                language.pick("this notice", "diese Ankündigung"),
+            );
         }
         letter.paragraph(language.pick(
             "By accepting, you confirm that you received the message, not that you agree with it. \
-             It then arrives as ordinary mail, and the sender gets a receipt. If you refuse it or \
-             do not answer in time, it is returned to the sender. Your mail provider may accept it \
-             for you: then it arrives by itself.",
-            "Mit der Annahme bestätigen Sie den Empfang der Nachricht, nicht ihren Inhalt. Sie \
-             erhalten sie dann als gewöhnliche E-Mail, und der Absender erhält eine Bestätigung. \
-             Lehnen Sie ab oder antworten Sie nicht rechtzeitig, geht sie an den Absender zurück. \
-             Falls Ihr E-Mail-Anbieter sie für Sie annimmt, kommt sie von selbst.",
+             It then arrives as an ordinary email, and the sender gets a receipt. If you refuse it or \
+             do not answer in time, it is returned to the sender. If your email provider accepts it \
+             on your behalf, you do not need to do anything.",
+            "Mit der Annahme bestätigen Sie den Empfang der Nachricht, nicht ihren Inhalt. Die \
+             Nachricht wird Ihnen dann als gewöhnliche E-Mail zugestellt, und der Absender erhält \
+             eine Bestätigung. Wenn Sie ablehnen oder nicht rechtzeitig antworten, geht sie an den \
+             Absender zurück. Falls Ihr E-Mail-Anbieter die Nachricht für Sie annimmt, müssen Sie \
+             nichts weiter tun.",
         ));
         letter.paragraph(language.pick(
-            "You do not need to open the attachments. They hold the signed offer and the encrypted \
-             message.",
+            "You do not need to open the attachments. They contain this notice in signed form and \
+             the encrypted message.",
             "Sie müssen die Anhänge nicht öffnen. Sie enthalten diese Ankündigung in signierter Form \
              und die verschlüsselte Nachricht.",
         ));
-        let label = language.pick("Number of this offer:", "Nummer dieser Ankündigung:");
+        let label = language.pick("Reference number:", "Referenznummer:");
         letter.verbatim(label, &[self.number]);
         letter
     }
@@ -90,14 +94,20 @@ pub(crate) fn answer_on_page(letter: &mut Letter, link: &str) {
     );
 }
 
-/// Explains a signed reply. The keywords stand in the middle of a sentence, so that wrapping never
-/// leaves one on a line of its own, where a quotation of it could be read as an answer.
-pub(crate) fn answer_by_mail(language: Language) -> &'static str {
-    language.pick(
-        "To answer by mail, send a signed reply (S/MIME or OpenPGP) to the offer. Write ACCEPT or \
-         REFUSE on a line of its own, and leave the text of the offer quoted below it.",
-        "Um per E-Mail zu antworten, senden Sie eine signierte Antwort (S/MIME oder OpenPGP) auf die \
-         Ankündigung. Schreiben Sie ANNEHMEN oder ABLEHNEN in eine eigene Zeile, und lassen Sie den \
-         Text der Ankündigung darunter stehen.",
-    )
+/// Explains a signed reply. `offer` is what the reader calls the mail with the offer. The keywords
+/// stand in the middle of a sentence, so that wrapping never leaves one on a line of its own, where a
+/// quotation of it could be read as an answer.
+pub(crate) fn answer_by_mail(letter: &mut Letter, offer: &str) {
+    let language = letter.language;
+    letter.paragraph(&language.pick(
+        format!(
+            "To answer by email, send a digitally signed reply (S/MIME or OpenPGP) to {offer}. Write \
+             ACCEPT or REFUSE on a line of its own, and leave the quoted text below it."
+        ),
+        format!(
+            "Um per E-Mail zu antworten, senden Sie eine digital signierte Antwort (S/MIME oder \
+             OpenPGP) auf {offer}. Schreiben Sie ANNEHMEN oder ABLEHNEN in eine eigene Zeile, und \
+             lassen Sie den zitierten Text darunter stehen."
+        ),
+    ));
 }

@@ -184,7 +184,7 @@ impl Wording<'_> {
         );
         let no_more = language.pick(
             "You hear no more of the message,\nunless it comes back.",
-            "Sie hören nur dann wieder von ihr, wenn sie zurückkommt.",
+            "Eine weitere Mitteilung erhalten Sie nur, falls die Zustellung scheitert.",
         );
         let pickup = language.pick(
             "It could not be encrypted for this address, so the recipient was sent a link to read it \
@@ -231,12 +231,12 @@ impl Wording<'_> {
             Event::OfferRefused | Event::OfferWithdrawn => unread.to_owned(),
             Event::OfferUnanswered => language.pick(
                 format!("{unread} Send it again, or reach the recipient in another way."),
-                format!("{unread} Senden Sie sie erneut, oder erreichen Sie den Empfänger auf anderem Weg."),
+                format!("{unread} Senden Sie die Nachricht erneut, oder kontaktieren Sie den Empfänger auf anderem Weg."),
             ),
             Event::PickedUp => pickup.to_owned(),
             Event::NotPickedUp => language.pick(
                 format!("{pickup} That link has expired. Send the message again, or reach the recipient in another way."),
-                format!("{pickup} Dieser Link ist abgelaufen. Senden Sie die Nachricht erneut, oder erreichen Sie den Empfänger auf anderem Weg."),
+                format!("{pickup} Dieser Link ist abgelaufen. Senden Sie die Nachricht erneut, oder kontaktieren Sie den Empfänger auf anderem Weg."),
             ),
             Event::OfferBounced(None) => language.pick(
                 format!("{unread} The reason is below."),
@@ -254,14 +254,20 @@ impl Wording<'_> {
         let (english, german) = match attempts {
             0 => (
                 "The message waited for".to_owned(),
-                "keinen Versuch".to_owned(),
+                "keinen Zustellversuch".to_owned(),
             ),
-            1 => ("We tried once in".to_owned(), "einen Versuch".to_owned()),
-            n => (format!("We tried {n} times in"), format!("{n} Versuche")),
+            1 => (
+                "We tried once in".to_owned(),
+                "einen Zustellversuch".to_owned(),
+            ),
+            n => (
+                format!("We tried {n} times in"),
+                format!("{n} Zustellversuche"),
+            ),
         };
         self.language.pick(
             format!("{english} {time}, since {since}."),
-            format!("Es gab {german} in {time}, seit {since}."),
+            format!("Seit {since} gab es {german} in {time}."),
         )
     }
 

@@ -80,7 +80,7 @@ impl Problem {
         let (english, german) = match self {
             Self::NotTried | Self::MailboxFull | Self::Unreachable => (
                 "Send the message again later, or reach the recipient in another way.",
-                "Senden Sie die Nachricht später erneut, oder erreichen Sie den Empfänger auf anderem \
+                "Senden Sie die Nachricht später erneut, oder kontaktieren Sie den Empfänger auf anderem \
                  Weg.",
             ),
             Self::UnknownAddress | Self::NoServer => (
@@ -90,7 +90,7 @@ impl Problem {
             ),
             Self::MailboxDisabled => (
                 "Reach the recipient in another way.",
-                "Bitte erreichen Sie den Empfänger auf anderem Weg.",
+                "Bitte kontaktieren Sie den Empfänger auf anderem Weg.",
             ),
             Self::TooLarge => (
                 "Send a smaller one, for example with a link in the place of an attachment.",
