@@ -212,6 +212,7 @@ impl sealane_search::View for CallerView {
 fn remove_hashes(entry: Option<&mut v1::EntryRecord>) {
     if let Some(entry) = entry {
         entry.relay_trace = None;
+        entry.manifest = None;
     }
 }
 

@@ -143,6 +143,7 @@ const ROLES: &[(&str, &[Role])] = &[
         "/sealane.v1.Evidence/OpenEvidence",
         &[Admin, Viewer, Helpdesk],
     ),
+    ("/sealane.v1.Evidence/GetTimestampStatus", &[Admin, Viewer]),
     ("/sealane.v1.Certified/Offer", &[Relay]),
     ("/sealane.v1.Certified/Follow", &[Relay]),
     ("/sealane.v1.Certified/Answer", &[Relay]),

@@ -6,7 +6,9 @@ use crate::{
         tls_reports, warm_up,
     },
     cluster_version,
-    evidence::{batches, certified, checkpoints, keys, logged_batches, pickup},
+    evidence::{
+        batches, certified, checkpoints, keys, logged_batches, outcomes, pickup, timestamps,
+    },
     policy_owners,
     queue::{body, forget, hold, leases, message, notices, refusals, results, steer, sweep},
     records::{clock, put},
@@ -52,7 +54,8 @@ pub fn apply(
                 cluster_version::reach(tables, cluster_version::needed_by(header))?;
                 traffic::enable(tables)?;
             }
-            let latest = advance_clock(tables, group, now_ms, witness(&op))?;
+            let advanced = advance_clock(tables, group, now_ms, witness(&op))?;
+            let latest = advanced.now_ms;
             let mut step = ApplyContext {
                 tables,
                 group,
@@ -67,10 +70,12 @@ pub fn apply(
                 body_len,
                 effects,
                 traffic: v1::TrafficBucket::default(),
+                outcomes: advanced.logs_outcomes.then(Vec::new),
             };
-            let outcome = run(&mut step, op)?;
+            let result = run(&mut step, op)?;
             traffic::store(&mut step)?;
-            outcome
+            outcomes::add_to_batch(&mut step)?;
+            result
         }
     };
     if body_len > 0 && !keeps_body {
@@ -85,7 +90,8 @@ pub fn apply(
 /// milliseconds.
 const JUMP_MS: u64 = 3_600_000;
 
-/// Advances the group's time for a command that the leader timestamped `stamp`, and returns it.
+/// Advances the group's time for a command that the leader timestamped `stamp`, and returns the
+/// record that holds it.
 ///
 /// The group's time is the upper bound for the time of commands. It never runs backwards, and a
 /// single wrong timestamp cannot push a shard far ahead:
@@ -107,7 +113,7 @@ fn advance_clock(
     group: GroupId,
     stamp: u64,
     witness: u64,
-) -> Result<u64, TableError> {
+) -> Result<v1::ClockRecord, TableError> {
     let before = clock(tables)?;
     let mut record = before.clone();
     let unquestioned = group == GroupId::META || before.now_ms == 0;
@@ -127,7 +133,7 @@ fn advance_clock(
     if record != before {
         put(tables, Table::Clock, b"", &record);
     }
-    Ok(record.now_ms)
+    Ok(record)
 }
 
 /// Returns the creation time of the message that `op` submits or aborts, by the relay's clock, in
@@ -186,6 +192,8 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::Pickup(o) if meta => without_body(pickup::apply(s, &o)?),
         Op::PublishCheckpoint(o) if meta => without_body(checkpoints::publish(s, &o.origin)?),
         Op::Cosign(o) if meta => without_body(checkpoints::cosign(s, o)?),
+        Op::AddTimestamp(o) if meta => without_body(timestamps::add(s, o)?),
+        Op::LogOutcomes(o) if !meta => without_body(outcomes::switch(s, &o)?),
         Op::CloseTraceBatch(_) if !meta => without_body(batches::close(s)?),
         Op::Enqueue(o) if !meta => message::enqueue(s, o),
         Op::Chunk(o) if !meta => body::chunk(s, o),

@@ -6,7 +6,7 @@
 //! whole body counts, because unsigned text next to a signed part would look signed too.
 //!
 //! Entry points: [`check`] with [`Trust`]; [`sign`], [`encrypt`] and [`decrypt`] for a domain that
-//! wants it.
+//! wants it. [`Manifest`] and [`timestamp`] serve proofs of delivery.
 //!
 //! # Why CMS and path validation are written here
 //!
@@ -33,6 +33,7 @@ mod digest;
 mod header_protection;
 mod keys;
 mod legacy_rsa;
+mod manifest;
 mod mime;
 mod oid;
 mod openpgp;
@@ -42,6 +43,7 @@ mod relabelled;
 mod revocations;
 mod saved;
 mod smime;
+pub mod timestamp;
 mod trust;
 mod view;
 
@@ -52,6 +54,7 @@ pub use check::{
 pub use crl_service::answer_revocation_request;
 pub use dates::expiring;
 pub use header_protection::is_signed_field;
+pub use manifest::{Attachment, Manifest};
 pub use openpgp::{OpenpgpKey, RecipientKey};
 pub use protect::{
     Author, DecryptionKey, Identities, Identity, ImportedKey, Keyring, NotDecrypted, Pkcs12Error,

@@ -26,6 +26,7 @@ mod letters;
 mod lint;
 mod listeners;
 mod logins;
+mod manifest;
 mod mta_sts;
 mod names;
 mod networks;

@@ -16,6 +16,7 @@ mod log;
 mod machines;
 mod pickup;
 mod policy_history;
+mod proofs;
 mod protected;
 mod queue_management;
 mod reasons;
