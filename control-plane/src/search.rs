@@ -8,7 +8,7 @@
 use crate::raft::{Group, Groups};
 use sealane_runtime::blocking;
 use sealane_search::{Page, Query, ShardIndex, View};
-use sealane_state::TableError;
+use sealane_state::{TableError, queries};
 use sealane_types::{MessageId, ShardId};
 use std::{
     collections::BTreeMap,
@@ -34,17 +34,23 @@ const MAX_SEARCHES: usize = 2;
 /// How long a node keeps the index of a shard that it does not lead after a search, in milliseconds.
 const IDLE_MS: u64 = 60_000;
 /// The memory that the indexes of all shards may take, for each message of `history.messages`. It is
-/// allowed for at least `MIN_MESSAGES`, since the queue needs some too.
+/// allowed for at least `MIN_MESSAGES`, since the queue needs some too, and for at most
+/// `MAX_MESSAGES`, so that a node with a long history stays within the default limit on Kubernetes.
 const BYTES_PER_MESSAGE: u64 = 320;
 const MIN_MESSAGES: u64 = 1_000_000;
+const MAX_MESSAGES: u64 = 2_000_000;
+/// Delivery comes first: for each message in the queue beyond `LONG_QUEUE`, the indexes give up the
+/// memory that the delivery index needs for it, until `MIN_BYTES` are left.
+const LONG_QUEUE: u64 = 1_000_000;
+const DELIVERY_BYTES_PER_MESSAGE: u64 = 170;
+const MIN_BYTES: u64 = 32_000_000;
 
 /// The search indexes of a node.
 #[derive(Debug)]
 pub(crate) struct SearchIndexes {
     groups: Arc<Groups>,
     shards: BTreeMap<ShardId, Mutex<Slot>>,
-    /// Maximum bytes of memory in the index of one shard, apart from the ids of evicted records.
-    max_bytes: usize,
+    history_messages: u64,
     searches: Arc<Semaphore>,
 }
 
@@ -59,14 +65,21 @@ fn lock(slot: &Mutex<Slot>) -> MutexGuard<'_, Slot> {
     slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Returns the bytes of memory that the index of one shard may take, apart from the ids of evicted
+/// records. `queued` is the number of messages in that shard's queue.
+fn max_bytes(history_messages: u64, shards: u64, queued: u64) -> usize {
+    let all = BYTES_PER_MESSAGE * history_messages.clamp(MIN_MESSAGES, MAX_MESSAGES);
+    let surplus = queued.saturating_mul(shards).saturating_sub(LONG_QUEUE);
+    let left = all.saturating_sub(surplus.saturating_mul(DELIVERY_BYTES_PER_MESSAGE));
+    usize::try_from(left.max(MIN_BYTES) / shards.max(1)).unwrap_or(usize::MAX)
+}
+
 impl SearchIndexes {
     pub(crate) fn new(groups: Arc<Groups>, history_messages: u64) -> Arc<Self> {
-        let bytes = BYTES_PER_MESSAGE.saturating_mul(history_messages.max(MIN_MESSAGES));
-        let bytes = bytes / u64::from(groups.shards().max(1));
         let shards = (1..=groups.shards()).filter_map(ShardId::new);
         Arc::new(Self {
             shards: shards.map(|shard| (shard, Mutex::default())).collect(),
-            max_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
+            history_messages,
             searches: Arc::new(Semaphore::new(MAX_SEARCHES)),
             groups,
         })
@@ -158,17 +171,40 @@ impl SearchIndexes {
         shard: ShardId,
         group: &Group,
     ) -> Result<&'a mut ShardIndex, TableError> {
-        let feed = group.effect_feed();
+        let (feed, reader) = (group.effect_feed(), group.store().reader());
+        let queued = queries::count(&reader)?;
+        let shards = u64::from(self.groups.shards());
+        let limit = max_bytes(self.history_messages, shards, queued);
         let index = match slot.index.take().zip(feed.fetch()) {
             Some((mut index, effects)) => {
                 index.note(&effects);
+                index.set_max_bytes(limit);
                 index
             }
             None => {
                 feed.start();
-                ShardIndex::new(&group.store().reader(), shard, self.max_bytes)?
+                ShardIndex::new(&reader, shard, limit)?
             }
         };
         Ok(slot.index.insert(index))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_indexes_are_bounded_and_give_way_to_a_long_queue() {
+        for (history, queued, megabytes) in [
+            (1000, 0, 320),
+            (1_000_000, 1_000_000, 320),
+            (1_000_000, 2_000_000, 150),
+            (1_000_000, 10_000_000, 32),
+            (u64::MAX, 0, 640),
+            (u64::MAX, u64::MAX, 32),
+        ] {
+            assert_eq!(8 * max_bytes(history, 8, queued / 8), megabytes * 1_000_000);
+        }
     }
 }

@@ -35,8 +35,8 @@ impl Block {
         text + self.rows.capacity() * size_of::<Row>()
     }
 
-    pub(crate) fn ids(&self) -> impl Iterator<Item = MessageId> {
-        self.rows.iter().map(|row| row.attributes.id)
+    pub(crate) fn attributes(&self) -> impl Iterator<Item = Attributes> {
+        self.rows.iter().map(|row| row.attributes)
     }
 
     fn find(&self, id: MessageId) -> Result<usize, usize> {

@@ -48,6 +48,12 @@ impl States {
     pub(crate) fn intersects(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
+
+    /// Whether a recipient is still in the queue.
+    pub(crate) fn is_waiting(self) -> bool {
+        let waiting = [MailState::Held, MailState::Deferred, MailState::Queued];
+        self.intersects(Self::new(waiting))
+    }
 }
 
 /// The values of a record that are not text.

@@ -7,9 +7,13 @@ use std::{cell::Cell, collections::BTreeSet};
 
 /// Delivers message `n` to `m<n>@a.example`.
 fn deliver(shard: &mut Shard, n: u64) {
+    attempt(shard, n, Outcome::Delivered);
+}
+
+fn attempt(shard: &mut Shard, n: u64, outcome: Outcome) {
     let envelope = envelope("ann@b.example", &[&format!("m{n}@a.example")]);
     let entry = v1::EntryRecord::default();
-    shard.accept(n, envelope, entry, &[Outcome::Delivered]);
+    shard.accept(n, envelope, entry, &[outcome]);
 }
 
 /// Tables that count their look-ups.
@@ -76,6 +80,35 @@ fn an_index_without_room_for_all_comes_to_rest_and_still_finds_the_oldest() {
 }
 
 #[test]
+fn a_long_queue_takes_no_memory_beyond_the_limit_and_its_changes_are_found() {
+    let mut shard = Shard::with_memory(50_000);
+    (1..=3000).for_each(|n| attempt(&mut shard, n, Outcome::Deferred));
+    for is_rebuilt in [false, true] {
+        if is_rebuilt {
+            shard.index = ShardIndex::new(&shard.tables, shard_id(), 50_000).unwrap();
+        }
+        while !shard.index.catch_up(&shard.tables, &|| false).unwrap() {}
+        assert!(shard.index.known_records() < 1500);
+        assert!(shard.find(&filter(&[])).into_iter().eq((1..=3000).rev()));
+    }
+    for (n, action, state) in [
+        (1, v1::steer_op::Action::Hold, "held"),
+        (2, v1::steer_op::Action::Delete, "deleted"),
+    ] {
+        shard.commit(Op::Steer(v1::SteerOp {
+            action: action.into(),
+            ids: vec![id(n).as_bytes().to_vec().into()],
+            reason: "test".into(),
+            ..Default::default()
+        }));
+        assert_eq!(shard.find(&filter(&[("state", state)])), [n]);
+    }
+    shard.index.set_max_bytes(usize::MAX);
+    while !shard.index.catch_up(&shard.tables, &|| true).unwrap() {}
+    assert_eq!(shard.index.known_records(), 3000);
+}
+
+#[test]
 fn a_message_changes_its_state_and_leaves_with_the_history() {
     let mut shard = Shard::new();
     let mail = envelope("ann@b.example", &["bob@a.example"]);
@@ -117,8 +150,8 @@ fn a_message_with_more_text_than_a_row_holds_is_found() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Messages arrive in any order, some are forgotten, the index may lack time or memory, and
-    /// pages have any size.
+    /// Messages arrive in any order, some stay queued, some are forgotten, the index may lack time or
+    /// memory, and pages have any size.
     #[test]
     fn pages_list_each_match_once_and_newest_first(
         steps in prop::collection::vec((1..1500_u64, 0..20_u8), 0..900),
@@ -130,10 +163,12 @@ proptest! {
         let mut shard = Shard::with_memory(max_bytes);
         let (mut used, mut kept) = (BTreeSet::new(), BTreeSet::new());
         for (n, action) in steps {
+            let stays_queued = n.is_multiple_of(2);
             if used.insert(n) {
-                deliver(&mut shard, n);
+                let outcome = if stays_queued { Outcome::Deferred } else { Outcome::Delivered };
+                attempt(&mut shard, n, outcome);
                 kept.insert(n);
-            } else {
+            } else if !stays_queued {
                 shard.commit(Op::ForgetRecords(v1::ForgetRecordsOp {
                     ids: vec![id(n).as_bytes().to_vec().into()],
                     ..Default::default()

@@ -11,11 +11,14 @@ use crate::{
 use bytes::Bytes;
 use sealane_records::v1;
 use sealane_types::MessageId;
+use std::ops::Range;
 
 /// Number of rows that are read at a time.
 const PAGE: usize = 500;
 /// Bytes of a message id.
 const ID_BYTES: usize = 16;
+/// The difference between two ids, read as numbers, that were made one second apart.
+const ONE_SECOND: u128 = 1000 << 72;
 
 /// Returns the history of a finished or queued message, without its id and its steps.
 pub fn message(
@@ -33,13 +36,12 @@ pub fn message(
     }
 }
 
-/// Returns the ids of all queued messages, finished messages and refusals, in no order. Messages
-/// that are retained only for their trace records are left out, since nothing limits their number.
-pub fn ids(t: &impl ReadTables) -> Result<Vec<MessageId>, TableError> {
+/// Returns the ids of all finished messages and refusals, in no order. Messages that are retained
+/// only for their trace records are left out, since nothing limits their number.
+pub fn ended_ids(t: &impl ReadTables) -> Result<Vec<MessageId>, TableError> {
     let (finished_start, finished_end) = history::finished_keys(t)?;
     let mut ids = Vec::new();
     for (table, mut start, end) in [
-        (Table::Message, Vec::new(), Vec::new()),
         (Table::HistoryIndex, finished_start, finished_end),
         (Table::Refusal, refusals::FIRST_KEY.to_vec(), Vec::new()),
     ] {
@@ -55,6 +57,39 @@ pub fn ids(t: &impl ReadTables) -> Result<Vec<MessageId>, TableError> {
         }
     }
     Ok(ids)
+}
+
+/// Returns the ids of the newest few hundred queued messages in `range`, in no order, and the id down
+/// to which the range was examined, inclusive. That id is below the end of a range that is not empty.
+///
+/// Tables can only be scanned forwards. So this scans windows that move backwards and double in
+/// width, and bisects the first window that holds more than a page.
+pub fn newest_queued_ids(
+    t: &impl ReadTables,
+    range: &Range<MessageId>,
+) -> Result<(Vec<MessageId>, MessageId), TableError> {
+    let table = Table::Message;
+    let lowest = u128::from_be_bytes(*range.start.as_bytes());
+    let mut end = u128::from_be_bytes(*range.end.as_bytes());
+    let (mut ids, mut width, mut is_bisecting) = (Vec::new(), ONE_SECOND, false);
+    while end > lowest && width > 0 && ids.len() < PAGE / 2 {
+        let start = end.saturating_sub(width).max(lowest);
+        let rows = t.scan(table, &start.to_be_bytes(), &end.to_be_bytes(), PAGE)?;
+        if rows.len() == PAGE {
+            (width, is_bisecting) = ((end - start) / 2, true);
+            continue;
+        }
+        for (key, _) in &rows {
+            ids.push(id_at_end(table, key)?);
+        }
+        end = start;
+        width = if is_bisecting {
+            width / 2
+        } else {
+            width.saturating_mul(2)
+        };
+    }
+    Ok((ids, id_at_end(table, &end.to_be_bytes())?))
 }
 
 /// Returns the key at which a scan continues after `rows`, or `None` if they were the last.

@@ -23,7 +23,7 @@ fn log_at(now: u64) -> Log {
 }
 
 fn stored(log: &Log) -> Vec<u64> {
-    let ids = mail_records::ids(&log.tables).unwrap();
+    let ids = mail_records::ended_ids(&log.tables).unwrap();
     ids.into_iter().map(MessageId::time_ms).collect()
 }
 
