@@ -10,8 +10,8 @@ use sealane_wire::v1;
 use serde_json::json;
 
 /// What the command cannot remove. docs/search.md has the whole list.
-const WHAT_STAYS: &str = "The trace log keeps its hashes, which name nobody. Backups, log files and the \
-    records of certified delivery are not changed.";
+const WHAT_STAYS: &str = "The trace log keeps its hashes, which name nobody. Backups, log files, \
+    pick-up links and the records of certified delivery are not changed.";
 
 #[derive(Args, Debug)]
 pub(crate) struct ForgetArgs {

@@ -53,7 +53,10 @@ pub(super) async fn run(
     let found = found.map_err(unreadable)?;
     let removed = if forget.dry_run {
         found.ids.len() as u64
+    } else if found.ids.is_empty() && !found.position.is_empty() {
+        0
     } else {
+        // The last part of a shard is committed even without ids, so that every run is audited.
         let ids = found.ids;
         delete(&group, v1::ForgetRecordsOp { ids, actor, reason }).await?
     };
@@ -93,18 +96,21 @@ fn find(
     }
 }
 
-/// Proposes the command until it has handled all its ids. Returns the number of deleted records.
+/// Proposes the command at least once, and until it has handled all its ids. Returns the number of
+/// deleted records.
 async fn delete(group: &Group, mut op: v1::ForgetRecordsOp) -> Result<u64, Status> {
     let mut removed = 0;
-    while !op.ids.is_empty() {
+    loop {
         let proposal = group.propose(Op::ForgetRecords(op.clone()), Bytes::new());
         let Some(Answer::Counted(done)) = with_quorum(proposal).await?.reply.result else {
             return Err(Status::internal("unexpected answer of the state machine"));
         };
         removed += u64::from(done.effective);
         op.ids.drain(..done.accepted.len());
+        if op.ids.is_empty() {
+            return Ok(removed);
+        }
     }
-    Ok(removed)
 }
 
 async fn with_quorum<T>(work: impl Future<Output = Result<T, ProposeError>>) -> Result<T, Status> {

@@ -123,9 +123,12 @@ async fn forgets_an_address(cluster: &Cluster) -> Result<()> {
         ensure!(reply["removed"] == 2 && reply["queued"] == 1, "{reply}");
     }
     found(cluster, "--from ann@", &["deferred"]).await?;
+    let nobody = "message forget --address nobody@client.example --reason ticket-8";
+    ensure!(run(cluster, nobody).await?["removed"] == 0);
     let audit = run(cluster, "audit").await?.to_string();
     let names_her = audit.to_lowercase().contains("ann@");
     ensure!(audit.contains("ticket-7") && !names_her, "{audit}");
+    ensure!(audit.contains("records removed: 0; ticket-8"), "{audit}");
     Ok(())
 }
 
