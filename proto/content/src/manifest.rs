@@ -1,17 +1,14 @@
 //! The subject and the attachments of a message, as a proof of delivery names them.
-//!
-//! The parts are found by [`crate::mime`], within its limits. mail-parser only decodes a few
-//! shortened fields (RFC 2047, RFC 2231), because it has no limits of its own.
-use crate::mime::{ContentType, Entity, MAX_DEPTH, MAX_PARTS};
+use crate::{
+    mime::Entity,
+    parts::{Part, Parts},
+};
 use aws_lc_rs::digest::{SHA256, digest};
-use mail_parser::{MessageParser, MimeHeaders};
 
 /// The maximum number of attachments that are listed.
 const MAX_ATTACHMENTS: usize = 50;
 /// The maximum length of a subject or a file name, in bytes.
 const MAX_TEXT_BYTES: usize = 255;
-/// The number of characters of a field that are decoded.
-const MAX_FIELD_CHARS: usize = 2048;
 
 /// The subject and the attachments of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,13 +36,8 @@ pub struct Attachment {
 impl Manifest {
     /// Reads the subject from the start of a message whose body is not available.
     pub fn of_header(header: &[u8]) -> Self {
-        // Mail programs differ in which of several Subject fields they show, so all are named.
-        let subjects = Entity::parse(header).all("subject").join(" ");
-        let field = format!("Subject: {}\r\n\r\n", shortened(&subjects));
-        let parsed = MessageParser::default().parse_headers(field.as_bytes());
-        let subject = parsed.as_ref().and_then(|parsed| parsed.subject());
         Self {
-            subject: one_line(subject.unwrap_or_default()),
+            subject: one_line(&Entity::parse(header).field_text("subject")),
             attachments: Vec::new(),
             is_complete: false,
         }
@@ -53,79 +45,26 @@ impl Manifest {
 
     /// Reads a whole message, whose lines end in CRLF.
     pub fn of(message: &[u8]) -> Self {
-        let mut manifest = Self {
-            is_complete: true,
+        let parts = Parts::of(message, MAX_ATTACHMENTS);
+        let attachments: Vec<_> = parts.files.iter().filter_map(attachment).collect();
+        Self {
+            is_complete: !parts.is_partial && attachments.len() == parts.files.len(),
+            attachments,
             ..Self::of_header(message)
-        };
-        let mut pending = vec![(message, 0)];
-        for _ in 0..MAX_PARTS {
-            let Some((raw, depth)) = pending.pop() else {
-                break;
-            };
-            match manifest.visit(raw, depth) {
-                Some(parts) => pending.extend(parts.into_iter().rev().map(|p| (p, depth + 1))),
-                None => manifest.is_complete = false,
-            }
         }
-        manifest.is_complete &= pending.is_empty();
-        manifest
-    }
-
-    /// Lists an entity if it is an attachment, and returns its parts if it has any. Returns `None`
-    /// if it cannot be read or exceeds a limit.
-    fn visit<'a>(&mut self, raw: &'a [u8], depth: usize) -> Option<Vec<&'a [u8]>> {
-        let entity = Entity::parse(raw);
-        let content_type = entity.content_type().ok()?;
-        if content_type.is_multipart() {
-            if depth == MAX_DEPTH {
-                return None;
-            }
-            return entity.unencoded_parts(&content_type);
-        }
-        if !is_text(&entity, &content_type) {
-            if self.attachments.len() == MAX_ATTACHMENTS {
-                return None;
-            }
-            let file = entity.decoded()?;
-            let name = file_name(&entity).unwrap_or_else(|| format!("({})", content_type.kind));
-            self.attachments.push(Attachment {
-                name: one_line(&name),
-                size: file.len() as u64,
-                sha256: digest(&SHA256, &file).as_ref().to_vec(),
-            });
-        }
-        Some(Vec::new())
     }
 }
 
-/// Returns the first field with this name, or an empty text.
-fn first(entity: &Entity<'_>, name: &str) -> String {
-    shortened(entity.all(name).first().map_or("", String::as_str))
-}
-
-fn shortened(value: &str) -> String {
-    value.chars().take(MAX_FIELD_CHARS).collect()
-}
-
-/// Whether a part is the text of the message, and not a text file.
-fn is_text(entity: &Entity<'_>, content_type: &ContentType) -> bool {
-    let disposition = first(entity, "content-disposition").to_ascii_lowercase();
-    let parameters = first(entity, "content-type").to_ascii_lowercase();
-    matches!(content_type.kind.as_str(), "text/plain" | "text/html")
-        && !disposition.starts_with("attachment")
-        && !disposition.contains("filename")
-        && !parameters.contains("name")
-}
-
-fn file_name(entity: &Entity<'_>) -> Option<String> {
-    let fields = format!(
-        "Content-Type: {}\r\nContent-Disposition: {}\r\n\r\n",
-        first(entity, "content-type"),
-        first(entity, "content-disposition")
-    );
-    let parsed = MessageParser::default().parse_headers(fields.as_bytes())?;
-    let name = parsed.attachment_name()?.trim();
-    (!name.is_empty()).then(|| name.to_owned())
+/// Describes a file. Returns `None` if its transfer encoding is unknown or invalid.
+fn attachment(part: &Part<'_>) -> Option<Attachment> {
+    let file = part.entity.decoded()?;
+    let name = part.given_name();
+    let name = name.unwrap_or_else(|| format!("({})", part.content_type.kind));
+    Some(Attachment {
+        name: one_line(&name),
+        size: file.len() as u64,
+        sha256: digest(&SHA256, &file).as_ref().to_vec(),
+    })
 }
 
 /// Returns a text with single spaces, and an ellipsis if it is too long. Characters that control a
@@ -145,6 +84,7 @@ fn one_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mime::{MAX_DEPTH, MAX_PARTS};
     use data_encoding::HEXLOWER;
 
     /// The SHA-256 of "abc" (FIPS 180-2 appendix B.1).
@@ -172,6 +112,8 @@ mod tests {
             assert_eq!(manifest.subject, expected);
             assert!(manifest.is_complete && manifest.attachments.is_empty());
         }
+        let latin1 = Manifest::of_header(b"Subject: f\xfcr\r\n\r\n");
+        assert_eq!(latin1.subject, "f\u{fc}r");
         let long = format!("Subject: {}\r\n\r\n", "\u{fc}".repeat(100_000));
         let subject = Manifest::of_header(long.as_bytes()).subject;
         assert!(subject.len() <= MAX_TEXT_BYTES && subject.ends_with("\u{fc}\u{2026}"));

@@ -1,7 +1,7 @@
 //! Parses header fields, content types and parts in place (RFC 5322, RFC 2045, RFC 2046).
 mod quoted_printable;
 
-use crate::base64;
+use crate::{base64, decode_field_text};
 use memchr::memmem;
 use sealane_message::{Header, Limits};
 use std::{borrow::Cow, iter};
@@ -43,6 +43,14 @@ impl<'a> Entity<'a> {
     /// Returns the values of all fields with this name, unfolded and trimmed.
     pub(crate) fn all(&self, name: &str) -> Vec<String> {
         self.header.all(name).map(|field| field.text()).collect()
+    }
+
+    /// Returns the values of all fields with this name as a reader sees them, separated by spaces.
+    /// Mail programs differ in which of several fields they show.
+    pub(crate) fn field_text(&self, name: &str) -> String {
+        let fields = self.header.all(name);
+        let texts = fields.map(|field| decode_field_text(field.value()).trim().to_owned());
+        texts.collect::<Vec<_>>().join(" ")
     }
 
     /// Returns the content type, or an error if programs may read it in different ways.

@@ -1,19 +1,17 @@
 //! A message as a web page shows it: a few header fields, plain text, and files.
-//!
-//! The parts are found by [`crate::mime`], within its limits. mail-parser only decodes shortened
-//! fields (RFC 2047, RFC 2231) and character sets, because it has no limits of its own.
 mod html;
 
-use crate::mime::{ContentType, Entity, MAX_DEPTH, MAX_PARTS};
-use mail_parser::{MessageParser, MimeHeaders, decoders::charsets::map::charset_decoder};
+use crate::{
+    mime::Entity,
+    parts::{MAX_FIELD_CHARS, Part, Parts},
+};
+use mail_parser::decoders::charsets::map::charset_decoder;
 use std::borrow::Cow;
 
 /// The maximum number of files that are listed.
 const MAX_FILES: usize = 200;
 /// The maximum number of bytes of all text parts that are converted, HTML tags included.
 const MAX_TEXT_BYTES: usize = 1 << 20;
-/// The number of characters of a header field that are decoded.
-const MAX_FIELD_CHARS: usize = 2048;
 /// The maximum length of a file name, in bytes. File systems allow 255.
 const MAX_NAME_BYTES: usize = 200;
 
@@ -37,8 +35,7 @@ pub struct MessageView {
 impl MessageView {
     /// Reads a whole message, whose lines end in CRLF.
     pub fn of(message: &[u8]) -> Self {
-        let (header, mut parts) = (Entity::parse(message), Parts::default());
-        let texts = parts.visit(message, 0);
+        let (header, parts) = (Entity::parse(message), Parts::of(message, MAX_FILES));
         let mut view = Self {
             subject: decoded_field(&header, "subject"),
             from: decoded_field(&header, "from"),
@@ -48,7 +45,7 @@ impl MessageView {
             ..Self::default()
         };
         let mut room = MAX_TEXT_BYTES;
-        for part in texts {
+        for part in &parts.texts {
             let Some(bytes) = part.entity.decoded() else {
                 view.is_partial = true;
                 continue;
@@ -69,78 +66,13 @@ impl MessageView {
 
     /// Returns the name and the content of the file with this index in `files`.
     pub fn file(message: &[u8], index: usize) -> Option<(String, Vec<u8>)> {
-        let mut parts = Parts::default();
-        parts.visit(message, 0);
+        let parts = Parts::of(message, MAX_FILES);
         let part = parts.files.get(index)?;
         Some((part.name(index), part.content().into_owned()))
     }
 }
 
-/// A part that is not a multipart.
-struct Part<'a> {
-    entity: Entity<'a>,
-    content_type: ContentType,
-}
-
-/// The state of a walk over the parts of a message.
-#[derive(Default)]
-struct Parts<'a> {
-    files: Vec<Part<'a>>,
-    visited: usize,
-    is_partial: bool,
-}
-
-impl<'a> Parts<'a> {
-    /// Collects the files in an entity, and returns its text parts.
-    fn visit(&mut self, raw: &'a [u8], depth: usize) -> Vec<Part<'a>> {
-        let texts = self.try_visit(raw, depth);
-        self.is_partial |= texts.is_none();
-        texts.unwrap_or_default()
-    }
-
-    fn try_visit(&mut self, raw: &'a [u8], depth: usize) -> Option<Vec<Part<'a>>> {
-        self.visited += 1;
-        if self.visited > MAX_PARTS || depth > MAX_DEPTH {
-            return None;
-        }
-        let entity = Entity::parse(raw);
-        let content_type = entity.content_type().ok()?;
-        if !content_type.is_multipart() {
-            let part = Part {
-                entity,
-                content_type,
-            };
-            if part.is_text() {
-                return Some(vec![part]);
-            }
-            if self.files.len() == MAX_FILES {
-                return None;
-            }
-            self.files.push(part);
-            return Some(Vec::new());
-        }
-        let inner = entity.unencoded_parts(&content_type)?.into_iter();
-        let mut texts: Vec<_> = inner.map(|raw| self.visit(raw, depth + 1)).collect();
-        if content_type.kind != "multipart/alternative" {
-            return Some(texts.into_iter().flatten().collect());
-        }
-        // Take the first alternative that has any text, which is the plainest (RFC 2046 section
-        // 5.1.4). The files of the others stay, because Apple Mail puts attachments there.
-        let has_text = |part: &Part<'_>| !part.entity.body.trim_ascii().is_empty();
-        texts.retain(|parts| parts.iter().any(has_text));
-        Some(texts.into_iter().next().unwrap_or_default())
-    }
-}
-
 impl<'a> Part<'a> {
-    /// Whether this is text of the message, and not a text file.
-    fn is_text(&self) -> bool {
-        let disposition = field(&self.entity, "content-disposition").to_ascii_lowercase();
-        matches!(self.content_type.kind.as_str(), "text/plain" | "text/html")
-            && !disposition.starts_with("attachment")
-            && self.given_name().is_none()
-    }
-
     /// Converts the decoded content of a text part. Text without a known character set is taken for
     /// UTF-8, and so is text that claims to be ASCII.
     fn text(&self, bytes: &[u8]) -> String {
@@ -163,16 +95,6 @@ impl<'a> Part<'a> {
         decoded.unwrap_or(Cow::Borrowed(self.entity.body))
     }
 
-    fn given_name(&self) -> Option<String> {
-        let fields = format!(
-            "Content-Type: {}\r\nContent-Disposition: {}\r\n\r\n",
-            field(&self.entity, "content-type"),
-            field(&self.entity, "content-disposition")
-        );
-        let parsed = MessageParser::default().parse_headers(fields.as_bytes())?;
-        parsed.attachment_name().map(str::to_owned)
-    }
-
     /// Returns the name under which the file with this index is saved.
     fn name(&self, index: usize) -> String {
         let name = safe_name(&self.given_name().unwrap_or_default());
@@ -193,18 +115,10 @@ impl<'a> Part<'a> {
     }
 }
 
-/// Returns the beginning of the first field with this name, or an empty text.
-fn field(entity: &Entity<'_>, name: &str) -> String {
-    let value = entity.all(name).into_iter().next().unwrap_or_default();
-    value.chars().take(MAX_FIELD_CHARS).collect()
-}
-
-/// Returns a field with its encoded-words decoded.
+/// Returns the beginning of a field, with its encoded-words decoded.
 fn decoded_field(entity: &Entity<'_>, name: &str) -> String {
-    let as_subject = format!("Subject: {}\r\n\r\n", field(entity, name));
-    let parsed = MessageParser::default().parse_headers(as_subject.as_bytes());
-    let text = parsed.as_ref().and_then(|parsed| parsed.subject());
-    text.unwrap_or_default().replace(is_deceptive, " ")
+    let text = entity.field_text(name).replace(is_deceptive, " ");
+    text.chars().take(MAX_FIELD_CHARS).collect()
 }
 
 /// Whether a character can break a line or reorder the text around it, and so disguise a name.
