@@ -39,8 +39,9 @@ pub enum CopyError {
     NotAMessage,
     /// The statement has no hashes of the whole message.
     #[error(
-        "the proof has no hashes of the whole message to compare it with, for example because its relay \
-         had no key yet, or because the cluster was restored from a backup"
+        "the proof has no hashes of the whole message to compare it with, for example because a \
+         helpdesk or a role with limits asked for it, its relay had no key yet, or the cluster was restored \
+         from a backup"
     )]
     NoHashes,
 }

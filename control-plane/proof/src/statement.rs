@@ -1,5 +1,5 @@
 //! A parsed statement: the facts about a message, and those about each of its recipients.
-use sealane_evidence::statement::lines;
+use sealane_evidence::{Covered, statement::lines};
 
 /// The "name: value" lines about the message or about one recipient.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -55,6 +55,11 @@ impl Statement {
             section.0.push((name.to_owned(), value.to_owned()));
         }
         parsed
+    }
+
+    /// Whether the statement has hashes of the whole message, with which a copy can be compared.
+    pub fn has_hashes(&self) -> bool {
+        Covered::from_field(self.message.get("relay-trace")).is_some_and(|c| c.is_whole())
     }
 
     /// Returns the attachments that were recorded.

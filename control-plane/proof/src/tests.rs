@@ -79,6 +79,15 @@ fn the_page_names_the_letter_and_keeps_its_text_as_text() {
 }
 
 #[test]
+fn only_a_page_with_hashes_offers_to_compare_a_copy() {
+    let offer = "--message FILE.eml";
+    assert!(page(&[State::Delivered]).contains(offer));
+    let limited = "sealane-delivery/v1\nto: r0@b.example\nstate: delivered\n";
+    let page = page_with(limited, &[], &[]);
+    assert!(verify(page.as_bytes(), None).unwrap().is_whole && !page.contains(offer));
+}
+
+#[test]
 fn a_certified_message_shows_its_answer() {
     let statement = statement(MESSAGE, &[State::Delivered]);
     for (is_accepted, title, outcome) in [

@@ -126,6 +126,11 @@ fn save(fetched: &Fetched, to: &Path) -> anyhow::Result<()> {
             "only the statement in the page is signed: upgrade the control plane to sign all of it"
         );
     }
+    if !fetched.verified.statement.has_hashes() {
+        eprintln!(
+            "the page has no hashes of the message. A helpdesk or a role with limits gets no hashes, time stamps or receipts: an admin or a viewer without limits does"
+        );
+    }
     if fetched.is_timestamp_pending {
         eprintln!(
             "an outcome has no time stamp yet: write the page again after trace.timestampInterval, or see sealane doctor"

@@ -155,6 +155,16 @@ impl EvidenceRpc {
                 let text = statement::delivery(&id_text, &self.cluster_name, "", recipient, &m);
                 reply.delivery = note::sign(&text, &key);
                 reply.key = key.public().line();
+                if request.page {
+                    // Outcomes and receipts have such hashes too.
+                    let contents = sealane_proof::Contents {
+                        statement: &text,
+                        outcomes: &[],
+                        receipts: &[],
+                        now: self.groups.clock().wall_ms() / 1000,
+                    };
+                    reply.page = sealane_proof::write(&contents, &key);
+                }
             }
             return Ok(reply);
         }
