@@ -47,6 +47,7 @@ struct Page {
     has_hashes: bool,
     has_timestamps: bool,
     has_receipts: bool,
+    has_pickups: bool,
     key: String,
     files: Vec<File>,
     check_page: &'static str,
@@ -81,6 +82,7 @@ impl Page {
             has_hashes: statement.has_hashes(),
             has_timestamps: false,
             has_receipts: false,
+            has_pickups: statement.recipients.iter().any(Section::is_pickup),
             key: key.line(),
             files: vec![
                 File::new(files::STATEMENT, text.as_bytes()),

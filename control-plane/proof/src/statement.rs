@@ -1,5 +1,6 @@
 //! A parsed statement: the facts about a message, and those about each of its recipients.
 use sealane_evidence::{Covered, statement::lines};
+use sealane_wire::PICKUP_PROTECTION;
 
 /// The "name: value" lines about the message or about one recipient.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -10,6 +11,11 @@ impl Section {
     pub fn get(&self, name: &str) -> &str {
         let found = self.lines().find(|(n, _)| *n == name);
         found.map_or("", |(_, value)| value)
+    }
+
+    /// Whether the message was kept for this recipient to pick up, and not sent by mail.
+    pub fn is_pickup(&self) -> bool {
+        self.get("protection") == PICKUP_PROTECTION
     }
 
     /// Returns the values of all lines with this name.

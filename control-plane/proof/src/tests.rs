@@ -111,6 +111,37 @@ fn a_certified_message_shows_its_answer() {
 }
 
 #[test]
+fn an_answer_on_the_pickup_page_is_only_the_word_of_the_server() {
+    let statement = statement(MESSAGE, &[State::Delivered]);
+    let page = page_with(&statement, &[], &[fixture::mailbox_receipt()]);
+    for expected in [
+        "<td>somebody with a code that was mailed to r0@b.example</td>",
+        "<td>mailbox: only this server vouches for the answer.",
+    ] {
+        assert!(page.contains(expected), "{expected} in {page}");
+    }
+    assert!(!page.contains("by a signed message"), "{page}");
+}
+
+#[test]
+fn a_pickup_is_not_shown_as_a_delivery_by_mail() {
+    let opened = "2.0.0 pick-up: r0@b.example opened it at 2026-11-23T12:00:02Z";
+    let statement = format!(
+        "{}protection: pick-up\nreply: {opened}\nattempt-at: 2026-11-23T12:00:01Z\n",
+        statement(MESSAGE, &[State::Delivered])
+    );
+    let page = page_with(&statement, &[], &[]);
+    let row = format!("<th>State of the pick-up</th><td>{opened}</td>");
+    assert!(
+        page.contains(&row) && page.contains("entered a code"),
+        "{page}"
+    );
+    for absent in ["Delivered at", "did not deliver"] {
+        assert!(!page.contains(absent), "{absent} in {page}");
+    }
+}
+
+#[test]
 fn every_changed_byte_of_a_page_is_noticed() {
     let page = stamped_page(&Folder::new()).into_bytes();
     let verified = verify(&page, None).unwrap();

@@ -2,7 +2,7 @@
 use super::rows::{Row, date};
 use sealane_evidence::{
     Keys,
-    certified::{Finding, Outcome, Proof, ProofError, verify},
+    certified::{Assurance, Finding, Outcome, Proof, ProofError, verify},
 };
 
 /// The proof of a certified delivery to one recipient, whatever its outcome.
@@ -36,9 +36,10 @@ impl Acceptance {
             }
         };
         let mut rows = vec![Row::new(LABEL, finding.outcome.word())];
-        if finding.assurance.is_some() {
+        if let Some(assurance) = finding.assurance {
             rows.push(Row::new("\u{2013} answered by", &finding.signer));
             rows.push(Row::new("\u{2013} answered at", &date(finding.at)));
+            rows.push(Row::new("\u{2013} assurance", &explain(assurance)));
         } else {
             rows.push(Row::new(
                 "\u{2013} deadline",
@@ -50,6 +51,19 @@ impl Acceptance {
             is_received: finding.outcome == Outcome::Received,
         }
     }
+}
+
+/// Returns the name of an assurance, and who vouches for such an answer.
+fn explain(assurance: Assurance) -> String {
+    let meaning = match assurance {
+        Assurance::Mailbox => {
+            "only this server vouches for the answer. The recipient signed nothing, and it is not \
+             known who read the mailbox"
+        }
+        Assurance::Domain => "the recipient's domain signed the answer for its user",
+        Assurance::Person => "the answer is signed with the recipient's own key",
+    };
+    format!("{}: {meaning}", assurance.word())
 }
 
 fn read(receipt: &Receipt) -> Result<Finding, ProofError> {

@@ -25,6 +25,8 @@ const ATTEMPTS: Labels = &[
     ("attempt-over", "\u{2013} encrypted with"),
     ("attempt-reply", "\u{2013} reason"),
 ];
+/// A pick-up has no attempts to show: the queue only looks at its link from time to time.
+const PICKUP: Labels = &[("reply", "State of the pick-up"), ("at", "Recorded at")];
 const ARRIVAL: Labels = &[
     ("id", "Queue id"),
     ("accepted-over", "Connection encrypted with"),
@@ -97,6 +99,13 @@ pub(super) fn of_recipient(recipient: &Section, added: Vec<Row>) -> Vec<Row> {
         _ => &[("at", "Last attempt at")],
     };
     let mut rows = by_label(recipient, OUTCOME);
+    if recipient.is_pickup() {
+        let way = "pick-up on a web page of this server, instead of mail";
+        rows.push(Row::new("Way of delivery", way));
+        rows.extend(by_label(recipient, PICKUP));
+        rows.extend(added);
+        return rows;
+    }
     rows.extend(by_label(recipient, time));
     rows.extend(added);
     // Failed attempts keep the order of the statement, because each has several lines.

@@ -3,7 +3,7 @@ use crate::Receipt;
 use sealane_content::{Manifest, timestamp};
 use sealane_evidence::{
     Covered, Keys, SigningKey,
-    certified::{self, Logged, Offer, Proof, Secret},
+    certified::{self, Logged, MailboxAnswer, Offer, Proof, Secret},
     checkpoint::Head,
     field::{self, Seal},
     hex,
@@ -99,7 +99,24 @@ pub(super) fn statement(message: &str, states: &[State]) -> String {
 
 /// Returns the proof that the first recipient has personally accepted or refused the message.
 pub(super) fn receipt(is_accepted: bool) -> Receipt {
-    let (key, tx, answer) = (key(), certified::tx(id(), 0), "a signed mail");
+    receipt_with(is_accepted, |_| "a signed mail".to_owned())
+}
+
+/// Returns the proof that the message was accepted on the pick-up page.
+pub(super) fn mailbox_receipt() -> Receipt {
+    receipt_with(true, |offer| {
+        let answer = MailboxAnswer {
+            offer: offer.id(),
+            accepts: true,
+            mailbox: offer.to.clone(),
+            code_sent: NOW,
+        };
+        answer.text()
+    })
+}
+
+fn receipt_with(is_accepted: bool, answer_to: impl FnOnce(&Offer) -> String) -> Receipt {
+    let (key, tx) = (key(), certified::tx(id(), 0));
     let secret = Secret::of(&key, &tx);
     let offer = Offer {
         tx,
@@ -113,6 +130,7 @@ pub(super) fn receipt(is_accepted: bool) -> Receipt {
         answer_by: NOW,
         release_by: NOW,
     };
+    let answer = answer_to(&offer);
     let mut steps = vec![("offer", offer.id())];
     let hash = sha256(answer.as_bytes());
     match is_accepted {
@@ -135,7 +153,7 @@ pub(super) fn receipt(is_accepted: bool) -> Receipt {
     });
     let proof = Proof::new(
         note::sign(&offer.text(), &key),
-        answer.to_owned(),
+        answer,
         logged.collect(),
         note::sign(&checkpoint(&log), &key),
         key.public().line(),

@@ -191,6 +191,13 @@ fn line(name: &str, value: &str) -> String {
 
 pub(super) fn describe_recipient(recipient: &Section) -> String {
     let mut text = format!("{}: {}", recipient.get("to"), recipient.get("state"));
+    if recipient.is_pickup() {
+        let (at, reply) = (recipient.get("at"), recipient.get("reply"));
+        return line(
+            "to",
+            &format!("{text}, by pick-up, recorded at {at} ({reply})"),
+        );
+    }
     let at = match recipient.get("state") {
         "delivered" => " at ",
         _ => ", last attempt at ",
