@@ -64,6 +64,7 @@ fn refuse(tables: &mut MemoryTables, group: GroupId, now: u64, refusals: u64) {
         body_len: 0,
         effects: &mut effects,
         traffic: TrafficBucket::default(),
+        outcomes: None,
     };
     traffic::count_refusals(&mut s, refusals);
     traffic::store(&mut s).unwrap();
