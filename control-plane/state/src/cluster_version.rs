@@ -12,6 +12,7 @@
 //! | 4 | the command that records a version; sweeping and joining of trace batches; the filter of evicted greylist records; revocations |
 //! | 5 | erasure of removed secrets from the policy history; Flow documents, and what their rules record with a message; the owners of policy documents; the zones of nodes |
 //! | 6 | subdomains, catch-alls, alias domains and SRS; submitters on port 25; route lists, LMTP and OAuth; Directory documents; MTA-STS policies; the ACME certificate |
+//! | 7 | subjects and refusals in the history, and forgetting an address; the counts of mail; changes that spare other teams' recipients; pick-up; the style of letters, and bounced offers; manifests, outcomes in the log, and time stamps |
 //!
 //! Any change to the result of applying a log needs a version that no existing build has. Raise
 //! [`CLUSTER_VERSION`], and gate the change in one of four ways:
