@@ -1,7 +1,8 @@
 //! The two steps of an action on queued mail: the confirmation, and the change.
 //!
 //! The confirmation carries the id of every message that it has counted, and the change touches no
-//! other. Mail that arrives while somebody reads the question is therefore left alone.
+//! other. Mail that arrives while somebody reads the question is therefore left alone, unless the
+//! confirmation says that the destination itself is held or released.
 use super::{ActionButton, PATH};
 use crate::{
     page::{Form, StatusPage, Visit},
@@ -42,7 +43,8 @@ impl Order {
             return Err(StatusPage::bad_request(detail));
         }
         let ids = form.all("id").join(" ");
-        let ids: Result<BTreeSet<MessageId>, _> = ids.split_whitespace().map(str::parse).collect();
+        let ids = ids.split_whitespace().map(str::parse::<MessageId>);
+        let ids: Result<BTreeSet<_>, _> = ids.collect();
         let back = form.get("back");
         let is_own = back.starts_with(PATH) || back.starts_with("/messages");
         let is_valid = is_own && back.bytes().all(|byte| byte.is_ascii_graphic());
@@ -122,9 +124,20 @@ impl Confirmation {
 pub(super) async fn confirm(visit: Visit, form: Form) -> Result<Response, StatusPage> {
     let mut order = Order::parse(&form)?;
     visit.require(Ability::Change(order.button.action))?;
+    let covers_later_mail = order.covers_later_mail(&visit);
+    let mut held = Vec::new();
+    if covers_later_mail {
+        // However low its limit, a summary has all destinations that are held.
+        let summary = Box::pin(visit.cluster.summarize_queue(1)).await?;
+        held = summary.destinations;
+        held.retain(|d| !d.hold.is_empty());
+    }
     let mut gaps = v1::Gaps::default();
     for destination in &order.destinations {
-        let change = order.change(destination, "");
+        let change = match held.iter().any(|d| d.destination == *destination) {
+            true => all_mail_for(destination),
+            false => order.change(destination, ""),
+        };
         let selection = Box::pin(visit.cluster.select(&change)).await?;
         order.ids.extend(selection.ids().copied());
         if order.ids.len() > MAX_MESSAGES {
@@ -139,13 +152,22 @@ pub(super) async fn confirm(visit: Visit, form: Form) -> Result<Response, Status
             gaps = selection.gaps;
         }
     }
-    let covers_later_mail = order.covers_later_mail(&visit);
     if order.ids.is_empty() && !covers_later_mail {
         let text = format!("The selection has no mail to {}.", order.button.name);
         return Ok(visit.redirect(&order.back, Tone::Info, text));
     }
     let page = Confirmation::new(order, covers_later_mail, &gaps, visit.csrf());
     Ok(visit.page(&page.question, &page))
+}
+
+/// Returns a change that selects every message for `destination`. A release would not select those
+/// that wait only because the whole destination is held.
+fn all_mail_for(destination: &str) -> Change {
+    Change {
+        action: Action::Hold,
+        reason: String::new(),
+        destination: destination.to_owned(),
+    }
 }
 
 /// The ids of the messages that a change has reached. A message with several of the destinations
@@ -192,11 +214,16 @@ async fn change_all(
         return progress.apply(visit, &change, &selection).await;
     }
     for destination in &order.destinations {
-        if order.covers_later_mail(visit) {
-            match order.button.action {
-                Action::Hold => queue::hold_destination(cluster, destination, reason).await?,
-                _ => queue::release_destination(cluster, destination).await?,
-            };
+        if order.covers_later_mail(visit) && order.button.action == Action::Hold {
+            queue::hold_destination(cluster, destination, reason).await?;
+        } else if order.covers_later_mail(visit) {
+            let all = all_mail_for(destination);
+            let waiting = Box::pin(cluster.select(&all)).await?;
+            let released = queue::release_destination(cluster, destination).await?;
+            if !released.is_empty() {
+                let confirmed = waiting.ids().filter(|id| order.ids.contains(*id));
+                progress.changed.extend(confirmed.map(MessageId::to_string));
+            }
         }
         // Only a new selection knows which messages have other recipients that must be spared.
         let change = order.change(destination, reason);
