@@ -101,8 +101,8 @@ struct RunArgs {
     /// Added to every port above, so that a second cluster can run beside the first.
     #[arg(long, default_value_t = 0, value_name = "N")]
     port_offset: u16,
-    /// The DNS server of the relay nodes, as address:port. They probe it for DNSSEC when they start.
-    /// Default: this machine's name servers.
+    /// The DNS server of the relay nodes and the console, as address:port. The relays probe it for
+    /// DNSSEC when they start. Default: this machine's name servers.
     #[arg(long, value_name = "ADDRESS")]
     name_server: Option<SocketAddr>,
     /// OTLP collector (gRPC) for traces, for example http://127.0.0.1:4317

@@ -6,7 +6,7 @@ mod tests;
 
 pub(crate) use roles::{GroupRole, access_of};
 
-use crate::server::tls;
+use crate::{Hostname, server::tls};
 use anyhow::{Context, ensure};
 use openidconnect::{ClientSecret, url::Url};
 use rustls::RootCertStore;
@@ -41,6 +41,11 @@ pub struct ConsoleConfig {
     pub(crate) connections: usize,
     #[serde(default = "default_connections_per_address")]
     pub(crate) connections_per_address: usize,
+    /// The relays' host names, for the Domains page.
+    #[serde(default)]
+    pub(crate) hostnames: Vec<Hostname>,
+    /// The DNS server that the Domains page queries.
+    pub(crate) name_server: Option<SocketAddr>,
     /// The HTTP listener of /metrics, /livez and /readyz.
     pub(crate) metrics_listen: Option<SocketAddr>,
     #[serde(default)]

@@ -5,6 +5,7 @@
 //! has a random name below `localhost`, which browsers resolve themselves (RFC 6761 section 6.3).
 //! A server that does not know the name never gets the cookie.
 use crate::{
+    DnsSettings,
     config::SessionLimits,
     login::{Links, Login},
     members::Members,
@@ -45,12 +46,13 @@ pub async fn run_local(
     identity: Identity,
     nodes: Vec<(String, NodeChannel)>,
     port: u16,
+    dns: DnsSettings,
     print: impl Fn(&str) + Send + Sync + 'static,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let bound = bind(port).await;
     let (port, listeners) = bound.with_context(|| format!("cannot listen on port {port}"))?;
-    let console = console(&identity, nodes, port, print, stop.clone())?;
+    let console = console(&identity, nodes, port, dns, print, stop.clone())?;
     let _renewal = AbortOnDropHandle::new(tokio::spawn(identity.keep()));
     let server = Server {
         router: router(console, pages::routes()),
@@ -67,6 +69,7 @@ pub(crate) fn console(
     identity: &Identity,
     nodes: Vec<(String, NodeChannel)>,
     port: u16,
+    dns: DnsSettings,
     print: impl Fn(&str) + Send + Sync + 'static,
     stop: CancellationToken,
 ) -> anyhow::Result<Arc<Console>> {
@@ -86,7 +89,14 @@ pub(crate) fn console(
     };
     let login = Login::Link(Box::new(links));
     let members = Members::new(identity.clone(), nodes);
-    Ok(Console::new(site, login, SESSION_LIMITS, members, stop))
+    Ok(Console::new(
+        site,
+        login,
+        SESSION_LIMITS,
+        members,
+        dns,
+        stop,
+    ))
 }
 
 /// Listens at the same port of both loopback addresses. Browsers try `[::1]` first, so another

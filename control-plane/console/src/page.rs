@@ -10,7 +10,7 @@ mod status_page;
 pub use input::{Form, Query};
 pub use status_page::StatusPage;
 
-use crate::{router::SignedIn, session::Notice, ui::Tone};
+use crate::{DnsSettings, router::SignedIn, session::Notice, ui::Tone};
 use askama::Template;
 use axum::{
     extract::FromRequestParts,
@@ -54,6 +54,10 @@ impl Visit {
         let (role, scope) = (self.person().role().as_str(), self.person().scope());
         let detail = format!("Your role is {role}, for {scope}.");
         Err(StatusPage::forbidden(detail))
+    }
+
+    pub(crate) fn dns_settings(&self) -> &DnsSettings {
+        &self.signed_in.console.dns
     }
 
     /// Returns the token for the macro `ui::csrf`.

@@ -1,5 +1,9 @@
 //! The sections of the console. One table makes both the routes and the navigation.
 mod cluster;
+mod domains;
+mod overview;
+mod policy;
+mod tls;
 
 use crate::{page::StatusPage, router::SignedIn};
 use axum::{Extension, Router, response::Redirect, routing::get};
@@ -23,8 +27,8 @@ static SECTIONS: [Section; 7] = [
         path: "/overview",
         label: "Overview",
         icon: "overview",
-        ability: Ability::SeeCluster,
-        routes: None,
+        ability: Ability::SeePolicy,
+        routes: Some(overview::routes),
     },
     Section {
         path: "/messages",
@@ -45,21 +49,21 @@ static SECTIONS: [Section; 7] = [
         label: "TLS",
         icon: "tls",
         ability: Ability::SeeTls,
-        routes: None,
+        routes: Some(tls::routes),
     },
     Section {
         path: "/policy",
         label: "Policy",
         icon: "policy",
         ability: Ability::SeePolicy,
-        routes: None,
+        routes: Some(policy::routes),
     },
     Section {
         path: "/domains",
         label: "Domains",
         icon: "domains",
         ability: Ability::SeePolicy,
-        routes: None,
+        routes: Some(domains::routes),
     },
     Section {
         path: "/cluster",

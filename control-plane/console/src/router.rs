@@ -5,7 +5,7 @@ mod guard;
 pub(crate) use authenticate::SignedIn;
 
 use crate::{
-    assets,
+    DnsSettings, assets,
     config::SessionLimits,
     cookies,
     login::{self, Login},
@@ -39,6 +39,7 @@ pub(crate) struct Console {
     pub(crate) login: Login,
     pub(crate) sessions: Sessions,
     pub(crate) members: Members,
+    pub(crate) dns: DnsSettings,
     pub(crate) streams: Arc<Semaphore>,
     /// Cancelled when the console shuts down.
     pub(crate) stop: CancellationToken,
@@ -50,6 +51,7 @@ impl Console {
         login: Login,
         limits: SessionLimits,
         members: Members,
+        dns: DnsSettings,
         stop: CancellationToken,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -57,6 +59,7 @@ impl Console {
             login,
             sessions: Sessions::new(limits),
             members,
+            dns,
             streams: Arc::new(Semaphore::new(MAX_STREAMS)),
             stop,
         })

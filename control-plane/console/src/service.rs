@@ -1,6 +1,6 @@
 //! The console for a team: HTTPS, OpenID Connect, and probes. All its tasks are started here.
 use crate::{
-    ConsoleConfig,
+    ConsoleConfig, DnsSettings,
     login::{CALLBACK_PATH, Login, Oidc},
     members::Members,
     pages,
@@ -80,7 +80,18 @@ pub(crate) fn console(
     let redirect = config.url.join(CALLBACK_PATH)?;
     let oidc = Oidc::new(config.oidc.clone(), redirect, config.roles.clone())?;
     let login = Login::Oidc(Box::new(oidc));
-    Ok(Console::new(site, login, config.sessions, members, stop))
+    let dns = DnsSettings {
+        hostnames: config.hostnames.clone(),
+        name_server: config.name_server,
+    };
+    Ok(Console::new(
+        site,
+        login,
+        config.sessions,
+        members,
+        dns,
+        stop,
+    ))
 }
 
 async fn check_provider(console: Arc<Console>) {

@@ -3,13 +3,14 @@ mod components;
 mod guards;
 mod links;
 mod logins;
+mod outage;
 pub(crate) mod pki;
 mod provider;
 mod service;
 mod sessions;
 
 use crate::{
-    local,
+    DnsSettings, local,
     page::{Form, StatusPage, Visit},
     pages,
     router::{Console, router},
@@ -170,7 +171,8 @@ impl Local {
         let terminal = printed.clone();
         let print = move |link: &str| lock(&terminal).push(Url::parse(link).unwrap());
         let (identity, stop) = (Pki::new().identity("admin"), CancellationToken::new());
-        let console = local::console(&identity, Vec::new(), port, print, stop).unwrap();
+        let dns = DnsSettings::default();
+        let console = local::console(&identity, Vec::new(), port, dns, print, stop).unwrap();
         Self { console, printed }
     }
 

@@ -5,6 +5,7 @@
 mod diff;
 mod gaps;
 mod pager;
+mod paging;
 mod share_bar;
 mod text;
 mod time;
@@ -13,6 +14,7 @@ mod time_series;
 pub use diff::Diff;
 pub use gaps::Gaps;
 pub use pager::Pager;
+pub use paging::Paging;
 pub use share_bar::{Share, ShareBar};
 pub(crate) use text::render;
 pub use text::{Count, url};

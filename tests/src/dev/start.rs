@@ -129,6 +129,7 @@ fn plan(folder: &RunFolder, args: &RunArgs) -> Result<State> {
         sink,
         destination,
         console_port: console.map(|address| address.port()),
+        name_server: args.name_server,
         processes: std::collections::BTreeMap::new(),
         supervisor: None,
     })

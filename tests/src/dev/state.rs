@@ -27,6 +27,8 @@ pub(super) struct State {
     pub(super) destination: SocketAddr,
     /// The console's port, or `None` for any free one.
     pub(super) console_port: Option<u16>,
+    /// The DNS server of the console, or `None` for this machine's.
+    pub(super) name_server: Option<SocketAddr>,
     /// The running processes, by name.
     pub(super) processes: BTreeMap<String, ProcessId>,
     /// The foreground `run` that watches them.

@@ -4,7 +4,8 @@ use crate::{router::SignedIn, ui::Tone};
 use askama::Template;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use sealane_admin::{CallError, cause};
+use sealane_admin::CallError;
+use sealane_admin_client::unreached;
 use sealane_wire::v1;
 use std::time::Duration;
 use tonic::{Code, Status};
@@ -162,7 +163,8 @@ impl From<CallError> for StatusPage {
         match error {
             CallError::Refused(status) => status.into(),
             CallError::Unreachable(nodes) => {
-                let lines = nodes.iter().map(|n| format!("{}: {}", n.address, n.cause));
+                let causes = unreached::causes(&nodes);
+                let lines = causes.iter().map(|line| line.trim_start());
                 Self::outage(lines.collect::<Vec<_>>().join("\n"))
             }
         }
@@ -171,7 +173,7 @@ impl From<CallError> for StatusPage {
 
 impl From<Status> for StatusPage {
     fn from(status: Status) -> Self {
-        let detail = cause(&status);
+        let detail = unreached::cause(&status);
         let (code, title, advice) = match status.code() {
             Code::PermissionDenied => return Self::forbidden(detail),
             Code::NotFound => return Self::not_found(detail),

@@ -57,6 +57,7 @@ async fn two_consoles_share_neither_a_name_nor_a_cookie() {
 #[test]
 fn the_identity_of_a_service_gets_no_link() {
     let (identity, stop) = (Pki::new().identity("web"), CancellationToken::new());
-    let error = local::console(&identity, Vec::new(), 1, |_| {}, stop).unwrap_err();
+    let dns = crate::DnsSettings::default();
+    let error = local::console(&identity, Vec::new(), 1, dns, |_| {}, stop).unwrap_err();
     assert!(error.to_string().contains("needs your own identity"));
 }

@@ -2,6 +2,7 @@
 use crate::ui::{Age, Count, Gaps, Time, Tone};
 use askama::Template;
 use sealane_admin::states::NodeState;
+use sealane_admin_client::status::placed;
 use sealane_wire::v1::{self, node_info::Kind, zone_spread::State as Spread};
 
 /// What the nodes have said about themselves and each other.
@@ -257,13 +258,11 @@ impl Replies {
     }
 
     fn group(&self, group: &v1::GroupStatus) -> Group {
-        let is_placed = group.wanted.len() == group.voters.len()
-            && group.wanted.iter().all(|id| group.voters.contains(id));
         let (tone, state) = if !group.quorum {
             (Tone::Bad, "no quorum")
         } else if group.voters.iter().any(|id| self.is_down(*id)) {
             (Tone::Warning, "degraded")
-        } else if is_placed {
+        } else if placed(group) {
             (Tone::Good, "healthy")
         } else {
             (Tone::Info, "moving")

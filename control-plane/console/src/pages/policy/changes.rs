@@ -1,0 +1,80 @@
+//! The difference between two sets of documents, for a revision, a rollback or a dry run.
+use super::redacted_yaml;
+use crate::ui::{Count, Diff};
+use askama::{Template, filters::HtmlSafe};
+use sealane_policy::{describe_change, document_key};
+use sealane_runtime::blocking;
+use sealane_wire::v1;
+use std::collections::BTreeMap;
+
+/// Maximum number of documents whose changes are shown.
+const MAX_DOCUMENTS: usize = 50;
+
+#[derive(Template)]
+#[template(path = "policy/changes.html")]
+pub(super) struct Changes {
+    documents: Vec<Document>,
+    /// Says how many more there are.
+    omitted: Option<String>,
+}
+
+struct Document {
+    key: String,
+    action: &'static str,
+    /// The changed fields in words. They include changed secrets, which the diff cannot show.
+    fields: Vec<String>,
+    /// `None` if only secrets differ.
+    diff: Option<Diff>,
+}
+
+impl Changes {
+    /// Shows how the documents that `reply` names as changed differ between `old` and `new`.
+    pub(super) fn new(
+        reply: &v1::PolicyApplyReply,
+        old: &[v1::Document],
+        new: &[v1::Document],
+    ) -> Self {
+        let (old, new) = (by_key(old), by_key(new));
+        // Removals come first, so that they are the last to be omitted.
+        let lists = [
+            ("Removed", &reply.removed),
+            ("Updated", &reply.updated),
+            ("Created", &reply.created),
+        ];
+        let mut changed = Vec::new();
+        for (action, keys) in lists {
+            changed.extend(keys.iter().map(|key| (action, key)));
+        }
+        let omitted = Count(changed.len().saturating_sub(MAX_DOCUMENTS) as u64);
+        changed.truncate(MAX_DOCUMENTS);
+        let documents = changed.into_iter().map(|(action, key)| {
+            let [before, after] = [old.get(key), new.get(key)]
+                .map(|found| found.copied().map(redacted_yaml).unwrap_or_default());
+            let fields = reply
+                .changes
+                .iter()
+                .filter(|change| change.document == *key);
+            Document {
+                key: key.clone(),
+                action,
+                fields: fields.map(describe_change).collect(),
+                diff: (before != after).then(|| Diff::new(&before, &after)),
+            }
+        });
+        Self {
+            documents: blocking::in_place(|| documents.collect()),
+            omitted: (omitted.0 > 0)
+                .then(|| format!("Changed documents that are not shown: {omitted}")),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.documents.is_empty()
+    }
+}
+
+impl HtmlSafe for Changes {}
+
+fn by_key(documents: &[v1::Document]) -> BTreeMap<String, &v1::Document> {
+    documents.iter().map(|d| (document_key(d), d)).collect()
+}

@@ -1,0 +1,62 @@
+//! The clients that were refused because they lack working TLS.
+use super::Search;
+use crate::ui::{Count, Paging, Time};
+use askama::Template;
+use sealane_wire::v1;
+use std::cmp::Reverse;
+
+pub(super) const PATH: &str = "/tls/refusals";
+
+#[derive(Template)]
+#[template(path = "tls/refusals.html")]
+pub(super) struct RefusalsPage {
+    words: String,
+    rows: Vec<Row>,
+    paging: Paging,
+}
+
+struct Row {
+    connections: Count,
+    last: Time,
+    client: v1::TlsRefusal,
+}
+
+impl RefusalsPage {
+    /// Lists the clients that match, the latest first.
+    pub(super) fn new(mut clients: Vec<v1::TlsRefusal>, search: Search) -> Self {
+        let is_match = search.matcher();
+        clients.retain(|c| is_match(&c.network) || is_match(&c.helo) || is_match(&c.sender));
+        clients.sort_by_key(|client| Reverse(client.last_ms));
+        let paging = Paging::cut(&mut clients, search.page, PATH, &[("q", search.q.as_str())]);
+        let rows = clients.into_iter().map(|client| Row {
+            connections: Count(client.connections),
+            last: Time::from_ms(client.last_ms),
+            client,
+        });
+        Self {
+            words: search.q,
+            rows: rows.collect(),
+            paging,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_search_ignores_case_and_a_client_s_name_stays_text() {
+        let client = |helo: &str| v1::TlsRefusal {
+            helo: helo.to_owned(),
+            ..Default::default()
+        };
+        let search = Search {
+            q: "PRINTER".to_owned(),
+            ..Search::default()
+        };
+        let page = RefusalsPage::new(vec![client("<script>Printer"), client("fax")], search);
+        assert_eq!(page.rows.len(), 1);
+        assert!(!page.to_string().contains("<script>"));
+    }
+}
