@@ -1,7 +1,11 @@
 //! The sections of the console. One table makes both the routes and the navigation.
 mod cluster;
+mod domains;
 mod messages;
+mod overview;
+mod policy;
 mod queue;
+mod tls;
 
 use crate::{page::StatusPage, router::SignedIn};
 use axum::{Extension, Router, response::Redirect, routing::get};
@@ -16,8 +20,7 @@ pub(crate) struct Section {
     pub(crate) icon: &'static str,
     /// What a person needs to be shown the link.
     ability: Ability,
-    /// Its pages. A section without any is not shown.
-    routes: Option<fn() -> Router>,
+    routes: fn() -> Router,
 }
 
 static SECTIONS: [Section; 7] = [
@@ -25,63 +28,64 @@ static SECTIONS: [Section; 7] = [
         path: "/overview",
         label: "Overview",
         icon: "overview",
-        ability: Ability::SeeCluster,
-        routes: None,
+        ability: Ability::SeePolicy,
+        routes: overview::routes,
     },
     Section {
         path: "/messages",
         label: "Messages",
         icon: "messages",
         ability: Ability::SeeMessage,
-        routes: Some(messages::routes),
+        routes: messages::routes,
     },
     Section {
         path: "/queue",
         label: "Queue",
         icon: "queue",
         ability: Ability::SeeQueue,
-        routes: Some(queue::routes),
+        routes: queue::routes,
     },
     Section {
         path: "/tls",
         label: "TLS",
         icon: "tls",
         ability: Ability::SeeTls,
-        routes: None,
+        routes: tls::routes,
     },
     Section {
         path: "/policy",
         label: "Policy",
         icon: "policy",
         ability: Ability::SeePolicy,
-        routes: None,
+        routes: policy::routes,
     },
     Section {
         path: "/domains",
         label: "Domains",
         icon: "domains",
         ability: Ability::SeePolicy,
-        routes: None,
+        routes: domains::routes,
     },
     Section {
         path: "/cluster",
         label: "Cluster",
         icon: "cluster",
         ability: Ability::SeeCluster,
-        routes: Some(cluster::routes),
+        routes: cluster::routes,
     },
 ];
 
 pub(crate) fn routes() -> Router {
-    let sections = SECTIONS.iter().filter_map(|section| section.routes);
+    let sections = SECTIONS.iter().map(|section| section.routes);
     let home = Router::new().route("/", get(home));
     sections.fold(home, |router, routes| router.merge(routes()))
 }
 
 /// Returns the sections that `person` may see, in the order of the navigation.
 pub(crate) fn sections(person: &Person) -> impl Iterator<Item = &'static Section> {
-    let routed = SECTIONS.iter().filter(|section| section.routes.is_some());
-    routed.filter(move |section| may(person.role(), person.scope(), section.ability))
+    SECTIONS
+        .iter()
+        .filter(move |section| may(person.role(), person.scope(), section.ability))
 }
 
 /// Leads to the person's first section.
