@@ -101,6 +101,15 @@ cluster:
     #   schedule: "0 3 * * *"
     #   claimName: mail-backups
     #   passphraseSecretRef: { name: mail-backup-passphrase, key: passphrase }
+    # The web console for a team: see docs/console.md.
+    # console:
+    #   url: https://mail-console.example.org
+    #   certificate: { secretName: mail-console-tls }
+    #   oidc:
+    #     issuer: https://login.example.org/realms/staff
+    #     clientId: sealane
+    #     clientSecretRef: { name: mail-console-oidc, key: client-secret }
+    #   roles: [{ group: mail-admins, role: admin }]
 
 # The RelayPolicies of that RelayCluster, which say how it handles mail. If there are none, use `sealane policy apply`.
 # They are kept when the release is uninstalled or when you remove them from this list, because deleting them one by one

@@ -2,12 +2,9 @@
 //!
 //! `status.backup` exists for as long as the spec or the CronJob does. A cluster with neither makes
 //! no request here, so the operator needs no permission for CronJobs or Jobs until backups are used.
-use crate::{context::Context, events::CONTROLLER, failure::Failure, observe};
-use k8s_openapi::{
-    api::{batch::v1::CronJob, core::v1::Secret},
-    jiff::Timestamp,
-};
-use kube::{Api, ResourceExt, api::PostParams};
+use crate::{certificates, context::Context, failure::Failure, observe};
+use k8s_openapi::{api::batch::v1::CronJob, jiff::Timestamp};
+use kube::Api;
 use sealane_crd::{BackupStatus, RelayCluster, RelayClusterStatus, condition, reason};
 use sealane_plan::{Names, ValidCluster, backup::BackupRuns, conditions::DesiredCondition, names};
 
@@ -79,9 +76,7 @@ async fn runs(
     }))
 }
 
-/// Empties the backups' identity Secret after they were removed from the spec. The operator may not
-/// delete Secrets. If this one kept its content, and backups were switched on again after a CA
-/// rotation, its bundle would make the cluster trust the retired CA again.
+/// Empties the backups' identity Secret after they were removed from the spec.
 pub(crate) async fn withdraw_identity(
     context: &Context,
     cluster: &RelayCluster,
@@ -90,21 +85,5 @@ pub(crate) async fn withdraw_identity(
     if cluster.spec.backup.is_some() || !in_use(cluster) {
         return Ok(());
     }
-    let name = valid.names().backup_identity();
-    let api: Api<Secret> = Api::namespaced(context.client.clone(), valid.names().namespace());
-    let found = api.get_opt(&name).await;
-    let found = found.map_err(Failure::api(format!("read Secret {name}")))?;
-    let is_ours = |secret: &Secret| secret.labels().contains_key(names::CLUSTER_LABEL);
-    let Some(mut secret) = found.filter(is_ours) else {
-        return Ok(());
-    };
-    if secret.data.take().is_some() {
-        let post = PostParams {
-            field_manager: Some(CONTROLLER.to_owned()),
-            ..PostParams::default()
-        };
-        let written = api.replace(&name, &post, &secret).await;
-        written.map_err(Failure::api(format!("write Secret {name}")))?;
-    }
-    Ok(())
+    certificates::withdraw(context, valid, &valid.names().backup_identity()).await
 }

@@ -8,9 +8,11 @@ mod draft;
 mod issue;
 mod read;
 mod user;
+mod withdraw;
 
 pub(crate) use issue::IssueError;
 pub(crate) use user::user_chain;
+pub(crate) use withdraw::{withdraw, withdraw_console};
 
 use crate::{context::Context, failure::Failure};
 use draft::Draft;
@@ -120,6 +122,10 @@ pub(crate) async fn ensure(
     let all = workloads_of(valid, ordinals);
     if spec.backup.is_some() {
         let name = valid.names().backup_identity();
+        fetch(context, valid.names(), &mut secrets, name).await?;
+    }
+    if spec.console.is_some() {
+        let name = valid.names().console_identity();
         fetch(context, valid.names(), &mut secrets, name).await?;
     }
     if spec.certificates.issuer == Issuer::CertManager {

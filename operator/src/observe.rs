@@ -143,21 +143,26 @@ async fn creation_failure(
 pub(crate) fn workloads(
     applied: &[DynamicObject],
 ) -> Result<(Option<StatefulSetFacts>, Option<RelayFacts>), Failure> {
-    let set = one::<StatefulSet>(applied)?;
-    let relays = one::<Deployment>(applied)?;
+    let set = one::<StatefulSet>(applied, names::CONTROL)?;
+    let relays = one::<Deployment>(applied, names::RELAY)?;
     Ok((
         set.as_ref().map(facts::stateful_set),
         relays.as_ref().map(facts::relays),
     ))
 }
 
-/// Finds and parses the only object of kind `K`.
-fn one<K>(applied: &[DynamicObject]) -> Result<Option<K>, Failure>
+/// Finds and parses the only object of kind `K` in the component `part`.
+fn one<K>(applied: &[DynamicObject], part: &str) -> Result<Option<K>, Failure>
 where
     K: Resource<DynamicType = ()> + DeserializeOwned,
 {
     let is = |o: &&DynamicObject| o.types.as_ref().is_some_and(|t| t.kind == K::kind(&()));
-    let found = applied.iter().find(is).cloned();
+    let in_part = |o: &&DynamicObject| {
+        o.labels()
+            .get(names::LABEL_COMPONENT)
+            .is_some_and(|c| c == part)
+    };
+    let found = applied.iter().filter(in_part).find(is).cloned();
     let parsed = found.map(DynamicObject::try_parse).transpose();
     parsed.map_err(|cause| Failure::Answer {
         kind: K::kind(&()).into_owned(),

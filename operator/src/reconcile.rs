@@ -207,6 +207,7 @@ async fn change(
     kinds.extend(backups::in_use(cluster).then(build::cron_job_api));
     backups::withdraw_identity(context, cluster, valid).await?;
     let applied = apply::apply(context, valid, &children, kinds).await?;
+    certificates::withdraw_console(context, valid).await?;
     let (set, relays) = observe::workloads(&applied)?;
     plan.after_applying(seen.observed.stateful_set.as_ref(), set.as_ref());
     act::grow(context, cluster, plan).await;

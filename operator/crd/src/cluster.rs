@@ -1,6 +1,7 @@
 //! The `RelayCluster` resource and its spec.
 use crate::{
     backup::Backup,
+    console::Console,
     control_plane::ControlPlane,
     ip_family::IpFamily,
     names::SecretName,
@@ -114,6 +115,10 @@ pub struct RelayClusterSpec {
     /// Scheduled, encrypted backups of the queue and the policy to a volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Backup>,
+    /// The web console for a team, with logins by OpenID Connect. Whoever may edit this field can
+    /// give any group the role admin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console: Option<Console>,
     /// Who manages the policy while the cluster has a RelayPolicy. Exclusive: the RelayPolicies are
     /// the whole policy, and the operator removes all other documents except DKIM keys. Shared:
     /// `sealane policy` may manage other documents beside them.

@@ -19,6 +19,7 @@
 
 mod backup;
 mod cluster;
+mod console;
 mod control_plane;
 mod ip_family;
 mod names;
@@ -32,6 +33,7 @@ mod trace_log;
 
 pub use backup::{Backup, BackupStatus};
 pub use cluster::{RelayCluster, RelayClusterSpec};
+pub use console::{Console, ConsoleGroup, ConsoleOidc, ConsoleRole};
 pub use control_plane::{ControlPlane, OnScaleDown, Spread, Storage};
 pub use ip_family::IpFamily;
 pub use names::{SecretKey, SecretName, condition, reason};

@@ -6,6 +6,7 @@
 //! bootstrapped. Otherwise adding one node would restart all of them.
 mod backup;
 mod config;
+mod console;
 mod control;
 mod disruption;
 mod files;
@@ -104,10 +105,10 @@ impl Plan {
 pub struct Children {
     /// One account per component. None has access to the Kubernetes API.
     pub service_accounts: Vec<ServiceAccount>,
-    /// The configuration files of both components.
+    /// The configuration files of the components.
     pub config_maps: Vec<ConfigMap>,
-    /// The control plane's headless and client Services, the SMTP Service, and that of the trace
-    /// log if it is published.
+    /// The control plane's headless and client Services, the SMTP Service, and those of the trace
+    /// log and the console if the spec asks for them.
     pub services: Vec<Service>,
     /// A default-deny policy, and one allowing policy per component.
     pub network_policies: Vec<NetworkPolicy>,
@@ -121,6 +122,8 @@ pub struct Children {
     pub autoscaler: Option<HorizontalPodAutoscaler>,
     /// The backups' CronJob, if the spec asks for one.
     pub cron_job: Option<CronJob>,
+    /// The console's Deployment, if the spec asks for one.
+    pub console: Option<Deployment>,
     /// PodMonitors and cert-manager's Certificates.
     pub others: Vec<DynamicObject>,
 }
@@ -128,13 +131,18 @@ pub struct Children {
 /// Builds all objects of a RelayCluster.
 pub fn build(i: &BuildInput<'_>) -> Children {
     let backup = i.cluster.spec().backup.as_ref();
+    let console = i.cluster.spec().console.as_ref();
     Children {
         service_accounts: [names::CONTROL, names::RELAY]
             .into_iter()
             .chain(backup.map(|_| names::BACKUP))
+            .chain(console.map(|_| names::CONSOLE))
             .map(|part| pod::service_account(i.cluster, part))
             .collect(),
-        config_maps: vec![config::control_map(i), config::relay_map(i)],
+        config_maps: [config::control_map(i), config::relay_map(i)]
+            .into_iter()
+            .chain(console.map(|c| console::config_map(i, c)))
+            .collect(),
         services: services::all(i.cluster),
         network_policies: network::all(i.cluster),
         disruption_budgets: disruption::all(i.cluster),
@@ -142,6 +150,7 @@ pub fn build(i: &BuildInput<'_>) -> Children {
         deployment: relay::deployment(i),
         autoscaler: scaling::autoscaler(i.cluster),
         cron_job: backup.map(|b| backup::cron_job(i, b)),
+        console: console.map(|c| console::deployment(i, c)),
         others: issuing::certificates(i)
             .into_iter()
             .chain(monitoring::pod_monitor(i))
@@ -163,6 +172,7 @@ impl Children {
             deployment,
             autoscaler,
             cron_job,
+            console,
             others,
         } = self;
         all.extend(service_accounts.iter().map(dynamic));
@@ -175,6 +185,7 @@ impl Children {
         all.push(dynamic(deployment));
         all.extend(autoscaler.iter().map(dynamic));
         all.extend(cron_job.iter().map(dynamic));
+        all.extend(console.iter().map(dynamic));
         all
     }
 }

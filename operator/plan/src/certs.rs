@@ -52,6 +52,8 @@ pub enum WorkloadRole {
     Operator,
     /// Scheduled backups.
     Backup,
+    /// The web console.
+    Console,
 }
 
 impl WorkloadRole {
@@ -62,6 +64,7 @@ impl WorkloadRole {
             Self::Relay => "relay",
             Self::Operator => "operator",
             Self::Backup => "backup",
+            Self::Console => "console",
         }
     }
 }
@@ -114,13 +117,17 @@ pub fn workloads(names: &Names, ordinals: u32) -> Vec<Workload> {
     all
 }
 
-/// Returns [`workloads`], and the backups' workload if the spec schedules any.
+/// Returns [`workloads`], and those of the backups and the console if the spec has them.
 pub fn workloads_of(cluster: &ValidCluster, ordinals: u32) -> Vec<Workload> {
     let names = cluster.names();
     let mut all = workloads(names, ordinals);
     if cluster.spec().backup.is_some() {
         let (name, secret) = (names.backup(), names.backup_identity());
         all.push(workload(names, WorkloadRole::Backup, name, secret, "tls"));
+    }
+    if cluster.spec().console.is_some() {
+        let (name, secret) = (names.console(), names.console_identity());
+        all.push(workload(names, WorkloadRole::Console, name, secret, "tls"));
     }
     all
 }

@@ -8,7 +8,8 @@ pub const CLUSTER_LABEL: &str = "sealane.io/cluster";
 pub const LABEL_NAME: &str = "app.kubernetes.io/name";
 /// The label for the instance, whose value is the RelayCluster's name.
 pub const LABEL_INSTANCE: &str = "app.kubernetes.io/instance";
-/// The label for the component: [`CONTROL`], [`RELAY`], [`BACKUP`] or [`CERTIFICATES`].
+/// The label for the component: [`CONTROL`], [`RELAY`], [`BACKUP`], [`CONSOLE`] or
+/// [`CERTIFICATES`].
 pub const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 /// Value of [`LABEL_NAME`] on everything but the operator itself.
 pub const PRODUCT: &str = "sealane";
@@ -26,6 +27,8 @@ pub const CONTROL: &str = "control-plane";
 pub const RELAY: &str = "relay-node";
 /// The component name of scheduled backups.
 pub const BACKUP: &str = "backup";
+/// The component name of the web console.
+pub const CONSOLE: &str = "console";
 /// The component name of the certificate Secrets, which several components use.
 pub const CERTIFICATES: &str = "certificates";
 /// Label of the operator's own pods, which NetworkPolicies let in.
@@ -50,6 +53,8 @@ pub const SMTPS_RELAY_PORT: u16 = 2466;
 pub const HTTPS_PORT: u16 = 2443;
 /// The container port on which the control plane publishes the trace log.
 pub const TRACE_PORT: u16 = 8443;
+/// The container port of the web console.
+pub const CONSOLE_PORT: u16 = 8443;
 
 /// Names of one RelayCluster's objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -170,6 +175,20 @@ impl Names {
     /// Secret with the identity of backups: tls.crt, tls.key, ca.crt.
     pub fn backup_identity(&self) -> String {
         format!("{}-backup-identity", self.cluster)
+    }
+
+    /// The name of the console's Deployment, Service, ServiceAccount and NetworkPolicy, and the name
+    /// in its identity.
+    pub fn console(&self) -> String {
+        format!("{}-console", self.cluster)
+    }
+    /// ConfigMap of the console.
+    pub fn console_config(&self) -> String {
+        format!("{}-console-config", self.cluster)
+    }
+    /// Secret with the identity of the console: tls.crt, tls.key, ca.crt.
+    pub fn console_identity(&self) -> String {
+        format!("{}-console-identity", self.cluster)
     }
 
     /// The name of the Secret with the CA (tls.crt and tls.key) and the bundle of trusted CAs

@@ -1,6 +1,7 @@
 //! Validates a RelayCluster, including the checks that the API server's CEL rules cannot express.
 mod acme;
 mod backup;
+mod console;
 mod pod_template;
 pub(crate) mod programs;
 mod trace;
@@ -169,6 +170,9 @@ pub fn validate(c: &RelayCluster) -> Result<ValidCluster, Vec<SpecError>> {
     }
     if let Some(b) = &c.spec.backup {
         backup::check(&mut e, b);
+    }
+    if let Some(spec) = &c.spec.console {
+        console::check(&mut e, spec);
     }
     trace::check(&mut e, &c.spec);
     e.check(

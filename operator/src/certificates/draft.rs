@@ -144,6 +144,7 @@ impl<'a> Draft<'a> {
                 WorkloadRole::Relay => Role::Relay,
                 WorkloadRole::Operator => Role::Operator,
                 WorkloadRole::Backup => Role::Backup,
+                WorkloadRole::Console => Role::Console,
             },
             name: w.name.clone(),
         };

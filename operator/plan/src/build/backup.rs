@@ -18,8 +18,6 @@ use k8s_openapi::{
 };
 use sealane_crd::Backup;
 
-/// Path of the admin command line in the image.
-const PROGRAM: &str = "/usr/local/bin/sealane";
 /// Mount path of the volume for the backups.
 const BACKUPS: &str = "/var/lib/sealane/backups";
 /// How many more pods a Job starts after its first has failed.
@@ -118,7 +116,7 @@ fn container(i: &BuildInput<'_>, b: &Backup, passphrase_file: &str) -> Container
         // Like the relay nodes, this client is upgraded after the control plane.
         image: Some(i.relay_image.to_owned()),
         image_pull_policy: Some(i.cluster.spec().image_pull_policy.as_str().to_owned()),
-        command: Some(vec![PROGRAM.to_owned()]),
+        command: Some(vec![config::ADMIN_PROGRAM.to_owned()]),
         args: Some(vec![
             "backup".to_owned(),
             "rotate".to_owned(),

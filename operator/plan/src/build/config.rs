@@ -19,6 +19,8 @@ use std::collections::BTreeMap;
 pub(super) const CONTROL_PROGRAM: &str = "/usr/local/bin/control-plane";
 /// Path of the relay-node binary in the image.
 pub(super) const RELAY_PROGRAM: &str = "/usr/local/bin/relay-node";
+/// Path of the admin command line in the image.
+pub(super) const ADMIN_PROGRAM: &str = "/usr/local/bin/sealane";
 /// Mount path of the ConfigMap.
 pub(super) const CONFIG_DIR: &str = "/etc/sealane/config";
 /// Mount path of the Secret with the workload's identity.
@@ -91,19 +93,19 @@ pub(super) fn relay_digest(i: &BuildInput<'_>) -> String {
     digest(&relay(i))
 }
 
-fn digest(config: &Map<String, Value>) -> String {
+pub(super) fn digest(config: &Map<String, Value>) -> String {
     let text = Value::Object(config.clone()).to_string();
     let hash = Sha256::digest(text.as_bytes());
     data_encoding::HEXLOWER.encode(&hash[..16])
 }
 
-fn yaml(config: &Map<String, Value>) -> String {
+pub(super) fn yaml(config: &Map<String, Value>) -> String {
     serde_saphyr::to_string(config).expect("a map of JSON values is YAML")
 }
 
 /// Returns the wildcard address with `port`. That of IPv6 accepts IPv4 clients too, because
 /// `net.ipv6.bindv6only` is off in a pod's network namespace.
-fn any(i: &BuildInput<'_>, port: u16) -> String {
+pub(super) fn any(i: &BuildInput<'_>, port: u16) -> String {
     if i.cluster.spec().ip_families.contains(&IpFamily::IPv6) {
         format!("[::]:{port}")
     } else {
@@ -111,7 +113,7 @@ fn any(i: &BuildInput<'_>, port: u16) -> String {
     }
 }
 
-fn object(fields: Value, more: &BTreeMap<String, Value>) -> Map<String, Value> {
+pub(super) fn object(fields: Value, more: &BTreeMap<String, Value>) -> Map<String, Value> {
     // The operator's fields take precedence, although `validate` already rejects a spec that sets
     // them.
     let mut all: Map<String, Value> = more.clone().into_iter().collect();
@@ -215,11 +217,6 @@ fn relay_with_references(i: &BuildInput<'_>) -> Map<String, Value> {
         .into_iter()
         .map(|l| (l.field.to_owned(), json!(any(i, l.container_port))))
         .collect();
-    // List only the first `copies` nodes, which scaling down never removes. The list thus stays the
-    // same when the control plane is resized, and relays discover the other nodes from these.
-    let control: Vec<String> = (0..s.control_plane.copies)
-        .map(|o| n.control_address(o))
-        .collect();
     let mut ours = json!({
         "name": n.relay(),
         "hostname": r.hostname,
@@ -233,7 +230,7 @@ fn relay_with_references(i: &BuildInput<'_>) -> Map<String, Value> {
             "key": format!("{IDENTITY}/tls.key"),
             "ca": format!("{IDENTITY}/ca.crt"),
         },
-        "controlPlane": control,
+        "controlPlane": seed_addresses(i),
         "bodyBudget": r.body_budget,
         "drainTimeout": format!("{}s", r.drain_seconds),
         "metricsListen": any(i, METRICS_PORT),
@@ -251,6 +248,16 @@ fn relay_with_references(i: &BuildInput<'_>) -> Map<String, Value> {
         ours["certificate"] = std::iter::once(first).chain(others).collect();
     }
     object(ours, &r.config)
+}
+
+/// Returns the addresses of the first `copies` control-plane nodes, which scaling down never removes.
+/// The list thus stays the same when the control plane is resized, and clients discover the other
+/// nodes from these.
+pub(super) fn seed_addresses(i: &BuildInput<'_>) -> Vec<String> {
+    let ordinals = 0..i.cluster.spec().control_plane.copies;
+    ordinals
+        .map(|o| i.cluster.names().control_address(o))
+        .collect()
 }
 
 fn acme_settings(acme: &Acme) -> Value {

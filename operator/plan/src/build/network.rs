@@ -4,7 +4,8 @@ use super::{meta, relay::listeners, selector, selector_labels};
 use crate::{
     ValidCluster,
     names::{
-        BACKUP, CONTROL, GRPC_PORT, LABEL_COMPONENT, METRICS_PORT, OPERATOR_POD, RELAY, TRACE_PORT,
+        BACKUP, CONSOLE, CONSOLE_PORT, CONTROL, GRPC_PORT, LABEL_COMPONENT, METRICS_PORT,
+        OPERATOR_POD, RELAY, TRACE_PORT,
     },
     trace_log,
     validate::url,
@@ -16,6 +17,7 @@ use k8s_openapi::{
     },
     apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
 };
+use sealane_crd::Console;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -27,6 +29,7 @@ pub(super) fn all(c: &ValidCluster) -> Vec<NetworkPolicy> {
     }
     let mut all = vec![deny(c), control(c), relay(c)];
     all.extend(c.spec().backup.as_ref().map(|_| backup(c)));
+    all.extend(c.spec().console.as_ref().map(|spec| console(c, spec)));
     all
 }
 
@@ -150,6 +153,7 @@ fn control(c: &ValidCluster) -> NetworkPolicy {
     let grpc = || Some(vec![port("TCP", GRPC_PORT)]);
     let mut callers = vec![pods(c, CONTROL), pods(c, RELAY), operator(c)];
     callers.extend(c.spec().backup.as_ref().map(|_| pods(c, BACKUP)));
+    callers.extend(c.spec().console.as_ref().map(|_| pods(c, CONSOLE)));
     let admins = c.spec().network_policy.admin_from.iter();
     callers.extend(admins.map(|s| NetworkPolicyPeer {
         pod_selector: Some(s.clone()),
@@ -198,6 +202,39 @@ fn backup(c: &ValidCluster) -> NetworkPolicy {
         ..NetworkPolicySpec::default()
     };
     policy(c, c.names().backup(), BACKUP, spec)
+}
+
+/// Builds the console's policy. A NetworkPolicy cannot name hosts, so the provider's ports are open
+/// at any address. They include 443, because its token endpoint may be on another host.
+fn console(c: &ValidCluster, console: &Console) -> NetworkPolicy {
+    let mut provider = BTreeSet::<u16>::from([443]);
+    provider.extend(url::port(&console.oidc.issuer).ok());
+    provider.extend(&console.egress_ports);
+    let name_server = console.config.get("nameServer");
+    let name_server = name_server.and_then(|value| value.as_str()?.parse::<SocketAddr>().ok());
+    let mut egress = vec![
+        NetworkPolicyEgressRule {
+            to: Some(vec![pods(c, CONTROL)]),
+            ports: Some(vec![port("TCP", GRPC_PORT)]),
+        },
+        NetworkPolicyEgressRule {
+            to: None,
+            ports: Some(provider.into_iter().map(|n| port("TCP", n)).collect()),
+        },
+        dns(name_server.map(|address| address.port()).into_iter()),
+    ];
+    egress.extend(telemetry(c));
+    let browsers = NetworkPolicyIngressRule {
+        from: None,
+        ports: Some(vec![port("TCP", CONSOLE_PORT)]),
+    };
+    let spec = NetworkPolicySpec {
+        pod_selector: Some(selector(c.names(), CONSOLE)),
+        ingress: Some(vec![browsers, metrics(c)]),
+        egress: Some(egress),
+        policy_types: None,
+    };
+    policy(c, c.names().console(), CONSOLE, spec)
 }
 
 /// Builds the relay nodes' policy. All outgoing TCP is allowed, because a route may name any host

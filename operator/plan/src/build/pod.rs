@@ -30,6 +30,7 @@ pub(super) fn service_account(c: &ValidCluster, part: &str) -> ServiceAccount {
     let name = match part {
         names::CONTROL => n.control(),
         names::BACKUP => n.backup(),
+        names::CONSOLE => n.console(),
         _ => n.relay(),
     };
     ServiceAccount {

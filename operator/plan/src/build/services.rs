@@ -2,18 +2,20 @@
 use super::{meta, relay::listeners, selector_labels};
 use crate::{
     ValidCluster,
-    names::{CONTROL, GRPC_PORT, RELAY},
+    names::{CONSOLE, CONTROL, GRPC_PORT, RELAY},
     trace_log,
+    validate::url,
 };
 use k8s_openapi::{
     api::core::v1::{Service, ServicePort, ServiceSpec},
     apimachinery::pkg::util::intstr::IntOrString,
 };
-use sealane_crd::{ClientAddress, ExposeType, TracePublication};
+use sealane_crd::{ClientAddress, Console, ExposeType, ServiceType, TracePublication};
 
 pub(super) fn all(c: &ValidCluster) -> Vec<Service> {
     let mut all = vec![headless(c), client(c), smtp(c)];
     all.extend(trace_log::publication(c.spec()).map(|p| trace(c, p)));
+    all.extend(c.spec().console.as_ref().map(|spec| console(c, spec)));
     all
 }
 
@@ -136,6 +138,32 @@ fn trace(c: &ValidCluster, p: &TracePublication) -> Service {
                 target_port: Some(IntOrString::String("trace".to_owned())),
                 protocol: Some("TCP".to_owned()),
                 ..ServicePort::default()
+            }]),
+            ..public_spec(c)
+        }),
+        status: None,
+    }
+}
+
+/// Builds the console's Service, on the port of its URL.
+fn console(c: &ValidCluster, spec: &Console) -> Service {
+    let mut metadata = meta(c, c.names().console(), CONSOLE);
+    metadata.annotations = (!spec.annotations.is_empty()).then(|| spec.annotations.clone());
+    let balanced = spec.service_type == ServiceType::LoadBalancer;
+    Service {
+        metadata,
+        spec: Some(ServiceSpec {
+            type_: Some(spec.service_type.as_str().to_owned()),
+            selector: Some(selector_labels(c.names(), CONSOLE)),
+            // The console limits the connections of each client address, so it has to see them.
+            external_traffic_policy: balanced.then(|| "Local".to_owned()),
+            ports: Some(vec![ServicePort {
+                name: Some("https".to_owned()),
+                port: url::port(&spec.url).expect("the spec is validated").into(),
+                target_port: Some(IntOrString::String("https".to_owned())),
+                protocol: Some("TCP".to_owned()),
+                app_protocol: Some("https".to_owned()),
+                node_port: None,
             }]),
             ..public_spec(c)
         }),

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 mod backups;
 mod configs;
+mod consoles;
 mod features;
 mod invariants;
 mod templates;
@@ -11,15 +12,18 @@ use crate::validate;
 use sealane_crd::RelayCluster;
 use serde_json::{Value, json};
 
-fn raw(spec: &Value) -> ValidCluster {
-    let c: RelayCluster = serde_json::from_value(json!({
+fn resource(spec: &Value) -> RelayCluster {
+    serde_json::from_value(json!({
         "apiVersion": "sealane.io/v1alpha1",
         "kind": "RelayCluster",
         "metadata": {"name": "mail", "namespace": "mail-system", "uid": "0b7c9f8e-1111-2222-3333-444455556666", "generation": 1},
         "spec": spec,
     }))
-    .unwrap();
-    validate(&c).unwrap()
+    .unwrap()
+}
+
+fn raw(spec: &Value) -> ValidCluster {
+    validate(&resource(spec)).unwrap()
 }
 
 fn minimal() -> Value {

@@ -47,6 +47,12 @@ pub(super) const BACKUP: OwnNames = OwnNames {
     volumes: &["identity", "backups"],
 };
 
+pub(super) const CONSOLE: OwnNames = OwnNames {
+    part: "console",
+    container: crate::names::CONSOLE,
+    volumes: &["config", "identity"],
+};
+
 pub(super) fn check(e: &mut Errors, own: &OwnNames, template: Option<&PodTemplate>) {
     let mut check = |ok: bool, field: &str, reason: &str| {
         e.check(ok, &format!("{}.podTemplate.{field}", own.part), reason);

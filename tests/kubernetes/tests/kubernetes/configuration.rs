@@ -214,6 +214,7 @@ fn examples() -> (Value, Vec<Value>) {
     for page in [
         "docs/kubernetes-configuration.md",
         "docs/kubernetes-backup.md",
+        "docs/console.md",
     ] {
         let page = fs::read_to_string(assets::clone().unwrap().join(page)).unwrap();
         let blocks = page.split("```").filter_map(|b| b.strip_prefix("yaml\n"));

@@ -9,6 +9,7 @@ mod backup;
 mod cert_manager;
 mod chart;
 mod configuration;
+mod console;
 mod image;
 mod install;
 mod kubectl;

@@ -18,7 +18,7 @@ pub(super) fn named(list: &Value, name: &str) -> Value {
     found.cloned().unwrap_or_default()
 }
 
-fn file(spec: &Value, config_map: &str, key: &str) -> Value {
+pub(super) fn file(spec: &Value, config_map: &str, key: &str) -> Value {
     let map = built(spec, &format!("ConfigMap/{config_map}"));
     sealane_yaml::parse(map["data"][key].as_str().unwrap()).unwrap()
 }

@@ -1,0 +1,58 @@
+//! Empties the identity Secrets of workloads that were removed from the spec.
+//!
+//! The operator may not delete Secrets. If one kept its content, and its workload was switched on
+//! again after a CA rotation, its bundle would make the cluster trust the retired CA again.
+use crate::{context::Context, events::CONTROLLER, failure::Failure};
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Api, ResourceExt, api::PostParams};
+use sealane_crd::Issuer;
+use sealane_plan::{ValidCluster, names};
+
+/// Withdraws the console's identity if the spec has no console. Its key is as valuable as an
+/// administrator's, so cert-manager's copy is emptied too. Call this after the Certificate has been
+/// deleted, or cert-manager would issue another.
+pub(crate) async fn withdraw_console(
+    context: &Context,
+    valid: &ValidCluster,
+) -> Result<(), Failure> {
+    if valid.spec().console.is_some() {
+        return Ok(());
+    }
+    let n = valid.names();
+    withdraw(context, valid, &n.console_identity()).await?;
+    if valid.spec().certificates.issuer == Issuer::CertManager {
+        withdraw(context, valid, &n.issued(&n.console())).await?;
+    }
+    Ok(())
+}
+
+/// Empties the Secret `name`, if it exists and belongs to this cluster.
+pub(crate) async fn withdraw(
+    context: &Context,
+    valid: &ValidCluster,
+    name: &str,
+) -> Result<(), Failure> {
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), valid.names().namespace());
+    let found = api.get_opt(name).await;
+    let found = found.map_err(Failure::api(format!("read Secret {name}")))?;
+    let is_ours = |secret: &Secret| secret.labels().contains_key(names::CLUSTER_LABEL);
+    let Some(mut secret) = found.filter(is_ours) else {
+        return Ok(());
+    };
+    let before = secret.data.take();
+    // The API server requires that a Secret of this type keeps its entries.
+    if secret.type_.as_deref() == Some("kubernetes.io/tls") {
+        let mut entries = before.clone().unwrap_or_default();
+        entries.values_mut().for_each(|value| value.0.clear());
+        secret.data = Some(entries);
+    }
+    if secret.data != before {
+        let post = PostParams {
+            field_manager: Some(CONTROLLER.to_owned()),
+            ..PostParams::default()
+        };
+        let written = api.replace(name, &post, &secret).await;
+        written.map_err(Failure::api(format!("write Secret {name}")))?;
+    }
+    Ok(())
+}
