@@ -1,5 +1,6 @@
 //! A parsed statement: the facts about a message, and those about each of its recipients.
-use sealane_evidence::statement::lines;
+use sealane_evidence::{Covered, statement::lines};
+use sealane_wire::PICKUP_PROTECTION;
 
 /// The "name: value" lines about the message or about one recipient.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -10,6 +11,11 @@ impl Section {
     pub fn get(&self, name: &str) -> &str {
         let found = self.lines().find(|(n, _)| *n == name);
         found.map_or("", |(_, value)| value)
+    }
+
+    /// Whether the message was kept for this recipient to pick up, and not sent by mail.
+    pub fn is_pickup(&self) -> bool {
+        self.get("protection") == PICKUP_PROTECTION
     }
 
     /// Returns the values of all lines with this name.
@@ -55,6 +61,11 @@ impl Statement {
             section.0.push((name.to_owned(), value.to_owned()));
         }
         parsed
+    }
+
+    /// Whether the statement has hashes of the whole message, with which a copy can be compared.
+    pub fn has_hashes(&self) -> bool {
+        Covered::from_field(self.message.get("relay-trace")).is_some_and(|c| c.is_whole())
     }
 
     /// Returns the attachments that were recorded.
