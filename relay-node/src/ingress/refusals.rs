@@ -104,7 +104,11 @@ pub(super) fn path<'a>(command: &'a str, verb: &str) -> Option<&'a str> {
     }
     let rest = rest.split_once(':')?.1.trim_start();
     Some(match rest.strip_prefix('<') {
-        Some(inner) => inner.rsplit_once('>').map_or(inner, |(path, _)| path),
+        Some(inner) => {
+            // A parameter may have angle brackets too, as `AUTH=<>` does (RFC 4954 section 5).
+            let split = inner.split_once("> ").or_else(|| inner.rsplit_once('>'));
+            split.map_or(inner, |(path, _)| path)
+        }
         None => rest.split(' ').next().unwrap_or_default(),
     })
 }
@@ -118,6 +122,7 @@ mod tests {
         for (command, expected) in [
             ("MAIL FROM:<a@b.example> SIZE=5", Some("a@b.example")),
             ("mail from: a@b.example SIZE=5", Some("a@b.example")),
+            ("MAIL FROM:<a@b.example> AUTH=<>", Some("a@b.example")),
             ("MAIL FROM:<>", Some("")),
             ("MAIL FROM:<a@b.example", Some("a@b.example")),
             ("MAIL", None),
