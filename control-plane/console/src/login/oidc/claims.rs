@@ -19,6 +19,9 @@ pub(super) fn are_complete(config: &OidcConfig, claims: &Value) -> bool {
 /// is known by their `subject`.
 pub(super) fn account(config: &OidcConfig, subject: &str, sources: &[Value]) -> Account {
     let name = sources.iter().find_map(|c| name(c, &config.name_claim));
+    // A person could otherwise enter a colleague's address, and appear as them in the audit log.
+    let is_unverified = config.name_claim == "email" && sources.iter().any(has_unverified_email);
+    let name = name.filter(|_| !is_unverified);
     let groups = sources.iter().find_map(|c| find(c, &config.groups_claim));
     Account {
         name: name.unwrap_or(subject).to_owned(),
@@ -26,13 +29,12 @@ pub(super) fn account(config: &OidcConfig, subject: &str, sources: &[Value]) -> 
     }
 }
 
-fn name<'a>(claims: &'a Value, claim: &str) -> Option<&'a str> {
-    // A person could otherwise enter a colleague's address, and appear as them in the audit log.
+fn has_unverified_email(claims: &Value) -> bool {
     let verified = &claims["email_verified"];
-    let is_unverified = verified.as_bool() == Some(false) || verified.as_str() == Some("false");
-    if claim == "email" && is_unverified {
-        return None;
-    }
+    verified.as_bool() == Some(false) || verified.as_str() == Some("false")
+}
+
+fn name<'a>(claims: &'a Value, claim: &str) -> Option<&'a str> {
     let name = find(claims, claim)?.as_str();
     name.filter(|name| !name.trim().is_empty())
 }
@@ -81,6 +83,19 @@ mod tests {
             assert_eq!(read(claim, claims).groups.unwrap(), ["a"], "{claim}");
         }
         assert_eq!(read("groups", json!({ "groups": null })).groups, None);
+    }
+
+    #[test]
+    fn an_address_is_unverified_if_either_source_says_so() {
+        let config = json!({ "issuer": "", "clientId": "" });
+        let config: OidcConfig = serde_json::from_value(config).unwrap();
+        let mut sources = [
+            json!({ "email": "a@b" }),
+            json!({ "email": "a@b", "email_verified": false }),
+        ];
+        assert_eq!(account(&config, "u1", &sources).name, "u1");
+        sources.reverse();
+        assert_eq!(account(&config, "u1", &sources).name, "u1");
     }
 
     #[test]
