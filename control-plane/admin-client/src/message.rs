@@ -1,4 +1,5 @@
 //! What a message's history means: the state of each recipient, and the [`timeline`] of events.
+pub mod period;
 pub mod timeline;
 
 use crate::tls;

@@ -1,7 +1,6 @@
 //! `sealane message`: the history of a message, both while it is queued and afterwards.
 mod forget;
 pub(crate) mod list;
-mod period;
 mod refusal;
 
 use crate::{

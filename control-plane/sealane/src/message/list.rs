@@ -1,5 +1,4 @@
 //! `sealane message list`: the search over queued, finished and refused mail.
-use super::period;
 use crate::{
     Connection, Output,
     connect::{call_error, missing_shards, report_gaps},
@@ -8,6 +7,7 @@ use crate::{
 };
 use clap::Args;
 use sealane_admin::messages_csv;
+use sealane_admin_client::message::period;
 use sealane_wire::v1::{self, MailState};
 use serde_json::{Value, json};
 

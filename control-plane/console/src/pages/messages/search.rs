@@ -1,12 +1,11 @@
 //! The conditions of a search, as they are in the URL and in the form.
 use super::labels::{Badge, Choice};
 use crate::ui;
-use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+use jiff::Timestamp;
+use sealane_admin_client::message::period;
 use sealane_wire::v1::{self, MailState};
 use serde::Deserialize;
 use tonic::Status;
-
-const DAY_MS: u64 = 86_400_000;
 
 /// The parameters in the URL. They have the meaning of the flags of `sealane message list`.
 #[derive(Clone, Default, Deserialize)]
@@ -19,7 +18,7 @@ pub(super) struct Search {
     pub(super) submitter: String,
     pub(super) client: String,
     pub(super) state: String,
-    /// A time with an offset, which the script sends, or else a day or a time in UTC.
+    /// A time with an offset, which the script sends, or anything else that `--since` takes.
     pub(super) since: String,
     /// Like `since`. A day is included, and a time is not.
     pub(super) until: String,
@@ -58,7 +57,7 @@ impl Search {
             return Err(Status::invalid_argument(mistake));
         }
         let (Some(since_ms), Some(until_ms)) = (self.since_ms(), self.until_ms()) else {
-            let mistake = "since, until: write 2026-03-01 or 2026-03-01T14:30Z, after 1970";
+            let mistake = "since, until: write 2h, 2026-03-01 or 2026-03-01T14:30Z";
             return Err(Status::invalid_argument(mistake));
         };
         if until_ms > 0 && until_ms <= since_ms {
@@ -79,27 +78,20 @@ impl Search {
     }
 
     pub(super) fn since_ms(&self) -> Option<u64> {
-        parse_time(&self.since, 0)
+        parse_time(&self.since, period::since)
     }
 
     pub(super) fn until_ms(&self) -> Option<u64> {
-        parse_time(&self.until, DAY_MS)
+        parse_time(&self.until, period::until)
     }
 }
 
-/// Returns milliseconds since 1970, or 0 for an empty text. `into_day_ms` is added to a bare day.
-fn parse_time(text: &str, into_day_ms: u64) -> Option<u64> {
-    if text.is_empty() {
-        return Some(0);
+/// Returns milliseconds since 1970, or 0 for an empty text.
+fn parse_time(text: &str, parse: fn(&str) -> Result<u64, String>) -> Option<u64> {
+    match text {
+        "" => Some(0),
+        text => parse(text).ok(),
     }
-    let in_utc = || {
-        TimeZone::UTC
-            .to_timestamp(text.parse::<DateTime>().ok()?)
-            .ok()
-    };
-    let at = text.parse::<Timestamp>().ok().or_else(in_utc)?;
-    let added_ms = if text.contains(':') { 0 } else { into_day_ms };
-    Some(u64::try_from(at.as_millisecond()).ok()? + added_ms)
 }
 
 /// The values of the form's fields.

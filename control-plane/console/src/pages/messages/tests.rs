@@ -33,6 +33,7 @@ fn a_day_is_included_and_a_time_keeps_its_offset() {
     assert_eq!(filter.until_ms, MARCH_MS + 24 * HOUR_MS);
     let filter = parse("until=2026-03-01T00:00%2B01:00").filter().unwrap();
     assert_eq!((filter.since_ms, filter.until_ms), (0, MARCH_MS - HOUR_MS));
+    assert!(parse("since=2h").filter().unwrap().since_ms > 0);
     let form = SearchForm::new(parse("until=2026-03-01"));
     assert_eq!(form.until.day, "2026-03-01");
     assert_eq!(form.until.instant, "2026-03-02T00:00:00Z");

@@ -1,21 +1,20 @@
-//! The times that `--since` and `--until` take.
-use crate::show::now_ms;
+//! The times that begin and end the period of a search.
 use jiff::{
     Timestamp,
     civil::{Date, DateTime},
     tz::TimeZone,
 };
-use sealane_runtime::config::ConfigSpan;
+use sealane_runtime::{config::ConfigSpan, world::now_ms};
 
 const DAY_MS: u64 = 86_400_000;
 
 /// Parses the start of a period into Unix milliseconds.
-pub(super) fn since(text: &str) -> Result<u64, String> {
+pub fn since(text: &str) -> Result<u64, String> {
     parse(text, now_ms()).map(|(start_ms, _)| start_ms)
 }
 
 /// Parses the exclusive end of a period into Unix milliseconds. A day is included as a whole.
-pub(super) fn until(text: &str) -> Result<u64, String> {
+pub fn until(text: &str) -> Result<u64, String> {
     // In a request, 0 means that there is no end.
     parse(text, now_ms()).map(|(start_ms, length_ms)| (start_ms + length_ms).max(1))
 }
