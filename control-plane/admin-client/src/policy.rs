@@ -1,25 +1,24 @@
 //! Reads, explains and changes the cluster's policy.
 mod draft;
-mod edit;
 mod expiry;
 pub mod explain;
 pub mod history;
 mod password;
 
 pub use draft::{Draft, DraftError, Scope};
-pub use edit::{Edit, EditError, edit};
 pub use expiry::expiring;
 pub use password::verifier;
 
 use sealane_admin::{CallError, Cluster, NODE_TIMEOUT, NodeChannel};
 use sealane_policy::{
-    MAX_POLICY, MAX_RESPONSE_BYTES, document_key, hide_passwords, hide_verifiers, to_yaml,
+    MAX_POLICY, MAX_RESPONSE_BYTES, document_key, hide_passwords, hide_private_keys,
+    hide_verifiers, to_yaml,
 };
 use sealane_wire::v1::{self, policy_client::PolicyClient};
 use std::time::Duration;
 use tonic::Code;
 
-/// A document as YAML for display, without passwords and verifiers.
+/// A document as YAML for display, without passwords, verifiers and private keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RedactedDocument {
     /// The document's kind and name, such as "Domain/a.example".
@@ -80,6 +79,7 @@ pub async fn owners(cluster: &Cluster) -> Result<v1::PolicyOwners, CallError> {
 pub fn redacted(mut documents: Vec<v1::Document>) -> Vec<RedactedDocument> {
     hide_passwords(&mut documents);
     hide_verifiers(&mut documents);
+    documents.iter_mut().for_each(hide_private_keys);
     let format = |document: &v1::Document| RedactedDocument {
         key: document_key(document),
         yaml: to_yaml(std::slice::from_ref(document)),

@@ -50,6 +50,11 @@ impl Draft {
         !self.passwords.is_empty()
     }
 
+    /// Returns the number of passwords that [`Self::into_documents`] has to hash.
+    pub fn password_count(&self) -> usize {
+        self.passwords.len()
+    }
+
     /// Replaces the passwords with verifiers, and checks the size. A password that has not changed
     /// keeps its `stored` verifier. This blocks for about 50 ms per password and CPU.
     pub fn into_documents(self, stored: &[v1::Document]) -> Result<Vec<v1::Document>, DraftError> {

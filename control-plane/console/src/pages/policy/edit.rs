@@ -11,10 +11,10 @@ use data_encoding::HEXLOWER;
 use http::StatusCode;
 use sealane_admin::{CallError, access::Ability};
 use sealane_admin_client::{
-    policy::{self, Edit, EditError, Scope, history},
+    policy::{self, Draft, DraftError, Scope, history},
     unreached,
 };
-use sealane_policy::{HIDDEN, parse_with_passwords, stored_key, stored_verifier};
+use sealane_policy::{HIDDEN, PolicyError, stored_key, stored_verifier};
 use sealane_runtime::blocking;
 use sealane_wire::v1::{self, document::Kind};
 use serde::Deserialize;
@@ -57,7 +57,25 @@ struct Message {
 enum Outcome {
     Previewed(Changes),
     Applied { revision: u64 },
+}
+
+/// Why a text has had no effect, or perhaps none.
+#[derive(Debug, thiserror::Error)]
+enum EditError {
+    #[error(transparent)]
+    Invalid(#[from] PolicyError),
+    #[error(transparent)]
+    Draft(#[from] DraftError),
+    #[error(
+        "It has more than {} passwords. Use sealane policy apply.",
+        MAX_PASSWORDS
+    )]
     TooManyPasswords,
+    #[error("the policy has changed since this text was loaded")]
+    Conflict,
+    /// The cluster refused the change, or did not answer.
+    #[error(transparent)]
+    Call(CallError),
 }
 
 pub(super) async fn open(visit: Visit, Query(named): Query<Named>) -> Result<Response, StatusPage> {
@@ -87,19 +105,15 @@ pub(super) async fn submit(visit: Visit, form: Form) -> Result<Response, StatusP
             return Ok(visit.redirect("/policy/history", Tone::Good, notice));
         }
         Ok(Outcome::Previewed(changes)) => editor.show_preview(changes),
-        Ok(Outcome::TooManyPasswords) => editor.show_mistake(format!(
-            "It has more than {MAX_PASSWORDS} passwords. Use sealane policy apply."
-        )),
         Err(EditError::Conflict) => {
             let meanwhile = Box::pin(history::diff(&visit.cluster, revision, None)).await;
             editor.show_conflict(meanwhile.ok())
         }
-        Err(EditError::Invalid(error)) => editor.show_mistake(error.to_string()),
-        Err(EditError::Draft(error)) => editor.show_mistake(error.to_string()),
         Err(EditError::Call(CallError::Refused(status))) => {
             editor.show_mistake(unreached::cause(&status))
         }
         Err(EditError::Call(error)) => editor.show_outage(&error),
+        Err(mistake) => editor.show_mistake(mistake.to_string()),
     };
     Ok((status, visit.page(&editor.title, &editor)).into_response())
 }
@@ -134,22 +148,24 @@ impl Editor {
             return Err(EditError::Conflict);
         }
         let text = with_stored_verifier(&self.yaml, find(&base, &self.key).ok());
-        let parsed = blocking::in_place(|| parse_with_passwords(text.as_bytes(), "policy"));
-        let (documents, passwords) = parsed?;
-        if passwords.len() > MAX_PASSWORDS {
-            return Ok(Outcome::TooManyPasswords);
+        let draft = blocking::in_place(|| Draft::parse(text.as_bytes(), "policy"))?;
+        if draft.password_count() > MAX_PASSWORDS {
+            return Err(EditError::TooManyPasswords);
         }
         let scope = match self.key.as_str() {
             "" => Scope::Nothing,
             key => Scope::Document(key.to_owned()),
         };
-        let edit = Edit {
-            text,
-            scope,
-            revision: self.revision,
+        let request = v1::PolicyApplyRequest {
             dry_run,
+            ..draft.into_request(&base, &scope)?
         };
-        let reply = Box::pin(policy::edit(&visit.cluster, &edit)).await?;
+        let documents = request.documents.clone();
+        let reply = match Box::pin(policy::apply(&visit.cluster, request)).await {
+            Ok(reply) => reply,
+            Err(error) if policy::is_conflict(&error) => return Err(EditError::Conflict),
+            Err(error) => return Err(EditError::Call(error)),
+        };
         Ok(if dry_run {
             Outcome::Previewed(Changes::new(&reply, &base.documents, &documents))
         } else {
