@@ -7,6 +7,7 @@ pub(crate) mod layout;
 mod live;
 mod status_page;
 
+pub(crate) use input::matcher;
 pub use input::{Form, Query};
 pub use status_page::StatusPage;
 

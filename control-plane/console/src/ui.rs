@@ -2,6 +2,7 @@
 //! `templates/ui.html`.
 //!
 //! A template inserts each of these as `{{ value }}`. None needs the filter `safe`.
+mod choice;
 mod diff;
 mod gaps;
 mod pager;
@@ -11,6 +12,7 @@ mod text;
 mod time;
 mod time_series;
 
+pub(crate) use choice::Choice;
 pub use diff::Diff;
 pub use gaps::Gaps;
 pub use pager::Pager;

@@ -3,6 +3,7 @@ use super::StatusPage;
 use axum::extract::FromRequestParts;
 use http::request::Parts;
 use openidconnect::url::form_urlencoded;
+use sealane_admin_client::dns::stored;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
@@ -30,6 +31,16 @@ fn parse_query<T: DeserializeOwned>(query: &str) -> Result<T, StatusPage> {
         }
     }
     serde_urlencoded::from_str(&given.finish()).map_err(|e| StatusPage::bad_request(e.to_string()))
+}
+
+/// Returns a test for whether a text contains the search term, in any case. A domain may be given in
+/// Unicode.
+pub(crate) fn matcher(term: &str) -> impl Fn(&str) -> bool + use<> {
+    let terms = [term.to_lowercase(), stored(term)];
+    move |text: &str| {
+        let text = text.to_lowercase();
+        terms.iter().any(|term| text.contains(term.as_str()))
+    }
 }
 
 /// The fields of a POST request, as they were sent. A browser sends a line break as CRLF.

@@ -3,7 +3,7 @@
 //! The page of one domain is the only one of the console that queries DNS.
 use super::policy::current;
 use crate::{
-    page::{Query, StatusPage, Visit},
+    page::{Query, StatusPage, Visit, matcher},
     ui::{Paging, Tone, url},
 };
 use askama::Template;
@@ -76,8 +76,8 @@ fn records_url(domain: &str) -> String {
 async fn list(visit: Visit, Query(search): Query<Search>) -> Result<Response, StatusPage> {
     visit.require(Ability::SeePolicy)?;
     let mut names = dns::domains(&current(&visit).await?);
-    let term = dns::stored(&search.q);
-    names.retain(|name| name.contains(&term));
+    let is_match = matcher(&search.q);
+    names.retain(|name| is_match(name));
     let paging = Paging::cut(
         &mut names,
         search.page,

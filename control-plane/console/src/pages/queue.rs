@@ -8,8 +8,10 @@ mod tests;
 
 pub(super) use action::ActionButton;
 
-use super::messages::labels::Choice;
-use crate::page::{Query, StatusPage, Visit};
+use crate::{
+    page::{Query, StatusPage, Visit},
+    ui::Choice,
+};
 use askama::Template;
 use axum::{
     Router,

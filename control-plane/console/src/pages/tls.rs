@@ -6,7 +6,7 @@ mod reports;
 use crate::page::{Query, StatusPage, Visit};
 use axum::{Router, response::Response, routing::get};
 use sealane_admin::access::Ability;
-use sealane_admin_client::{dns::stored, tls};
+use sealane_admin_client::tls;
 use sealane_runtime::world::now_ms;
 use serde::Deserialize;
 
@@ -25,18 +25,6 @@ struct Search {
     page: Option<usize>,
     /// Only the list of partners has one.
     period: partners::Period,
-}
-
-impl Search {
-    /// Returns a test for whether a text contains the search term, in any case. A domain may be
-    /// given in Unicode.
-    fn matcher(&self) -> impl Fn(&str) -> bool + use<> {
-        let terms = [self.q.to_lowercase(), stored(&self.q)];
-        move |text: &str| {
-            let text = text.to_lowercase();
-            terms.iter().any(|term| text.contains(term.as_str()))
-        }
-    }
 }
 
 async fn list_partners(visit: Visit, Query(search): Query<Search>) -> Result<Response, StatusPage> {

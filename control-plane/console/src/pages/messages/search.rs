@@ -1,6 +1,6 @@
 //! The conditions of a search, as they are in the URL and in the form.
-use super::labels::{Badge, Choice};
-use crate::ui;
+use super::labels::Badge;
+use crate::ui::{self, Choice};
 use jiff::Timestamp;
 use sealane_admin_client::message::period;
 use sealane_wire::v1::{self, MailState};

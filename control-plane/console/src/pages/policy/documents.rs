@@ -1,13 +1,12 @@
 //! The list of documents, and the page of one.
 use super::{current, document_url, find, ownership::Ownership, redacted_yaml};
 use crate::{
-    page::{Query, StatusPage, Visit},
+    page::{Query, StatusPage, Visit, matcher},
     ui::{Count, Paging, url},
 };
 use askama::Template;
 use axum::response::Response;
 use sealane_admin::access::Ability;
-use sealane_admin_client::dns::stored;
 use sealane_policy::{document_key, stored_key};
 use sealane_wire::v1;
 use serde::Deserialize;
@@ -101,13 +100,8 @@ impl DocumentsPage {
         let mut keys: Vec<String> = policy.documents.iter().map(document_key).collect();
         keys.sort_unstable();
         let kinds = count_kinds(&keys, &search.kind);
-        // The second term finds a domain that was typed in Unicode.
-        let terms = [search.q.to_lowercase(), stored(&search.q)];
-        keys.retain(|key| {
-            let lower = key.to_lowercase();
-            (search.kind.is_empty() || split(key).0 == search.kind)
-                && terms.iter().any(|term| lower.contains(term.as_str()))
-        });
+        let is_match = matcher(&search.q);
+        keys.retain(|key| (search.kind.is_empty() || split(key).0 == search.kind) && is_match(key));
         let filters = [("q", search.q.as_str()), ("kind", search.kind.as_str())];
         let paging = Paging::cut(&mut keys, search.page, "/policy", &filters);
         let rows = keys.iter().map(|key| Row {

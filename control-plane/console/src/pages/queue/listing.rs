@@ -2,8 +2,8 @@
 use super::{ActionButton, LIST_PATH};
 use crate::{
     page::StatusPage,
-    pages::messages::labels::{Badge, Choice, counted, message_url, others, sender},
-    ui::{self, Gaps, Time},
+    pages::messages::labels::{Badge, counted, message_url, others, sender},
+    ui::{self, Choice, Gaps, Time},
 };
 use askama::Template;
 use sealane_admin_client::queue::{destination, reason_name, wait_reason};

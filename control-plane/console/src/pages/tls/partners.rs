@@ -1,6 +1,9 @@
 //! What the hosts of each destination proved in past deliveries.
 use super::Search;
-use crate::ui::{Count, Gaps, Paging, Tone};
+use crate::{
+    page::matcher,
+    ui::{Choice, Count, Gaps, Paging, Tone},
+};
 use askama::Template;
 use sealane_admin_client::tls::{
     partners::{Partner, Summary, Verification},
@@ -41,7 +44,7 @@ impl Period {
             Self::Month => ("month", "The last 30 days"),
         };
         Choice {
-            value,
+            value: value.to_owned(),
             label,
             is_selected: self == selected,
         }
@@ -59,12 +62,6 @@ pub(super) struct PartnersPage {
     paging: Paging,
 }
 
-struct Choice {
-    value: &'static str,
-    label: &'static str,
-    is_selected: bool,
-}
-
 struct Row {
     domain: String,
     tone: Tone,
@@ -76,14 +73,12 @@ struct Row {
 impl PartnersPage {
     /// Lists the partners that match, those with the most mail first.
     pub(super) fn new(summary: Summary, search: Search) -> Self {
-        let (mut partners, is_match) = (summary.partners, search.matcher());
+        let (mut partners, is_match) = (summary.partners, matcher(&search.q));
         partners.retain(|p| is_match(&p.domain) || p.deliveries.iter().any(|d| is_match(&d.host)));
         partners.sort_by_cached_key(|partner| Reverse(partner.messages()));
         let period = search.period;
-        let filters = [
-            ("q", search.q.as_str()),
-            ("period", period.choice(period).value),
-        ];
+        let selected = period.choice(period).value;
+        let filters = [("q", search.q.as_str()), ("period", selected.as_str())];
         let paging = Paging::cut(&mut partners, search.page, PATH, &filters);
         Self {
             words: search.q,

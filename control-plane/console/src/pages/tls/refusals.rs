@@ -1,6 +1,9 @@
 //! The clients that were refused because they lack working TLS.
 use super::Search;
-use crate::ui::{Count, Paging, Time};
+use crate::{
+    page::matcher,
+    ui::{Count, Paging, Time},
+};
 use askama::Template;
 use sealane_wire::v1;
 use std::cmp::Reverse;
@@ -24,7 +27,7 @@ struct Row {
 impl RefusalsPage {
     /// Lists the clients that match, the latest first.
     pub(super) fn new(mut clients: Vec<v1::TlsRefusal>, search: Search) -> Self {
-        let is_match = search.matcher();
+        let is_match = matcher(&search.q);
         clients.retain(|c| is_match(&c.network) || is_match(&c.helo) || is_match(&c.sender));
         clients.sort_by_key(|client| Reverse(client.last_ms));
         let paging = Paging::cut(&mut clients, search.page, PATH, &[("q", search.q.as_str())]);

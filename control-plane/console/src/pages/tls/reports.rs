@@ -1,6 +1,9 @@
 //! The TLS reports (RFC 8460) that others sent about our domains.
 use super::Search;
-use crate::ui::{Count, Paging, Tone};
+use crate::{
+    page::matcher,
+    ui::{Count, Paging, Tone},
+};
 use askama::Template;
 use sealane_admin_client::tls::reports::{causes, date, failed, kind};
 use sealane_wire::v1;
@@ -33,7 +36,7 @@ impl ReportsPage {
     pub(super) fn new(mut reports: Vec<v1::ReceivedTlsReport>, search: Search) -> Self {
         reports.sort_by_key(|report| Reverse(report.day));
         let mut rows: Vec<Row> = reports.iter().flat_map(rows_of).collect();
-        let is_match = search.matcher();
+        let is_match = matcher(&search.q);
         rows.retain(|row| is_match(&row.domain) || is_match(&row.reporter));
         let paging = Paging::cut(&mut rows, search.page, PATH, &[("q", search.q.as_str())]);
         Self {
