@@ -46,6 +46,8 @@ pub async fn fetch(
     id: MessageId,
     recipient: &str,
 ) -> Result<Fetched, FetchError> {
+    let without_dot = recipient.strip_suffix('.').filter(|r| r.contains('@'));
+    let recipient = without_dot.unwrap_or(recipient);
     let request = v1::OpenEvidenceRequest {
         id: id.to_string(),
         recipient: recipient.to_owned(),

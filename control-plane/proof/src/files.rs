@@ -36,6 +36,11 @@ pub(crate) fn of_outcome(number: usize) -> [String; 4] {
     ]
 }
 
+/// Returns the file name of receipt `number`.
+pub(crate) fn of_receipt(number: usize) -> String {
+    format!("receipt-{number}.json")
+}
+
 /// Whether a page links to a file of this name.
 pub(crate) fn has(page: &str, name: &str) -> bool {
     page.contains(&format!("<a download=\"{name}\""))

@@ -2,17 +2,19 @@
 mod certified;
 mod rows;
 
-pub use certified::Receipt;
+pub use certified::{CertifiedAnswer, Receipt};
 
 use crate::{
     Attachment, Section, Statement,
     files::{self, File},
+    statement::certified_status,
 };
 use askama::Template;
 use certified::Acceptance;
 use rows::{Row, date};
 use sealane_content::timestamp::Timestamp;
 use sealane_evidence::{PublicKey, SigningKey, outcome::Stamped};
+use sealane_letters::CertifiedStatus;
 
 /// The shell commands with which the page tells its reader to verify it.
 pub(crate) const CHECK_PAGE: &str = include_str!("../templates/check-page.txt");
@@ -137,9 +139,29 @@ fn title(statement: &Statement) -> &'static str {
     match (count(&["delivered"]), count(&["failed", "expired"])) {
         (0, _) if count(&["waiting"]) > 0 => "Proof of submission: not delivered yet",
         (0, 0) => "Proof of submission: not delivered",
-        (0, _) => "Proof of failed delivery",
+        (0, _) => failure_title(statement),
         (delivered, _) if delivered < states.len() => "Proof of delivery to some recipients",
         _ => DELIVERED,
+    }
+}
+
+/// Returns the title for a message that has reached nobody.
+fn failure_title(statement: &Statement) -> &'static str {
+    let (mut refused, mut unanswered) = (false, false);
+    for recipient in &statement.recipients {
+        let status = certified_status(recipient.get("reply"));
+        match (status, recipient.get("state")) {
+            (Some(CertifiedStatus::Refused), _) => refused = true,
+            (Some(CertifiedStatus::Unanswered), _) | (Some(CertifiedStatus::Open), "expired") => {
+                unanswered = true;
+            }
+            _ => return "Proof of failed delivery",
+        }
+    }
+    match (refused, unanswered) {
+        (true, false) => "Proof of certified mail: refused",
+        (false, _) => "Proof of certified mail: not answered",
+        (true, true) => "Proof of certified mail: refused or not answered",
     }
 }
 
@@ -160,7 +182,7 @@ pub fn write(contents: &Contents<'_>, key: &SigningKey) -> String {
         let Acceptance { rows, is_received } = Acceptance::new(receipt);
         received += usize::from(is_received);
         added.extend(rows.into_iter().map(|row| (receipt.recipient.clone(), row)));
-        let name = format!("receipt-{number}.json");
+        let name = files::of_receipt(number);
         page.files.push(File::new(&name, receipt.file.as_bytes()));
         page.has_receipts = true;
     }

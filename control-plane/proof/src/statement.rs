@@ -1,5 +1,6 @@
 //! A parsed statement: the facts about a message, and those about each of its recipients.
 use sealane_evidence::{Covered, statement::lines};
+use sealane_letters::CertifiedStatus;
 use sealane_wire::PICKUP_PROTECTION;
 
 /// The "name: value" lines about the message or about one recipient.
@@ -27,6 +28,13 @@ impl Section {
     pub(crate) fn lines(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(n, value)| (n.as_str(), value.as_str()))
     }
+}
+
+/// Returns what the value of a `reply` line says about a certified message. A relay's own reply begins
+/// with its enhanced status. That of a remote host begins with a reply code, and never counts.
+pub(crate) fn certified_status(reply: &str) -> Option<CertifiedStatus> {
+    let (status, text) = reply.split_once(' ')?;
+    CertifiedStatus::of_diagnostic(text).filter(|_| status.contains('.'))
 }
 
 /// An attachment that a statement names.

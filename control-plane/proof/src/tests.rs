@@ -103,11 +103,47 @@ fn a_certified_message_shows_its_answer() {
         ] {
             assert!(page.contains(&expected), "{expected} in {page}");
         }
+        let answers = verify(page.as_bytes(), None).unwrap().answers;
+        assert_eq!(answers[0].outcome.word(), outcome);
         assert_eq!(
             files::read_text(&page, "receipt-1.json"),
             Some(receipt.file)
         );
     }
+}
+
+#[test]
+fn a_refusal_or_silence_is_not_a_failed_delivery_and_waits_are_not_attempts() {
+    let wait = "4.7.0 certified: waits until r0@b.example accepts it";
+    let refusal = "5.7.1 r0@b.example refuses this certified message";
+    let remote = format!("550 {refusal}");
+    for (state, reply, title) in [
+        (State::Failed, refusal, "certified mail: refused"),
+        (State::Expired, wait, "certified mail: not answered"),
+        (State::Failed, remote.as_str(), "failed delivery"),
+    ] {
+        let statement = format!(
+            "{}reply: {reply}\nattempts: 2\nattempt-at: 2026-11-23T12:00:01Z\nattempt-reply: {wait}\n",
+            statement(MESSAGE, &[state])
+        );
+        let page = page_with(&statement, &[], &[]);
+        assert!(
+            page.contains(&format!("<h1>Proof of {title}</h1>")),
+            "{page}"
+        );
+        assert!(!page.contains("<th>Attempt"), "{page}");
+    }
+}
+
+#[test]
+fn an_unverified_certificate_does_not_read_as_a_failed_delivery() {
+    let statement = statement(MESSAGE, &[State::Delivered]);
+    let statement = format!("{statement}verification: failed:expired\n");
+    let page = page_with(&statement, &[], &[]);
+    assert!(
+        page.contains("<td>not confirmed: its certificate"),
+        "{page}"
+    );
 }
 
 #[test]
@@ -205,8 +241,10 @@ fn a_page_as_people_save_it_verifies_or_says_what_to_do() {
         format!("\u{feff}{}\r\n", page.replace('\n', "\r\n")),
         page.trim_end().to_owned(),
     ] {
-        assert!(verify(saved.as_bytes(), Some(&trusted())).unwrap().is_whole);
+        let verified = verify(saved.as_bytes(), Some(&trusted())).unwrap();
+        assert!(verified.is_whole && verified.is_restored);
     }
+    assert!(!verify(page.as_bytes(), None).unwrap().is_restored);
     let by_browser = page.replacen('\n', "\n<!-- saved from url=(0014)about:internet -->\n", 1);
     let utf16: String = page.chars().flat_map(|c| [c, '\0']).collect();
     for other in [by_browser.as_str(), utf16.as_str(), "%PDF-1.4"] {

@@ -1,11 +1,14 @@
 //! Verifies a saved page, offline.
-use crate::{Section, Statement, files};
+use crate::{CertifiedAnswer, Section, Statement, files};
 use sealane_content::timestamp::Timestamp;
 use sealane_evidence::{Keys, PublicKey, field, outcome::Stamped};
 
 /// Maximum number of time-stamped outcomes that are read, each with a few passes over the page.
 /// Nodes write far fewer.
 const MAX_OUTCOMES: usize = 100;
+/// Maximum number of receipts that are read. A certified message has fewer recipients.
+const MAX_RECEIPTS: usize = 100;
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// The lines on which an outcome has to agree with the statement.
 const MESSAGE_FACTS: [&str; 7] = [
     "id",
@@ -24,12 +27,16 @@ pub struct Verified {
     /// Whether every byte of the page is signed. Otherwise only the statement is, as on the pages of
     /// earlier releases, and what a browser shows may be forged.
     pub is_whole: bool,
+    /// Whether the signed bytes had to be restored, by undoing changed line ends or a byte order mark.
+    pub is_restored: bool,
     /// The key that signed.
     pub key: PublicKey,
     /// The signed statement.
     pub statement: Statement,
     /// The outcomes that have a time stamp.
     pub outcomes: Vec<StampedOutcome>,
+    /// What the receipts of certified deliveries say.
+    pub answers: Vec<CertifiedAnswer>,
 }
 
 /// An outcome of the statement that existed at the time of its stamp.
@@ -69,7 +76,9 @@ pub enum VerifyError {
 /// A byte order mark, CRLF line ends and empty lines at the end are tolerated, because they cannot
 /// change what a browser shows.
 pub fn verify(file: &[u8], trusted: Option<&Keys>) -> Result<Verified, VerifyError> {
-    let file = file.strip_prefix(b"\xef\xbb\xbf").unwrap_or(file);
+    let is_exact =
+        !file.starts_with(BYTE_ORDER_MARK) && !file.contains(&b'\r') && file.ends_with(b"-->\n");
+    let file = file.strip_prefix(BYTE_ORDER_MARK).unwrap_or(file);
     let page = String::from_utf8_lossy(file).replace("\r\n", "\n");
     let signed = files::split_signature(&page);
     let is_whole = signed.is_some() || files::has(&page, files::KEY);
@@ -94,8 +103,15 @@ pub fn verify(file: &[u8], trusted: Option<&Keys>) -> Result<Verified, VerifyErr
         }
         outcomes.push(outcome(&page, &names, &statement).map_err(VerifyError::FalseTimestamp)?);
     }
+    let answers = (1..=MAX_RECEIPTS)
+        .take_while(|_| is_whole)
+        .map_while(|number| files::read_text(&page, &files::of_receipt(number)))
+        .filter_map(|receipt| CertifiedAnswer::from_receipt(&receipt))
+        .collect();
     Ok(Verified {
         is_whole,
+        is_restored: is_whole && !is_exact,
+        answers,
         key,
         statement,
         outcomes,

@@ -3,6 +3,7 @@ use super::rows::{Row, date};
 use sealane_evidence::{
     Keys,
     certified::{Assurance, Finding, Outcome, Proof, ProofError, verify},
+    statement::lines,
 };
 
 /// The proof of a certified delivery to one recipient, whatever its outcome.
@@ -16,6 +17,32 @@ pub struct Receipt {
     pub is_accepted: bool,
 }
 
+/// What a receipt in a page says. A person's signature in it has not been verified.
+#[derive(Debug, Clone)]
+pub struct CertifiedAnswer {
+    /// The recipient of the offer.
+    pub recipient: String,
+    /// How the certified delivery ended.
+    pub outcome: Outcome,
+    /// Who vouches for the answer. `None` if there was no answer.
+    pub assurance: Option<Assurance>,
+}
+
+impl CertifiedAnswer {
+    /// Reads the file of a receipt. Returns `None` if it is not valid.
+    pub(crate) fn from_receipt(file: &str) -> Option<Self> {
+        let proof = Proof::read(file.as_bytes()).ok()?;
+        let mut logged = proof.log.iter().flat_map(|step| lines(&step.entry));
+        let is_accepted = logged.any(|line| line == ("step", "accept"));
+        let finding = read(file, is_accepted).ok()?;
+        Some(Self {
+            recipient: finding.offer.to.clone(),
+            outcome: finding.outcome,
+            assurance: finding.assurance,
+        })
+    }
+}
+
 /// The rows about a certified delivery.
 pub(super) struct Acceptance {
     pub(super) rows: Vec<Row>,
@@ -26,7 +53,7 @@ const LABEL: &str = "Certified delivery";
 
 impl Acceptance {
     pub(super) fn new(receipt: &Receipt) -> Self {
-        let finding = match read(receipt) {
+        let finding = match read(&receipt.file, receipt.is_accepted) {
             Ok(finding) => finding,
             Err(why) => {
                 return Self {
@@ -66,13 +93,13 @@ fn explain(assurance: Assurance) -> String {
     format!("{}: {meaning}", assurance.word())
 }
 
-fn read(receipt: &Receipt) -> Result<Finding, ProofError> {
-    let proof = Proof::read(receipt.file.as_bytes())?;
+fn read(file: &str, is_accepted: bool) -> Result<Finding, ProofError> {
+    let proof = Proof::read(file.as_bytes())?;
     let keys = Keys::parse(&proof.key).map_err(|e| ProofError::Invalid(e.to_string()))?;
     // A person's signature was verified by the relay that received it, against the policy of that
     // time. The reader can verify it again from the receipt.
     verify(&proof, &keys, |offer, _, _| {
         let signer = format!("{}, by a signed message", offer.to);
-        Ok((signer, receipt.is_accepted))
+        Ok((signer, is_accepted))
     })
 }

@@ -1,5 +1,5 @@
 //! The rows of the page's tables, in words for people who do not run mail servers.
-use crate::Section;
+use crate::{Section, statement::certified_status};
 use jiff::Timestamp;
 
 /// The names of a statement's lines with their labels. Other lines are only in the file.
@@ -17,7 +17,7 @@ const ATTEMPTS: Labels = &[
     ("taken-by", "Server that answered"),
     ("reply", "Reply"),
     ("over", "Connection encrypted with"),
-    ("verification", "How that server was checked"),
+    ("verification", "Identity of that server"),
     ("protection", "Protection that was applied"),
     ("attempts", "Attempts"),
     ("attempt-at", "Attempt that did not deliver"),
@@ -70,7 +70,20 @@ fn row(label: &'static str, name: &str, value: &str) -> Row {
         (Ok(at), _) if is_time => Row::new(label, &readable(at)),
         (_, Some("")) if name == "from" => Row::new(label, "none: the message is a notification"),
         (_, Some(address)) if name == "from" => Row::new(label, address),
+        _ if name == "verification" => Row::new(label, &identity(value)),
         _ => Row::new(label, value),
+    }
+}
+
+/// Describes the result of checking the certificate of the server that answered.
+fn identity(verification: &str) -> String {
+    match verification.strip_prefix("failed:") {
+        Some(cause) => format!(
+            "not confirmed: its certificate does not prove whose server it is ({cause}). By itself, this \
+             does not mean that the delivery failed"
+        ),
+        None if verification == "none" => "not checked".to_owned(),
+        None => format!("confirmed by its certificate (method: {verification})"),
     }
 }
 
@@ -92,10 +105,32 @@ pub(super) fn of_arrival(message: &Section) -> Vec<Row> {
     by_label(message, ARRIVAL)
 }
 
+/// Returns a recipient's lines without the attempts in which the queue only looked at the answer to an
+/// offer. If there are any, the number of attempts is left out too, because it includes them.
+fn without_waits(recipient: &Section) -> Vec<(&str, &str)> {
+    let mut kept = Vec::new();
+    let (mut attempt_start, mut has_waits) = (0, false);
+    for (name, value) in recipient.lines() {
+        if name == "attempt-at" {
+            attempt_start = kept.len();
+        }
+        // The reply is the last line of an attempt.
+        if name == "attempt-reply" && certified_status(value).is_some() {
+            kept.truncate(attempt_start);
+            has_waits = true;
+        } else {
+            kept.push((name, value));
+        }
+    }
+    kept.retain(|(name, _)| !has_waits || *name != "attempts");
+    kept
+}
+
 /// Returns the rows about a recipient. `added` follows the outcome and its time.
 pub(super) fn of_recipient(recipient: &Section, added: Vec<Row>) -> Vec<Row> {
     let time: Labels = match recipient.get("state") {
         "delivered" => &[("at", "Delivered at")],
+        _ if certified_status(recipient.get("reply")).is_some() => &[("at", "Recorded at")],
         _ => &[("at", "Last attempt at")],
     };
     let mut rows = by_label(recipient, OUTCOME);
@@ -109,7 +144,7 @@ pub(super) fn of_recipient(recipient: &Section, added: Vec<Row>) -> Vec<Row> {
     rows.extend(by_label(recipient, time));
     rows.extend(added);
     // Failed attempts keep the order of the statement, because each has several lines.
-    for (name, value) in recipient.lines() {
+    for (name, value) in without_waits(recipient) {
         let label = ATTEMPTS.iter().find(|(known, _)| *known == name);
         rows.extend(label.map(|&(_, label)| row(label, name, value)));
     }

@@ -29,10 +29,16 @@ pub(super) fn run(args: &AnswerArgs, connection: &Connection, accepts: bool) -> 
     })?;
     let key = connection.key.as_ref();
     let key = key.context("--key is missing: the PEM file with your S/MIME key")?;
-    let certificate = connection.cert.as_ref().unwrap_or(key);
     let read = |path| input::read(path, MAX_MESSAGE_BYTES);
-    let (certificate, key) = (read(certificate)?, read(key)?);
-    let signer = SigningKey::from_pem(&certificate, &key).context("--key")?;
+    let pem = read(key)?;
+    // SEALANE_CERT is usually the certificate for the cluster, so one in the key's file comes first.
+    let has_certificate = SigningKey::from_pem(&pem, &pem).is_ok();
+    let ignored = std::env::var_os("SEALANE_CERT").filter(|_| has_certificate);
+    let ignored = ignored.map(PathBuf::from);
+    let certificate = connection.cert.as_ref();
+    let certificate = certificate.filter(|_| connection.cert != ignored);
+    let certificate = read(certificate.unwrap_or(key))?;
+    let signer = SigningKey::from_pem(&certificate, &pem).context("--key")?;
     let now = now_ms() / 1000;
     let signed = sign(letter(&offer, accepts, now).as_bytes(), &signer, now)?;
     // Verify our own signature now, because the sender's relay will apply the same check.

@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use sealane_content::{SignerRule, Trust, as_sent};
 use sealane_evidence::Keys;
-use sealane_proof::{Comparison, Section, Verified, VerifyError};
+use sealane_proof::{CertifiedAnswer, Comparison, Section, Verified, VerifyError};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -152,6 +152,23 @@ pub(super) fn recipient_json(recipient: &Section) -> Value {
     })
 }
 
+fn answer_of<'r>(report: &'r Report, recipient: &Section) -> Option<&'r CertifiedAnswer> {
+    let mut answers = report.page.answers.iter();
+    answers.find(|answer| answer.recipient.eq_ignore_ascii_case(recipient.get("to")))
+}
+
+fn describe_answer(answer: &CertifiedAnswer) -> String {
+    let outcome = answer.outcome.word();
+    let text = match answer.assurance {
+        Some(assurance) => format!(
+            "{outcome}, with the assurance {}: sealane certified verify checks the receipt in the page",
+            assurance.word()
+        ),
+        None => outcome.to_owned(),
+    };
+    line("  certified", &text)
+}
+
 fn to_json(report: &Report, args: &VerifyArgs) -> Value {
     let statement = &report.page.statement;
     let mut recipients = Vec::new();
@@ -160,6 +177,10 @@ fn to_json(report: &Report, args: &VerifyArgs) -> Value {
         value["timestamp"] = stamp.as_ref().map_or(Value::Null, |stamp| {
             let why = stamp.check.clone().and_then(Result::err);
             json!({ "at": stamp.at, "authority": stamp.authority, "confirmed": stamp.is_confirmed(), "why": why })
+        });
+        value["certified"] = answer_of(report, recipient).map_or(Value::Null, |answer| {
+            let assurance = answer.assurance.map(|assurance| assurance.word());
+            json!({ "outcome": answer.outcome.word(), "assurance": assurance })
         });
         recipients.push(value);
     }
@@ -175,11 +196,13 @@ fn to_json(report: &Report, args: &VerifyArgs) -> Value {
     json!({
         "status": status,
         "signer": report.page.key.id(),
+        "restored": report.page.is_restored,
         "keysGiven": args.keys.is_some(),
         "id": statement.message.get("id"),
         "from": from,
         "subject": optional(&statement.message, "subject"),
         "attachments": attachments.collect::<Vec<_>>(),
+        "attachmentsComplete": statement.message.get("attachments") == "complete",
         "recipients": recipients,
         "message": report.copy.as_ref().map(copy::to_json),
     })
@@ -239,17 +262,28 @@ fn describe(report: &Report, args: &VerifyArgs) -> String {
         }
     };
     let mut lines = vec![verdict.to_owned(), line("signed by", &report.page.key.id())];
-    for name in ["id", "from", "subject", "accepted"] {
+    for name in ["id", "from", "subject"] {
         lines.extend(optional(&statement.message, name).map(|value| line(name, value)));
     }
+    lines.extend(optional(&statement.message, "accepted").map(|at| line("submitted", at)));
     for a in statement.attachments() {
         lines.push(line("attachment", &format!("{} {}", a.sha256, a.name)));
     }
+    if statement.message.get("attachments") == "incomplete" {
+        let note = "the message may have further attachments, which the server did not record";
+        lines.push(line("attachments", note));
+    }
     for (recipient, stamp) in statement.recipients.iter().zip(&report.stamps) {
         lines.push(describe_recipient(recipient));
+        lines.extend(answer_of(report, recipient).map(describe_answer));
         lines.push(line("  time stamp", &describe_stamp(stamp.as_ref())));
     }
     lines.extend(report.copy.as_ref().map(copy::describe));
+    if report.page.is_restored {
+        let note = "The file's line ends were changed, or it has a byte order mark. The signed bytes were\n\
+                    restored for this check. The OpenSSL commands need the file as the server wrote it.";
+        lines.push(note.to_owned());
+    }
     if args.keys.is_none() {
         let warning = "The key is the one in the page: whoever made the page could have made it, too.\n\
                        Ask for the right one, as sealane trace keys prints it, and add --keys.";

@@ -99,7 +99,7 @@ impl Event {
             Self::OfferWithdrawn => ("Certified message withdrawn", "Nachricht zurückgezogen"),
             Self::OfferBounced(_) => (
                 "Certified message could not be offered",
-                "Nachricht nicht zustellbar",
+                "Ankündigung der Nachricht nicht zustellbar",
             ),
         };
         language.pick(english, german)

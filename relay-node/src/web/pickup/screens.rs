@@ -119,10 +119,11 @@ impl Screens {
                 StatusCode::OK,
                 self.pick("The message is accepted", "Die Nachricht ist angenommen"),
                 self.pick(
-                    "It comes to your mailbox by mail, usually within a few minutes. The sender gets \
-                     a receipt. You can close this page.",
-                    "Sie kommt per E-Mail in Ihr Postfach, meist innerhalb weniger Minuten. Der \
-                     Absender erhält eine Empfangsbestätigung. Sie können diese Seite schließen.",
+                    "You get a mail with the message, or with a new link at which to read it, usually \
+                     within a few minutes. The sender gets a receipt. You can close this page.",
+                    "Sie erhalten eine E-Mail mit der Nachricht oder mit einem neuen Link zum Abruf, \
+                     meist innerhalb weniger Minuten. Der Absender erhält eine Empfangsbestätigung. \
+                     Sie können diese Seite schließen.",
                 ),
             ),
             PickupState::Refused => (

@@ -89,12 +89,13 @@ impl Screens {
                 "Eine Nachricht mit Empfangsbestätigung für Sie",
             ),
             self.pick(
-                "If you accept the message, it comes to your mailbox, and the sender gets a receipt. \
-                 You confirm only that you received it, not that you agree with it. If you refuse it \
-                 or do not answer in time, it is returned to the sender.",
-                "Wenn Sie die Nachricht annehmen, kommt sie in Ihr Postfach, und der Absender erhält \
-                 eine Bestätigung. Sie bestätigen nur den Empfang, nicht den Inhalt. Lehnen Sie ab \
-                 oder antworten Sie nicht rechtzeitig, geht sie an den Absender zurück.",
+                "If you accept the message, you get it or a link to it by mail, and the sender gets a \
+                 receipt. You confirm only that you received it, not that you agree with it. If you \
+                 refuse it or do not answer in time, it is returned to the sender.",
+                "Wenn Sie die Nachricht annehmen, erhalten Sie sie oder einen Link dazu per E-Mail, \
+                 und der Absender erhält eine Bestätigung. Sie bestätigen nur den Empfang, nicht den \
+                 Inhalt. Lehnen Sie ab oder antworten Sie nicht rechtzeitig, geht sie an den \
+                 Absender zurück.",
             ),
         )
     }
