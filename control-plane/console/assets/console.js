@@ -62,12 +62,18 @@ document.addEventListener("change", ({ target }) => {
 
 document.addEventListener("keydown", (event) => {
   const isTyping = event.target.matches("textarea, select, input:not([type=checkbox])");
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || isTyping) return;
   const search = document.querySelector("input[type=search]");
-  if (event.key !== "/" || event.ctrlKey || event.metaKey || isTyping || !search) return;
+  // Leaving a page with an editor would lose its text.
+  const mayLeave = document.querySelector(".navigation") && !document.querySelector("textarea");
+  if (!search && !mayLeave) return;
   event.preventDefault();
+  if (!search) return location.assign("/messages#search");
   search.focus();
   search.select();
 });
+
+if (location.hash === "#search") document.querySelector("input[type=search]")?.focus();
 
 // ---- Filters. A day is chosen in local time and sent as an instant, so that a link means the same
 // period in every time zone. The end of a period is the midnight after its last day.

@@ -14,11 +14,24 @@ pub(crate) fn canonical(address: &str) -> String {
     }
 }
 
-/// Returns the canonical forms that a part of an address may have. There are two if it could belong
-/// to a local part or to an internationalised domain.
+/// Returns a canonical address with U-labels, or `None` if its domain has no valid A-label. A part
+/// of a label can be found only in this form, because Punycode encodes a label as a whole.
+pub(crate) fn with_u_labels(address: &str) -> Option<String> {
+    let (local, domain) = address.rsplit_once('@')?;
+    if !domain.contains("xn--") {
+        return None;
+    }
+    let (unicode, validity) = idna::domain_to_unicode(domain);
+    validity.is_ok().then(|| format!("{local}@{unicode}"))
+}
+
+/// Returns the forms that a part of an address may have in the index. There are two if it could
+/// belong to an internationalised domain.
 pub(crate) fn canonical_parts(part: &str) -> Vec<String> {
     if part.contains('@') && Mailbox::parse(part).is_ok() {
-        return vec![canonical(part)];
+        // What parses as an address may still end in the middle of a label.
+        let as_typed = (!part.is_ascii()).then(|| fold(part));
+        return [canonical(part)].into_iter().chain(as_typed).collect();
     }
     // The dot of "ann." belongs to the text, and that of "example.org." does not.
     let part = (part.strip_suffix('.').filter(|rest| rest.contains('.'))).unwrap_or(part);

@@ -1,6 +1,6 @@
 //! What a search compares of a record. The index keeps exactly this.
 use crate::{
-    address::{canonical, original},
+    address::{canonical, original, with_u_labels},
     record::Record,
 };
 use sealane_policy::fold;
@@ -80,10 +80,10 @@ impl Document {
         let senders = &mut texts[Field::Senders as usize];
         match envelope.reverse_path.as_str() {
             "" => push(senders, NULL_SENDER),
-            address => push(senders, &canonical(address)),
+            address => push_address(senders, address),
         }
         if let Some(address) = entry.original_sender() {
-            push(senders, &canonical(address));
+            push_address(senders, address);
         }
         for (number, recipient, _) in record.recipients() {
             let is_copy = (envelope.flow.as_ref()).is_some_and(|flow| flow.is_copy(number));
@@ -121,22 +121,36 @@ fn push(text: &mut String, value: &str) {
     text.push(DELIMITER);
 }
 
+/// Appends an address in canonical form, and again with U-labels if its domain has any.
+fn push_address(text: &mut String, address: &str) {
+    let address = canonical(address);
+    push(text, &address);
+    if let Some(unicode) = with_u_labels(&address) {
+        push(text, &unicode);
+    }
+}
+
 /// Appends the addresses of a recipient to the text of a field.
 pub(crate) fn push_recipient(text: &mut String, recipient: &v1::Recipient) {
-    push(text, &canonical(&recipient.mailbox));
+    push_address(text, &recipient.mailbox);
     if let Some(address) = original(recipient) {
-        push(text, &canonical(&address));
+        push_address(text, &address);
     }
 }
 
 /// Returns a subject, or a part of one, in lower case and NFC. The Greek final sigma becomes an
-/// ordinary one, because a part of a word may end where the word does not.
+/// ordinary one, because a part of a word may end where the word does not. The German sharp s
+/// and the Turkish forms of i become the letters that people type on other keyboards.
 pub(crate) fn fold_subject(text: &str) -> String {
     let folded = fold(text);
     if folded.is_ascii() {
         return folded;
     }
-    folded.replace('ς', "σ")
+    folded
+        .replace('ς', "σ")
+        .replace('ı', "i")
+        .replace('ß', "ss")
+        .replace("i\u{307}", "i")
 }
 
 pub(crate) fn hash(message_id: &str) -> u64 {

@@ -86,6 +86,29 @@ fn each_condition_finds_its_mail_however_it_is_spelt() {
 }
 
 #[test]
+fn parts_of_unicode_labels_and_plain_spellings_of_subjects_match() {
+    let mut shard = Shard::new();
+    let mail = envelope("jörg@xn--bcher-kva.example", &["x@xn--bcher-kva.example"]);
+    shard.accept(1, mail, entry("", "", "Grüße aus İstanbul"), &[]);
+    let plain = envelope("jorg@bucher.example", &["x@bucher.example"]);
+    shard.accept(2, plain, entry("", "", "Hello"), &[]);
+    for (field, value) in [
+        ("to", "BÜCH"),
+        ("to", "ücher.example"),
+        ("to", "xn--bch"),
+        ("from", "jörg@bü"),
+        ("text", "büch"),
+        ("subject", "istanbul"),
+        ("subject", "İSTANBUL"),
+        ("subject", "grüsse"),
+        ("subject", "grüße"),
+    ] {
+        let found = shard.find(&filter(&[(field, value)]));
+        assert_eq!(found, [1], "{field} {value}");
+    }
+}
+
+#[test]
 fn a_line_shows_the_state_of_the_recipient_that_was_asked_for() {
     let mut shard = mixed_mail();
     let mut line = |condition: (&str, &str), state: &str| {

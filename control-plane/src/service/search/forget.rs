@@ -46,7 +46,12 @@ pub(super) async fn run(
         ));
     }
     // A replica that lags could miss records, and would still report success.
-    with_quorum(group.confirm_leading()).await?;
+    let confirmed = timeout(QUORUM_TIMEOUT, group.confirm_leading()).await;
+    if !matches!(confirmed, Ok(Ok(()))) {
+        return Err(Status::unavailable(
+            "the shard has no leader with a quorum: try again when most of its nodes are up",
+        ));
+    }
     let (read, position) = (group.clone(), request.position.to_vec());
     let found = blocking::run(move || find(&read, &clock, &address, position)).await;
     let found = found.map_err(|e| Status::internal(e.to_string()))?;

@@ -1,7 +1,7 @@
 //! What has become of one message, or of a refusal.
 use super::{
     events::{self, Fact, Item, facts},
-    labels::{Badge, abridged, message_url, sender},
+    labels::{Badge, abridged, message_url, sender, with_unicode},
 };
 use crate::{
     pages::queue::ActionButton,
@@ -67,7 +67,7 @@ impl History {
         let proof_path = format!("{}/proof", message_url(&id.to_string()));
         let has_own_proofs = may_see_proof && recipients.len() > 1;
         let rows = recipients.iter().map(|r| Recipient {
-            mailbox: r.mailbox.to_owned(),
+            mailbox: with_unicode(r.mailbox),
             badge: Badge::of_state(state(r)),
             proof_url: has_own_proofs.then(|| ui::url(&proof_path, &[("recipient", r.mailbox)])),
         });
@@ -98,7 +98,7 @@ impl History {
         let envelope = refusal.envelope.clone().unwrap_or_default();
         let entry = refusal.entry.clone().unwrap_or_default();
         let rows = envelope.recipients.iter().map(|r| Recipient {
-            mailbox: r.mailbox.clone(),
+            mailbox: with_unicode(&r.mailbox),
             badge: Badge::of_state(MailState::Refused),
             proof_url: None,
         });

@@ -49,8 +49,21 @@ pub(crate) fn message_url(id: &str) -> String {
 pub(crate) fn sender(reverse_path: &str) -> String {
     match reverse_path {
         "" => "<> (null sender)".to_owned(),
-        address => address.to_owned(),
+        address => with_unicode(address),
     }
+}
+
+/// Returns an address or a domain, followed by the domain's Unicode form if it has A-labels. The
+/// A-labels stay, because a Unicode name can look like another.
+pub(crate) fn with_unicode(name: &str) -> String {
+    let domain = name.rsplit_once('@').map_or(name, |(_, domain)| domain);
+    if domain.to_ascii_lowercase().contains("xn--")
+        && let (unicode, Ok(())) = idna::domain_to_unicode(domain)
+        && !unicode.is_ascii()
+    {
+        return format!("{name} ({unicode})");
+    }
+    name.to_owned()
 }
 
 /// Returns "1 message" or "1,200 messages", for a noun with a regular plural.

@@ -1,7 +1,7 @@
 //! One page of search results.
 use super::{
     PATH,
-    labels::{Badge, counted, message_url, others, sender},
+    labels::{Badge, counted, message_url, others, sender, with_unicode},
     search::Search,
 };
 use crate::ui::{Count, Gaps, Time};
@@ -76,7 +76,7 @@ fn row(m: &v1::MessageSummary) -> Row {
         at: Time::from_ms(m.at_ms),
         badge: Badge::of_state(m.state()),
         sender: sender(&m.reverse_path),
-        recipient: recipient.to_owned(),
+        recipient: with_unicode(recipient),
         others: others(m.recipient_count as usize),
         subject: m.subject.clone(),
         detail,

@@ -133,3 +133,12 @@ fn a_message_offers_only_the_actions_that_would_change_it() {
         );
     }
 }
+
+#[test]
+fn a_domain_with_a_labels_is_shown_in_both_forms() {
+    let shown = labels::sender("x@xn--bcher-kva.example");
+    assert_eq!(shown, "x@xn--bcher-kva.example (bücher.example)");
+    for name in ["xn--bcher-kva@Shop.example", "x@xn--.example"] {
+        assert_eq!(labels::with_unicode(name), name);
+    }
+}

@@ -153,7 +153,11 @@ pub(super) async fn confirm(visit: Visit, form: Form) -> Result<Response, Status
         }
     }
     if order.ids.is_empty() && !covers_later_mail {
-        let text = format!("The selection has no mail to {}.", order.button.name);
+        let mut text = format!("The selection has no mail to {}.", order.button.name);
+        if order.button.action == Action::Release && !order.destinations.is_empty() {
+            text +=
+                " If a destination is held as a whole, an admin without limits must end that hold.";
+        }
         return Ok(visit.redirect(&order.back, Tone::Info, text));
     }
     let page = Confirmation::new(order, covers_later_mail, &gaps, visit.csrf());

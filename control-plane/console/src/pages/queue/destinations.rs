@@ -1,7 +1,7 @@
 //! The queued mail of each destination.
 use super::{ActionButton, LIST_PATH};
 use crate::{
-    pages::messages::labels::{Badge, counted},
+    pages::messages::labels::{Badge, counted, with_unicode},
     ui::{self, Count, Gaps, Time},
 };
 use askama::Template;
@@ -23,6 +23,7 @@ pub(super) struct Destinations {
 
 struct Row {
     name: String,
+    label: String,
     url: String,
     waiting: Count,
     oldest: Time,
@@ -66,6 +67,7 @@ fn row(d: &v1::DestinationSummary) -> Row {
     };
     Row {
         name: d.destination.clone(),
+        label: with_unicode(&d.destination),
         url: ui::url(LIST_PATH, &[("destination", d.destination.as_str())]),
         waiting: Count(d.waiting),
         oldest: Time::from_ms(d.oldest_at_ms).relative(),

@@ -2,7 +2,7 @@
 use super::{ActionButton, LIST_PATH};
 use crate::{
     page::StatusPage,
-    pages::messages::labels::{Badge, counted, message_url, others, sender},
+    pages::messages::labels::{Badge, counted, message_url, others, sender, with_unicode},
     ui::{self, Choice, Gaps, Time},
 };
 use askama::Template;
@@ -138,7 +138,7 @@ fn row(m: &v1::QueuedMessage, domain: &str) -> Row {
         id: m.id.clone(),
         url: message_url(&m.id),
         sender: sender(&m.reverse_path),
-        recipient: shown.mailbox.clone(),
+        recipient: with_unicode(&shown.mailbox),
         others: others(pending.len()),
         accepted: Time::from_ms(m.accepted_at_ms).relative(),
         badge: Badge::of_reason(shown.reason_kind()),
