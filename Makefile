@@ -6,6 +6,8 @@
 #   make stop                     stop all of it; with NAME=relay-node-1 one process, in order
 #   make status                   say what runs            make console                   a new link to the console
 #   make test                     the whole suite; TESTS="--test cluster failover" runs a part of it
+#   make test-browser             the console and the pick-up pages in headless Chromium, which `make test` includes;
+#                                 TESTS=WORD runs a part of it, SCREENSHOTS=FOLDER saves a picture of every page
 #   make test-upgrade             upgrade a cluster from an older commit, which is built once, and roll it back;
 #                                 OLD=FOLDER takes older programs that are built already; not part of the gate
 #   make test-k8s                 the chart and the operator on a real API server, which is built once (needs Go);
@@ -52,6 +54,8 @@ TEST_PACKAGES := $(RUN_PACKAGES) postfix libsasl2-modules strace tcpdump iproute
   age gnupg gpgsm sq rnp opendkim-tools sslscan python3 python3-dkim python3-nacl msmtp s-nail nodejs node-nodemailer libidn12 rspamd \
   postfix-pcre dovecot-lmtpd slapd clamav-daemon clamav-milter opendkim pebble curl \
   $(if $(shell command -v go),,golang-go)
+# The browser tests. Other builds of Node.js include npm, and conflict with Debian's package of it.
+TEST_PACKAGES += chromium chromium-driver python3-selenium python3-pytest python3-aiosmtpd $(if $(shell command -v npm),,npm)
 
 # containerd only where there is none: it comes in more than one package.
 NODE_PACKAGES := runc containernetworking-plugins conntrack iptables iproute2 openssl procps python3
@@ -100,6 +104,12 @@ test: packages-test
 	cargo build --workspace --bins --tests --locked
 	cargo test --workspace --locked $(strip $(TESTS))
 	$(if $(strip $(TESTS)),,$(TARGET)/debug/sealane-mutants --quick)
+	$(if $(strip $(TESTS)),,tests/browser/run $(TARGET)/debug)
+
+.PHONY: test-browser
+test-browser: packages-test
+	cargo build --workspace --bins --tests --locked
+	tests/browser/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)") $(if $(SCREENSHOTS),--screenshots="$(SCREENSHOTS)")
 
 # The commit from which an upgrade is tested. It has cluster version 2, and its programs stay in ~/.cache/sealane/upgrade.
 OLD_COMMIT := 7dfa09b1
