@@ -278,7 +278,7 @@ def test_the_leader_dies_between_the_press_and_the_answer(cluster, browser):
         press.result()
     assert browser.text("h1") == "The message is accepted"
 
-    cluster.dev("start", leader)
+    cluster.start_again(leader)
     letter.hop.wait_for(letter.recipient, TEXT)
     letter.hop.wait_for(letter.sender, "Receipt: ")
     letter.wait_until_finished()

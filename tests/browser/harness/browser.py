@@ -7,6 +7,7 @@ import pathlib
 import shutil
 
 from selenium import webdriver
+from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
 
@@ -32,9 +33,9 @@ MAX_SCREENSHOT_HEIGHT = 4000
 TIME_ZONE = "Asia/Tokyo"
 
 FIND_CONTROL = """
-const [label, root] = [arguments[0], arguments[1] ?? document];
+const [label] = arguments;
 const name = (control) => (control.getAttribute("aria-label") ?? control.innerText).trim();
-return [...root.querySelectorAll("a, button")].find((one) => one.checkVisibility() && name(one).startsWith(label));
+return [...document.querySelectorAll("a, button")].find((one) => one.checkVisibility() && name(one).startsWith(label));
 """
 # Our own pages have no inline script and no attribute that handles an event.
 FIND_INJECTED_MARKUP = """
@@ -94,13 +95,17 @@ class Browser:
     def text(self, selector="main"):
         return "\n".join(self.texts(selector))
 
+    def links(self, selector):
+        script = "return [...document.querySelectorAll(arguments[0])].map((one) => one.href)"
+        return self.driver.execute_script(script, selector)
+
     def status(self):
         """Returns the HTTP status of the current page."""
         return self.driver.execute_script("return performance.getEntriesByType('navigation')[0].responseStatus")
 
-    def control(self, label, within=None):
+    def control(self, label):
         """Returns the first visible link or button whose label begins with `label`, or None."""
-        return self.driver.execute_script(FIND_CONTROL, label, within)
+        return self.driver.execute_script(FIND_CONTROL, label)
 
     @contextlib.contextmanager
     def navigation(self):
@@ -110,12 +115,18 @@ class Browser:
         is_loaded = "return !window.isPreviousPage && document.readyState === 'complete'"
         wait.until("the next page", lambda: self.driver.execute_script(is_loaded))
 
+    def click(self, selector):
+        _click(selector, lambda: self.one(selector))
+
     def press(self, label):
         """Clicks a link or button that leads to another page."""
-        control = self.control(label)
-        assert control, f"no {label!r} on {self.driver.current_url}: {self.text()}"
+        assert self.control(label), f"no {label!r} on {self.driver.current_url}: {self.text()}"
         with self.navigation():
-            control.click()
+            _click(label, lambda: self.control(label))
+
+    def type(self, keys):
+        """Types wherever the focus is."""
+        webdriver.ActionChains(self.driver).send_keys(keys).perform()
 
     def fill(self, name, text):
         field = self.one(f"[name={name}]")
@@ -125,7 +136,7 @@ class Browser:
     def download(self, label):
         """Clicks a link, and returns the file that the browser saves."""
         before = set(self.downloads.iterdir())
-        self.control(label).click()
+        _click(label, lambda: self.control(label))
 
         def saved():
             new = set(self.downloads.iterdir()) - before
@@ -177,6 +188,18 @@ class Browser:
                 self._resize(pixels, min(int(self._page_size()["height"]), MAX_SCREENSHOT_HEIGHT))
                 image = base64.b64decode(self.devtools("Page.captureScreenshot")["data"])
                 (self._screenshots / f"{name}-{scheme}-{width}.png").write_bytes(image)
+
+
+def _click(what, find):
+    """Clicks the element that `find` returns. A live update can replace it at any time, so this retries."""
+
+    def attempt():
+        with contextlib.suppress(StaleElementReferenceException):
+            find().click()
+            return True
+        return False
+
+    wait.until(f"a click on {what}", attempt)
 
 
 def _program(name):

@@ -1,6 +1,7 @@
 """The cluster of `make run`, with a name server and a next hop of its own."""
 
 import contextlib
+import functools
 import json
 import os
 import random
@@ -40,6 +41,20 @@ class Cluster:
                 break
         assert result.returncode == 0, result.stderr
 
+    def start_again(self, *names):
+        """Starts nodes that were stopped or killed, and waits until they are ready."""
+        for name in names:
+            self.dev("start", name)
+        for name in names:
+            wait.until(f"{name} to be ready", functools.partial(self._is_ready, name))
+
+    def _is_ready(self, name):
+        url = f"http://{self._node_variable('METRICS', name)}/readyz"
+        return process.run("curl", "--fail", "--noproxy", "*", url, check=False).returncode == 0
+
+    def _node_variable(self, prefix, name):
+        return self.variables()[f"{prefix}_{name.upper().replace('-', '_')}"]
+
     def variables(self):
         """Returns the variables of `cluster.env`, which has the current process ids."""
         lines = (self.folder / "run" / "cluster.env").read_text().splitlines()
@@ -71,6 +86,10 @@ class Cluster:
         file.write_text(policy)
         self.sealane("policy", "apply", "--wait", "-f", file)
 
+    def messages(self, *conditions, identity="admin"):
+        """Returns the first page of `sealane message list`."""
+        return self.json("message", "list", *conditions, identity=identity)["messages"]
+
     def smtp(self, listener, helo="client.example", relay=0, tls=True):
         """Opens a session with the listener "MX" or "SUBMISSION", and logs in at the latter."""
         variables = self.variables()
@@ -86,11 +105,12 @@ class Cluster:
     def leader_and_followers(self):
         """Returns the names of the nodes of group 0, which has the policy and the certified mail."""
         (group,) = (group for group in self.json("cluster", "status")["groups"] if group["group"] == 0)
-        names = {node["id"]: node["name"] for node in self.json("node", "list")["nodes"]}
+        nodes = self.json("node", "list")["nodes"]
+        names = {node["id"]: node["name"] for node in nodes if node["kind"] == "control-plane"}
         return names.pop(group["leader"]), list(names.values())
 
     def signal(self, name, number):
-        os.kill(int(self.variables()["PID_" + name.upper().replace("-", "_")]), number)
+        os.kill(int(self._node_variable("PID", name)), number)
 
 
 @contextlib.contextmanager

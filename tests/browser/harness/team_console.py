@@ -52,6 +52,7 @@ def team_console(cluster):
         "certificate": cluster.issue("console-https", "--public", "--dns", "localhost"),
         "controlPlane": cluster.variables()["CONTROL_ADDRS"].split(","),
         "identity": {**cluster.issue("web", "--role", "console"), "ca": ca},
+        "hostnames": ["relay-node-1.demo.example", "relay-node-2.demo.example"],
         "nameServer": cluster.name_server,
         "oidc": {"issuer": issuer, "clientId": "sealane", "clientSecretFile": str(folder / "client-secret"), "ca": ca},
         "roles": ROLES,
