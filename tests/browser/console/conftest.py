@@ -27,5 +27,5 @@ def console(cluster, ids):
 @pytest.fixture
 def admin(console, browser):
     """A browser in which an administrator has signed in."""
-    console.sign_in(browser, "ada", "/domains")
+    console.resume(browser, "ada")
     return browser

@@ -12,11 +12,12 @@ NOT_FOUND, PERMISSION_DENIED = 5, 7
 
 @pytest.fixture
 def helpdesk(console, browser):
-    console.sign_in(browser, "hal")
+    console.resume(browser, "hal")
     return browser
 
 
 def test_searches_and_the_queue_have_only_its_own_mail(console, helpdesk):
+    helpdesk.open(console.url)
     assert helpdesk.texts(".navigation a") == ["Messages", "Queue", "Cluster"]
     helpdesk.review("console-helpdesk")
     for path in ("/messages?state=refused", "/messages?state=held", "/queue", "/queue/messages"):
@@ -67,6 +68,8 @@ def call(cluster, method, message_id=""):
         *("-H", "content-type: application/grpc", "-H", "te: trailers", "--data-binary", f"@{request}"),
         *("-H", "sealane-person: helpdesk/hal%40shop.example/domain/shop.example"),
         f"https://control.sealane.internal/sealane.v1.{method}",
+        # curl reports an error if the node replies before it has read the request.
+        check=False,
     ).stdout
     return int(re.search(r"grpc-status: (\d+)", header)[1]), reply.read_bytes().decode("latin-1")
 

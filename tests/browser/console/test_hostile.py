@@ -34,7 +34,8 @@ def test_these_tests_would_notice_a_script(console, unprotected):
     assert unprotected.injected_markup()
 
 
-def test_the_content_security_policy_blocks_a_script_that_is_not_escaped(admin):
+def test_the_content_security_policy_blocks_a_script_that_is_not_escaped(console, admin):
+    admin.open(f"{console.url}/domains")
     admin.driver.execute_script(ADD_TO_PAGE, hostile.script("control"))
     wait.until("the browser to block the script", admin.policy_violations)
 

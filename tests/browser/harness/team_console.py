@@ -23,6 +23,7 @@ class TeamConsole:
     def __init__(self, url, issuer):
         self.url = url
         self.issuer = issuer
+        self._cookies = {}
 
     def sign_in(self, browser, account, path="/"):
         """Opens a page of the console, and logs in at the provider to which that leads."""
@@ -30,6 +31,14 @@ class TeamConsole:
         assert browser.driver.current_url.startswith(self.issuer), browser.text("body")
         browser.fill("account", account)
         browser.press("Log in")
+
+    def resume(self, browser, account):
+        """Gives the browser a session that several tests share, which is faster than a login for each."""
+        if account not in self._cookies:
+            self.sign_in(browser, account, "/cluster")
+            (self._cookies[account],) = browser.driver.get_cookies()
+        cookie = self._cookies[account]
+        browser.devtools("Network.setCookie", url=self.url, name=cookie["name"], value=cookie["value"], secure=True)
 
 
 @contextlib.contextmanager

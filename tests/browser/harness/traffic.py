@@ -4,21 +4,27 @@ import concurrent.futures
 import contextlib
 import datetime
 import json
+from email.header import Header
 
 from . import hostile, mail, wait
 
 MESSAGES = 2000
-CLIENTS = 10
+# A relay closes a session that has had many refusals, so each client sends only a part.
+CLIENTS = 20
 
 POLICY = """
 kind: Domain
 name: clinic.example
 recipients: any
-tlsReports: tls-reports@clinic.example
+tlsReports: tls-reports
 proofManifest: true
 ---
 kind: Domain
 name: shop.example
+recipients: any
+---
+kind: Domain
+name: annex.example
 recipients: any
 ---
 kind: Access
@@ -79,7 +85,9 @@ def _send(cluster, messages, relay=0):
     with contextlib.ExitStack() as stack:
         clients = {name: stack.enter_context(cluster.smtp(name, relay=relay)) for name in ("MX", "SUBMISSION")}
         for listener, sender, recipient, subject in messages:
-            code = mail.send(clients[listener], sender, recipient, mail.message(sender, recipient, subject).as_bytes())
+            # `mail.message` would take longer than the cluster does.
+            content = f"From: {sender}\r\nTo: {recipient}\r\nSubject: {Header(subject).encode()}\r\n\r\nHello.\r\n"
+            code = mail.send(clients[listener], sender, recipient, content)
             assert code == (550 if sender.endswith("@spam.example") else 250), f"{sender} to {recipient}"
 
 
@@ -108,7 +116,7 @@ def _send_hostile(cluster):
     """Puts script into every field that a stranger controls. Each message has "hostile" in its recipient."""
     header = (
         f"From: {hostile.address('author', 'evil.example')}\r\n"
-        f"Message-ID: <{hostile.address('id', 'evil.example')}>\r\n"
+        f"Message-ID: <\"'<img/src=x/{hostile.trace('id')}@evil.example>\r\n"
         f"Subject: =1+1 {hostile.long_script('subject')}"
     )
     sender, helo = hostile.address("from", "evil.example"), hostile.script("helo")
@@ -118,7 +126,7 @@ def _send_hostile(cluster):
             (hostile.address("hostile", "elsewhere.example"), "", 550),
             ("hostile-held@clinic.example", " wire transfer", 250),
             ("hostile-bounce@clinic.example", "", 250),
-            ("hostile-deferral@clinic.example", "", 250),
+            ("hostile-deferral@annex.example", "", 250),
         ]:
             content = f"{header}{subject_end}\r\n\r\n{hostile.long_script('body')}\r\n"
             assert mail.send(client, sender, recipient, content) == code, recipient
@@ -144,9 +152,9 @@ def fill(cluster):
     cluster.apply(POLICY)
     _send(cluster, KNOWN.values())
     _send_hostile(cluster)
-    others = [_ordinary(number) for number in range(len(KNOWN), MESSAGES)]
+    others, share = [_ordinary(number) for number in range(len(KNOWN), MESSAGES)], MESSAGES // CLIENTS
     with concurrent.futures.ThreadPoolExecutor(CLIENTS) as threads:
-        list(threads.map(lambda client: _send(cluster, others[client::CLIENTS], client % 2), range(CLIENTS)))
+        list(threads.map(lambda n: _send(cluster, others[n * share :][:share], relay=n % 2), range(CLIENTS)))
     wait.until("a result for every message", lambda: not cluster.messages("--state=queued"))
 
     def find(sender, recipient):
