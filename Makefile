@@ -55,7 +55,8 @@ TEST_PACKAGES := $(RUN_PACKAGES) postfix libsasl2-modules strace tcpdump iproute
   postfix-pcre dovecot-lmtpd slapd clamav-daemon clamav-milter opendkim pebble curl \
   $(if $(shell command -v go),,golang-go)
 # The browser tests. Other builds of Node.js include npm, and conflict with Debian's package of it.
-TEST_PACKAGES += chromium chromium-driver python3-selenium python3-pytest python3-aiosmtpd $(if $(shell command -v npm),,npm)
+TEST_PACKAGES += chromium chromium-driver python3-selenium python3-pytest python3-aiosmtpd python3-grpcio \
+  $(if $(shell command -v npm),,npm)
 
 # containerd only where there is none: it comes in more than one package.
 NODE_PACKAGES := runc containernetworking-plugins conntrack iptables iproute2 openssl procps python3

@@ -1,13 +1,11 @@
 """A helpdesk that is limited to shop.example sees nothing of clinic.example."""
 
-import re
-
+import grpc
 import pytest
-from harness import process, traffic
+from harness import traffic, wait
 
 OTHER_TEAM = "clinic.example"
 OTHER_MESSAGES = ["delivered", "bounced", "deferred", "refused", "held"]
-NOT_FOUND, PERMISSION_DENIED = 5, 7
 
 
 @pytest.fixture
@@ -19,10 +17,11 @@ def helpdesk(console, browser):
 def test_searches_and_the_queue_have_only_its_own_mail(console, helpdesk):
     helpdesk.open(console.url)
     assert helpdesk.texts(".navigation a") == ["Messages", "Queue", "Cluster"]
-    helpdesk.review("console-helpdesk")
     for path in ("/messages?state=refused", "/messages?state=held", "/queue", "/queue/messages"):
         helpdesk.open(console.url + path)
         assert "shop.example" in helpdesk.text("tbody") and OTHER_TEAM not in helpdesk.driver.page_source, path
+    helpdesk.open(f"{console.url}/queue")
+    helpdesk.review("console-helpdesk")
     for path in (f"/messages?q={OTHER_TEAM}", "/messages?subject=appointment", f"/queue/messages?from={OTHER_TEAM}"):
         helpdesk.open(console.url + path)
         assert helpdesk.status() == 200 and not helpdesk.all("tbody tr"), path
@@ -56,32 +55,29 @@ def test_it_releases_its_own_mail_but_not_that_of_an_edited_form(cluster, consol
 
 
 def call(cluster, method, message_id=""):
-    """Makes a gRPC call as the console would for the helpdesk. Returns the status code and the raw reply."""
-    field = bytes([0x0A, len(message_id)]) + message_id.encode() if message_id else b""
-    request, reply = cluster.folder / "grpc-request", cluster.folder / "grpc-reply"
-    request.write_bytes(b"\0" + len(field).to_bytes(4, "big") + field)
-    reply.write_bytes(b"")
+    """Makes a gRPC call as the console would for the helpdesk. Returns the status code and the raw replies."""
+    # Every request that names a message has its id as field 1.
+    request = bytes([0x0A, len(message_id)]) + message_id.encode() if message_id else b""
+    person = ("sealane-person", "helpdesk/hal%40shop.example/domain/shop.example")
+    files = [(cluster.pki / name).read_bytes() for name in ("ca.crt", "web.key", "web.crt")]
+    options = [("grpc.ssl_target_name_override", "control.sealane.internal"), ("grpc.enable_http_proxy", 0)]
     node = cluster.variables()["CONTROL_ADDRS"].split(",")[0]
-    header = process.run(
-        *("curl", "-sS", "--http2", "--noproxy", "*", "--connect-to", f"::{node}", "-D", "-", "-o", reply),
-        *("--cacert", cluster.pki / "ca.crt", "--cert", cluster.pki / "web.crt", "--key", cluster.pki / "web.key"),
-        *("-H", "content-type: application/grpc", "-H", "te: trailers", "--data-binary", f"@{request}"),
-        *("-H", "sealane-person: helpdesk/hal%40shop.example/domain/shop.example"),
-        f"https://control.sealane.internal/sealane.v1.{method}",
-        # curl reports an error if the node replies before it has read the request.
-        check=False,
-    ).stdout
-    return int(re.search(r"grpc-status: (\d+)", header)[1]), reply.read_bytes().decode("latin-1")
+    with grpc.secure_channel(f"ipv4:{node}", grpc.ssl_channel_credentials(*files), options) as channel:
+        replies = channel.unary_stream(f"/sealane.v1.{method}")(request, wait.TIMEOUT_SECONDS, [person])
+        try:
+            return grpc.StatusCode.OK, b"".join(replies).decode("latin-1")
+        except grpc.RpcError as error:
+            return error.code(), error.details()
 
 
 @pytest.mark.usefixtures("console")
 def test_the_control_plane_enforces_the_limit_over_grpc(cluster, ids):
     for method, own_id in [("ListMessages", ""), ("ListQueue", ""), ("FindMessage", ids["held-for-shop"])]:
         status, reply = call(cluster, f"ClusterAdmin/{method}", own_id)
-        assert status == 0 and "shop.example" in reply and OTHER_TEAM not in reply, method
+        assert status == grpc.StatusCode.OK and "shop.example" in reply and OTHER_TEAM not in reply, method
     for name in OTHER_MESSAGES:
         for method in ("FindMessage", "ShowMessage"):
             status, reply = call(cluster, f"ClusterAdmin/{method}", ids[name])
-            assert status in (0, NOT_FOUND) and ".example" not in reply, (method, name)
+            assert status in (grpc.StatusCode.OK, grpc.StatusCode.NOT_FOUND) and ".example" not in reply, (method, name)
     for method in ("Policy/Get", "ClusterAdmin/ListAudit", "ClusterAdmin/ReadMessage"):
-        assert call(cluster, method) == (PERMISSION_DENIED, ""), method
+        assert call(cluster, method)[0] == grpc.StatusCode.PERMISSION_DENIED, method

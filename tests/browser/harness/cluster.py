@@ -16,6 +16,7 @@ from .next_hop import next_hop
 # With these offsets, the cluster's ports are below those that Linux assigns to outgoing connections.
 PORT_OFFSETS = range(10_000, 25_000, 10)
 START_ATTEMPTS = 5
+NODES = ["relay-node-1", "relay-node-2", "control-plane-1", "control-plane-2", "control-plane-3"]
 
 
 class Cluster:
@@ -121,4 +122,7 @@ def cluster(programs, folder, dns_records=""):
             running.start()
             yield running
         finally:
+            # A graceful shutdown of these would take seconds, and their data is not needed again.
+            for node in NODES:
+                running.dev("kill", node, check=False)
             running.dev("stop", check=False)
