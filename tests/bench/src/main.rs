@@ -50,6 +50,9 @@ struct Args {
     /// Size of the backlog in the case `waiting`, in messages.
     #[arg(long, default_value_t = 1_000_000)]
     waiting: usize,
+    /// Number of delivered messages that the case `waiting` searches, besides the backlog.
+    #[arg(long, default_value_t = 1_000_000)]
+    history: usize,
     /// Run every case once more under perf, and write a flame graph of each process next to the
     /// report.
     #[arg(long)]
@@ -149,7 +152,7 @@ fn main() -> Result<()> {
         let (count, probe, ended) = if args.smoke {
             (10_000, 200, 1000)
         } else {
-            (args.waiting, 30_000, args.waiting)
+            (args.waiting, 30_000, args.history)
         };
         eprintln!("== {} ({count} messages)", cases::WAITING);
         report.waiting = Some(waiting::run(count, probe, ended).context("case waiting")?);

@@ -311,7 +311,7 @@ impl Dispatch {
         } else if tally.held == most {
             (
                 Reason::Held,
-                "held by an operator or a content rule, or after relay nodes died".to_owned(),
+                "held by an operator or a rule, or after relay nodes died".to_owned(),
             )
         } else {
             (Reason::Delivering, "being delivered".to_owned())
