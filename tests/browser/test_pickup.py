@@ -282,5 +282,6 @@ def test_the_leader_dies_between_the_press_and_the_answer(cluster, browser):
     letter.hop.wait_for(letter.recipient, TEXT)
     letter.hop.wait_for(letter.sender, "Receipt: ")
     letter.wait_until_finished()
-    assert letter.record()["state"] == "accepted"
+    # The restarted node may answer before it has caught up.
+    wait.until("the record of the acceptance", lambda: letter.record()["state"] == "accepted")
     assert len(letter.hop.mails(letter.sender)) == 1, "the sender gets one receipt, and no bounce"

@@ -134,12 +134,13 @@ class Browser:
         field.send_keys(text)
 
     def download(self, label):
-        """Clicks a link, and returns the file that the browser saves."""
-        before = set(self.downloads.iterdir())
+        """Clicks a link, and returns the file that the browser saves. The next download removes it."""
+        for earlier in self.downloads.iterdir():
+            earlier.unlink()
         _click(label, lambda: self.control(label))
 
         def saved():
-            new = set(self.downloads.iterdir()) - before
+            new = list(self.downloads.iterdir())
             is_partial = any(file.suffix == ".crdownload" or file.name.startswith(".") for file in new)
             return not is_partial and new
 
