@@ -18,8 +18,8 @@ pub use gaps::Gaps;
 pub use pager::Pager;
 pub use paging::Paging;
 pub use share_bar::{Share, ShareBar};
-pub(crate) use text::render;
 pub use text::{Count, url};
+pub(crate) use text::{render, short_actor};
 pub use time::{Age, Time};
 pub use time_series::{Series, TimeSeries};
 

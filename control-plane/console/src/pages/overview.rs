@@ -11,7 +11,7 @@ use sealane_admin::{Cluster, access::Ability};
 use sealane_admin_client::{status::group_name, unreached};
 use sealane_doctor::{Finding, Severity, diagnose, fail, no_cluster, warn};
 use sealane_wire::v1;
-use std::{cmp::Reverse, time::Duration};
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// Timeout for all checks, and for the counts.
@@ -36,15 +36,14 @@ struct OverviewPage {
 #[derive(Template)]
 #[template(path = "overview/summary.html")]
 struct Summary {
-    /// Failures first, then warnings.
-    problems: Vec<Problem>,
+    failures: Vec<Failure>,
+    warnings: Vec<Finding>,
     passed: Vec<Finding>,
     /// The charts, or why there are none.
     traffic: Result<Traffic, String>,
 }
 
-struct Problem {
-    tone: Tone,
+struct Failure {
     title: String,
     text: String,
     help: String,
@@ -132,27 +131,22 @@ async fn fetch_traffic(cluster: &Cluster) -> Result<Traffic, String> {
 }
 
 impl Summary {
-    fn new(mut findings: Vec<Finding>, traffic: Result<Traffic, String>) -> Self {
-        findings.sort_by_key(|finding| Reverse(finding.severity));
-        let (mut problems, mut passed) = (Vec::new(), Vec::new());
+    fn new(findings: Vec<Finding>, traffic: Result<Traffic, String>) -> Self {
+        let (mut failures, mut warnings, mut passed) = (Vec::new(), Vec::new(), Vec::new());
         for finding in findings {
-            let (tone, label) = match finding.severity {
-                Severity::Fail => (Tone::Bad, "Failure"),
-                Severity::Warn => (Tone::Warning, "Warning"),
-                Severity::Ok => {
-                    passed.push(finding);
-                    continue;
-                }
-            };
-            problems.push(Problem {
-                tone,
-                title: format!("{label}: {}", finding.subject),
-                text: finding.text,
-                help: finding.help,
-            });
+            match finding.severity {
+                Severity::Fail => failures.push(Failure {
+                    title: format!("Failure: {}", finding.subject),
+                    text: finding.text,
+                    help: finding.help,
+                }),
+                Severity::Warn => warnings.push(finding),
+                Severity::Ok => passed.push(finding),
+            }
         }
         Self {
-            problems,
+            failures,
+            warnings,
             passed,
             traffic,
         }
@@ -215,9 +209,12 @@ mod tests {
     fn failures_come_first_and_need_no_charts() {
         let findings = vec![ok("a", ""), warn("b", "", ""), fail("c", "<b>", "")];
         let summary = Summary::new(findings, Err("no node".to_owned()));
-        let titles: Vec<_> = summary.problems.iter().map(|p| p.title.as_str()).collect();
-        assert_eq!(titles, ["Failure: c", "Warning: b"]);
         let html = summary.to_string();
+        let positions = (html.find("Failure: c"), html.find("<li><strong>b</strong>"));
+        assert!(
+            matches!(positions, (Some(failure), Some(warning)) if failure < warning),
+            "{html}"
+        );
         assert!(html.contains("no node"), "{html}");
         assert!(
             !html.contains("All is well") && !html.contains("<b>"),

@@ -28,6 +28,13 @@ pub fn url(path: &str, parameters: &[(&str, &str)]) -> String {
     }
 }
 
+/// Returns "admin/ann" for "spiffe://demo/admin/ann", because all actors are of this cluster.
+pub(crate) fn short_actor(actor: &str) -> String {
+    let path = actor.strip_prefix("spiffe://");
+    let parts = path.and_then(|path| path.split_once('/'));
+    parts.map_or(actor, |(_, name)| name).to_owned()
+}
+
 /// Renders a template for the browser.
 pub(crate) fn render(template: &impl Template) -> String {
     reveal_controls(&template.to_string())

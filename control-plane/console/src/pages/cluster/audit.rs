@@ -71,13 +71,9 @@ impl AuditPage {
 }
 
 fn entry(entry: v1::AuditEntry) -> Entry {
-    // All actors are of this cluster, so "admin/ann" says as much as "spiffe://demo/admin/ann".
-    let path = entry.actor.strip_prefix("spiffe://");
-    let short = path.and_then(|path| path.split_once('/'));
-    let actor = short.map_or(entry.actor.as_str(), |(_, name)| name);
     Entry {
         at: Time::from_ms(entry.at_ms),
-        actor: actor.to_owned(),
+        actor: ui::short_actor(&entry.actor),
         action: entry.action,
         detail: entry.detail,
     }

@@ -85,6 +85,10 @@ impl ClusterStatus {
         let spread = replies.list.zone_spread.as_ref();
         let spread = spread.filter(|spread| spread.state() == Spread::Spread);
         let groups = replies.status.groups.iter();
+        let mut nodes: Vec<Node> = replies.members().map(|node| replies.node(node)).collect();
+        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        let mut relays: Vec<Relay> = replies.relays().map(|node| replies.relay(node)).collect();
+        relays.sort_by(|a, b| a.name.cmp(&b.name));
         Self {
             findings: replies.findings(),
             gaps: replies.gaps(),
@@ -92,8 +96,8 @@ impl ClusterStatus {
             zones: spread.map(|s| s.description.clone()).unwrap_or_default(),
             has_zones: replies.members().any(|node| !node.zone.is_empty()),
             shows_queue,
-            nodes: replies.members().map(|node| replies.node(node)).collect(),
-            relays: replies.relays().map(|node| replies.relay(node)).collect(),
+            nodes,
+            relays,
             groups: groups.map(|group| replies.group(group)).collect(),
         }
     }
@@ -230,6 +234,12 @@ impl Replies {
             (None, state @ "lost") => (Tone::Bad, state, 0),
             (None, state) => (Tone::Neutral, state, node.connected_since_ms),
         };
+        // Without a quorum, nobody replaces the last known leader.
+        let leads = if self.is_down(node.node_id) {
+            "–".to_owned()
+        } else {
+            with_plan(node.shard_leads, node.wanted_shard_leads)
+        };
         Node {
             name: node.name.clone(),
             tone,
@@ -237,7 +247,7 @@ impl Replies {
             address: node.address.clone(),
             zone: node.zone.clone(),
             replicas: with_plan(node.replicas, node.wanted_replicas),
-            leads: with_plan(node.shard_leads, node.wanted_shard_leads),
+            leads,
             since: Time::from_ms(since_ms),
         }
     }
@@ -278,14 +288,16 @@ impl Replies {
             let name = format!("{}{note}", self.name(*id));
             Replica { name, tone }
         };
-        let replicas = group.voters.iter().chain(&group.learners).map(replica);
+        let ids = group.voters.iter().chain(&group.learners);
+        let mut replicas: Vec<Replica> = ids.map(replica).collect();
+        replicas.sort_by(|a, b| a.name.cmp(&b.name));
         let or_dash = |text: Option<String>| text.unwrap_or_else(|| "–".to_owned());
         Group {
             name: group_name(group),
             tone,
             state,
             leader: or_dash(group.quorum.then(|| self.name(group.leader))),
-            replicas: replicas.collect(),
+            replicas,
             queued: or_dash((group.group > 0).then(|| Count(group.waiting).to_string())),
             oldest: or_dash((group.waiting > 0).then(|| Age(group.oldest_age_ms).to_string())),
         }

@@ -33,6 +33,8 @@ struct Row {
     recipient: String,
     /// Such as "and 2 more".
     others: String,
+    /// What mail from the null sender is.
+    kind: Option<&'static str>,
     subject: String,
     /// Why the message has its state.
     detail: String,
@@ -63,6 +65,15 @@ impl Results {
     }
 }
 
+/// Describes mail from the null sender. Mail that the cluster wrote has no client.
+fn report_kind(m: &v1::MessageSummary) -> &'static str {
+    if m.client.is_empty() && m.state() != MailState::Refused {
+        "Bounce or other report from Sealane"
+    } else {
+        "Bounce or other report"
+    }
+}
+
 fn row(m: &v1::MessageSummary) -> Row {
     let reply = m.reply_text();
     let detail = match m.state() {
@@ -78,6 +89,7 @@ fn row(m: &v1::MessageSummary) -> Row {
         sender: sender(&m.reverse_path),
         recipient: with_unicode(recipient),
         others: others(m.recipient_count as usize),
+        kind: m.reverse_path.is_empty().then(|| report_kind(m)),
         subject: m.subject.clone(),
         detail,
     }

@@ -2,7 +2,7 @@
 use super::changes::Changes;
 use crate::{
     page::{Form, Query, StatusPage, Visit},
-    ui::{Pager, Time, Tone},
+    ui::{Pager, Time, Tone, short_actor},
 };
 use askama::Template;
 use axum::response::Response;
@@ -89,7 +89,7 @@ impl HistoryPage {
         let rows = changes.map(|(index, change)| Row {
             revision: change.revision,
             summary: history::summarize(change),
-            actor: change.actor.clone(),
+            actor: short_actor(&change.actor),
             at: Time::from_ms(change.at_ms),
             is_current: before == 0 && index == 0,
             is_kept: change.revision >= reply.oldest,

@@ -1,7 +1,7 @@
 //! The queued mail of each destination.
 use super::{ActionButton, LIST_PATH};
 use crate::{
-    pages::messages::labels::{Badge, counted, with_unicode},
+    pages::messages::labels::{Badge, counted, with_unicode, without_next_try},
     ui::{self, Count, Gaps, Time},
 };
 use askama::Template;
@@ -57,7 +57,10 @@ impl Destinations {
 
 fn row(d: &v1::DestinationSummary) -> Row {
     let (kind, reason) = match d.hold.as_str() {
-        "" => (d.reason_kind(), d.reason.clone()),
+        "" => (
+            d.reason_kind(),
+            without_next_try(d.reason_kind(), &d.reason),
+        ),
         hold => (Reason::Held, format!("The whole destination: {hold}")),
     };
     let next = NextAttempt::of(d);

@@ -2,7 +2,9 @@
 use super::{ActionButton, LIST_PATH};
 use crate::{
     page::StatusPage,
-    pages::messages::labels::{Badge, counted, message_url, others, sender, with_unicode},
+    pages::messages::labels::{
+        Badge, counted, message_url, others, sender, with_unicode, without_next_try,
+    },
     ui::{self, Choice, Gaps, Time},
 };
 use askama::Template;
@@ -142,7 +144,7 @@ fn row(m: &v1::QueuedMessage, domain: &str) -> Row {
         others: others(pending.len()),
         accepted: Time::from_ms(m.accepted_at_ms).relative(),
         badge: Badge::of_reason(shown.reason_kind()),
-        reason: wait_reason(shown),
+        reason: without_next_try(shown.reason_kind(), &wait_reason(shown)),
         next_attempt: Time::from_ms(if is_deferred { shown.due_at_ms } else { 0 }).relative(),
     }
 }

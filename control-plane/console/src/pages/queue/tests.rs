@@ -90,6 +90,20 @@ fn a_queue_with_a_missing_shard_is_not_called_empty() {
 }
 
 #[test]
+fn only_a_deferral_loses_the_time_of_its_next_try() {
+    use crate::pages::messages::labels::without_next_try;
+    use sealane_wire::v1::queued_recipient::Reason::{Deferred, Held};
+    for (kind, text, shown) in [
+        (Deferred, "next try 11:19:29 UTC: 450 a: b", "450 a: b"),
+        (Deferred, "next try 11:19:29 UTC", "–"),
+        (Deferred, "450 a: b", "450 a: b"),
+        (Held, "next try tomorrow: ask", "next try tomorrow: ask"),
+    ] {
+        assert_eq!(without_next_try(kind, text), shown);
+    }
+}
+
+#[test]
 fn the_filter_takes_a_reason_by_its_name() {
     let request = |reason: &str| {
         let reason = reason.to_owned();

@@ -59,6 +59,16 @@ fn a_node_that_only_the_console_cannot_reach_is_a_gap_and_no_outage() {
 }
 
 #[test]
+fn nodes_are_sorted_by_name_and_an_unreachable_one_leads_nothing() {
+    let mut replies = replies(&[2, 3]);
+    replies.list.nodes.swap(1, 2);
+    let page = ClusterStatus::new(&replies, true);
+    let row = |node: &Node| format!("{} {}", node.name, node.leads);
+    let rows: Vec<String> = page.nodes.iter().map(row).collect();
+    assert_eq!(rows, ["n1 0", "n2 –", "n3 –"]);
+}
+
+#[test]
 fn the_size_of_the_queue_is_left_out_where_it_is_unknown() {
     let html = |shows_queue| ClusterStatus::new(&replies(&[]), shows_queue).to_string();
     assert!(html(true).contains("1,234"));
