@@ -400,6 +400,367 @@ spec:
                 - fieldPath: .caValidityHours
                   message: "caValidityHours: must be at least three times validityHours: a CA is replaced after two thirds of its life, and what it signed until then must end before it does"
                   rule: self.caValidityHours >= 3 * self.validityHours
+              console:
+                description: >-
+                  The web console for a team, with logins by OpenID Connect. Whoever may edit
+                  this field can give any group the role admin.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of the Service, for the load balancer or the ingress controller.
+                    type: object
+                  certificate:
+                    description: "The certificate that browsers see: a Secret of type kubernetes.io/tls."
+                    properties:
+                      secretName:
+                        description: Name of the Secret; it has the keys tls.crt and tls.key.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - secretName
+                    type: object
+                  config:
+                    description: "Further fields of the console's configuration, such as `sessions`: see docs/console.md."
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  egressPorts:
+                    description: >-
+                      TCP ports to which the NetworkPolicy lets the console connect, besides 443 and
+                      the port of `oidc.issuer`. For a provider inside Kubernetes, list the port of its
+                      pods.
+                    items:
+                      maximum: 65535.0
+                      minimum: 1.0
+                      type: integer
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: set
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Schedule the pod only on Kubernetes nodes with these labels.
+                    type: object
+                  oidc:
+                    description: The OpenID Connect provider at which people sign in.
+                    properties:
+                      caSecret:
+                        description: >-
+                          A Secret whose key ca.crt has the only CAs that the provider's certificate may
+                          come from.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      clientId:
+                        description: The client's id at the provider.
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                      clientSecretRef:
+                        description: The client's secret. Leave it out for a public client.
+                        properties:
+                          key:
+                            description: The key within the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      groupsClaim:
+                        description: The claim with a person's groups. The default is groups.
+                        type: string
+                      issuer:
+                        description: The provider's https URL, as its tokens name it.
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                      nameClaim:
+                        description: The claim with the name for the audit log. The default is email.
+                        type: string
+                      scopes:
+                        description: >-
+                          The scopes to request besides openid. The default is those of profile, email
+                          and groups that the provider lists.
+                        items:
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - clientId
+                    - issuer
+                    type: object
+                  podAnnotations:
+                    additionalProperties:
+                      type: string
+                    description: Additional pod annotations.
+                    type: object
+                  podLabels:
+                    additionalProperties:
+                      type: string
+                    description: Additional pod labels. They cannot override the operator's own.
+                    type: object
+                  podTemplate:
+                    description: "Additions to the pod: environment, volumes, sidecars, affinity and so on."
+                    properties:
+                      affinity:
+                        description: The pod's affinity. The operator's own anti-affinity is added to it.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      dnsConfig:
+                        description: Additions to /etc/resolv.conf, as in a pod's dnsConfig.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      env:
+                        description: Further environment variables of Sealane's container, as in a container's env.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 128
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      envFrom:
+                        description: >-
+                          Secrets and ConfigMaps with environment variables of Sealane's container, as in
+                          a container's envFrom.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      hostAliases:
+                        description: Entries for /etc/hosts, as in a pod's hostAliases.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      initContainers:
+                        description: >-
+                          Containers that run to completion before Sealane starts, as in a pod's
+                          initContainers.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      runtimeClassName:
+                        description: The RuntimeClass of the pods.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      schedulerName:
+                        description: The scheduler of the pods.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      securityContext:
+                        description: >-
+                          Fields of the pod's securityContext, such as runAsUser, fsGroup or
+                          seLinuxOptions. Each replaces the operator's value.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      sidecars:
+                        description: >-
+                          Containers that run beside Sealane, such as rspamd. They start before Sealane's
+                          container, and stop after it.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      topologySpreadConstraints:
+                        description: The pod's topologySpreadConstraints. They replace the operator's.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      volumeMounts:
+                        description: Further mounts of Sealane's container, as in a container's volumeMounts.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      volumes:
+                        description: Further volumes, as in a pod's volumes.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                  resources:
+                    default:
+                      limits:
+                        memory: 512Mi
+                      requests:
+                        cpu: 50m
+                        memory: 128Mi
+                    description: Resources of the pod.
+                    properties:
+                      claims:
+                        description: |-
+                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                          This field depends on the DynamicResourceAllocation feature gate.
+
+                          This field is immutable. It can only be set for containers.
+                        items:
+                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                          properties:
+                            name:
+                              description: >-
+                                Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                where this field is used. It makes that resource available inside a container.
+                              type: string
+                            request:
+                              description: >-
+                                Request is the name chosen for a request in the referenced claim. If empty,
+                                everything from the claim is made available, otherwise only the result of this
+                                request.
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      limits:
+                        additionalProperties:
+                          description: An amount, such as 500m, 2 or 1Gi.
+                          x-kubernetes-int-or-string: true
+                        description: "Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: An amount, such as 500m, 2 or 1Gi.
+                          x-kubernetes-int-or-string: true
+                        description: "Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                        type: object
+                    type: object
+                  roles:
+                    description: >-
+                      The roles of the provider's groups. The first entry that names one of a
+                      person's groups decides their role.
+                    items:
+                      description: A group at the provider, and the role of its members.
+                      properties:
+                        domains:
+                          description: Limits the role to the mail of these domains.
+                          items:
+                            type: string
+                          maxItems: 100
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        group:
+                          description: The group, exactly as the provider names it.
+                          maxLength: 512
+                          minLength: 1
+                          type: string
+                        role:
+                          description: "The role: admin, viewer or helpdesk."
+                          enum:
+                          - admin
+                          - viewer
+                          - helpdesk
+                          type: string
+                        submitters:
+                          description: Limits the role to the mail of these submitters.
+                          items:
+                            type: string
+                          maxItems: 100
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - group
+                      - role
+                      type: object
+                    maxItems: 256
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  serviceType:
+                    default: ClusterIP
+                    description: The type of the Service.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                  tolerations:
+                    description: Tolerations of the pod.
+                    items:
+                      description: >-
+                        The pod this Toleration is attached to tolerates any taint that matches the
+                        triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: >-
+                            Effect indicates the taint effect to match. Empty means match all taint
+                            effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                          type: string
+                        key:
+                          description: >-
+                            Key is the taint key that the toleration applies to. Empty means match all
+                            taint keys. If the key is empty, operator must be Exists; this combination means to
+                            match all values and all keys.
+                          type: string
+                        operator:
+                          description: >-
+                            Operator represents a key's relationship to the value. Valid operators are
+                            Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so
+                            that a pod can tolerate all taints of a particular category.
+                          type: string
+                        tolerationSeconds:
+                          description: >-
+                            TolerationSeconds represents the period of time the toleration (which must be
+                            of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
+                            default, it is not set, which means tolerate the taint forever (do not evict). Zero
+                            and negative values will be treated as 0 (evict immediately) by the system.
+                          format: int64
+                          type: integer
+                        value:
+                          description: >-
+                            Value is the taint value the toleration matches to. If the operator is Exists,
+                            the value should be empty, otherwise just a regular string.
+                          type: string
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  url:
+                    description: >-
+                      The address at which browsers reach the console, such as
+                      `https://console.example.org`. Its port is also that of the Service NAME-console.
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                required:
+                - certificate
+                - oidc
+                - roles
+                - url
+                type: object
               controlPlane:
                 default:
                   copies: 3
@@ -1283,7 +1644,7 @@ spec:
                     description: The SMTP listeners to enable. At least one is required.
                     properties:
                       https:
-                        description: "Port 443: the MTA-STS policies of the served domains, and ACME challenges. Off unless it is set."
+                        description: "Port 443: the MTA-STS policies of the served domains, ACME challenges, and the pick-up pages of config.pickup.url. Off unless it is set."
                         type: boolean
                       mx:
                         default: true
