@@ -26,7 +26,7 @@ pub(crate) async fn withdraw_console(
     Ok(())
 }
 
-/// Empties the Secret `name`, if it exists and belongs to this cluster.
+/// Empties the Secret `name`, if it exists and has the label of a RelayCluster.
 pub(crate) async fn withdraw(
     context: &Context,
     valid: &ValidCluster,

@@ -1,4 +1,4 @@
-//! Builds and validates a certification path for mail (RFC 5280 section 6, RFC 8550 section 4).
+//! Builds and validates a certification path (RFC 5280 section 6, RFC 8550 section 4).
 //!
 //! 1. Search depth first, by names alone, for a path from the signer to a trusted certificate.
 //! 2. Verify its signatures from the trusted end, so that only certified keys are computed with.
