@@ -21,6 +21,7 @@ const PROTOS: &[&str] = &[
     "encryption",
     "pki",
     "acme",
+    "events",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -55,6 +56,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".sealane.v1.Envelope.flow")
         .boxed(".sealane.v1.EntryRecord.manifest")
         .boxed(".sealane.v1.EntryRecord.flow")
+        .boxed(".sealane.v1.EntryRecord.labels")
+        .boxed(".sealane.v1.EventMail.labels")
         .boxed(".sealane.v1.Lease.flow")
         .boxed(".sealane.v1.MessageHistoryReply.refusal")
         .boxed(".sealane.v1.FoundMessages.refusal")
