@@ -3,6 +3,7 @@ use std::error::Error;
 
 const PROTOS: &[&str] = &[
     "common",
+    "idempotency",
     "queue",
     "policy",
     "admin",
@@ -54,6 +55,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".sealane.v1.DomainDocument.letters")
         // Most mail has none of these, and then pays for a pointer only.
         .boxed(".sealane.v1.Envelope.flow")
+        .boxed(".sealane.v1.Enqueue.idempotency_key")
+        .boxed(".sealane.v1.EnqueueOp.idempotency_key")
         .boxed(".sealane.v1.EntryRecord.manifest")
         .boxed(".sealane.v1.EntryRecord.flow")
         .boxed(".sealane.v1.EntryRecord.labels")

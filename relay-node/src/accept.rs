@@ -7,6 +7,7 @@
 //!                  ├ body       the content in memory, and the budget that it is charged to
 //!                  │  ├ header     what is read from the header, removed from it and added to it
 //!                  │  └ submit     to the queue: durable, refused, or unknown
+//!                  ├ idempotency the key by which the queue recognises a retry
 //!                  ├ accounting the log record and the metrics of each message
 //!                  └ refusal_log what was refused, on its way to the control plane
 //! ```
@@ -27,6 +28,7 @@ mod checks;
 mod client;
 mod envelope;
 mod header;
+mod idempotency;
 mod long_lines;
 mod refusal_log;
 mod refused;
@@ -39,6 +41,7 @@ mod transaction;
 pub use acceptor::Acceptor;
 pub(crate) use checks::{Inspector, decode_field_text, future_release_offer, listener_role, trust};
 pub(crate) use client::Client;
+pub(crate) use idempotency::IdempotencyKey;
 pub(crate) use refusal_log::{RefusalLog, RefusedMail};
 pub(crate) use refused::{RecipientRefused, Refused, RefusingRule};
 pub use submit::Handover;

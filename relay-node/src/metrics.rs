@@ -49,6 +49,8 @@ pub enum Refusal {
     Queue,
     /// The relay has not received a policy yet.
     Policy,
+    /// The idempotency key was used before, for another request.
+    KeyConflict,
     /// The TLS handshake failed.
     Handshake,
     /// The client timed out, or sent too slowly.
@@ -76,6 +78,7 @@ impl Refusal {
             Refusal::Resources => "resources",
             Refusal::Queue => "queue",
             Refusal::Policy => "policy",
+            Refusal::KeyConflict => "idempotency",
             Refusal::Handshake => "handshake",
             Refusal::Timeout => "timeout",
             Refusal::Connections => "connections",

@@ -14,6 +14,7 @@ pub(super) fn hello(groups: &Groups) -> v1::ServerHello {
         registry_revision: registry.revision,
         now_ms: groups.clock().wall_ms(),
         takes_last_chunks: true,
+        takes_idempotency_keys: true,
         keeps_subjects: false,
         shortage: registry
             .shortage()

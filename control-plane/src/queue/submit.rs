@@ -3,6 +3,8 @@
 //! Each frame is charged to the node's in-flight budget before the next is read, so that
 //! backpressure reaches the relay through HTTP/2 flow control. The proposals run concurrently, and
 //! each gets exactly one reply.
+mod idempotency;
+
 use super::{dispatch::Dispatch, hello};
 use crate::{
     members::leadership::LeaderAdvertisements,
@@ -54,6 +56,8 @@ pub(crate) struct SubmitStreams {
     lease: Duration,
     budget: Arc<Semaphore>,
     keeps_subjects: bool,
+    /// Whether the log has named a relay that is too old for `deduplicate`.
+    has_reported_older_relay: AtomicBool,
     /// Set on shutdown: new mail is refused, proposals under way finish.
     pub(crate) closing: Arc<AtomicBool>,
 }
@@ -91,6 +95,7 @@ impl SubmitStreams {
             lease,
             budget,
             keeps_subjects: admission.keeps_subjects,
+            has_reported_older_relay: AtomicBool::new(false),
             closing: admission.closing,
         })
     }
@@ -149,6 +154,7 @@ impl SubmitStreams {
                                 Frame::Enqueue(e) => streams.enqueue(&relay, e).await,
                                 Frame::Chunk(c) => streams.chunk(c).await,
                                 Frame::Abort(a) => streams.abort(a).await,
+                                Frame::Recall(r) => streams.recall(r).await,
                             };
                             drop(permit);
                             let frame = Reply::Outcome(outcome);
@@ -170,6 +176,10 @@ impl SubmitStreams {
     }
 
     async fn enqueue(&self, relay: &str, mut e: v1::Enqueue) -> v1::SubmitOutcome {
+        if let Err(why) = self.admit_key(relay, &mut e) {
+            self.metrics.enqueue(Kind::Unavailable, Duration::ZERO);
+            return outcome(e.id, Kind::Unavailable, why.to_owned());
+        }
         // Record the relay under its authenticated name, which the dispatcher uses to prefer it for
         // the first attempt.
         if let Some(entry) = &mut e.entry {
@@ -276,6 +286,7 @@ impl SubmitStreams {
             expires_at_ms: begins.saturating_add(lifetime).min(back),
             holder: String::new(),
             lease_until_ms: 0,
+            idempotency_key: e.idempotency_key,
         };
         Ok((id, op, e.body))
     }
@@ -377,7 +388,7 @@ fn bytes(frame: &Frame) -> usize {
     match frame {
         Frame::Chunk(c) => c.data.len(),
         Frame::Enqueue(e) => e.last_chunks.iter().chain([&e.body]).map(Bytes::len).sum(),
-        Frame::Hello(_) | Frame::Abort(_) => 0,
+        Frame::Hello(_) | Frame::Abort(_) | Frame::Recall(_) => 0,
     }
 }
 
@@ -436,6 +447,7 @@ fn outcome(id: Bytes, kind: Kind, detail: String) -> v1::SubmitOutcome {
         leader_hint: 0,
         lease_epoch: 0,
         lease_ms: 0,
+        first_id: Bytes::new(),
     }
 }
 
@@ -455,6 +467,12 @@ fn answer(id: Bytes, committed: Committed, lease: Duration) -> v1::SubmitOutcome
             lease_ms: u64::try_from(lease.as_millis()).unwrap_or(u64::MAX),
             ..outcome(id, Kind::Durable, String::new())
         },
+        Some(Answer::RepeatedId(first_id)) => v1::SubmitOutcome {
+            first_id,
+            ..outcome(id, Kind::Repeated, String::new())
+        },
+        Some(Answer::KeyConflict(_)) => outcome(id, Kind::KeyConflict, String::new()),
+        Some(Answer::KeyUnused(_)) => outcome(id, Kind::KeyUnused, String::new()),
         Some(Answer::Chunk(_)) => outcome(id, Kind::ChunkDurable, String::new()),
         Some(Answer::Aborted(_)) if mutant!(AcksWithdrawnEnqueue) => {
             outcome(id, Kind::Durable, String::new())

@@ -165,7 +165,7 @@ impl Group {
 
     /// Returns the cluster version that the log already needs. All members supported it when it was
     /// recorded, so it may be used even while one of them is unreachable.
-    fn recorded_version(&self) -> Result<u32, ProposeError> {
+    pub(crate) fn recorded_version(&self) -> Result<u32, ProposeError> {
         let known = &self.inner.version;
         if known.load(Ordering::Relaxed) < CLUSTER_VERSION {
             let version = blocking::in_place(|| reached(&self.inner.store.reader()));

@@ -159,7 +159,7 @@ impl Restore {
                 (self.step(Do::Message(message)), m.body)
             }
             Frame::Fates(f) => {
-                if f.aborted.len() + f.finished.len() > MAX_DEDUPE_RECORDS {
+                if f.aborted.len() + f.finished.len() + f.keys.len() > MAX_DEDUPE_RECORDS {
                     return Err(Status::invalid_argument(format!(
                         "fates: at most {MAX_DEDUPE_RECORDS}"
                     )));

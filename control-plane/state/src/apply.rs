@@ -10,7 +10,9 @@ use crate::{
         batches, certified, checkpoints, keys, logged_batches, outcomes, pickup, timestamps,
     },
     policy_owners,
-    queue::{body, forget, hold, leases, message, notices, refusals, results, steer, sweep},
+    queue::{
+        body, forget, hold, idempotency, leases, message, notices, refusals, results, steer, sweep,
+    },
     records::{clock, put},
     restore,
     step::{ApplyContext, Effect, HandlerResult, audit, refused},
@@ -198,6 +200,7 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::Enqueue(o) if !meta => message::enqueue(s, o),
         Op::Chunk(o) if !meta => body::chunk(s, o),
         Op::Abort(o) if !meta => without_body(message::abort(s, o)?),
+        Op::Recall(o) if !meta => without_body(idempotency::recall(s, o)?),
         Op::Lease(o) if !meta => without_body(leases::lease(s, o)?),
         Op::Renew(o) if !meta => without_body(leases::renew(s, o)?),
         Op::Results(o) if !meta => results::results(s, o),

@@ -144,6 +144,7 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (10, 1, &ENQUEUE),         // enqueue
     (11, 1, &THREE),           // chunk
     (12, 1, &ONE),             // abort
+    (340, 8, &ONE),            // recall
     (13, 1, &LEASE),           // lease
     (14, 1, &RENEW),           // renew
     (15, 1, &RESULTS),         // results

@@ -48,7 +48,7 @@ pub use cluster::{acme, placement, policy_owners, policy_secrets, revocations};
 pub use queue::{
     fates::DEDUPE_WINDOW_MS,
     history::{look_up as history, tls::Deliveries},
-    mail_records,
+    idempotency, mail_records,
     notices::MIN_DELAY_DSN_AGE_MS,
     refusals,
     steer::DELETED_BY_ADMINISTRATOR,

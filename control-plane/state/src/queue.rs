@@ -11,6 +11,7 @@ pub(crate) mod fates;
 pub(crate) mod forget;
 pub(crate) mod history;
 pub(crate) mod hold;
+pub mod idempotency;
 pub(crate) mod leases;
 pub mod mail_records;
 pub(crate) mod message;

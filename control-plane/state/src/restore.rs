@@ -11,7 +11,7 @@ use crate::{
     queue::{
         body::{drop_uploads, take_body},
         fates::{exists, fate, set_fate},
-        history,
+        history, idempotency,
         leases::wait,
         message::{check_envelope, count},
     },
@@ -230,7 +230,7 @@ pub(crate) fn shard<T: WriteTables>(
 }
 
 /// Restores the deduplication records, so that a relay that still retries a finished or aborted id
-/// gets the original outcome.
+/// gets the original outcome, and the idempotency keys, which do the same for clients.
 fn fates<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     r: v1::RestoreRecord,
@@ -245,6 +245,11 @@ fn fates<T: WriteTables>(
             if !exists(s, id)? && fate(s, id)?.is_none() {
                 set_fate(s, id, kind)?;
             }
+        }
+    }
+    for key in f.keys {
+        if let Err(refusal) = idempotency::restore(s, key)? {
+            return Ok(refusal);
         }
     }
     Ok(Answer::Restore(r.into()))

@@ -73,11 +73,15 @@ pub enum Table {
     Traffic = 38,
     /// The links of pick-up. `evidence/pickup.rs` lists the keys.
     Pickup = 40,
+    /// digest of an idempotency key → `IdempotencyRecord`
+    Idempotency = 47,
+    /// message id → digest of its idempotency key; empty key → the id at which the sweep resumes
+    IdempotencyIndex = 48,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 31] = [
+    pub const ALL: [Table; 33] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -109,6 +113,8 @@ impl Table {
         Table::Refusal,
         Table::Traffic,
         Table::Pickup,
+        Table::Idempotency,
+        Table::IdempotencyIndex,
     ];
 
     /// Returns the table with this on-disk number.

@@ -215,6 +215,10 @@ pub fn explain_message(
             let by = out.decided_by.clone();
             return refused(out, &reply, by, None);
         }
+        if policy.deduplicates(name) {
+            let by = source(format!("Submitter/{name}"), "deduplicate");
+            (out.not_asked).push(format!("whether the message was sent before, for {by}"));
+        }
     }
     match policy.admit_unverified(listener_role, &question.to) {
         Err(reply) => {

@@ -13,13 +13,14 @@ use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
 const NAMES: [(&str, AuthorCheck); 2] =
     [("any", AuthorCheck::Any), ("strict", AuthorCheck::Strict)];
 
-/// The fields `senders`, `from`, `forwards` and `defaultDomain` of a Submitter document, ready for
-/// look-ups.
+/// The fields `senders`, `from`, `forwards`, `deduplicate` and `defaultDomain` of a Submitter
+/// document, ready for look-ups.
 #[derive(Debug, Clone)]
 pub(crate) struct Senders {
     patterns: AddressPatterns,
     is_strict: bool,
     forwards: bool,
+    deduplicates: bool,
     default_domain: Option<DomainName>,
     /// The domains that `senders` names, in its order.
     domains: Vec<DomainName>,
@@ -38,6 +39,7 @@ impl Senders {
             patterns,
             is_strict: is_strict(document),
             forwards: document.forwards,
+            deduplicates: document.deduplicate,
             default_domain: DomainName::parse(&document.default_domain).ok(),
             domains: document.senders.iter().filter_map(domain).collect(),
         }
@@ -153,6 +155,11 @@ impl PolicySnapshot {
         self.senders(submitter).is_some_and(|s| s.forwards)
             && self.is_outsider(mailbox)
             && !self.is_sender_of(submitter, mailbox)
+    }
+
+    /// Whether the submitter has `deduplicate: true`.
+    pub fn deduplicates(&self, submitter: &str) -> bool {
+        self.senders(submitter).is_some_and(|s| s.deduplicates)
     }
 
     /// Returns the domain that completes the submitter's addresses if they have none.

@@ -203,6 +203,9 @@ pub(crate) struct YamlSubmitter {
     /// Whether it may pass on mail with senders of other organisations.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     forwards: bool,
+    /// Whether a message that it sends again within 24 hours is accepted only once.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    deduplicate: bool,
     /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<Word>,
@@ -517,6 +520,7 @@ impl Yaml {
                 default_domain,
                 listener,
                 forwards,
+                deduplicate,
                 from,
                 egress,
             }) => {
@@ -547,6 +551,7 @@ impl Yaml {
                     default_domain: domain_name("defaultDomain", default_domain)?,
                     listener: listeners::stored(listener)?,
                     forwards,
+                    deduplicate,
                     author_check: senders::stored(from, &directory)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),

@@ -20,6 +20,8 @@ pub(crate) struct Link {
     pub(crate) broken: CancellationToken,
     /// Whether the node accepts body chunks inside an Enqueue. False for cluster version 1.
     pub(crate) takes_last_chunks: bool,
+    /// Whether the node understands idempotency keys. One below cluster version 8 would ignore them.
+    pub(crate) takes_idempotency_keys: bool,
 }
 
 /// A snapshot of the shard leaders.
@@ -238,6 +240,7 @@ mod tests {
             frames: mpsc::channel(1).0,
             broken: CancellationToken::new(),
             takes_last_chunks: true,
+            takes_idempotency_keys: true,
         }
     }
 

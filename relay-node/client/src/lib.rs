@@ -55,8 +55,8 @@ pub use refusals::RefusalClient;
 pub use revoked_nodes::RevokedNodesWatch;
 pub use shares::{GrantedQuotas, ShareClient};
 pub use submit::{
-    Content, Durable, Grant, LeaderChanges, Submission, SubmitClient, SubmitError, Upload,
-    UploadError,
+    Content, Durable, Grant, KeyStatus, LeaderChanges, Submission, SubmitClient, SubmitError,
+    Upload, UploadError,
 };
 pub use throttle::ThrottleClient;
 pub use trace_key::TraceKeyWatch;

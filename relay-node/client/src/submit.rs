@@ -4,7 +4,7 @@ mod replies;
 mod settle;
 mod upload;
 
-pub use settle::{Content, Durable, Grant, Submission, SubmitError};
+pub use settle::{Content, Durable, Grant, KeyStatus, Submission, SubmitError};
 pub use upload::{Upload, UploadError};
 
 use crate::{
@@ -17,11 +17,12 @@ pub(crate) use replies::InFlight;
 use replies::ReplyRouter;
 use sealane_runtime::clock::Clock;
 use sealane_types::{CHUNK_SIZE, MessageId, NodeId, ShardId, TraceContext};
+use sealane_wire::v1;
 use std::{
     collections::BTreeSet,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -47,6 +48,8 @@ pub(crate) struct Submitter {
     pub(crate) answers: ReplyRouter,
     /// The number of shard choices made so far, used to spread messages over nodes.
     chosen: AtomicUsize,
+    /// The number of shards, which never changes. It is 0 until the first hello.
+    shards: AtomicU32,
     pub(crate) clock: Clock,
     withdrawals: TaskTracker,
     /// The reason why the cluster accepts no mail, from the latest hello. Empty if there is none.
@@ -92,6 +95,7 @@ impl SubmitClient {
             leaders: Leaders::default(),
             answers: ReplyRouter::default(),
             chosen: AtomicUsize::new(0),
+            shards: AtomicU32::new(0),
             clock: Clock::new(CLOCK_READING_MAX_AGE),
             withdrawals: TaskTracker::new(),
             shortage: Mutex::default(),
@@ -119,6 +123,13 @@ impl SubmitClient {
         self.0
             .answers
             .waiting(|waiting| view.choose(turn, message, waiting))
+    }
+
+    /// Returns the shard to which every relay assigns `hash`, whether or not it has a leader.
+    /// Returns `None` until a node has told how many shards there are.
+    pub fn home_shard(&self, hash: u32) -> Option<ShardId> {
+        let shards = self.0.shards.load(Ordering::Relaxed);
+        ShardId::new(hash.checked_rem(shards)? + 1)
     }
 
     /// Waits until any shard has a leader; `None` at the deadline.
@@ -189,7 +200,35 @@ impl SubmitClient {
         submission: Submission,
         deadline: Instant,
     ) -> Result<Durable, SubmitError> {
-        settle::submit(&self.0, submission, deadline).await
+        settle::submit(&self.0, submission, None, deadline).await
+    }
+
+    /// Like [`Self::submit`], but enqueues nothing if another message has the idempotency `key`.
+    /// With a key, the submission's id must be on its home shard.
+    ///
+    /// # Cancel safety
+    /// Not cancel safe: after a cancellation the outcome is unknown.
+    pub async fn submit_with_key(
+        &self,
+        submission: Submission,
+        key: Option<&v1::IdempotencyKey>,
+        deadline: Instant,
+    ) -> Result<Durable, SubmitError> {
+        settle::submit(&self.0, submission, key, deadline).await
+    }
+
+    /// Asks the shard `home` which message has `key`. Returns `None` if it has not answered by the
+    /// deadline.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub async fn recall(
+        &self,
+        home: ShardId,
+        key: &v1::IdempotencyKey,
+        deadline: Instant,
+    ) -> Option<KeyStatus> {
+        settle::recall(&self.0, self.new_id(home), key, deadline).await
     }
 
     /// Keeps trying to withdraw a message after [`SubmitError::Unknown`], in the background for up

@@ -60,6 +60,7 @@ pub(super) fn record(acceptor: &Acceptor, span: &Span, envelope: &Envelope, mess
             metrics.accepted(listener, message.size, message.elapsed);
             "accepted"
         }
+        Ok(Submitted::Repeated(_)) => "repeated",
         Ok(Submitted::Unknown) => {
             metrics.unknown();
             let _trace = telemetry::attach(span);

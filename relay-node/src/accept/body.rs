@@ -16,7 +16,7 @@ pub(super) use budget::{Budget, INITIAL_CAPACITY};
 pub(super) use staging::Staged;
 
 use super::{
-    Refused,
+    IdempotencyKey, Refused,
     checks::Needs,
     header::{Prefix, Summary},
     submit::{Enqueue, Submitted, WholeMessage},
@@ -252,6 +252,7 @@ impl Body {
         staged: Option<Staged>,
         envelope: v1::Envelope,
         mut entry: v1::EntryRecord,
+        key: Option<IdempotencyKey>,
     ) -> Result<Submitted, Refused> {
         if let Some(staged) = staged
             && let Some(reservation) = self.append_staged(staged).await?
@@ -268,6 +269,7 @@ impl Body {
             size: self.size,
             first: self.first.as_mut().map(Buffer::take_compact),
             last: self.buffer.take_compact(),
+            key,
         };
         self.enqueue.finish(message, &mut self.prefix).await
     }

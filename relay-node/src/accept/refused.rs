@@ -40,6 +40,12 @@ impl Refused {
         Self::new(Refusal::Resources, 451, (4, 3, 0), text)
     }
 
+    /// The idempotency key belongs to another request.
+    pub(crate) fn key_conflict() -> Self {
+        let text = "The idempotency key was already used for a different request";
+        Self::new(Refusal::KeyConflict, 554, (5, 5, 4), text)
+    }
+
     /// A recipient cannot share this transaction with the earlier ones.
     pub(super) fn send_separately(text: &str) -> Self {
         Self::new(Refusal::Recipient, 452, (4, 5, 3), text)

@@ -5,17 +5,22 @@ mod shard_choice;
 
 pub use handover::Handover;
 
-use super::{Refused, header::Prefix};
+use super::{IdempotencyKey, Refused, header::Prefix};
 use crate::{body_cache::Collected, budget::Reservation, metrics::Refusal};
 use bytes::Bytes;
-use sealane_client::{Content, Submission, SubmitClient, SubmitError, Upload, UploadError};
+use sealane_client::{
+    Content, KeyStatus, Submission, SubmitClient, SubmitError, Upload, UploadError,
+};
 use sealane_smtp::Durable;
-use sealane_types::{MessageId, TraceContext};
+use sealane_types::{MessageId, Reply, ShardId, TraceContext};
 use sealane_wire::v1;
 use sha2::{Digest, Sha256};
 use shard_choice::{SETTLE_TIMEOUT, ShardSearch, choose_id};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
+
+/// The timeout for looking up the idempotency key of a refused message. It outlasts an election.
+const RECALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The client of the queue, which all messages share.
 #[derive(Debug)]
@@ -26,11 +31,36 @@ pub(super) struct Queue {
     pub(super) timeout: Duration,
 }
 
+impl Queue {
+    /// Looks up the `key` of a message that was refused with `reply`. Returns the first message if it
+    /// was accepted before, a refusal that replaces `reply`, or `None` if `reply` stands.
+    pub(super) async fn recall(
+        &self,
+        key: &IdempotencyKey,
+        reply: &Reply,
+    ) -> Option<Result<Durable, Refused>> {
+        let deadline = Instant::now() + RECALL_TIMEOUT;
+        let status = match self.client.home_shard(key.home()) {
+            Some(home) => self.client.recall(home, key.wire(), deadline).await,
+            None => None,
+        };
+        match status {
+            Some(KeyStatus::Accepted(id)) => Some(Ok(Durable::acknowledged(id))),
+            Some(KeyStatus::Conflict) => Some(Err(Refused::key_conflict())),
+            // A rejection would tell the client that its message was not sent, which is not known.
+            None if reply.code >= 500 => Some(Err(unavailable(&self.client.shortage()))),
+            Some(KeyStatus::Unused) | None => None,
+        }
+    }
+}
+
 /// The result of a submission that was not refused.
 #[derive(Debug)]
 pub(super) enum Submitted {
     /// A majority of the replicas has synced the message.
     Durable(Durable),
+    /// The message was accepted before with the same idempotency key, and nothing was queued.
+    Repeated(Durable),
     /// The queue confirmed neither the message nor its withdrawal. The client must get no reply.
     Unknown,
 }
@@ -45,6 +75,7 @@ pub(super) struct WholeMessage {
     /// The first piece of a message that has two, neither of which was sent ahead.
     pub(super) first: Option<Bytes>,
     pub(super) last: Bytes,
+    pub(super) key: Option<IdempotencyKey>,
 }
 
 /// The submission of one message.
@@ -55,6 +86,10 @@ pub(super) struct Enqueue {
     /// The message id, which names the shard. Until the first piece is durable, it is replaced if
     /// that shard cannot accept the message.
     id: MessageId,
+    /// The home shard of the message's idempotency key. The message goes there or nowhere.
+    home: Option<ShardId>,
+    /// The idempotency key, once the message is complete.
+    key: Option<IdempotencyKey>,
     /// The upload, once a piece has been sent ahead of the envelope.
     upload: Option<Upload>,
     /// The hash of the pieces that were sent ahead.
@@ -64,15 +99,25 @@ pub(super) struct Enqueue {
 }
 
 impl Enqueue {
-    pub(super) fn new(queue: Arc<Queue>, trace: TraceContext) -> Self {
-        Self {
-            id: choose_id(&queue.client),
+    /// Begins a submission. `home` is the hash that chooses the shard of a message with a key.
+    pub(super) fn new(
+        queue: Arc<Queue>,
+        trace: TraceContext,
+        home: Option<u32>,
+    ) -> Result<Self, Refused> {
+        let client = &queue.client;
+        let home = home.map(|hash| client.home_shard(hash).ok_or_else(|| unavailable("")));
+        let home = home.transpose()?;
+        Ok(Self {
+            id: home.map_or_else(|| choose_id(client), |home| client.new_id(home)),
+            home,
+            key: None,
             sent: queue.handover.kept.collect(),
             queue,
             trace,
             upload: None,
             digest: Sha256::new(),
-        }
+        })
     }
 
     pub(super) fn id(&self) -> MessageId {
@@ -113,7 +158,7 @@ impl Enqueue {
         }
         // The first piece fixes the shard, so try other shards until one accepts it.
         let client = &self.queue.client;
-        let mut search = ShardSearch::new(deadline);
+        let mut search = ShardSearch::new(deadline, self.home);
         loop {
             let mut upload = client.begin_upload(self.id, self.trace.clone());
             match upload.push(piece.clone(), (), deadline).await {
@@ -157,6 +202,7 @@ impl Enqueue {
             content: Content::Inline(Bytes::new()),
             lease: false,
         };
+        self.key = message.key;
         let last = message.last;
         match (self.upload.take(), message.first) {
             (Some(upload), _) => self.submit_rest(submission, upload, last).await,
@@ -185,7 +231,10 @@ impl Enqueue {
         let settled = if deadline.saturating_duration_since(Instant::now()) < SETTLE_TIMEOUT {
             Err(SubmitError::Transient("too late to be settled".into()))
         } else {
-            client.submit(submission.clone(), deadline).await
+            let key = self.key.as_ref().map(IdempotencyKey::wire);
+            client
+                .submit_with_key(submission.clone(), key, deadline)
+                .await
         };
         self.withdraw_pieces(&settled);
         if let Ok(durable) = &settled {
@@ -207,12 +256,15 @@ impl Enqueue {
             client, handover, ..
         } = &*self.queue;
         submission.lease = handover.wanted(&submission);
-        let mut search = ShardSearch::new(deadline);
+        let key = self.key.as_ref().map(IdempotencyKey::wire);
+        let mut search = ShardSearch::new(deadline, key.and(self.home));
         loop {
             let digest = Sha256::new_with_prefix(&first).chain_update(&rest);
             submission.sha256 = digest.finalize().into();
             submission.content = Content::at_once(first.clone(), rest.clone());
-            let settled = client.submit(submission.clone(), deadline).await;
+            let settled = client
+                .submit_with_key(submission.clone(), key, deadline)
+                .await;
             if !rest.is_empty() {
                 self.withdraw_pieces(&settled);
             }
@@ -243,7 +295,12 @@ impl Enqueue {
     /// Withdraws the uploaded pieces of a refused message, which would otherwise occupy disk space
     /// for an hour.
     fn withdraw_pieces(&self, settled: &Result<sealane_client::Durable, SubmitError>) {
-        if !matches!(settled, Ok(_) | Err(SubmitError::Unknown)) {
+        // The entry that finds a key in use deletes the pieces itself.
+        let is_released = matches!(
+            settled,
+            Err(SubmitError::Repeated(_) | SubmitError::KeyConflict)
+        );
+        if !is_released && !matches!(settled, Ok(_) | Err(SubmitError::Unknown)) {
             self.queue.client.withdraw(self.id);
         }
     }
@@ -254,6 +311,8 @@ impl Enqueue {
     ) -> Result<Submitted, Refused> {
         match settled {
             Ok(durable) => Ok(Submitted::Durable(Durable::acknowledged(durable.id()))),
+            Err(SubmitError::Repeated(id)) => Ok(Submitted::Repeated(Durable::acknowledged(id))),
+            Err(SubmitError::KeyConflict) => Err(Refused::key_conflict()),
             Err(SubmitError::Unknown) => {
                 // A client that gets no reply will send the message again, so withdraw this copy
                 // to avoid a duplicate.

@@ -1,11 +1,12 @@
 //! One message, from its sender to its final reply.
 use super::{
-    Acceptor, Client, RecipientRefused, Refused, RefusedMail,
+    Acceptor, Client, IdempotencyKey, RecipientRefused, Refused, RefusedMail,
     accounting::{self, Finished},
     body::{Body, INITIAL_CAPACITY},
     checks::{Checks, Chunk, Context, Message, Needs, decode_field_text},
     envelope::{Envelope, Recipient},
     header::{Prefix, Summary},
+    idempotency::Deduplication,
     submit::{Enqueue, Submitted},
 };
 use crate::metrics::Refusal;
@@ -42,6 +43,8 @@ pub(crate) struct Transaction {
     checks: Checks,
     /// The content, once `data` has been called.
     body: Option<Box<Body>>,
+    /// How the queue recognises a repetition of the message, if it has to.
+    deduplication: Option<Box<Deduplication>>,
     /// Why the content was refused while it arrived, which the client learns at `finish`. After a
     /// panic at `rcpt` or `data`, this answers all further steps.
     refused: Option<Refused>,
@@ -75,6 +78,7 @@ impl Transaction {
             envelope,
             checks,
             body: None,
+            deduplication: None,
             refused: None,
             refusing_rule: String::new(),
             has_panicked: false,
@@ -83,6 +87,13 @@ impl Transaction {
 
     pub(crate) fn reverse_path(&self) -> &ReversePath {
         &self.envelope.reverse_path
+    }
+
+    /// Gives the message an idempotency key, which must happen before [`data`](Self::data). If the
+    /// key is in use, [`finish`](Self::finish) returns the first message as durable, or the reply of
+    /// [`Refused::key_conflict`]. After a refusal by an earlier step, call [`Acceptor::recall`].
+    pub(crate) fn set_idempotency_key(&mut self, key: IdempotencyKey) {
+        self.deduplication = Some(Box::new(Deduplication::ByKey(key)));
     }
 
     /// Adds a recipient, if the checks accept it. After a refusal the transaction goes on. This may
@@ -140,7 +151,11 @@ impl Transaction {
     async fn try_data(&mut self, protocol: &str) -> Result<(), Refused> {
         let acceptor = &self.acceptor;
         let trace = telemetry::current_context(&self.span);
-        let enqueue = Enqueue::new(acceptor.queue.clone(), trace);
+        if self.deduplication.is_none() {
+            self.deduplication = Deduplication::by_content(&self.envelope).map(Box::new);
+        }
+        let home = self.deduplication.as_deref().map(Deduplication::home);
+        let enqueue = Enqueue::new(acceptor.queue.clone(), trace, home)?;
         let prefix = Prefix::new(acceptor, &self.envelope, enqueue.id(), protocol);
         let cx = Context::new(acceptor, &self.envelope);
         let needs = self.checks.data(cx, enqueue.id());
@@ -186,6 +201,9 @@ impl Transaction {
         let Some(body) = &mut self.body else {
             return Ok(());
         };
+        if let Some(deduplication) = &mut self.deduplication {
+            deduplication.feed(&bytes);
+        }
         // Even a refused message is scanned, so that the log has its Message-ID.
         let bytes = body.scan(bytes);
         if self.refused.is_some() {
@@ -243,6 +261,8 @@ impl Transaction {
     /// Refuses the whole transaction, since a check may have recorded only half of what it found.
     fn refuse_after_panic(&mut self) -> Refused {
         self.has_panicked = true;
+        // Further content is not hashed, and the key of a part would be that of another message.
+        self.deduplication = None;
         self.refuse(Refused::internal_error());
         Refused::internal_error()
     }
@@ -254,15 +274,25 @@ impl Transaction {
         let Some(mut body) = self.body.take() else {
             return Self::lost();
         };
+        let key = self.deduplication.take().and_then(|deduplication| {
+            deduplication.finish(!body.summary().fields.message_id().is_empty())
+        });
         let result = match self.refused.take() {
             Some(refused) => Err(refused),
             None => {
                 let span = self.span.clone();
-                self.submit(&mut body).instrument(span).await
+                self.submit(&mut body, key.clone()).instrument(span).await
             }
         };
+        let result = match (result, &key) {
+            (Err(refused), Some(key)) => Box::pin(self.recall(&mut body, key, refused)).await,
+            (result, _) => result,
+        };
         let finished = Finished {
-            id: body.id(),
+            id: match &result {
+                Ok(Submitted::Repeated(first)) => first.id(),
+                _ => body.id(),
+            },
             size: body.size(),
             message_id_field: body.message_id_field(),
             elapsed: started.elapsed(),
@@ -271,7 +301,9 @@ impl Transaction {
         accounting::link(&self.span, &self.envelope.client, body.summary());
         accounting::record(&self.acceptor, &self.span, &self.envelope, &finished);
         match finished.result {
-            Ok(Submitted::Durable(durable)) => BodyOutcome::Durable(durable),
+            Ok(Submitted::Durable(durable) | Submitted::Repeated(durable)) => {
+                BodyOutcome::Durable(durable)
+            }
             Ok(Submitted::Unknown) => BodyOutcome::Unknown,
             Err(refused) => {
                 self.body = Some(body);
@@ -281,7 +313,11 @@ impl Transaction {
         }
     }
 
-    async fn submit(&mut self, body: &mut Body) -> Result<Submitted, Refused> {
+    async fn submit(
+        &mut self,
+        body: &mut Body,
+        key: Option<IdempotencyKey>,
+    ) -> Result<Submitted, Refused> {
         let staged = body.take_staged();
         let mut message = Message {
             summary: body.summary(),
@@ -306,8 +342,26 @@ impl Transaction {
         // Drop the checks, so that their memory is returned to the budget before we wait for the
         // queue.
         self.checks = Checks::default();
-        let submitted = contain(SCOPE, pin!(body.submit(staged, envelope, entry))).await;
+        let submitted = contain(SCOPE, pin!(body.submit(staged, envelope, entry, key))).await;
         submitted.unwrap_or(Ok(Submitted::Unknown))
+    }
+
+    /// Returns the first answer in place of a refusal, if the message was accepted before.
+    async fn recall(
+        &mut self,
+        body: &mut Body,
+        key: &IdempotencyKey,
+        refused: Refused,
+    ) -> Result<Submitted, Refused> {
+        // The queue has just been asked.
+        if matches!(refused.why, Refusal::Queue | Refusal::KeyConflict) {
+            return Err(refused);
+        }
+        // Return the memory to the budget before we wait.
+        self.checks = Checks::default();
+        body.discard();
+        let recalled = self.acceptor.queue.recall(key, &refused.reply).await;
+        recalled.unwrap_or(Err(refused)).map(Submitted::Repeated)
     }
 
     /// Returns the 451 outcome for an end of content that has no matching start.

@@ -117,6 +117,7 @@ impl ResultRecorder {
             trace: message.record.trace.clone(),
             size: notification.body.len() as u64,
             sha256: Sha256::digest(&notification.body).to_vec().into(),
+            idempotency_key: None,
             chunks: 0,
             expires_at_ms: now.saturating_add(lifetime_ms),
             holder: String::new(),

@@ -85,6 +85,15 @@ const ADDITIONS: &[Addition] = &[
     optional(7, &[21, 4, 3, 2, 220]), // restore.message.record.entry.subject
     optional(7, &[24, 1, 4, 3, 220]), // return_recipients.results.dsn.entry.subject
     optional(7, &[57, 3, 3, 220]),    // notice.report.entry.subject
+    // Idempotency keys. The leader itself removes one that is only `best_effort`.
+    required(8, &[42, 1, 2, 340]), // apply_policy.documents.submitter.deduplicate
+    required(8, &[47, 5, 2, 340]), // restore_cluster.documents.submitter.deduplicate
+    required(8, &[10, 340]),       // enqueue.idempotency_key
+    required(8, &[15, 4, 340]),    // results.dsn.idempotency_key
+    required(8, &[18, 1, 4, 340]), // results_batch.items.dsn.idempotency_key
+    required(8, &[24, 1, 4, 340]), // return_recipients.results.dsn.idempotency_key
+    required(8, &[57, 3, 340]),    // notice.report.idempotency_key
+    required(8, &[21, 3, 340]),    // restore.fates.keys
     // Pick-up, and certified mail that excludes it.
     required(7, &[42, 1, 6, 270]), // apply_policy.documents.protection.pickup
     required(7, &[47, 5, 6, 270]), // restore_cluster.documents.protection.pickup

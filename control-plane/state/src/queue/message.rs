@@ -4,7 +4,7 @@ use crate::{
     queue::{
         body::{drop_uploads, take_body},
         fates::{fate, set_fate},
-        history, notices,
+        history, idempotency, notices,
     },
     records::{
         RECIPIENT_LIMIT, clock, get, insert, put, recipient_count, recipient_key, recipients,
@@ -23,13 +23,23 @@ use sealane_types::MessageId;
 /// outcome.
 pub(crate) fn enqueue<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
-    o: v1::EnqueueOp,
+    mut o: v1::EnqueueOp,
 ) -> HandlerResult {
     let id = match parse_id(s, &o.id) {
         Ok(id) => id,
         Err(a) => return Ok((a, false)),
     };
-    if let Some(answer) = first_answer(s, id, &o.holder)? {
+    let first = first_answer(s, id, &o.holder)?;
+    let key = o.idempotency_key.take();
+    // An id that lost to another message's key is aborted. If its entry is repeated, the key must
+    // still answer it.
+    if let Some(key) = &key
+        && !matches!(first, Some(Answer::Enqueued(_)))
+        && let Some(answer) = idempotency::intercept(s, id, key)?
+    {
+        return Ok((answer, false));
+    }
+    if let Some(answer) = first {
         return Ok((answer, false));
     }
     if let Err(a) = check_envelope(o.envelope.as_ref()) {
@@ -39,6 +49,9 @@ pub(crate) fn enqueue<T: WriteTables>(
         Ok(taken) => taken,
         Err(a) => return Ok((a, false)),
     };
+    if let Some(key) = key.map(|key| *key) {
+        idempotency::store(s, id, &key.digest, key.fingerprint)?;
+    }
     let lease = store_message(s, id, o, body)?;
     let enqueued = v1::Enqueued {
         duplicate: false,
@@ -227,10 +240,13 @@ pub(crate) fn abort<T: WriteTables>(
             traffic::subtract_withdrawn(s, &m)?;
             erase(s, id, &m)?;
             history::unlist(s, id, &m);
+            idempotency::free(s, id)?;
         }
         None => match fate(s, id)?.map(|f| f.fate()) {
             Some(Fate::Aborted) => return Ok(Answer::Aborted(v1::Aborted {})),
             Some(_) => return Ok(Answer::Enqueued(duplicate())),
+            // The message has finished, and its key has outlived its fate.
+            None if idempotency::has_key(s, id)? => return Ok(Answer::Enqueued(duplicate())),
             None => drop_uploads(s, id)?,
         },
     }

@@ -3,7 +3,7 @@ use crate::{
     evidence::batches,
     queue::{
         fates::{DEDUPE_WINDOW_MS, exists, fate, set_fate},
-        history, refusals,
+        history, idempotency, refusals,
     },
     records::{clock, decode, put},
     step::ApplyContext,
@@ -12,8 +12,8 @@ use crate::{
 use sealane_records::v1::{self, command_reply::Result as Answer, dedupe_record::Fate};
 use sealane_types::MessageId;
 
-/// Deletes abandoned uploads, old deduplication records, old history, old refusals and old trace
-/// batches. The cut-off times are capped by the group's time, whatever the leader's clock says.
+/// Deletes abandoned uploads, and old deduplication records, idempotency keys, history, refusals and
+/// trace batches. The cut-off times are capped by the group's time, whatever the leader's clock says.
 /// Examines at most `limit` uploads and `limit` deduplication records, oldest ids first.
 pub(crate) fn sweep<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
@@ -22,6 +22,7 @@ pub(crate) fn sweep<T: WriteTables>(
     let limit = usize::try_from(o.limit).unwrap_or(usize::MAX);
     let uploads = sweep_uploads(s, o.upload_before_ms.min(s.now), limit)?;
     let fates = sweep_fates(s, o.dedupe_before_ms.min(s.now), limit)?;
+    let fates = fates.saturating_add(idempotency::sweep(s, limit)?);
     // If trace records have their own retention period, a message's `MessageHistory` stays as long
     // as its trace record. Only its steps and index rows are deleted here.
     let stays = |t: &T, id| Ok(o.trace_before_ms > 0 && batches::has(t, id)?);

@@ -283,6 +283,7 @@ fn an_aborted_id_stays_aborted() {
     let fates = v1::RestoredFates {
         aborted: vec![raw(1)],
         finished: vec![raw(2)],
+        keys: Vec::new(),
     };
     progress(log.commit(op(Do::Fates(fates)), 0));
     assert_eq!(

@@ -111,6 +111,7 @@ impl Runner {
         if hello.now_ms > 0 {
             clock.record_reading(hello.node_id, hello.now_ms, (asked, clock.steady_ms()));
         }
+        (self.submitter.shards).fetch_max(hello.shards, Ordering::Relaxed);
         self.submitter.note_shortage(&hello.shortage);
         (self.submitter).note_subjects(hello.node_id, hello.keeps_subjects);
     }
@@ -147,6 +148,7 @@ impl Runner {
             frames,
             broken: CancellationToken::new(),
             takes_last_chunks: hello.takes_last_chunks,
+            takes_idempotency_keys: hello.takes_idempotency_keys,
         };
         if !self.submitter.leaders.join(&link) {
             return Ok(End::Redundant);

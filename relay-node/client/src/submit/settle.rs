@@ -10,6 +10,14 @@
 //! A "durable" reply to an Enqueue is conclusive only until an Abort is sent, because an Abort
 //! removes a message that was never leased. Replies do not identify their request. So after an
 //! Abort, the message is durable only if every outstanding request on the stream gets that reply.
+//!
+//! A reply that another message has the idempotency key is conclusive at any time and on any
+//! stream, because the entry that caused it has also aborted this id.
+mod recall;
+
+pub use recall::KeyStatus;
+pub(super) use recall::recall;
+
 use super::{Submitter, UploadError, replies::Registration, upload::store};
 use crate::{
     backoff::Backoff,
@@ -125,6 +133,13 @@ pub enum SubmitError {
     /// The control plane rejects the request as invalid. The text names the field.
     #[error("rejected: {0}")]
     Rejected(String),
+    /// The same message was accepted before with this idempotency key, and is durable under this
+    /// id. Nothing was enqueued. Reply 250.
+    #[error("accepted before as {0}")]
+    Repeated(MessageId),
+    /// Another message has this idempotency key. Nothing was enqueued.
+    #[error("another message has the idempotency key")]
+    KeyConflict,
     /// The message may or may not be durable, so the SMTP client must not get any reply.
     #[error("outcome unknown")]
     Unknown,
@@ -133,6 +148,7 @@ pub enum SubmitError {
 pub(super) async fn submit(
     submitter: &Submitter,
     submission: Submission,
+    key: Option<&v1::IdempotencyKey>,
     deadline: Instant,
 ) -> Result<Durable, SubmitError> {
     let ahead = match submission.content {
@@ -141,7 +157,7 @@ pub(super) async fn submit(
     };
     let mut settlement = Settlement::new(submitter, submission.id, ahead);
     let abort_at = deadline.checked_sub(ABORT_WINDOW).unwrap_or(deadline);
-    match settlement.enqueue(submission, abort_at).await {
+    match settlement.enqueue(submission, key, abort_at).await {
         Some(outcome) => outcome,
         None => settlement.abort(deadline).await,
     }
@@ -200,10 +216,11 @@ impl<'a> Settlement<'a> {
     async fn enqueue(
         &mut self,
         submission: Submission,
+        key: Option<&v1::IdempotencyKey>,
         until: Instant,
     ) -> Option<Result<Durable, SubmitError>> {
         let mut reason = "no leader".to_owned();
-        let mut frame = enqueue_frame(submission);
+        let mut frame = enqueue_frame(submission, key);
         loop {
             let Some(link) = self.leader() else {
                 if self.unsettled == 0 && self.ahead == 0 {
@@ -214,6 +231,13 @@ impl<'a> Settlement<'a> {
                 }
                 continue;
             };
+            if !link.takes_idempotency_keys && key.is_some_and(|key| !key.best_effort) {
+                "the leader does not know idempotency keys".clone_into(&mut reason);
+                if !self.wait_for_view(until).await {
+                    break;
+                }
+                continue;
+            }
             if !link.takes_last_chunks && !frame.last_chunks.is_empty() {
                 // Boxed so that this rare path does not enlarge the future of every submission.
                 match Box::pin(self.send_ahead(&mut frame, until)).await {
@@ -244,6 +268,9 @@ impl<'a> Settlement<'a> {
                 }
                 Wake::Reply(Kind::Aborted, _) => {
                     return Some(Err(SubmitError::Transient("aborted".into())));
+                }
+                Wake::Reply(Kind::Repeated | Kind::KeyConflict, outcome) => {
+                    return Some(Err(key_in_use(&outcome)));
                 }
                 Wake::Reply(Kind::Rejected, outcome) => {
                     return Some(Err(SubmitError::Rejected(outcome.detail)));
@@ -333,6 +360,9 @@ impl<'a> Settlement<'a> {
                             "no outcome in time; withdrawn".into(),
                         ));
                     }
+                    Wake::Reply(Kind::Repeated | Kind::KeyConflict, outcome) => {
+                        return Err(key_in_use(&outcome));
+                    }
                     Wake::Reply(kind, _) => {
                         owed -= 1;
                         durable &= kind == Kind::Durable;
@@ -390,7 +420,8 @@ impl<'a> Settlement<'a> {
                     if kind == Kind::ChunkDurable {
                         continue;
                     }
-                    let is_conclusive = kind == Kind::Aborted || (kind == Kind::Durable && enqueue_owed && !aborting);
+                    let is_conclusive = matches!(kind, Kind::Aborted | Kind::Repeated | Kind::KeyConflict)
+                        || (kind == Kind::Durable && enqueue_owed && !aborting);
                     if a.generation == link.generation || is_conclusive {
                         return Wake::Reply(kind, a.outcome);
                     }
@@ -440,7 +471,15 @@ pub(super) async fn send(link: &Link, frame: Frame, until: Instant) -> bool {
     }
 }
 
-fn enqueue_frame(s: Submission) -> v1::Enqueue {
+/// Returns the error for a reply that another message has the idempotency key.
+fn key_in_use(outcome: &v1::SubmitOutcome) -> SubmitError {
+    if outcome.kind() == Kind::KeyConflict {
+        return SubmitError::KeyConflict;
+    }
+    MessageId::from_slice(&outcome.first_id).map_or(SubmitError::Unknown, SubmitError::Repeated)
+}
+
+fn enqueue_frame(s: Submission, key: Option<&v1::IdempotencyKey>) -> v1::Enqueue {
     let (body, ahead, last_chunks) = match s.content {
         Content::Inline(body) => (body, 0, Vec::new()),
         Content::Pieces { ahead, last } => (Bytes::new(), ahead, last),
@@ -456,6 +495,8 @@ fn enqueue_frame(s: Submission) -> v1::Enqueue {
         body,
         chunks: ahead.saturating_add(last),
         lease: s.lease,
+        idempotency_key: key.cloned().map(Box::new),
+        knows_deduplicate: true,
         last_chunks,
     }
 }

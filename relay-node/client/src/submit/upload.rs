@@ -221,7 +221,12 @@ pub(super) async fn store(
                 }
                 reason = why;
             }
-            Kind::Unknown | Kind::Unspecified => {
+            // The replies about keys do not apply to a chunk.
+            Kind::Unknown
+            | Kind::Unspecified
+            | Kind::Repeated
+            | Kind::KeyConflict
+            | Kind::KeyUnused => {
                 clean = false;
                 reason = answer.detail;
             }

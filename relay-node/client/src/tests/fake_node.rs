@@ -34,6 +34,7 @@ pub(super) enum Received {
     Pieces(MessageId, u32, usize),
     Chunk(MessageId, u32),
     Abort(MessageId),
+    Recall(MessageId),
     Credit(u32),
     Report(MessageId, u64, Vec<u32>),
     Renew(MessageId, u64),
@@ -161,12 +162,25 @@ impl FakeNode {
     }
 
     pub(super) fn answer(&self, id: MessageId, kind: Kind, seq: u32) {
-        let outcome = v1::SubmitOutcome {
+        self.send_outcome(v1::SubmitOutcome {
             id: raw(id),
             kind: kind.into(),
             seq,
             ..Default::default()
-        };
+        });
+    }
+
+    /// Answers that the message `first` has the idempotency key.
+    pub(super) fn answer_repeated(&self, id: MessageId, first: MessageId) {
+        self.send_outcome(v1::SubmitOutcome {
+            id: raw(id),
+            kind: Kind::Repeated.into(),
+            first_id: raw(first),
+            ..Default::default()
+        });
+    }
+
+    fn send_outcome(&self, outcome: v1::SubmitOutcome) {
         let reply = v1::SubmitReply {
             frame: Some(submit_reply::Frame::Outcome(outcome)),
         };
@@ -252,6 +266,8 @@ impl Shared {
             node_id: self.node,
             shards: 8,
             takes_last_chunks: self.takes_last_chunks,
+            // An older node lacks both.
+            takes_idempotency_keys: self.takes_last_chunks,
             ..Default::default()
         }
     }
@@ -377,6 +393,7 @@ impl Queue for Service {
                             Frame::Enqueue(e) => Received::Enqueue(id(&e.id)),
                             Frame::Chunk(c) => Received::Chunk(id(&c.id), c.seq),
                             Frame::Abort(a) => Received::Abort(id(&a.id)),
+                            Frame::Recall(r) => Received::Recall(id(&r.id)),
                         };
                         shared.received.send(received).await.unwrap();
                     }

@@ -30,20 +30,23 @@ pub(super) struct ShardSearch {
     pause: Duration,
     /// Nodes that had no space for the message.
     full: BTreeSet<NodeId>,
+    /// The home shard of the message's idempotency key. If there is one, no other shard is tried.
+    home: Option<ShardId>,
 }
 
 impl ShardSearch {
     /// Starts a search for a message whose outcome must be known by `deadline`.
-    pub(super) fn new(deadline: Instant) -> Self {
+    pub(super) fn new(deadline: Instant, home: Option<ShardId>) -> Self {
         Self {
             until: deadline.checked_sub(SETTLE_TIMEOUT).unwrap_or(deadline),
             pause: FIRST_PAUSE,
             full: BTreeSet::new(),
+            home,
         }
     }
 
     /// Backs off after the shard of `id` had no leader, and returns an id on a shard that has one.
-    /// Returns `None` if time has run out.
+    /// A message with a home shard gets a new id there. Returns `None` if time has run out.
     pub(super) async fn after_no_leader(
         &mut self,
         submit: &SubmitClient,
@@ -54,13 +57,16 @@ impl ShardSearch {
         if Instant::now() >= self.until {
             return None;
         }
+        if let Some(home) = self.home {
+            return Some(submit.new_id(home));
+        }
         let shard = submit.led_shard(self.until).await?;
         tracing::debug!(from = %id, shard = %shard, "the shard has no leader: trying another one");
         Some(submit.new_id(shard))
     }
 
     /// Returns an id on another shard after `node` reported a full disk. Returns `None` if all
-    /// leaders are full, or time has run out.
+    /// leaders are full, if the message has a home shard, or if time has run out.
     pub(super) fn after_no_space(
         &mut self,
         submit: &SubmitClient,
@@ -68,7 +74,7 @@ impl ShardSearch {
         node: NodeId,
     ) -> Option<MessageId> {
         self.full.insert(node);
-        if Instant::now() >= self.until {
+        if self.home.is_some() || Instant::now() >= self.until {
             return None;
         }
         let shard = submit.shard_excluding(&self.full)?;

@@ -33,6 +33,25 @@ pub(crate) struct FakeQueue {
     pub(crate) aborts: Arc<AtomicUsize>,
 }
 
+/// Returns the answer if a stored message has `key`, and sets `first_id` to that message's id.
+fn look_up(
+    kept: &StoredMessage,
+    key: Option<&v1::IdempotencyKey>,
+    first_id: &mut bytes::Bytes,
+) -> Option<Kind> {
+    let (key, kept) = (key?, kept.lock().unwrap());
+    let (id, stored) = kept.iter().find_map(|(e, _)| {
+        let stored = e.idempotency_key.as_deref()?;
+        (stored.digest == key.digest).then_some((&e.id, stored))
+    })?;
+    first_id.clone_from(id);
+    Some(if stored.fingerprint == key.fingerprint {
+        Kind::Repeated
+    } else {
+        Kind::KeyConflict
+    })
+}
+
 type Out<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
@@ -54,6 +73,8 @@ impl Queue for FakeQueue {
         tx.send(reply(Reply::Hello(v1::ServerHello {
             node_id: self.node,
             takes_last_chunks: true,
+            takes_idempotency_keys: true,
+            shards: 8,
             ..Default::default()
         })))
         .await
@@ -77,8 +98,13 @@ impl Queue for FakeQueue {
         tokio::spawn(async move {
             let mut pieces: Vec<(bytes::Bytes, u32, bytes::Bytes)> = Vec::new();
             while let Ok(Some(v1::SubmitRequest { frame: Some(frame) })) = frames.message().await {
+                let mut first_id = bytes::Bytes::new();
                 let (id, seq, kind) = match frame {
                     Frame::Hello(_) => continue,
+                    Frame::Recall(r) => {
+                        let found = look_up(&kept, r.key.as_ref(), &mut first_id);
+                        (r.id, 0, found.unwrap_or(Kind::KeyUnused))
+                    }
                     Frame::Abort(a) => {
                         aborts.fetch_add(1, Ordering::Relaxed);
                         let kind = match verdict {
@@ -109,6 +135,8 @@ impl Queue for FakeQueue {
                         body.extend(e.last_chunks.concat());
                         assert_eq!(Sha256::digest(&body).to_vec(), e.sha256);
                         assert_eq!(body.len() as u64, e.size);
+                        let found = look_up(&kept, e.idempotency_key.as_deref(), &mut first_id);
+                        let verdict = found.unwrap_or(verdict);
                         if verdict == Kind::Durable {
                             kept.lock().unwrap().push((e, body));
                         }
@@ -119,6 +147,7 @@ impl Queue for FakeQueue {
                     id,
                     kind: kind.into(),
                     seq,
+                    first_id,
                     ..Default::default()
                 };
                 if tx.send(reply(Reply::Outcome(outcome))).await.is_err() {

@@ -79,6 +79,7 @@ impl Workload {
                 9 => self.administer(),
                 12 => self.throttle_clients(),
                 13 => self.refuse_mail(),
+                14 => self.submit_with_key(),
                 15 => self.report_tls(),
                 18 => self.deliver_certified(),
                 24 => self.troubled_mail(),
@@ -179,6 +180,17 @@ impl Workload {
         };
         self.commit_with_body(2, Op::Notice(notice));
         self.attempt(dsn, Outcome::Delivered);
+    }
+
+    /// Delivers a message that has an idempotency key.
+    fn submit_with_key(&mut self) {
+        let (id, mut op) = self.groups.new_message(1);
+        op.idempotency_key = Some(Box::new(v1::IdempotencyKey {
+            digest: bytes_of(id),
+            ..Default::default()
+        }));
+        self.commit_with_body(1, Op::Enqueue(op));
+        self.attempt(id, Outcome::Delivered);
     }
 
     fn deliver_certified(&mut self) {
