@@ -46,7 +46,7 @@ use tonic::Streaming;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of unacknowledged frames per shard.
 const MAX_UNACKNOWLEDGED_FRAMES: usize = 8;
-/// Maximum number of finished message ids per frame.
+/// Maximum number of finished message ids, or of idempotency keys, per frame.
 const MAX_FINISHED_IDS_PER_FRAME: usize = 5_000;
 /// Age in milliseconds beyond which a finished id is not restored, because no relay will retry it
 /// (see sealane-state).
@@ -434,6 +434,7 @@ impl RestoreJob {
                 }
                 after = id;
             }
+            send_idempotency_keys(session, &mut archive, shard).await?;
         }
         session
             .send(Frame::Close(v1::RestoreClose { after }))
@@ -472,6 +473,35 @@ async fn send_dedupe_records(
         }
     }
     if batch != v1::RestoredFates::default() {
+        session.send(Frame::Fates(batch)).await?;
+    }
+    Ok(())
+}
+
+/// Restores the idempotency keys, so that a client's retry gets its original answer. This follows
+/// the messages, because a key confirms that its message is durable.
+async fn send_idempotency_keys(
+    session: &mut Session,
+    archive: &mut Archive<InputFile>,
+    shard: u32,
+) -> Result<(), AttemptError> {
+    let mut rows = archive
+        .scan(shard, Some(Table::Idempotency), b"")
+        .map_err(anyhow::Error::from)?;
+    let mut batch = v1::RestoredFates::default();
+    while let Some(row) = rows.next(archive).map_err(anyhow::Error::from)? {
+        let record: v1::IdempotencyRecord = row.decode().map_err(anyhow::Error::from)?;
+        batch.keys.push(v1::RestoredKey {
+            digest: row.key,
+            record: Some(record),
+        });
+        if batch.keys.len() >= MAX_FINISHED_IDS_PER_FRAME {
+            session
+                .send(Frame::Fates(std::mem::take(&mut batch)))
+                .await?;
+        }
+    }
+    if !batch.keys.is_empty() {
         session.send(Frame::Fates(batch)).await?;
     }
     Ok(())

@@ -13,7 +13,7 @@ use sealane_state::{
 };
 use sealane_store::{GroupStore, Reader};
 use sealane_types::{GroupId, MessageId};
-use sealane_wire::v1::{self, recipient_record::State};
+use sealane_wire::v1::{self, dedupe_record::Fate, recipient_record::State};
 use sha2::{Digest, Sha256};
 use std::{collections::BTreeSet, io::Write};
 
@@ -186,7 +186,7 @@ impl<W: Write> GroupCopy<'_, W> {
         self.report.messages += intact.len();
 
         let vanished = "a record that was intact can no longer be read; run the command again";
-        for (id, recipients) in intact {
+        for &(id, recipients) in &intact {
             for number in (0..=u16::MAX).take(recipients) {
                 let key = [id.as_bytes().as_slice(), &number.to_be_bytes()].concat();
                 let value = self.tables.get(Table::Recipient, &key).ok().flatten();
@@ -194,6 +194,16 @@ impl<W: Write> GroupCopy<'_, W> {
             }
         }
         self.table(Table::Dedupe)?;
+        // The key of a lost message would make the cluster drop the copy that its sender sends again.
+        self.scan(Table::Idempotency, |copy, key, value| {
+            let record: Option<v1::IdempotencyRecord> = prost::Message::decode(value.clone()).ok();
+            let id = record.and_then(|record| MessageId::from_slice(&record.id).ok());
+            let is_saved = |id| intact.binary_search_by_key(&id, |(id, _)| *id).is_ok();
+            if !id.is_some_and(|id| is_saved(id) || copy.has_final_results(id)) {
+                return Ok(());
+            }
+            copy.put(Table::Idempotency as u8, key, value)
+        })?;
         for index in bodies {
             let body = self.store.read_body(index).ok().flatten();
             let key = index.to_be_bytes().to_vec();
@@ -205,6 +215,14 @@ impl<W: Write> GroupCopy<'_, W> {
     /// Returns whether a message has left the queue, although the deletion of its records was lost.
     fn is_finished(&self, id: MessageId) -> bool {
         matches!(self.tables.get(Table::Dedupe, id.as_bytes()), Ok(Some(_)))
+    }
+
+    /// Returns whether a message is known to have left the queue other than by being withdrawn.
+    fn has_final_results(&self, id: MessageId) -> bool {
+        let row = |table| self.tables.get(table, id.as_bytes()).ok().flatten();
+        let record: Option<v1::DedupeRecord> =
+            row(Table::Dedupe).and_then(|value| prost::Message::decode(value).ok());
+        record.is_some_and(|r| r.fate() == Fate::Finished) || row(Table::History).is_some()
     }
 
     /// Returns a message if it is intact and has recipients to deliver to. Reports it if it is lost,

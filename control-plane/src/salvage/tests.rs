@@ -127,6 +127,10 @@ impl Node {
     }
 
     fn enqueue(&mut self, n: u8) -> usize {
+        self.enqueue_with(n, None)
+    }
+
+    fn enqueue_with(&mut self, n: u8, key: Option<v1::IdempotencyKey>) -> usize {
         let body = content(n);
         let recipient = v1::Recipient {
             mailbox: format!("r{n}@b.example"),
@@ -142,6 +146,7 @@ impl Node {
             size: body.len() as u64,
             sha256: Sha256::digest(&body).to_vec().into(),
             expires_at_ms: 2 * NOW_MS,
+            idempotency_key: key.map(Box::new),
             ..Default::default()
         };
         self.log(SHARD, Op::Enqueue(op), &body)
@@ -293,6 +298,32 @@ fn a_damaged_body_costs_only_its_message_which_is_named() {
     assert_eq!(lines(&report, "lost:"), [lost_content(2)]);
     assert!(lines(&report, "stale:").is_empty(), "{report}");
     assert!(lines(&report, "complete:").is_empty(), "{report}");
+}
+
+#[test]
+fn the_idempotency_key_of_a_lost_message_is_left_out() {
+    let mut node = Node::start();
+    for n in 1..=3 {
+        let key = v1::IdempotencyKey {
+            digest: vec![n; 16].into(),
+            ..Default::default()
+        };
+        node.enqueue_with(n, Some(key));
+    }
+    let volume = node.kill();
+    volume.damage_content(2);
+    let salvage = Salvage::open(volume.0.path(), options()).unwrap();
+    let mut report = Report::new(Path::new("backup"), &salvage, false);
+    let mut backup = Vec::new();
+    write_backup(&salvage, None, &mut backup, &mut report).unwrap();
+    let catalog = Catalog::read(&mut backup.as_slice(), |_| ()).unwrap();
+    let mut archive = Archive::new(Cursor::new(backup), Arc::new(catalog));
+    let table = Some(sealane_state::Table::Idempotency);
+    let (mut rows, mut keys) = (archive.scan(SHARD.0, table, b"").unwrap(), Vec::new());
+    while let Some(row) = rows.next(&mut archive).unwrap() {
+        keys.push(row.key[0]);
+    }
+    assert_eq!(keys, [1, 3]);
 }
 
 #[test]

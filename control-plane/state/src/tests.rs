@@ -20,6 +20,7 @@ mod groups;
 mod growth;
 mod held;
 mod history;
+mod idempotency;
 mod joined_batches;
 mod leases;
 mod moving;

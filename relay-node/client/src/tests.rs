@@ -1,5 +1,6 @@
 //! Tests of the clients against scripted control-plane nodes.
 mod fake_node;
+mod idempotency;
 mod upload;
 
 use crate::{

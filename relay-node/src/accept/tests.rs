@@ -4,6 +4,7 @@ mod certified;
 pub(crate) mod fake_queue;
 mod flow;
 mod hooks;
+mod idempotency;
 mod manifest;
 mod own_results;
 mod panics;

@@ -204,6 +204,21 @@ const EXCHANGE: &[&str] = &[
 ];
 
 #[test]
+fn deduplicate_is_off_by_default_and_survives_a_round_trip() {
+    let all = [
+        "kind: Submitter, name: a, networks: 10.0.0.1, listener: mx, senders: '*', deduplicate: true",
+        "kind: Submitter, name: b, networks: 10.0.0.2, listener: mx, senders: '*'",
+    ];
+    let policy = policy(&all);
+    assert!(policy.deduplicates("a") && !policy.deduplicates("b"));
+    let output = explained(&policy, "10.0.0.1", "ann@a.example", "x@far.example");
+    let note = "whether the message was sent before, for Submitter/a: deduplicate";
+    assert!(output.not_asked.iter().any(|text| text == note));
+    let given = documents(&all);
+    assert_eq!(parse_with_passwords(to_yaml(&given), "t").unwrap().0, given);
+}
+
+#[test]
 fn only_a_submitter_with_mx_relays_on_port_25() {
     let policy = policy(EXCHANGE);
     for (client, submitter) in [
