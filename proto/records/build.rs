@@ -67,6 +67,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".sealane.v1.OauthClient",
             ".sealane.v1.SmimeKey",
             ".sealane.v1.DirectoryBind",
+            ".sealane.v1.ApiKey",
             ".sealane.v1.OpenpgpKey",
             ".sealane.v1.DkimKey",
             ".sealane.v1.Srs",

@@ -1,9 +1,10 @@
-//! Authentication of clients: passwords, SASL exchanges, bearer tokens and client certificates, and
-//! the throttling of failed logins.
+//! Authentication of clients: passwords, SASL exchanges, bearer tokens, client certificates and API
+//! keys, and the throttling of failed logins.
 //!
 //! All transports share one [`authenticator::Authenticator`]. What an authenticated client may send
 //! is decided in [`crate::accept`].
 
+pub(crate) mod api;
 pub(crate) mod authenticator;
 pub(crate) mod client_certificates;
 mod directory;

@@ -9,8 +9,8 @@ use crate::{
     policy_view::{PolicyRevision, PolicyView},
 };
 use sealane_policy::{
-    audit_summary, compare, complete_srs_secrets, describe, document_key, hide_passwords,
-    hide_private_keys, keep_passwords,
+    audit_summary, check_unique_api_keys, compare, complete_srs_secrets, describe, document_key,
+    hide_passwords, hide_private_keys, keep_passwords, lists_api_keys,
 };
 use sealane_runtime::{
     blocking,
@@ -209,15 +209,19 @@ impl PolicyRpc {
                 .map_err(|e| Status::invalid_argument(e.to_string()))?;
             let kept = complete_srs_secrets(&mut documents, &old, rand::random) || kept;
             let (documents, keys_kept) = dkim_keys::complete(documents, old.clone()).await?;
-            let kept = kept || keys_kept;
+            let has_api_keys = documents.iter().any(lists_api_keys);
+            if has_api_keys {
+                blocking::in_place(|| check_api_keys(&current, &documents, &named, &r.remove))?;
+            }
+            let kept = kept || keys_kept || has_api_keys;
             self.check_owners(&actor, &documents, &old, &r.remove)?;
             if r.dry_run {
                 let reply = preview(&current, &v1::PolicyApplyRequest { documents, ..r });
                 return Ok(reply);
             }
             let changes = blocking::in_place(|| updates(&documents, &old));
-            // Kept passwords and keys were copied from the revision just read, so the change must
-            // apply to exactly that revision.
+            // Kept passwords and keys were copied from the revision just read, and API keys are
+            // unique in it, so the change must apply to exactly that revision.
             let ours = kept && r.expected_revision == 0;
             let expected_revision = if ours { revision } else { r.expected_revision };
             // This node may not have applied the revision that the caller expects yet. Then wait,
@@ -258,6 +262,23 @@ fn check(documents: &[v1::Document], old: &[v1::Document]) -> Result<(), Status>
         sealane_policy_check::check(document, old, now)
             .map_err(|e| Status::invalid_argument(format!("documents[{n}]: {e}")))
     })
+}
+
+/// Refuses an API key that would not be unique once `documents`, whose keys are `named`, are applied
+/// and those in `remove` are removed.
+fn check_api_keys(
+    current: &PolicyRevision,
+    documents: &[v1::Document],
+    named: &BTreeSet<String>,
+    remove: &[String],
+) -> Result<(), Status> {
+    let stays = |document: &v1::Document| {
+        let key = document_key(document);
+        !named.contains(&key) && !remove.contains(&key)
+    };
+    let others = current.documents().filter(lists_api_keys).filter(stays);
+    let new = documents.iter().filter(|d| lists_api_keys(d)).cloned();
+    check_unique_api_keys(others.chain(new)).map_err(|e| Status::invalid_argument(e.to_string()))
 }
 
 fn refusal(why: &v1::Refused) -> Status {

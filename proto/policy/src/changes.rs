@@ -106,6 +106,11 @@ fn flatten(path: String, value: Value, out: &mut BTreeMap<String, Value>) {
         Value::Object(_) if path == "sign.openpgp" => {
             drop(out.insert(format!("{path}.key"), HIDDEN.into()))
         }
+        // The id is all that the YAML form has of an API key.
+        Value::Array(keys) if path == "apiKeys" => {
+            let ids = keys.iter().filter_map(|key| key.get("id")).cloned();
+            out.insert(path, ids.collect());
+        }
         // This field is true by default, so false is worth showing.
         Value::Bool(false) if path == "encrypt.lookUp" => drop(out.insert(path, value)),
         Value::Object(all) => {
@@ -180,6 +185,9 @@ fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange>
     if a != b {
         let (a, b) = (hidden(a.is_some()), hidden(b.is_some()));
         out.push(change("bind.password", a, b));
+    }
+    if crate::api_keys::has_changed_secret(old, new) {
+        out.push(change("apiKeys.secret", hidden(true), hidden(true)));
     }
     if out.is_empty() {
         out.push(change("", hidden(true), hidden(true)));

@@ -166,9 +166,13 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
         }
     }
     directory::check_submitter(x)?;
-    // A password is optional if networks, certificates, tokens or a directory identify the submitter.
+    crate::api_keys::check(x)?;
+    // A password is optional if networks, certificates, tokens, API keys or a directory identify the
+    // submitter.
     let otherwise = [&x.networks, &x.certificates, &x.token_subjects];
-    let needs_password = x.directory.is_empty() && otherwise.iter().all(|known| known.is_empty());
+    let needs_password = x.directory.is_empty()
+        && x.api_keys.is_none()
+        && otherwise.iter().all(|known| known.is_empty());
     if !x.password_verifier.is_empty() || needs_password {
         verifier(&x.password_verifier)?;
     }

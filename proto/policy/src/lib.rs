@@ -9,6 +9,7 @@ mod access;
 mod address;
 mod admission;
 mod aliases;
+mod api_keys;
 mod certificates;
 mod changes;
 mod chunks;
@@ -52,6 +53,7 @@ pub use access::{
 pub use address::{CanonicalAddress, fold};
 pub use admission::{AcceptedRecipient, ListenerRole};
 pub use aliases::TooManyMailboxes;
+pub use api_keys::{ApiKey, check_unique_api_keys, lists_api_keys, new_api_key};
 pub use certificates::PresentedCertificate;
 pub use changes::{HIDDEN, audit_summary, compare, describe, describe_change, hide_verifiers};
 pub use chunks::{PolicyAssembler, pieces};

@@ -38,10 +38,11 @@ fn route_mut(document: &mut v1::Document) -> Option<&mut v1::Route> {
     }
 }
 
-/// Removes the DKIM keys, the Protection keys and the SRS secret from a document. Only relays need
-/// them.
+/// Removes the DKIM keys, the Protection keys, the SRS secret and the secrets of API keys from a
+/// document. Only relays need them.
 pub fn hide_private_keys(document: &mut v1::Document) {
     crate::srs::hide_secret(document);
+    crate::api_keys::hide_secrets(document);
     hide_dkim_keys(document);
     hide_key(document);
 }
@@ -67,7 +68,8 @@ pub fn hide_passwords(documents: &mut [v1::Document]) {
 }
 
 /// Fills in omitted secrets of routes from the `stored` document of the same name, if user name and
-/// host are unchanged. Does the same for omitted Protection keys. Returns whether it filled any.
+/// host are unchanged. Does the same for omitted Protection keys and secrets of API keys. Returns
+/// whether it filled any.
 pub fn keep_passwords(
     documents: &mut [v1::Document],
     stored: &[v1::Document],
@@ -76,6 +78,7 @@ pub fn keep_passwords(
     for document in documents {
         kept |= flow::keep_passwords(document, stored)?;
         kept |= keep_key(document, stored)?;
+        kept |= crate::api_keys::keep_secrets(document, stored)?;
         kept |= directory::keep_password(document, stored)?;
         let key = document_key(document);
         let Some(route) = route_mut(document) else {

@@ -2,6 +2,7 @@
 use crate::{
     access,
     aliases::{self, TooManyMailboxes},
+    api_keys::ApiKeyIndex,
     certificates::{Credentials, PresentedCertificate},
     content::ContentRule,
     destination::{DelayNotice, Destination, Limits, RetrySchedule},
@@ -37,6 +38,7 @@ pub struct PolicySnapshot {
     submitter_listeners: SubmitterListeners,
     trusted_networks: TrustedNetworks,
     credentials: Credentials,
+    pub(crate) api_keys: ApiKeyIndex,
     /// Whether every submitter with a password also has a SCRAM verifier.
     scram: bool,
     /// The key for fake SCRAM verifiers. All relays derive the same one from the policy.
@@ -125,6 +127,7 @@ impl PolicySnapshot {
             out.senders.insert(submitter.name.clone(), senders);
             out.submitter_listeners.add(submitter);
             out.credentials.add(submitter);
+            out.api_keys.add(submitter);
             out.directories.add_submitter(submitter);
             for network in &submitter.networks {
                 out.trusted_networks.add(network, &submitter.name);
@@ -256,7 +259,8 @@ impl PolicySnapshot {
         s.is_some_and(|s| {
             !(s.password_verifier.is_empty()
                 && s.certificates.is_empty()
-                && s.token_subjects.is_empty())
+                && s.token_subjects.is_empty()
+                && s.api_keys.as_ref().is_none_or(|all| all.keys.is_empty()))
         })
     }
 

@@ -1,6 +1,7 @@
 //! YAML documents. Errors name file, line, document and field.
 use crate::{
     access::YamlAccess,
+    api_keys::{self, UniqueApiKeys, YamlApiKey},
     certificates,
     content::YamlContent,
     directory::{YamlDirectory, YamlRecipients},
@@ -189,6 +190,9 @@ pub(crate) struct YamlSubmitter {
     certificates: Option<Words>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tokens: Option<Words>,
+    /// The keys of the HTTP API. `sealane api-key create` adds one, also to an empty list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    api_keys: Option<Vec<YamlApiKey>>,
     /// The Directory whose users log in as this submitter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     directory: Option<Word>,
@@ -328,6 +332,7 @@ pub(crate) fn parse_yaml_with(
     let text = sealane_yaml::text(text.as_ref()).map_err(|e| at(e.line, "", e.to_string()))?;
     let mut out: Vec<Document> = Vec::new();
     let mut seen = BTreeSet::new();
+    let mut unique_api_keys = UniqueApiKeys::default();
     for (n, part) in sealane_yaml::documents(&text).iter().enumerate() {
         let (kind, label) = head(part).map_err(|e| {
             let label = match (part.peek_value("kind"), part.peek_value("name")) {
@@ -346,6 +351,8 @@ pub(crate) fn parse_yaml_with(
         if !seen.insert(document_key(&wire)) {
             return Err(wrong("name", "stands in this file twice".to_owned()));
         }
+        let unique = unique_api_keys.add(&wire);
+        unique.map_err(|e| wrong(&e.field, e.to_string()))?;
         out.push(document);
     }
     if out.is_empty() {
@@ -512,6 +519,7 @@ impl Yaml {
                 networks,
                 certificates: shown,
                 tokens,
+                api_keys,
                 directory,
                 senders,
                 default_domain,
@@ -529,11 +537,11 @@ impl Yaml {
                     (Some(p), None) if p.is_empty() => return wrong("password", "is empty"),
                     (Some(p), None) => verifier(&name, &p).or_else(|e| wrong("password", e))?,
                     (None, Some(v)) => v,
-                    (None, None) if is_known => String::new(),
+                    (None, None) if is_known || api_keys.is_some() => String::new(),
                     (None, None) => {
                         return wrong(
                             "password",
-                            "is missing: give password, passwordVerifier, networks, certificates or tokens",
+                            "is missing: give password, passwordVerifier, networks, certificates, tokens or apiKeys",
                         );
                     }
                     _ => return wrong("password", "give either password or passwordVerifier"),
@@ -551,6 +559,7 @@ impl Yaml {
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),
                     token_subjects,
+                    api_keys: api_keys::stored(api_keys)?,
                     directory,
                     egress: egress.map(|e| e.into_wire()).transpose()?,
                 })

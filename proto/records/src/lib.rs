@@ -156,6 +156,15 @@ impl std::fmt::Debug for v1::certified_record::State {
     }
 }
 
+impl std::fmt::Debug for v1::ApiKey {
+    /// Omits the secret, to keep it out of logs.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ApiKey")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
+    }
+}
+
 impl std::fmt::Debug for v1::SubmitterDocument {
     /// Omits the verifiers, which would allow offline password guessing.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -169,6 +178,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)
             .field("token_subjects", &self.token_subjects)
+            .field("api_keys", &self.api_keys)
             .field("directory", &self.directory)
             .finish_non_exhaustive()
     }

@@ -24,6 +24,10 @@ const FALLBACK_DELAY: Duration = Duration::from_secs(4);
 const TRUST_TTL: Duration = Duration::from_secs(24 * 3600);
 /// The capacity of the cache of successful logins.
 const MAX_TRUSTED_LOGINS: u64 = 16_384;
+/// How long a failed login is remembered, which is as long as the cluster remembers it.
+const FAILURE_TTL: Duration = Duration::from_secs(3600);
+/// The capacity of the cache of addresses with failed logins.
+const MAX_FAILED_ADDRESSES: u64 = 16_384;
 
 /// Returns a throttle key: a truncated hash of `kind` and `text`. Names are not stored in clear,
 /// because a user may have typed a password as the name.
@@ -55,6 +59,8 @@ pub(crate) struct Throttle {
     /// The address and user pairs whose latest login on this relay succeeded, and when. Their
     /// logins need no query to the cluster.
     trusted: Cache<LoginKey, Instant>,
+    /// The addresses from which a login on this relay has failed, and when the latest did.
+    failed: Cache<IpAddr, Instant>,
 }
 
 impl Default for Throttle {
@@ -62,6 +68,7 @@ impl Default for Throttle {
         Self {
             cluster: None,
             trusted: cache::lru(MAX_TRUSTED_LOGINS),
+            failed: cache::lru(MAX_FAILED_ADDRESSES),
         }
     }
 }
@@ -125,6 +132,12 @@ impl Throttle {
         true
     }
 
+    /// Whether a login from this address has recently failed on this relay, with any name.
+    pub(crate) fn has_seen_failure(&self, from: IpAddr) -> bool {
+        let since = self.failed.get(&host(from));
+        since.is_some_and(|since| since.elapsed() < FAILURE_TTL)
+    }
+
     /// Records whether a login succeeded, locally and in the cluster.
     pub(crate) fn record_login(&self, from: IpAddr, name: &str, is_valid: bool) {
         let pair = (host(from), key("name", name));
@@ -137,6 +150,7 @@ impl Throttle {
             Step::Succeeded
         } else {
             self.trusted.invalidate(&pair);
+            self.failed.insert(pair.0, Instant::now());
             Step::Failed
         };
         if let Some(cluster) = &self.cluster {

@@ -18,6 +18,7 @@ const PURE: &[&str] = &[
     "sealane-letters",
     "sealane-smtp",
     "sealane-sasl",
+    "sealane-sigv4",
     "sealane-seven-bit",
     "sealane-tls-policy",
     "sealane-content",

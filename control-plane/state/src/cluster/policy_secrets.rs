@@ -1,4 +1,4 @@
-//! The secrets in the policy history: private keys and the logins of routes.
+//! The secrets in the policy history: private keys, API keys and the logins of routes.
 //!
 //! A secret that has left the policy is erased by emptying its field in the history. The rest of
 //! the document stays, so that old revisions can still be shown and compared. Neither a placeholder
@@ -77,8 +77,17 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
             });
             passwords.collect()
         }
-        // A Submitter has only hashes of its password.
-        Some(Kind::Submitter(_) | Kind::Content(_) | Kind::Access(_)) | None => Vec::new(),
+        // Of its password, a Submitter has only hashes.
+        Some(Kind::Submitter(submitter)) => {
+            let keys = submitter.api_keys.iter_mut().flat_map(|all| &mut all.keys);
+            let secrets = keys.map(|key| Secret {
+                field: "apiKeys.secret",
+                public: &[],
+                value: &mut key.secret,
+            });
+            secrets.collect()
+        }
+        Some(Kind::Content(_) | Kind::Access(_)) | None => Vec::new(),
     }
 }
 

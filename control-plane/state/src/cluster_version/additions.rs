@@ -85,6 +85,9 @@ const ADDITIONS: &[Addition] = &[
     optional(7, &[21, 4, 3, 2, 220]), // restore.message.record.entry.subject
     optional(7, &[24, 1, 4, 3, 220]), // return_recipients.results.dsn.entry.subject
     optional(7, &[57, 3, 3, 220]),    // notice.report.entry.subject
+    // The keys of the HTTP API.
+    required(8, &[42, 1, 2, 330]), // apply_policy.documents.submitter.api_keys
+    required(8, &[47, 5, 2, 330]), // restore_cluster.documents.submitter.api_keys
     // Pick-up, and certified mail that excludes it.
     required(7, &[42, 1, 6, 270]), // apply_policy.documents.protection.pickup
     required(7, &[47, 5, 6, 270]), // restore_cluster.documents.protection.pickup

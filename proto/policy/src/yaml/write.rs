@@ -5,6 +5,7 @@ use super::{
 };
 use crate::{
     access::YamlAccess,
+    api_keys,
     content::YamlContent,
     directory::{YamlDirectory, YamlRecipients},
     dkim::YamlDkimKey,
@@ -87,6 +88,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                     networks: (!x.networks.is_empty()).then(|| words(&x.networks)),
                     certificates: (!x.certificates.is_empty()).then(|| words(&x.certificates)),
                     tokens: (!x.token_subjects.is_empty()).then(|| words(&x.token_subjects)),
+                    api_keys: api_keys::readable(x),
                     directory: (!x.directory.is_empty()).then(|| Word(x.directory.clone())),
                     senders: words(&x.senders),
                     default_domain: (!x.default_domain.is_empty())
