@@ -116,6 +116,9 @@ pub(crate) fn advice(missing: &[String]) -> String {
             documents.join(", ")
         );
     }
+    if documents.iter().any(|name| name.starts_with("Submitter/")) {
+        advice += "\nthe API keys of these submitters do not work: replace them with sealane api-key create and revoke";
+    }
     if !acme.is_empty() {
         advice += "\nwithout the key of the ACME certificate: the relays make a new one, so replace your TLSA records";
     }

@@ -9,6 +9,7 @@ macro_rules! say {
     };
 }
 
+mod api_key;
 mod audit;
 mod backup;
 mod backup_keys;
@@ -188,6 +189,9 @@ enum Command {
     /// Manage DKIM signing keys.
     #[command(subcommand)]
     Dkim(dkim::DkimCommand),
+    /// Manage the keys with which programs send through the HTTP API.
+    #[command(subcommand)]
+    ApiKey(api_key::ApiKeyCommand),
     /// Print the DNS records to publish.
     #[command(subcommand)]
     Dns(dns::DnsCommand),
@@ -455,6 +459,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
             status => std::process::exit(status.into()),
         },
         Command::Dkim(c) => Box::pin(dkim::run(c, &cli.connection, chosen, output)).await,
+        Command::ApiKey(c) => Box::pin(api_key::run(c, &cli.connection, output)).await,
         Command::Tls(c) => tls_report::run(c, &cli.connection, chosen, output).await,
         Command::Trace(c) => match Box::pin(trace::run(c, &cli.connection, output)).await? {
             0 => Ok(()),

@@ -11,7 +11,7 @@ use crate::{Connection, Output, connect::call_error};
 use clap::Subcommand;
 pub(crate) use sealane_admin_client::policy::expiring;
 use sealane_wire::v1;
-pub(crate) use wait::with_revisions;
+pub(crate) use wait::{until_in_force, with_revisions};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum PolicyCommand {

@@ -10,7 +10,7 @@ use crate::{
 };
 use sealane_policy::{
     audit_summary, check_unique_api_keys, compare, complete_srs_secrets, describe, document_key,
-    hide_passwords, hide_private_keys, keep_passwords, lists_api_keys,
+    hide_passwords, hide_private_keys, keep_api_keys, keep_passwords, lists_api_keys,
 };
 use sealane_runtime::{
     blocking,
@@ -193,6 +193,10 @@ impl PolicyRpc {
         sealane_policy::check_size(self.view.current().sizes(), &r.documents, &r.remove)
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let named: BTreeSet<String> = r.documents.iter().map(document_key).collect();
+        // A rollback, which alone has a reason, and a RelayPolicy state all keys of a submitter.
+        let caller = actor.parse::<WorkloadId>();
+        let is_operator = caller.is_ok_and(|caller| caller.role == Role::Operator);
+        let keeps_api_keys = reason.is_empty() && !is_operator;
         let mut view = self.view.subscribe();
         let until = Instant::now() + CONFLICT_TIMEOUT;
         loop {
@@ -205,6 +209,9 @@ impl PolicyRpc {
                 .collect();
             blocking::in_place(|| check(&r.documents, &old))?;
             let mut documents = r.documents.clone();
+            if keeps_api_keys {
+                keep_api_keys(&mut documents, &old);
+            }
             let kept = keep_passwords(&mut documents, &old)
                 .map_err(|e| Status::invalid_argument(e.to_string()))?;
             let kept = complete_srs_secrets(&mut documents, &old, rand::random) || kept;

@@ -22,7 +22,11 @@ use data_encoding::{BASE32_NOPAD, HEXLOWER};
 use schemars::JsonSchema;
 use sealane_records::v1::{self, document::Kind};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, fmt, ops::RangeInclusive};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    ops::RangeInclusive,
+};
 
 /// The largest number of keys that one submitter may have.
 const MAX_API_KEYS: usize = 100;
@@ -147,6 +151,24 @@ pub(crate) fn hide_secrets(document: &mut v1::Document) {
         && let Some(api_keys) = &mut submitter.api_keys
     {
         api_keys.keys.iter_mut().for_each(|key| key.secret.clear());
+    }
+}
+
+/// Gives each Submitter without the field `apiKeys` the keys of its `stored` version, so that
+/// applying a file does not revoke the keys that `sealane api-key create` has made.
+pub fn keep_api_keys(documents: &mut [v1::Document], stored: &[v1::Document]) {
+    let with_keys = stored.iter().filter(|d| lists_api_keys(d));
+    let stored: BTreeMap<&str, &v1::SubmitterDocument> = with_keys
+        .filter_map(submitter)
+        .map(|old| (old.name.as_str(), old))
+        .collect();
+    for document in documents {
+        if let Some(Kind::Submitter(new)) = &mut document.kind
+            && new.api_keys.is_none()
+            && let Some(old) = stored.get(new.name.as_str())
+        {
+            new.api_keys.clone_from(&old.api_keys);
+        }
     }
 }
 

@@ -53,7 +53,7 @@ pub use access::{
 pub use address::{CanonicalAddress, fold};
 pub use admission::{AcceptedRecipient, ListenerRole};
 pub use aliases::TooManyMailboxes;
-pub use api_keys::{ApiKey, check_unique_api_keys, lists_api_keys, new_api_key};
+pub use api_keys::{ApiKey, check_unique_api_keys, keep_api_keys, lists_api_keys, new_api_key};
 pub use certificates::PresentedCertificate;
 pub use changes::{HIDDEN, audit_summary, compare, describe, describe_change, hide_verifiers};
 pub use chunks::{PolicyAssembler, pieces};

@@ -190,7 +190,7 @@ pub(crate) struct YamlSubmitter {
     certificates: Option<Words>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tokens: Option<Words>,
-    /// The keys of the HTTP API. `sealane api-key create` adds one, also to an empty list.
+    /// The keys of the HTTP API. Without this field, the stored keys are kept. `[]` revokes all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     api_keys: Option<Vec<YamlApiKey>>,
     /// The Directory whose users log in as this submitter.

@@ -31,7 +31,7 @@ fn behind(nodes: &[v1::NodeInfo], revision: u64) -> Vec<String> {
     .collect()
 }
 
-pub(super) async fn until_in_force(connection: &Connection, revision: u64) -> anyhow::Result<()> {
+pub(crate) async fn until_in_force(connection: &Connection, revision: u64) -> anyhow::Result<()> {
     let until = Instant::now() + ROLLOUT_TIMEOUT;
     loop {
         let reply = with_revisions(connection, node::fetch_nodes(connection).await?).await;

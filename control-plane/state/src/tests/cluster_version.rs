@@ -366,6 +366,24 @@ fn mail_flows_without_its_subject_below_version_7_and_refusals_wait() {
 }
 
 #[test]
+fn api_keys_are_refused_below_version_8_even_if_the_list_is_empty() {
+    let submitter = Kind::Submitter(v1::SubmitterDocument {
+        api_keys: Some(v1::ApiKeys::default()),
+        ..Default::default()
+    });
+    let restore = Op::RestoreCluster(v1::RestoreClusterOp {
+        documents: vec![v1::Document {
+            kind: Some(submitter.clone()),
+        }],
+        ..Default::default()
+    });
+    for op in [apply_policy(submitter), restore] {
+        assert_eq!(cut_for(7, op.clone()), Err(NeedsUpgrade));
+        assert_eq!(cut_for(8, op.clone()), Ok(op));
+    }
+}
+
+#[test]
 fn from_strict_is_refused_below_version_3() {
     let strict = Kind::Submitter(v1::SubmitterDocument {
         author_check: v1::submitter_document::AuthorCheck::Strict.into(),

@@ -141,6 +141,31 @@ fn replaced_secrets_of_every_kind_are_erased_and_the_rest_of_the_history_stays()
 }
 
 #[test]
+fn the_secret_of_a_revoked_api_key_is_erased_and_no_rollback_revives_it() {
+    let submitter = |ids: &[&str]| {
+        let keys = ids.iter().map(|id| v1::ApiKey {
+            id: (*id).into(),
+            secret: format!("{id} secret"),
+        });
+        document(Kind::Submitter(v1::SubmitterDocument {
+            name: "web".into(),
+            api_keys: Some(v1::ApiKeys {
+                keys: keys.collect(),
+            }),
+            ..Default::default()
+        }))
+    };
+    let mut log = Log::default();
+    change(&mut log, vec![submitter(&["old", "new"])], &[], true);
+    change(&mut log, vec![submitter(&["new"])], &[], true);
+    assert_eq!(erase(&mut log, 2), 1);
+    assert!(!is_stored(&log, "old secret") && is_stored(&log, "new secret"));
+    let field = "apiKeys.secret";
+    let completed = complete(&mut documents_at(&log, 1).remove(0), submitter(&["new"]));
+    assert_eq!(completed, Err(MissingSecret { field }));
+}
+
+#[test]
 fn the_password_of_a_flow_route_is_erased() {
     let rule = v1::FlowRule {
         route: route("old secret"),

@@ -65,6 +65,23 @@ fn a_printed_submitter_has_no_secret_and_is_applied_as_it_was() {
 }
 
 #[test]
+fn keys_are_kept_without_the_field_and_revoked_by_an_empty_list() {
+    let stored = with_key("web", "one", ONE);
+    let device =
+        |name: &str| format!("kind: Submitter\nname: {name}\nsenders: ['*']\nnetworks: 10.0.0.1\n");
+    for (text, is_kept) in [
+        (device("web"), true),
+        (device("app"), false),
+        (yaml("web", "[]"), false),
+    ] {
+        let mut applied = parse(&text).unwrap();
+        keep_api_keys(&mut applied, &stored);
+        let policy = PolicySnapshot::new(1, applied).unwrap();
+        assert_eq!(policy.api_key("one").is_some(), is_kept, "{text}");
+    }
+}
+
+#[test]
 fn a_secret_is_kept_for_no_other_key_and_no_other_submitter() {
     let stored = with_key("web", "one", ONE);
     for (name, id) in [("web", "two"), ("app", "one")] {
