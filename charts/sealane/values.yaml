@@ -89,6 +89,8 @@ cluster:
       hostname: ""
       certificate:
         secretName: ""
+      # Port 443, for programs that send through the HTTP API: see docs/api-keys.md.
+      # listeners: { https: true }
       # Any other field of the relay nodes' configuration: see docs/kubernetes-configuration.md.
       # config:
       #   login:

@@ -173,8 +173,8 @@ pub struct Listeners {
     /// the partners' CAs as config.login.clientCa. Off unless it is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub smtps_relay: bool,
-    /// Port 443: the MTA-STS policies of the served domains, ACME challenges, and the pick-up pages
-    /// of config.pickup.url. Off unless it is set.
+    /// Port 443: the HTTP API for Submitters with apiKeys, the MTA-STS policies of the served domains,
+    /// ACME challenges, and the pick-up pages of config.pickup.url. Off unless it is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub https: bool,
 }

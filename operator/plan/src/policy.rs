@@ -4,6 +4,7 @@
 //! with the same kind and name are a conflict. A conflict or an invalid document rejects all of
 //! them and leaves the live policy in place, because a partial policy could send mail where it must
 //! not go. The order only affects status messages.
+mod api_keys;
 mod directory;
 mod flow;
 pub mod owners;
@@ -235,6 +236,7 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
         ));
     }
     let mut rest = Value::Object(d.rest.clone().into_iter().collect());
+    api_keys::check_references(&label, &rest)?;
     directory::resolve_bind(&label, &mut rest, verifiers)?;
     flow::resolve_routes(&label, &mut rest, verifiers)?;
     let Value::Object(mut fields) = secrets::resolve_references(&label, "", rest, verifiers)?
@@ -307,6 +309,10 @@ fn without_secrets(d: &v1::Document) -> (v1::Document, bool) {
             key.public_key.clear();
             key.algorithm = 0;
         }
+        return (d, true);
+    }
+    if sealane_policy::lists_api_keys(&d) {
+        sealane_policy::hide_private_keys(&mut d);
         return (d, true);
     }
     if sealane_policy::hide_key(&mut d) {

@@ -14,7 +14,7 @@ use sealane_records::v1;
 use serde_json::json;
 
 /// The values that are tried in place of the Secrets'. Most fields accept one of them.
-const STAND_INS: [&str; 2] = ["", "stand-in"];
+const STAND_INS: [&str; 3] = ["", "stand-in", "stand-in-for-the-secret-of-an-api-key"];
 
 /// Returns `why`, which [`convert`] gave for `d`, in a form that tells nothing of a Secret's value.
 pub(super) fn conversion_error(d: &PolicyDocument, values: &Verifiers, why: String) -> String {
