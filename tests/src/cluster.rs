@@ -77,8 +77,12 @@ impl Cluster {
             return Ok(());
         }
         let next_hop = builder.next_hop.unwrap_or(self.sink.address());
-        self.apply_policy(&policy::demo(next_hop, &builder.delays))
-            .await?;
+        let text = if builder.api {
+            policy::demo_with_api_key(next_hop, &builder.delays)
+        } else {
+            policy::demo(next_hop, &builder.delays)
+        };
+        self.apply_policy(&text).await?;
         for relay in self.layout.relays.clone() {
             self.ready(&relay.name, START_TIMEOUT).await?;
         }

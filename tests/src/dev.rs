@@ -82,7 +82,7 @@ struct RunArgs {
     /// Submissions listener (TLS from the start, AUTH) of relay-node-1.
     #[arg(long, default_value_t = 2465, value_name = "PORT")]
     submissions_port: u16,
-    /// HTTPS listener of relay-node-1, with the pick-up pages.
+    /// HTTPS listener of relay-node-1, with the HTTP API and the pick-up pages.
     #[arg(long, default_value_t = 2443, value_name = "PORT")]
     https_port: u16,
     /// gRPC of control-plane-1.

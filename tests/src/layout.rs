@@ -54,7 +54,7 @@ pub struct Relay {
     pub mx: SocketAddr,
     pub submission: SocketAddr,
     pub submissions: SocketAddr,
-    /// The HTTPS listener, which is open only in a cluster with pick-up.
+    /// The HTTPS listener, which is open only in a cluster with pick-up or the HTTP API.
     #[serde(default)]
     pub https: Option<SocketAddr>,
     pub metrics: SocketAddr,
@@ -163,6 +163,13 @@ impl Layout {
             true => format!("https://localhost:{}", address.port()),
             false => format!("https://{address}"),
         })
+    }
+
+    /// Returns the base URL of the HTTP API at the first relay node, whose certificate is from
+    /// [`Self::ca`].
+    #[must_use]
+    pub fn api_url(&self) -> Option<String> {
+        self.pickup_url()
     }
 
     /// Returns the effective replication factor.

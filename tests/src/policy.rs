@@ -8,11 +8,26 @@ pub const SERVED: &str = "served.example";
 pub const SUBMITTER: &str = "demo";
 /// Its password.
 pub const PASSWORD: &str = "demo-secret";
+/// The id of its API key, which it has only in [`demo_with_api_key`].
+pub const API_KEY_ID: &str = "SEALDEMO";
+/// The secret of that key.
+pub const API_SECRET: &str = "demo-api-secret-for-local-trials-only";
 
 /// Returns the demo policy: a served domain, a submitter, and a route for all mail to `next_hop`
 /// over TLS. `delays` is the retry schedule, as a YAML list.
 #[must_use]
 pub fn demo(next_hop: SocketAddr, delays: &str) -> String {
+    demo_with(next_hop, delays, "")
+}
+
+/// Like [`demo`], but the submitter also has an API key.
+#[must_use]
+pub fn demo_with_api_key(next_hop: SocketAddr, delays: &str) -> String {
+    let key = format!("apiKeys: [{{ id: {API_KEY_ID}, secret: {API_SECRET} }}]\n");
+    demo_with(next_hop, delays, &key)
+}
+
+fn demo_with(next_hop: SocketAddr, delays: &str, submitter_lines: &str) -> String {
     let (host, port) = (next_hop.ip(), next_hop.port());
     format!(
         "# Mail that others send to us: any recipient of this domain.
@@ -24,7 +39,7 @@ recipients: any
 kind: Submitter
 name: {SUBMITTER}
 password: {PASSWORD}
-senders: [\"*\"]
+{submitter_lines}senders: [\"*\"]
 ---
 # Where all mail goes, and how: never without TLS.
 kind: Destination

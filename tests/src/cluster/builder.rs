@@ -34,6 +34,7 @@ pub struct Builder {
     disks: bool,
     links: bool,
     pickup: bool,
+    pub(super) api: bool,
     namespaces: bool,
     exempt_from_limit: bool,
     alone: bool,
@@ -131,6 +132,14 @@ impl Builder {
         self
     }
 
+    /// Opens the HTTPS port of each relay node as [`Self::pickup`] does, and gives the demo submitter
+    /// the key [`crate::policy::API_KEY_ID`]. The API is then at [`Layout::api_url`].
+    #[must_use]
+    pub fn api(mut self) -> Self {
+        self.api = true;
+        self
+    }
+
     /// Each process of the product has a network namespace of its own.
     #[must_use]
     pub fn namespaces(mut self) -> Self {
@@ -188,7 +197,9 @@ impl Builder {
                     mx: local(&name)?,
                     submission: local(&name)?,
                     submissions: local(&name)?,
-                    https: self.pickup.then(|| local(&name)).transpose()?,
+                    https: (self.pickup || self.api)
+                        .then(|| local(&name))
+                        .transpose()?,
                     metrics: local(&name)?,
                     namespace: namespace(&name)?,
                     name,
@@ -326,6 +337,7 @@ impl Cluster {
             disks: false,
             links: false,
             pickup: false,
+            api: false,
             namespaces: false,
             exempt_from_limit: false,
             alone: false,

@@ -7,7 +7,8 @@ use std::path::Path;
 use data_encoding::BASE64;
 
 use super::state::State;
-use crate::policy::{PASSWORD, SERVED, SUBMITTER};
+use crate::api::{self, SEND_PATH};
+use crate::policy::{API_KEY_ID, API_SECRET, PASSWORD, SERVED, SUBMITTER};
 
 /// Returns the welcome text, with addresses, credentials and example commands.
 pub(super) fn welcome(state: &State, folder: &Path, detached: bool) -> String {
@@ -60,8 +61,9 @@ Sealane runs: {control} control-plane nodes, {relays} relay nodes, a mail sink, 
   submission   STARTTLS, AUTH      {submission}
   submissions  TLS at once, AUTH   {submissions}
   MX           STARTTLS            {mx}   (mail for {SERVED})
-  pick-up      HTTPS               {https}
+  API, pick-up HTTPS               {https}
   user {SUBMITTER}   password {PASSWORD}
+  API key {API_KEY_ID}   secret {API_SECRET}
   all mail goes to {goes}
 
 Send a message, from another terminal:
@@ -75,6 +77,11 @@ Send a message, from another terminal:
    printf 'MAIL FROM:<{SUBMITTER}@{SERVED}>\\r\\nRCPT TO:<you@remote.example>\\r\\nDATA\\r\\n'; sleep 1
    printf 'Subject: hello\\r\\n\\r\\nHello over TLS\\r\\n.\\r\\n'; sleep 2; printf 'QUIT\\r\\n'; sleep 1) |
     openssl s_client -quiet -connect {first_submissions}
+
+Or with the API of Amazon SES:
+
+  curl --cacert {ca} --oauth2-bearer {API_SECRET} \\
+    {api_url}{SEND_PATH} --json '{message}'
 
 Look inside:
 
@@ -92,6 +99,9 @@ Logs: {logs}
 {end}",
         control = layout.control_planes.len(),
         relays = layout.relays.len(),
+        ca = super::env_file::quoted(&layout.ca().display().to_string()),
+        api_url = layout.api_url().unwrap_or_default(),
+        message = api::message("hello"),
         env = folder.join(super::env_file::NAME).display(),
         link = super::console::link(state).unwrap_or_default(),
         logs = folder.join("log").display(),

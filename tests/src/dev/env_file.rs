@@ -49,6 +49,9 @@ pub(super) fn text(state: &State) -> String {
     put("DESTINATION", &state.destination.to_string());
     put("SUBMITTER", policy::SUBMITTER);
     put("PASSWORD", policy::PASSWORD);
+    put("API_URL", &layout.api_url().unwrap_or_default());
+    put("API_KEY_ID", policy::API_KEY_ID);
+    put("API_SECRET", policy::API_SECRET);
     put("SEALANE", &layout.sealane().display().to_string());
     for name in state.names() {
         let variable = variable(&name);
@@ -94,7 +97,7 @@ fn relays(relays: &[Relay], address: impl Fn(&Relay) -> SocketAddr) -> String {
 }
 
 /// Quotes a value for the shell, if necessary.
-fn quoted(value: &str) -> String {
+pub(super) fn quoted(value: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-:,@+".contains(c);
     if value.chars().all(plain) {
         value.to_owned()

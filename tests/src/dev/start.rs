@@ -189,7 +189,7 @@ fn bring_up(
     )?;
     state
         .layout
-        .apply_policy(&policy::demo(state.destination, DELAYS))?;
+        .apply_policy(&policy::demo_with_api_key(state.destination, DELAYS))?;
     for relay in &state.layout.relays {
         let what = format!("{} is ready", relay.name);
         wait(state, children, interrupt, deadline, &what, || {

@@ -2,6 +2,7 @@
 //! trace header fields in front of it.
 
 mod access;
+mod api_keys;
 mod certified;
 mod clients;
 mod content;

@@ -163,6 +163,9 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
     for name in [
         "MX_ADDR",
         "SUBMISSIONS_ADDR",
+        "API_URL",
+        "API_KEY_ID",
+        "API_SECRET",
         "CONTROL_ADDRS",
         "ADMIN_CERT",
         "ADMIN_KEY",
@@ -185,6 +188,15 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
         in_sink(&sink, "before the kill")
     })
     .await?;
+
+    // The banner's command for the API works as it is printed.
+    let mut paragraphs = stdout.split("\n\n");
+    let curl = paragraphs.find(|text| text.trim_start().starts_with("curl "));
+    let curl = curl.with_context(|| format!("no command for the API: {stdout}"))?;
+    let mut shell = Command::new("sh");
+    let response = tools::run(shell.args(["-c", curl]).env("no_proxy", "*"))?.stdout;
+    let response = String::from_utf8_lossy(&response);
+    ensure!(response.contains("MessageId"), "{response}");
 
     // Kill one process. `cluster.env` must reflect that.
     let victim = pid(&folder, "PID_CONTROL_PLANE_1")?;
