@@ -51,6 +51,19 @@ impl SetupSummary {
         )
     }
 
+    fn api_advice(&self) -> String {
+        let listener = if self.machine.acme.is_some() {
+            String::new()
+        } else {
+            format!(
+                "add `https: \"0.0.0.0:443\"` to listeners in\n{RELAY_CONFIG}, restart the relay node, and "
+            )
+        };
+        format!(
+            "\nFor programs that send with the API of Amazon SES, {listener}make a key: sealane api-key create SUBMITTER\n"
+        )
+    }
+
     pub(super) fn text(&self) -> String {
         let mut text = files_text(&self.outcomes, self.dry_run);
         if self.dry_run {
@@ -84,6 +97,7 @@ impl SetupSummary {
             text += "\nThe certificate that SMTP clients see is self-signed. Other servers accept it, but mail clients warn about it. \
                      Once you have a real one,\nrun this command again with --certificate FILE --key FILE.\n";
         }
+        text += &self.api_advice();
         if self.machine.encrypts {
             text += &format!(
                 "\nThe queue is encrypted with {}. Keep a copy of that file, apart from copies of the disk.\n",
