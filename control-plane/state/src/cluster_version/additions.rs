@@ -94,6 +94,9 @@ const ADDITIONS: &[Addition] = &[
     required(8, &[24, 1, 4, 340]), // return_recipients.results.dsn.idempotency_key
     required(8, &[57, 3, 340]),    // notice.report.idempotency_key
     required(8, &[21, 3, 340]),    // restore.fates.keys
+    // The keys of the HTTP API.
+    required(8, &[42, 1, 2, 330]), // apply_policy.documents.submitter.api_keys
+    required(8, &[47, 5, 2, 330]), // restore_cluster.documents.submitter.api_keys
     // Pick-up, and certified mail that excludes it.
     required(7, &[42, 1, 6, 270]), // apply_policy.documents.protection.pickup
     required(7, &[47, 5, 6, 270]), // restore_cluster.documents.protection.pickup
