@@ -17,7 +17,7 @@
 #                                 BINARIES=target/debug without Docker; not part of the gate
 #   make bench                    measure the whole system; CASES="base 64k" runs some, PEER=postfix runs
 #                                 Postfix on the same work and prints the ratio, ARGS=--list names the cases,
-#                                 ARGS=--profile draws flame graphs
+#                                 ARGS=--profile draws flame graphs, ARGS=--markdown prints the table of the manual
 #   make sim SEEDS=200            simulate clusters under faults, every seed twice; SEED=7 replays one with its events
 #   make chaos                    faults on real processes under load, as root; MINUTES=10, SEED=n, BACKLOG=20000
 #                                 messages that wait meanwhile; PLAN=mixed, powerloss, damage, space or certified;

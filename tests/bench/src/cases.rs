@@ -3,6 +3,8 @@
 use anyhow::{Result, bail};
 use serde::Serialize;
 
+use crate::inspection::Inspection;
+
 /// The policy that a case adds to `sealane_tests::policy::demo`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub(crate) enum Rules {
@@ -36,6 +38,10 @@ pub(crate) struct Case {
     /// Whether mail comes from an authenticated user on the submission port, instead of arriving on
     /// MX.
     pub(crate) submitted: bool,
+    /// Whether that user calls the HTTP API instead.
+    pub(crate) api: bool,
+    /// Whether mail arrives with a DKIM signature, made with a 2048-bit RSA key.
+    pub(crate) arrives_signed: bool,
     /// Whether relays check the sender's domain, SPF and DMARC in DNS, as they do by default.
     pub(crate) checked: bool,
     /// Whether the sink defers all mail until every message has been accepted.
@@ -59,6 +65,8 @@ const BASE: Case = Case {
     documents: 0,
     rules: Rules::Demo,
     submitted: false,
+    api: false,
+    arrives_signed: false,
     checked: false,
     hold: false,
     slow_host: false,
@@ -170,6 +178,15 @@ pub(crate) fn all() -> Vec<Case> {
             ..BASE
         },
         Case {
+            name: "mx",
+            size: 32 << 10,
+            per_connection: 1,
+            messages: 6_000,
+            arrives_signed: true,
+            checked: true,
+            ..BASE
+        },
+        Case {
             name: "flow-idle",
             rules: Rules::FlowIdle,
             peer: false,
@@ -182,6 +199,11 @@ pub(crate) fn all() -> Vec<Case> {
             ..BASE
         },
         SUBMITTED,
+        Case {
+            name: "api",
+            api: true,
+            ..SUBMITTED
+        },
         Case {
             name: "16k-scattered",
             scattered: true,
@@ -197,6 +219,7 @@ pub(crate) fn all() -> Vec<Case> {
         Case {
             name: "16k-signed",
             rules: Rules::Dkim,
+            peer: true,
             ..SUBMITTED
         },
         Case {
@@ -226,6 +249,8 @@ pub(crate) const FAILOVER: &str = "failover";
 pub(crate) const GROWTH: &str = "growth";
 /// Very many idle and slow clients: `crate::connections`.
 pub(crate) const CONNECTIONS: &str = "idle-and-slow";
+/// A cluster without mail: `crate::idle`.
+pub(crate) const IDLE: &str = "idle";
 /// A crowd of waiting messages: `crate::waiting`.
 pub(crate) const WAITING: &str = "waiting";
 
@@ -236,6 +261,7 @@ pub(crate) struct Selection {
     pub(crate) failover: bool,
     pub(crate) growth: bool,
     pub(crate) connections: bool,
+    pub(crate) idle: bool,
     pub(crate) waiting: bool,
 }
 
@@ -251,6 +277,7 @@ pub(crate) fn select(names: &[String]) -> Result<Selection> {
             failover: true,
             growth: true,
             connections: true,
+            idle: true,
             waiting: true,
         });
     }
@@ -261,6 +288,7 @@ pub(crate) fn select(names: &[String]) -> Result<Selection> {
             (FAILOVER, None) => out.failover = true,
             (GROWTH, None) => out.growth = true,
             (CONNECTIONS, None) => out.connections = true,
+            (IDLE, None) => out.idle = true,
             (WAITING, None) => out.waiting = true,
             _ => bail!("no case is called {name:?}; --list names them"),
         }
@@ -276,52 +304,65 @@ impl Case {
 
     /// Returns a one-line description for the user.
     pub(crate) fn describe(&self) -> String {
-        let size = if self.size >= 1 << 20 {
-            format!("{} MiB", self.size >> 20)
-        } else {
-            format!("{} KiB", self.size >> 10)
+        format!("{}; {} in all", self.aspects().join(", "), self.messages)
+    }
+
+    /// Returns the aspects in which the case differs from `base`.
+    pub(crate) fn differences(&self) -> Vec<String> {
+        let (mut aspects, base) = (self.aspects(), BASE.aspects());
+        aspects.retain(|aspect| !base.contains(aspect));
+        aspects
+    }
+
+    /// Returns a phrase for each aspect of the workload and the cluster.
+    fn aspects(&self) -> Vec<String> {
+        let counted = |count: usize, noun: &str| match count {
+            1 => format!("1 {noun}"),
+            _ => format!("{count} {noun}s"),
         };
-        format!(
-            "{size}, {} connections × {} messages, {} in all, {} nodes, {} shards{}{}{}{}{}{}{}",
-            self.connections,
-            self.per_connection,
-            self.messages,
-            self.nodes,
-            self.shards,
-            if self.documents > 0 {
-                format!(", {} more policy documents", self.documents)
+        let mut aspects = vec![
+            if self.size >= 1 << 20 {
+                format!("{} MiB", self.size >> 20)
             } else {
-                String::new()
+                format!("{} KiB", self.size >> 10)
             },
-            if self.submitted { ", submitted" } else { "" },
-            if self.checked {
-                ", sender checked in DNS"
-            } else {
-                ""
-            },
-            match self.rules {
-                Rules::Demo => "",
-                Rules::Dkim => ", signed with DKIM (RSA-2048)",
-                Rules::Content => ", a Content rule asks for signatures",
-                Rules::FlowIdle => ", Flow rules that do not fit",
-                Rules::FlowEdits => ", Flow rules edit every header",
-            },
-            if self.slow_host {
-                ", to a host that takes 2 s"
-            } else {
-                ""
-            },
-            if self.scattered {
-                ", each to a domain of its own"
-            } else {
-                ""
-            },
-            if self.hold {
-                ", delivered after all is accepted"
-            } else {
-                ""
-            }
-        )
+            counted(self.connections, "connection"),
+            counted(self.per_connection, "message") + " a connection",
+            counted(self.nodes, "node"),
+            counted(self.shards as usize, "shard"),
+        ];
+        if self.documents > 0 {
+            aspects.push(counted(self.documents, "more policy document"));
+        }
+        let rules = match self.rules {
+            Rules::Demo => None,
+            Rules::Dkim => Some("signed with DKIM (RSA-2048)"),
+            Rules::Content => Some("a Content rule asks for signatures"),
+            Rules::FlowIdle => Some("Flow rules that do not fit"),
+            Rules::FlowEdits => Some("Flow rules edit every header"),
+        };
+        let optional = [
+            self.submitted.then_some("submitted"),
+            self.api.then_some("through the HTTP API"),
+            self.checked.then_some("SPF and DMARC checked"),
+            self.arrives_signed.then_some("DKIM verified"),
+            rules,
+            self.slow_host.then_some("to a host that takes 2 s"),
+            self.scattered.then_some("each to a domain of its own"),
+            self.hold.then_some("delivered after all is accepted"),
+        ];
+        aspects.extend(optional.into_iter().flatten().map(str::to_owned));
+        aspects
+    }
+
+    /// Returns the inspection that delivered mail must pass, if the case has signatures. `results`
+    /// are those that the system under test reports for mail that arrives signed.
+    pub(crate) fn inspection(&self, results: &'static [&'static str]) -> Option<Inspection> {
+        if self.rules == Rules::Dkim {
+            return Some(Inspection::new(&["DKIM-Signature:"], self.messages));
+        }
+        self.arrives_signed
+            .then(|| Inspection::new(results, self.messages))
     }
 
     /// Scales the case down for a smoke run.

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use sealane_tests::load::ListenerKind;
-use sealane_tests::policy;
 use serde::Serialize;
 
 use crate::cases::Case;
@@ -64,7 +63,8 @@ fn one(bed: &mut Testbed, shard: u64) -> Result<Duration> {
     times.begin();
     let loads = runtime("load", 1)?;
     let (table, targets) = (Arc::clone(&times), bed.targets(ListenerKind::Mx));
-    let load = loads.spawn(async move { load::run(&case, targets, policy::SERVED, table).await });
+    let messages = load::messages(case.size);
+    let load = loads.spawn(async move { load::run(&case, messages, targets, table).await });
     std::thread::sleep(WARM_UP);
     let leader = bed.main.block_on(bed.cluster.leader_and_follower(shard))?.0;
     let fault = Instant::now();

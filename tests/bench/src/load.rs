@@ -1,12 +1,13 @@
-//! The load generator. Each connection uses PIPELINING, and sends its next message as soon as it
-//! gets 250.
+//! The load generator. Each connection sends its next message as soon as the last one is accepted.
+//! SMTP connections use PIPELINING, and `crate::api` has those of the HTTP API.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use data_encoding::BASE64;
 use rand::RngCore;
 use rustls::ClientConfig;
@@ -18,9 +19,14 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
+use crate::api;
 use crate::cases::Case;
 use crate::times::Times;
 
+/// The envelope sender of every message.
+pub(crate) const SENDER: &str = "bench@client.example";
+/// The line that ends a message in SMTP.
+pub(crate) const FINAL_DOT: &[u8] = b".\r\n";
 /// The number of distinct bodies, so that caches or compression cannot profit from identical
 /// content.
 const VARIANTS: usize = 32;
@@ -30,54 +36,159 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_ATTEMPTS: usize = 50;
 
 /// What the connections share.
-#[derive(Debug)]
 struct Shared {
+    case: Case,
     targets: Vec<SocketAddr>,
     tls: Arc<ClientConfig>,
-    bodies: Vec<Vec<u8>>,
     next: AtomicUsize,
-    messages: usize,
-    per_connection: usize,
-    submitted: bool,
-    domain: String,
-    scattered: bool,
+    /// A random number. With a message's number it gives the message's invocation id in the API.
+    invocation_base: u128,
     times: Arc<Times>,
 }
 
-/// Offers every message of the case until it is accepted.
+impl Shared {
+    /// Returns the domain of the recipient of message `n`.
+    fn domain(&self, n: usize) -> Cow<'static, str> {
+        if self.case.scattered {
+            format!("d{n}.example").into()
+        } else {
+            policy::SERVED.into()
+        }
+    }
+}
+
+/// A connection over which messages are offered, by SMTP or through the HTTP API.
+trait Transport: Sized + Send + 'static {
+    /// A message in the form in which it is sent.
+    type Content: Send + Sync + 'static;
+
+    fn encode(message: &[u8]) -> Self::Content;
+
+    fn connect(shared: &Shared, target: SocketAddr) -> impl Future<Output = Result<Self>> + Send;
+
+    /// Sends message `n`, and succeeds if it is accepted.
+    fn offer(
+        &mut self,
+        shared: &Shared,
+        content: &Self::Content,
+        n: usize,
+    ) -> impl Future<Output = Result<()>> + Send;
+
+    /// Whether the server takes another message on this connection.
+    fn is_reusable(&self) -> bool;
+
+    fn close(self) -> impl Future<Output = ()> + Send;
+}
+
+impl Transport for Connection {
+    type Content = Vec<u8>;
+
+    fn encode(message: &[u8]) -> Vec<u8> {
+        [message, FINAL_DOT].concat()
+    }
+
+    async fn connect(shared: &Shared, target: SocketAddr) -> Result<Self> {
+        let mut connection = Self::open(target, &shared.tls).await?;
+        if shared.case.submitted {
+            connection.log_in(policy::SUBMITTER).await?;
+        }
+        Ok(connection)
+    }
+
+    async fn offer(&mut self, shared: &Shared, content: &Self::Content, n: usize) -> Result<()> {
+        self.envelope(n, &shared.domain(n)).await?;
+        shared.times.dot(n);
+        self.send(content).await?;
+        self.expect(b"250").await
+    }
+
+    fn is_reusable(&self) -> bool {
+        true
+    }
+
+    async fn close(self) {
+        self.quit().await;
+    }
+}
+
+impl Transport for api::Connection {
+    type Content = api::BodyPrefix;
+
+    fn encode(message: &[u8]) -> api::BodyPrefix {
+        api::BodyPrefix::new(message)
+    }
+
+    async fn connect(shared: &Shared, target: SocketAddr) -> Result<Self> {
+        Self::open(target, &shared.tls).await
+    }
+
+    async fn offer(&mut self, shared: &Shared, content: &Self::Content, n: usize) -> Result<()> {
+        let recipient = format!("m{n}@{}", shared.domain(n));
+        let request = self.request(content, &recipient, shared.invocation_base ^ n as u128);
+        shared.times.dot(n);
+        self.call(&request).await
+    }
+
+    fn is_reusable(&self) -> bool {
+        !self.is_closing
+    }
+
+    async fn close(self) {
+        self.shutdown().await;
+    }
+}
+
+/// Offers every message of the case until it is accepted, with each of `messages` in turn as its
+/// content.
 ///
 /// # Errors
 /// When a message is rejected permanently, or deferred too often.
 pub(crate) async fn run(
     case: &Case,
+    messages: Vec<Vec<u8>>,
     targets: Vec<SocketAddr>,
-    domain: &str,
     times: Arc<Times>,
 ) -> Result<()> {
     let shared = Arc::new(Shared {
+        case: case.clone(),
         targets,
         tls: sealane_tests::tls::unverified_client()?,
-        bodies: (0..VARIANTS).map(|_| body(case.size)).collect(),
         next: AtomicUsize::new(0),
-        messages: case.messages,
-        per_connection: case.per_connection,
-        submitted: case.submitted,
-        domain: domain.to_owned(),
-        scattered: case.scattered,
+        invocation_base: rand::random(),
         times,
     });
-    let mut workers = JoinSet::new();
-    for number in 0..case.connections {
-        workers.spawn(worker(Arc::clone(&shared), number));
-    }
+    let mut workers = if case.api {
+        spawn_workers::<api::Connection>(&shared, &messages)
+    } else {
+        spawn_workers::<Connection>(&shared, &messages)
+    };
     while let Some(ended) = workers.join_next().await {
         ended??;
     }
     Ok(())
 }
 
+fn spawn_workers<T: Transport>(shared: &Arc<Shared>, messages: &[Vec<u8>]) -> JoinSet<Result<()>> {
+    let contents: Arc<[T::Content]> = messages.iter().map(|message| T::encode(message)).collect();
+    let mut workers = JoinSet::new();
+    for number in 0..shared.case.connections {
+        let (shared, contents) = (Arc::clone(shared), Arc::clone(&contents));
+        workers.spawn(worker::<T>(shared, contents, number));
+    }
+    workers
+}
+
+/// Generates distinct messages of `size` bytes.
+pub(crate) fn messages(size: usize) -> Vec<Vec<u8>> {
+    (0..VARIANTS).map(|_| message(size)).collect()
+}
+
 /// Generates a message of `size` bytes, followed by the final dot.
 pub(crate) fn body(size: usize) -> Vec<u8> {
+    Connection::encode(&message(size))
+}
+
+fn message(size: usize) -> Vec<u8> {
     let mut out =
         b"From: <bench@client.example>\r\nTo: <bench@served.example>\r\nSubject: bench\r\n\r\n"
             .to_vec();
@@ -89,71 +200,61 @@ pub(crate) fn body(size: usize) -> Vec<u8> {
         out.extend_from_slice(&line.as_bytes()[..room]);
         out.extend_from_slice(b"\r\n");
     }
-    out.extend_from_slice(b".\r\n");
     out
 }
 
-async fn worker(shared: Arc<Shared>, number: usize) -> Result<()> {
-    let mut connection: Option<Connection> = None;
-    let mut at = number;
+async fn worker<T: Transport>(
+    shared: Arc<Shared>,
+    contents: Arc<[T::Content]>,
+    number: usize,
+) -> Result<()> {
+    let mut connection: Option<T> = None;
+    let (mut at, mut sent) = (number, 0);
     loop {
         let n = shared.next.fetch_add(1, Relaxed);
-        if n >= shared.messages {
-            if let Some(c) = connection {
-                c.quit().await;
+        if n >= shared.case.messages {
+            if let Some(open) = connection {
+                open.close().await;
             }
             return Ok(());
         }
+        let content = &contents[n % contents.len()];
         let mut attempts = 0;
-        loop {
+        let open = loop {
             attempts += 1;
-            let outcome = offer(&shared, &mut connection, at, n).await;
-            match outcome {
-                Ok(()) => break,
-                Err(error) => {
-                    ensure!(attempts < MAX_ATTEMPTS, "message {n}: {error:#}");
-                    connection = None;
-                    at += 1;
-                    sleep(Duration::from_millis(100)).await;
-                }
+            match attempt::<T>(&shared, connection.take(), at, content, n).await {
+                Ok(open) => break open,
+                Err(error) => ensure!(attempts < MAX_ATTEMPTS, "message {n}: {error:#}"),
             }
-        }
-        if connection
-            .as_ref()
-            .is_some_and(|c| c.sent >= shared.per_connection)
-            && let Some(c) = connection.take()
-        {
-            c.quit().await;
+            (at, sent) = (at + 1, 0);
+            sleep(Duration::from_millis(100)).await;
+        };
+        shared.times.accepted(n);
+        sent += 1;
+        if sent < shared.case.per_connection && open.is_reusable() {
+            connection = Some(open);
+        } else {
+            sent = 0;
+            open.close().await;
         }
     }
 }
 
-async fn offer(
+/// Offers message `n` on `connection`, or else on a new connection to the target number `at`. Returns
+/// the connection if the message is accepted.
+async fn attempt<T: Transport>(
     shared: &Shared,
-    connection: &mut Option<Connection>,
+    connection: Option<T>,
     at: usize,
+    content: &T::Content,
     n: usize,
-) -> Result<()> {
-    let c = match connection {
-        Some(c) => c,
-        None => {
-            let target = shared.targets[at % shared.targets.len()];
-            let mut c = Connection::open(target, &shared.tls).await?;
-            if shared.submitted {
-                c.log_in(policy::SUBMITTER).await?;
-            }
-            connection.insert(c)
-        }
+) -> Result<T> {
+    let mut connection = match connection {
+        Some(open) => open,
+        None => T::connect(shared, shared.targets[at % shared.targets.len()]).await?,
     };
-    let own = shared.scattered.then(|| format!("d{n}.example"));
-    c.envelope(n, own.as_ref().unwrap_or(&shared.domain))
-        .await?;
-    shared.times.dot(n);
-    c.send(&shared.bodies[n % shared.bodies.len()]).await?;
-    c.expect(b"250").await?;
-    shared.times.accepted(n);
-    c.sent += 1;
-    Ok(())
+    connection.offer(shared, content, n).await?;
+    Ok(connection)
 }
 
 /// Sends one small message, with number 0, over a new connection.
@@ -174,7 +275,6 @@ pub(crate) async fn offer_one(target: SocketAddr, domain: &str) -> Result<()> {
 pub(crate) struct Connection {
     stream: TlsStream<TcpStream>,
     buffer: Vec<u8>,
-    sent: usize,
 }
 
 impl Connection {
@@ -191,11 +291,7 @@ impl Connection {
         let stream = TlsConnector::from(Arc::clone(tls))
             .connect(name, tcp)
             .await?;
-        let mut connection = Self {
-            stream,
-            buffer,
-            sent: 0,
-        };
+        let mut connection = Self { stream, buffer };
         connection.send(b"EHLO client.example\r\n").await?;
         connection.expect(b"250").await?;
         Ok(connection)
@@ -217,8 +313,7 @@ impl Connection {
 
     /// Sends MAIL, RCPT and DATA for message `n`, and reads the replies up to the 354.
     pub(crate) async fn envelope(&mut self, n: usize, domain: &str) -> Result<()> {
-        let text =
-            format!("MAIL FROM:<bench@client.example>\r\nRCPT TO:<m{n}@{domain}>\r\nDATA\r\n");
+        let text = format!("MAIL FROM:<{SENDER}>\r\nRCPT TO:<m{n}@{domain}>\r\nDATA\r\n");
         self.send(text.as_bytes()).await?;
         self.expect(b"250").await?;
         self.expect(b"250").await?;
@@ -254,11 +349,19 @@ async fn expect(
             ensure!(right, "{text}");
             return Ok(());
         }
-        let read = tokio::time::timeout(REPLY_TIMEOUT, stream.read_buf(buffer)).await;
-        if read.context("no reply in time")?? == 0 {
-            bail!("connection closed");
-        }
+        read_more(stream, buffer).await?;
     }
+}
+
+/// Appends the server's next bytes to `buffer`.
+pub(crate) async fn read_more(
+    stream: &mut (impl AsyncReadExt + Unpin),
+    buffer: &mut Vec<u8>,
+) -> Result<()> {
+    let read = tokio::time::timeout(REPLY_TIMEOUT, stream.read_buf(buffer)).await;
+    let count = read.context("no reply in time")??;
+    ensure!(count > 0, "connection closed");
+    Ok(())
 }
 
 /// Returns the offset at which the first complete reply in `buffer` ends.

@@ -11,21 +11,30 @@
 //! disabled.
 
 mod answers;
+mod api;
 mod cases;
 mod connections;
+mod dkim;
 mod failover;
 mod growth;
+mod idle;
+mod inspection;
 mod load;
 mod measure;
+mod opendkim;
+mod postfix;
 mod profile;
 mod report;
+mod rsa;
 mod run;
 mod searches;
+mod sender;
 mod sink;
 mod times;
 mod waiting;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
@@ -57,7 +66,10 @@ struct Args {
     /// report.
     #[arg(long)]
     profile: bool,
-    /// Path of the JSON report.
+    /// Print the report as the Markdown table of docs/performance.md.
+    #[arg(long)]
+    markdown: bool,
+    /// Path of the JSON report. The Markdown table is saved beside it, with the extension `md`.
     #[arg(long, default_value = "target/bench/report.json")]
     report: PathBuf,
     /// List the cases with their descriptions.
@@ -67,7 +79,7 @@ struct Args {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Peer {
-    /// Debian's Postfix.
+    /// Debian's Postfix, with OpenDKIM in the cases that sign or verify.
     Postfix,
 }
 
@@ -90,6 +102,10 @@ fn main() -> Result<()> {
             cases::CONNECTIONS
         );
         println!(
+            "{:<24} the CPU use of each process while no mail flows",
+            cases::IDLE
+        );
+        println!(
             "{:<24} {} messages to 1,000 deferring destinations, then base again, a restart, and searches of as many delivered ones",
             cases::WAITING,
             args.waiting
@@ -98,6 +114,7 @@ fn main() -> Result<()> {
     }
     let selected = cases::select(&args.cases)?;
     let mut report = report::Report::new(args.smoke);
+    let rsa_period = Duration::from_millis(if args.smoke { 50 } else { 2000 });
     for case in selected.cases {
         let case = if args.smoke { case.small() } else { case };
         eprintln!("== {} ({})", case.name, case.describe());
@@ -105,11 +122,12 @@ fn main() -> Result<()> {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         // Alternate between the two systems, so that changes in the machine's speed affect both.
         for _ in 0..args.repeat.max(1) {
-            let run = run::sealane(&case).with_context(|| format!("case {}", case.name))?;
+            let run =
+                run::sealane(&case, rsa_period).with_context(|| format!("case {}", case.name))?;
             eprintln!("   sealane: {}", run.line());
             ours.push(run);
             if with_postfix {
-                let run = run::postfix(&case)
+                let run = postfix::run(&case)
                     .with_context(|| format!("case {} on Postfix", case.name))?;
                 eprintln!("   postfix: {}", run.line());
                 theirs.push(run);
@@ -148,6 +166,12 @@ fn main() -> Result<()> {
         report.connections = Some(connections::run(idle, messages).context("case idle-and-slow")?);
         report.write(&args.report)?;
     }
+    if selected.idle {
+        eprintln!("== {}", cases::IDLE);
+        let period = Duration::from_secs(if args.smoke { 1 } else { 60 });
+        report.idle = Some(idle::run(period).context("case idle")?);
+        report.write(&args.report)?;
+    }
     if selected.waiting {
         let (count, probe, ended) = if args.smoke {
             (10_000, 200, 1000)
@@ -158,7 +182,11 @@ fn main() -> Result<()> {
         report.waiting = Some(waiting::run(count, probe, ended).context("case waiting")?);
     }
     report.write(&args.report)?;
-    println!("{report}");
+    if args.markdown {
+        println!("{}", report::Markdown(&report));
+    } else {
+        println!("{report}");
+    }
     println!("JSON: {}", args.report.display());
     Ok(())
 }

@@ -1,4 +1,6 @@
-//! The benchmark's results, and their output as text and JSON.
+//! The benchmark's results, and their output as text, Markdown and JSON.
+
+mod markdown;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,9 +15,14 @@ use crate::cases::Case;
 use crate::connections;
 use crate::failover;
 use crate::growth;
+use crate::idle;
 use crate::measure::{Syncs, Usage};
+use crate::opendkim;
+use crate::rsa;
 use crate::times::Times;
 use crate::waiting;
+
+pub(crate) use markdown::Markdown;
 
 /// Latency percentiles, in milliseconds.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
@@ -78,6 +85,9 @@ pub(crate) struct Figures {
     pub(crate) peak_memory: BTreeMap<String, u64>,
     /// TLS sessions at the sink.
     pub(crate) sink_connections: u64,
+    /// The limit that RSA sets, if Sealane signed the mail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rsa_limit: Option<rsa::Limit>,
 }
 
 impl Figures {
@@ -93,7 +103,7 @@ impl Figures {
         let per_1000 = |s: f64| s * 1000.0 / n;
         let storage_nodes: Vec<u64> = processes
             .iter()
-            .filter(|(name, _)| !name.starts_with("relay"))
+            .filter(|(name, _)| !name.starts_with("relay") && name.as_str() != opendkim::NAME)
             .map(|(_, u)| u.written)
             .collect();
         let body = (case.messages * case.size) as f64;
@@ -120,7 +130,14 @@ impl Figures {
                 .map(|(k, u)| (k.clone(), u.peak_memory))
                 .collect(),
             sink_connections,
+            rsa_limit: None,
         }
+    }
+
+    /// Returns the highest peak memory of any process, with its unit.
+    fn largest_memory(&self) -> String {
+        let bytes = self.peak_memory.values().max().copied().unwrap_or(0);
+        format!("{} MiB", bytes >> 20)
     }
 
     /// Returns a one-line summary for the progress output.
@@ -156,6 +173,16 @@ struct Row {
     delivered_ratio: Option<f64>,
 }
 
+impl Row {
+    /// Returns the ratios to the peer as accepted / delivered, or nothing if there was no peer.
+    fn ratios(&self) -> String {
+        match (self.accepted_ratio, self.delivered_ratio) {
+            (Some(a), Some(d)) => format!("{a:.2} / {d:.2}"),
+            _ => String::new(),
+        }
+    }
+}
+
 /// The results of all cases of one invocation.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
@@ -170,6 +197,8 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) connections: Option<connections::Figures>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) idle: Option<idle::Figures>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) waiting: Option<waiting::Figures>,
 }
 
@@ -182,6 +211,7 @@ impl Report {
             failover: None,
             growth: None,
             connections: None,
+            idle: None,
             waiting: None,
         }
     }
@@ -197,11 +227,13 @@ impl Report {
         });
     }
 
+    /// Writes the report to `path` as JSON, and beside it as Markdown.
     pub(crate) fn write(&self, path: &Path) -> Result<()> {
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder)?;
         }
         fs::write(path, serde_json::to_string_pretty(self)?)?;
+        fs::write(path.with_extension("md"), Markdown(self).to_string())?;
         Ok(())
     }
 }
@@ -225,17 +257,12 @@ impl fmt::Display for Report {
         ]);
         for row in &self.rows {
             let s = &row.sealane;
-            let memory = s.peak_memory.values().max().copied().unwrap_or(0) >> 20;
             let peer = row.peer.as_ref().map_or_else(String::new, |p| {
                 format!(
                     "{:.0} / {:.0}",
                     p.accepted_per_second, p.delivered_per_second
                 )
             });
-            let ratio = match (row.accepted_ratio, row.delivered_ratio) {
-                (Some(a), Some(d)) => format!("{a:.2} / {d:.2}"),
-                _ => String::new(),
-            };
             table.add_row([
                 row.case.name.to_owned(),
                 format!("{:.0}", s.accepted_per_second),
@@ -245,19 +272,48 @@ impl fmt::Display for Report {
                 format!("{:.2}", s.cpu_per_1000_total),
                 format!("{:.1}", s.messages_per_sync),
                 format!("{:.2}", s.written_per_body_byte),
-                format!("{memory} MiB"),
+                s.largest_memory(),
                 peer,
-                ratio,
+                row.ratios(),
             ]);
         }
         for column in table.column_iter_mut().skip(1) {
             column.set_cell_alignment(CellAlignment::Right);
         }
+        if !self.rows.is_empty() {
+            writeln!(f, "{table}")?;
+        }
+        self.write_notes(f)
+    }
+}
+
+impl Report {
+    /// Writes a line for each result that has no column in the table.
+    fn write_notes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.smoke {
             writeln!(f, "(smoke run: these figures measure nothing)")?;
         }
-        if !self.rows.is_empty() {
-            writeln!(f, "{table}")?;
+        for row in &self.rows {
+            if let Some(limit) = row.sealane.rsa_limit {
+                writeln!(
+                    f,
+                    "{} cores make {:.0} RSA-2048 signatures a second; `{}` delivers {:.0} % of that",
+                    self.cores,
+                    limit.signatures_per_second,
+                    row.case.name,
+                    limit.share * 100.0
+                )?;
+            }
+        }
+        if let Some(idle) = &self.idle {
+            let percent = |(name, cores): (&String, &f64)| format!("{name} {:.2}", cores * 100.0);
+            let processes: Vec<String> = idle.cores.iter().map(percent).collect();
+            writeln!(
+                f,
+                "idle for {} s, in % of a core: {}",
+                idle.seconds,
+                processes.join(", ")
+            )?;
         }
         if let Some(failover) = &self.failover {
             writeln!(

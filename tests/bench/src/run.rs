@@ -1,4 +1,4 @@
-//! One run of a case on a fresh system.
+//! One run of a case on a fresh Sealane, and the measurement that runs on Postfix share with it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -6,15 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use sealane_tests::cluster::{self, Cluster, number};
 use sealane_tests::load::ListenerKind;
-use sealane_tests::nsd::{APEX, Nsd};
 use sealane_tests::policy;
-use sealane_tests::postfix::Postfix;
-use sealane_tests::wait;
+use sealane_tests::{tools, wait};
 use serde_json::Value;
-use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::cases::{Case, Rules};
@@ -22,6 +19,8 @@ use crate::load;
 use crate::measure::{self, Syncs, Usage};
 use crate::profile::Profile;
 use crate::report::Figures;
+use crate::rsa;
+use crate::sender::Sender;
 use crate::sink::Sink;
 use crate::times::Times;
 
@@ -31,6 +30,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The retry schedule, for mail that the sink defers at first.
 const DELAYS: &str = "[2s]";
+/// The results that relay nodes must report for mail that arrives signed.
+const RESULTS: &[&str] = &["spf=pass", "dkim=pass", "dmarc=pass"];
 
 /// A runtime whose threads are named, so that their CPU can be told apart.
 pub(crate) fn runtime(name: &'static str, threads: usize) -> Result<Runtime> {
@@ -42,14 +43,14 @@ pub(crate) fn runtime(name: &'static str, threads: usize) -> Result<Runtime> {
 }
 
 /// A source of the resource usage of the system under test, by process.
-trait Meter {
+pub(crate) trait Meter {
     async fn read(&self) -> Result<Reading>;
 }
 
 #[derive(Debug, Default, Clone)]
-struct Reading {
-    processes: BTreeMap<String, Usage>,
-    syncs: BTreeMap<String, Syncs>,
+pub(crate) struct Reading {
+    pub(crate) processes: BTreeMap<String, Usage>,
+    pub(crate) syncs: BTreeMap<String, Syncs>,
 }
 
 struct SealaneMeter {
@@ -68,18 +69,6 @@ impl Meter for SealaneMeter {
                 .insert(name.clone(), measure::syncs(*address).await?);
         }
         Ok(out)
-    }
-}
-
-struct PostfixMeter(u32);
-
-impl Meter for PostfixMeter {
-    async fn read(&self) -> Result<Reading> {
-        let processes = BTreeMap::from([("postfix".to_owned(), measure::tree(self.0)?)]);
-        Ok(Reading {
-            processes,
-            syncs: BTreeMap::new(),
-        })
     }
 }
 
@@ -176,17 +165,14 @@ impl Testbed {
     }
 
     /// Applies the case's additions to the demo policy, such as served domains that get no mail.
-    fn extend_policy(&self, case: &Case) -> Result<()> {
+    fn extend_policy(&self, case: &Case, sender: &Sender) -> Result<()> {
         let served = (0..case.documents)
             .map(|n| format!("kind: Domain\nname: d{n}.more.example\nrecipients: any\n"));
         let rules = match case.rules {
             Rules::Demo => None,
             Rules::FlowIdle => Some(include_str!("flow-idle.yaml").to_owned()),
             Rules::FlowEdits => Some(include_str!("flow-edits.yaml").to_owned()),
-            Rules::Dkim => Some(
-                "kind: DkimKey\nname: client.example\nkeys: [{ selector: bench, algorithm: rsa }]\n"
-                    .to_owned(),
-            ),
+            Rules::Dkim => Some(sender.key()?.document()?),
             Rules::Content => {
                 let roots = std::fs::read_to_string(self.cluster.layout.ca())?;
                 let roots = roots.replace('\n', "\n    ");
@@ -209,8 +195,13 @@ impl Testbed {
         if documents.is_empty() {
             return Ok(());
         }
-        self.main
-            .block_on(self.cluster.apply_policy(&documents.join("---\n")))
+        let layout = &self.cluster.layout;
+        let file = layout.root.join("config").join("case.yaml");
+        std::fs::write(&file, documents.join("---\n"))?;
+        // Wait for the relay nodes, so that the first message meets the same policy as the last.
+        let apply = ["policy", "apply", "--wait", "-f"];
+        tools::run(layout.admin().args(apply).arg(&file))?;
+        Ok(())
     }
 
     /// Returns the pid of every process, by name.
@@ -230,18 +221,26 @@ impl Testbed {
     /// # Errors
     /// When mail is lost or the run stops making progress.
     pub(crate) fn measure(&self, case: &Case) -> Result<Figures> {
+        self.measure_with(case, load::messages(case.size))
+    }
+
+    /// Like [`Self::measure`], with these messages.
+    fn measure_with(&self, case: &Case, messages: Vec<Vec<u8>>) -> Result<Figures> {
         let pids = self.pids()?;
         let metrics = self.cluster.layout.control_planes.iter();
         let meter = SealaneMeter {
             pids,
             metrics: metrics.map(|n| (n.name.clone(), n.metrics)).collect(),
         };
-        let kind = if case.submitted {
-            ListenerKind::Submission
+        let targets = if case.api {
+            let relays = self.cluster.layout.relays.iter();
+            relays.filter_map(|relay| relay.https).collect()
+        } else if case.submitted {
+            self.targets(ListenerKind::Submission)
         } else {
-            ListenerKind::Mx
+            self.targets(ListenerKind::Mx)
         };
-        let work = Work::new(case, &self.sink, self.targets(kind));
+        let work = Work::new(case, messages, &self.sink, targets);
         work.measure(&self.main, &meter)
     }
 
@@ -251,42 +250,53 @@ impl Testbed {
     }
 }
 
-/// The DNS records of the sender's domain: MX, SPF and DMARC.
-const SENDER: &str = "client.example. 3600 IN MX 1 ns.\n\
-    client.example. 3600 IN TXT \"v=spf1 ip4:127.0.0.0/8 -all\"\n\
-    _dmarc.client.example. 3600 IN TXT \"v=DMARC1; p=reject\"\n";
-
-/// The cluster of a case, and its name server if it needs one.
-fn prepare(case: &Case) -> Result<(Testbed, Option<(Nsd, TempDir)>)> {
-    let dns = case.checked.then(name_server).transpose()?;
-    let bed = Testbed::start_with(case.nodes, case.shards, case.hold, |cluster| match &dns {
-        Some((nsd, _)) => cluster.settings(|s| {
-            s.relay_lines = format!("resolver: {{ nameservers: [\"{}\"] }}\n", nsd.address);
-            s.sender_domains = true;
-        }),
-        None => cluster,
+/// Starts the cluster of a case.
+fn prepare(case: &Case, sender: &Sender) -> Result<Testbed> {
+    let bed = Testbed::start_with(case.nodes, case.shards, case.hold, |cluster| {
+        let cluster = if case.api { cluster.api() } else { cluster };
+        match sender.name_server() {
+            Some(address) => cluster.settings(|s| {
+                s.relay_lines = format!("resolver: {{ nameservers: [\"{address}\"] }}\n");
+                s.sender_domains = true;
+            }),
+            None => cluster,
+        }
     })?;
-    bed.extend_policy(case)?;
+    bed.extend_policy(case, sender)?;
     if case.slow_host {
         bed.sink.slow_down();
     }
-    Ok((bed, dns))
+    Ok(bed)
 }
 
-fn name_server() -> Result<(Nsd, TempDir)> {
-    let folder = tempfile::tempdir()?;
-    std::fs::write(folder.path().join("root"), [APEX, SENDER].concat())?;
-    let nsd = runtime("main", 1)?.block_on(Nsd::start(folder.path(), "root"))?;
-    Ok((nsd, folder))
-}
-
-/// Runs a case on Sealane, with two relays and the case's number of control-plane nodes.
+/// Runs a case on Sealane, with two relays and the case's number of control-plane nodes. If the
+/// relays sign, the machine's rate of signatures is measured for `rsa_period` before and after.
 ///
 /// # Errors
-/// When it does not start, or mail is lost.
-pub(crate) fn sealane(case: &Case) -> Result<Figures> {
-    let (bed, _dns) = prepare(case)?;
-    let figures = bed.measure(case)?;
+/// When it does not start, mail is lost, or the delivered mail fails its inspection.
+pub(crate) fn sealane(case: &Case, rsa_period: Duration) -> Result<Figures> {
+    if case.rules != Rules::Dkim {
+        return measure_and_inspect(case);
+    }
+    let before = rsa::signatures_per_second(rsa_period)?;
+    let mut figures = measure_and_inspect(case)?;
+    // Take the higher rate, so that a slow moment of the machine cannot flatter the share.
+    let signatures_per_second = before.max(rsa::signatures_per_second(rsa_period)?);
+    figures.rsa_limit = Some(rsa::Limit {
+        signatures_per_second,
+        share: figures.delivered_per_second / signatures_per_second,
+    });
+    Ok(figures)
+}
+
+fn measure_and_inspect(case: &Case) -> Result<Figures> {
+    let sender = Sender::new(case)?;
+    let bed = prepare(case, &sender)?;
+    let inspection = case.inspection(RESULTS).map(|new| bed.sink.inspect(new));
+    let figures = bed.measure_with(case, sender.messages(case)?)?;
+    if let Some(inspection) = inspection {
+        sender.verify(inspection)?;
+    }
     bed.cluster.pass()?;
     Ok(figures)
 }
@@ -297,60 +307,47 @@ pub(crate) fn sealane(case: &Case) -> Result<Figures> {
 /// # Errors
 /// When there is no profiler, or mail is lost.
 pub(crate) fn profiled(case: &Case, folder: &Path) -> Result<Vec<PathBuf>> {
-    let (bed, _dns) = prepare(case)?;
+    let sender = Sender::new(case)?;
+    let (bed, messages) = (prepare(case, &sender)?, sender.messages(case)?);
     let profile = Profile::start(folder, &bed.pids()?)?;
-    bed.measure(case)?;
+    bed.measure_with(case, messages)?;
     profile.finish()
 }
 
-/// Runs a case on Postfix, alone on the machine, with TLS required in both directions, its own
-/// durable queue, and connection reuse.
-///
-/// # Errors
-/// When it does not start, or mail is lost.
-pub(crate) fn postfix(case: &Case) -> Result<Figures> {
-    let main = runtime("main", 1)?;
-    let sinks = runtime("sink", 1)?;
-    let sink = sinks.block_on(Sink::start(Arc::new(Times::new(0)), case.hold))?;
-    let folder = tempfile::Builder::new().prefix("sealane-").tempdir()?;
-    let extra = "smtp_tls_connection_reuse = yes\nsmtp_connection_cache_on_demand = yes\nsmtp_tls_loglevel = 0\nsmtpd_tls_loglevel = 0\n\
-                 smtpd_client_connection_count_limit = 0\nmessage_size_limit = 104857600\nmailbox_size_limit = 0\ndefault_process_limit = 150\n";
-    let postfix = Postfix::start(&folder.path().join("postfix"), sink.address, extra)?;
-    let meter = PostfixMeter(postfix.master()?);
-    let work = Work::new(case, &sink, vec![postfix.address]);
-    work.measure(&main, &meter).with_context(|| {
-        let log = postfix.log();
-        let tail: Vec<&str> = log.lines().rev().take(20).collect();
-        tail.join("\n")
-    })
-}
-
-struct Work<'a> {
+/// The load of one run, and where it goes.
+pub(crate) struct Work<'a> {
     case: &'a Case,
+    messages: Vec<Vec<u8>>,
     times: Arc<Times>,
     sink: &'a Sink,
     targets: Vec<SocketAddr>,
 }
 
 impl<'a> Work<'a> {
-    fn new(case: &'a Case, sink: &'a Sink, targets: Vec<SocketAddr>) -> Self {
+    pub(crate) fn new(
+        case: &'a Case,
+        messages: Vec<Vec<u8>>,
+        sink: &'a Sink,
+        targets: Vec<SocketAddr>,
+    ) -> Self {
         let times = Arc::new(Times::new(case.messages));
         sink.record(Arc::clone(&times));
         Self {
             case,
+            messages,
             times,
             sink,
             targets,
         }
     }
 
-    fn measure(self, main: &Runtime, meter: &impl Meter) -> Result<Figures> {
+    pub(crate) fn measure(mut self, main: &Runtime, meter: &impl Meter) -> Result<Figures> {
         let loads = runtime("load", 1)?;
         let (before, own_before) = (main.block_on(meter.read())?, measure::threads()?);
         self.times.begin();
         let (case, targets) = (self.case.clone(), self.targets.clone());
-        let table = Arc::clone(&self.times);
-        loads.block_on(async move { load::run(&case, targets, policy::SERVED, table).await })?;
+        let (messages, table) = (std::mem::take(&mut self.messages), Arc::clone(&self.times));
+        loads.block_on(async move { load::run(&case, messages, targets, table).await })?;
         self.sink.open();
         main.block_on(self.delivered())?;
         let (after, own_after) = (main.block_on(meter.read())?, measure::threads()?);

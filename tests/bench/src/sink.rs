@@ -1,9 +1,9 @@
 //! The benchmark's sink, which accepts mail after STARTTLS, records the arrival time, and discards
-//! the content.
+//! the content. In some cases it inspects the content first.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, OnceLock, RwLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -13,6 +13,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
+use crate::inspection::Inspection;
+use crate::load::FINAL_DOT;
 use crate::times::Times;
 
 const END: &[u8] = b"\r\n.\r\n";
@@ -32,6 +34,7 @@ pub(crate) struct Sink {
 struct Shared {
     /// The table in which the current run's deliveries are recorded.
     times: RwLock<Arc<Times>>,
+    inspection: OnceLock<Inspection>,
     tls: Arc<ServerConfig>,
     /// While this is set, every recipient gets 451.
     closed: AtomicBool,
@@ -50,6 +53,7 @@ impl Sink {
         let address = listener.local_addr()?;
         let shared = Arc::new(Shared {
             times: RwLock::new(times),
+            inspection: OnceLock::new(),
             tls: sealane_tests::tls::self_signed_server("sink.example")?,
             closed: AtomicBool::new(closed),
             slow: AtomicBool::new(false),
@@ -81,6 +85,12 @@ impl Sink {
     /// Records further deliveries in `times`, for a new run.
     pub(crate) fn record(&self, times: Arc<Times>) {
         *self.shared.times.write().expect("no panic while held") = times;
+    }
+
+    /// Passes all further messages to `inspection`, unless the sink has one already. Returns the one
+    /// in use.
+    pub(crate) fn inspect(&self, inspection: Inspection) -> &Inspection {
+        self.shared.inspection.get_or_init(|| inspection)
     }
 
     /// Returns how many recipients under [`WAITING`] have been deferred.
@@ -154,7 +164,7 @@ async fn mail(mut stream: impl AsyncRead + AsyncWrite + Unpin, shared: &Shared) 
                 stream.write_all(&out).await?;
                 stream.flush().await?;
                 out.clear();
-                content(&mut stream, &mut buffer).await?;
+                content(&mut stream, &mut buffer, shared.inspection.get()).await?;
                 if shared.slow.load(Relaxed) {
                     tokio::time::sleep(SLOW).await;
                 }
@@ -197,16 +207,29 @@ async fn line(stream: &mut (impl AsyncRead + Unpin), buffer: &mut Vec<u8>) -> Re
     }
 }
 
-/// Reads and discards the content up to the final dot.
-async fn content(stream: &mut (impl AsyncRead + Unpin), buffer: &mut Vec<u8>) -> Result<()> {
+/// Reads the content up to the final dot, and discards it. It is buffered whole only for an
+/// inspection. No line of the benchmark's messages begins with a dot, so none needs unstuffing.
+async fn content(
+    stream: &mut (impl AsyncRead + Unpin),
+    buffer: &mut Vec<u8>,
+    inspection: Option<&Inspection>,
+) -> Result<()> {
+    let mut searched = 0;
     loop {
-        if let Some(at) = memmem::find(buffer, END) {
-            buffer.drain(..at + END.len());
+        if let Some(at) = memmem::find(&buffer[searched..], END) {
+            let end = searched + at + END.len();
+            if let Some(inspection) = inspection {
+                inspection.record(&buffer[..end - FINAL_DOT.len()]);
+            }
+            buffer.drain(..end);
             return Ok(());
         }
-        // Keep the last few bytes, because the end-of-data sequence may span two reads.
-        let keep = buffer.len().saturating_sub(END.len() - 1);
-        buffer.drain(..keep);
+        // Search the last few bytes again, because the end-of-data sequence may span two reads.
+        searched = buffer.len().saturating_sub(END.len() - 1);
+        if inspection.is_none() {
+            buffer.drain(..searched);
+            searched = 0;
+        }
         if stream.read_buf(buffer).await? == 0 {
             bail!("closed");
         }

@@ -26,6 +26,7 @@ use tokio::task::JoinSet;
 
 use crate::answers;
 use crate::cases::Case;
+use crate::idle;
 use crate::load::{self, Connection};
 use crate::measure;
 use crate::report;
@@ -196,15 +197,7 @@ fn ratio(
 
 /// Measures the total CPU use of the idle cluster, in cores.
 async fn idle(bed: &Testbed) -> Result<f64> {
-    let spent = || -> Result<f64> {
-        let pids = bed.pids()?;
-        pids.values()
-            .map(|pid| Ok(measure::usage(*pid)?.cpu_seconds))
-            .sum()
-    };
-    let (began, before) = (Instant::now(), spent()?);
-    tokio::time::sleep(MEASUREMENT_PERIOD).await;
-    let taken = (spent()? - before) / began.elapsed().as_secs_f64();
+    let taken: f64 = idle::cores(bed, MEASUREMENT_PERIOD).await?.values().sum();
     eprintln!("   idle: {taken:.2} processors");
     Ok(taken)
 }

@@ -13,20 +13,21 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
     let report = folder.path().join("report.json");
     let output = Command::new(env!("CARGO_BIN_EXE_sealane-bench"))
         .args(["base", "64k-waits", "1-node"])
-        .args(["16k-signed", "16k-judged", "checked"])
-        .args(["failover", "idle-and-slow", "waiting"])
+        .args(["16k-signed", "16k-judged", "mx", "api"])
+        .args(["failover", "idle", "idle-and-slow", "waiting"])
         .args(["--smoke", "--peer", "postfix", "--report"])
         .arg(&report)
         .output()?;
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(output.status.success(), "{stderr}");
+    let markdown = std::fs::read_to_string(report.with_extension("md"))?;
     let report: Value = serde_json::from_slice(&std::fs::read(&report)?)?;
     ensure!(
         report["smoke"] == Value::Bool(true),
         "a smoke run does not say so"
     );
     let rows = report["rows"].as_array().context("rows")?;
-    ensure!(rows.len() == 6, "{} rows", rows.len());
+    ensure!(rows.len() == 7, "{} rows", rows.len());
     for row in rows {
         let name = &row["case"]["name"];
         for figures in [Some(&row["sealane"]), row.get("peer")]
@@ -55,9 +56,25 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
             "{name}: nothing was synced: {row}"
         );
     }
+    let row = |name: &str| {
+        let found = rows.iter().find(|row| row["case"]["name"] == name);
+        found.with_context(|| format!("no row for {name}"))
+    };
+    for name in ["base", "16k-signed", "mx"] {
+        let ratio = row(name)?["delivered_ratio"].as_f64().unwrap_or(0.0);
+        let start = format!("| `{name}`");
+        let line = markdown.lines().find(|line| line.starts_with(&start));
+        ensure!(
+            ratio > 0.0 && line.is_some_and(|line| line.ends_with(&format!(" / {ratio:.2} |"))),
+            "{name}: no ratio to the peer: {markdown}"
+        );
+    }
+    let limit = &row("16k-signed")?["sealane"]["rsa_limit"];
+    ensure!(limit["share"].as_f64() > Some(0.0), "RSA limit: {limit}");
+    let idle = &report["idle"]["cores"];
     ensure!(
-        rows.iter().any(|row| row.get("delivered_ratio").is_some()),
-        "no ratio to the peer"
+        idle.as_object().is_some_and(|cores| cores.len() == 5),
+        "not all idle processes were measured: {idle}"
     );
     ensure!(
         report["failover"]["gaps_ms"]

@@ -1,0 +1,52 @@
+//! Measures the CPU use of a cluster through which no mail flows.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use serde::Serialize;
+
+use crate::cases::Case;
+use crate::measure;
+use crate::run::Testbed;
+
+/// The results of this case.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct Figures {
+    /// The length of the measurement.
+    pub(crate) seconds: u64,
+    /// The CPU use in cores, by process.
+    pub(crate) cores: BTreeMap<String, f64>,
+}
+
+/// Starts the cluster of the case `base`, lets it rest, and measures it for `period`.
+///
+/// # Errors
+/// When it does not start, or a process ends.
+pub(crate) fn run(period: Duration) -> Result<Figures> {
+    let base = Case::base();
+    let bed = Testbed::start(base.nodes, base.shards, false)?;
+    // The connections of the first messages close meanwhile.
+    std::thread::sleep(period / 4);
+    let cores = bed.main.block_on(cores(&bed, period))?;
+    bed.cluster.pass()?;
+    Ok(Figures {
+        seconds: period.as_secs(),
+        cores,
+    })
+}
+
+/// Returns the CPU use of each process over the next `period`, in cores.
+pub(crate) async fn cores(bed: &Testbed, period: Duration) -> Result<BTreeMap<String, f64>> {
+    let pids = bed.pids()?;
+    let spent = || -> Result<Vec<f64>> {
+        pids.values()
+            .map(|pid| Ok(measure::usage(*pid)?.cpu_seconds))
+            .collect()
+    };
+    let (began, before) = (Instant::now(), spent()?);
+    tokio::time::sleep(period).await;
+    let (seconds, after) = (began.elapsed().as_secs_f64(), spent()?);
+    let used = after.iter().zip(before).map(|(a, b)| (a - b) / seconds);
+    Ok(pids.keys().cloned().zip(used).collect())
+}
