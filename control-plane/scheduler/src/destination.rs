@@ -1,13 +1,12 @@
 //! The scheduling state of one destination domain: its queue of due mail, and the limits on
 //! starting deliveries.
-use crate::{backoff::Backoff, lanes::Lanes, names::Name};
-use sealane_shares::Tokens;
+use crate::{lanes::Lanes, limiter::Limiter, names::Name, providers::ProviderId, turns::Class};
 use sealane_types::MessageId;
 
 /// The limits that apply to this node's deliveries to one destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
-    /// Maximum number of concurrent leases.
+    /// Maximum number of concurrent leases. It is 0 while the destination is held.
     pub leases: u32,
     /// Maximum number of concurrent leases until the destination has answered. It keeps an
     /// unresponsive destination from tying up the relays.
@@ -17,7 +16,7 @@ pub struct Limit {
 }
 
 /// The source of per-destination limits and of the rules for choosing a relay. Destinations are
-/// lower-case domains. The answers may change at any time.
+/// lower-case domains, or the names of providers. The answers may change at any time.
 pub trait Limits {
     /// Returns the current limits of `destination`.
     fn of(&self, destination: &str) -> Limit;
@@ -47,43 +46,22 @@ pub(crate) struct Destination {
     pub(crate) lanes: Lanes,
     /// Number of due items in `lanes`, not counting stale tickets.
     pub(crate) ready: usize,
-    pub(crate) in_flight: u32,
-    pub(crate) backoff: Backoff,
-    pub(crate) tokens: Tokens,
-    pub(crate) last_worker: Option<Name>,
-    /// Whether the destination has answered an attempt and has not refused one since.
-    pub(crate) answers: bool,
-    /// Whether the destination is in the scheduler's normal round-robin queue.
-    pub(crate) queued: bool,
-    /// Whether the destination is in the scheduler's round-robin queue for urgent mail.
-    pub(crate) queued_as_urgent: bool,
-}
-
-/// Why no further delivery to a destination can start now.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Blocked {
-    /// The concurrency limit is reached, until a lease ends or the limit is raised.
-    Full,
-    /// The destination is paused by backoff until this time, in milliseconds.
-    Until(u64),
-    /// The destination has a rate limit, and no rate token is left.
-    Tokens,
+    pub(crate) limiter: Limiter,
+    /// The provider that hosts the domain, as far as it is known.
+    pub(crate) provider: Option<ProviderId>,
 }
 
 impl Destination {
-    pub(crate) fn push(&mut self, priority: i8, sender: Name, ticket: Ticket) {
-        self.lanes.push(priority, sender, ticket);
-        self.ready += 1;
-    }
-
-    /// Removes the next item to deliver. `live` tells whether a ticket still refers to an item, and
-    /// `served` whether some relay can take a sender's mail now.
+    /// Removes the next item to deliver, among the classes from `lowest` upwards. `live` tells
+    /// whether a ticket still refers to an item, and `served` whether some relay can take a sender's
+    /// mail now.
     pub(crate) fn pop(
         &mut self,
+        lowest: Class,
         live: impl Fn(Ticket) -> bool,
         served: impl Fn(Name) -> bool,
     ) -> Option<Ticket> {
-        let found = self.lanes.pop(live, served)?;
+        let found = self.lanes.pop(lowest, live, served)?;
         self.ready -= 1;
         Some(found)
     }
@@ -93,57 +71,14 @@ impl Destination {
         self.ready > 0 && !self.lanes.any(served)
     }
 
-    fn allowed_leases(&self, limit: Limit, now_ms: u64) -> u32 {
-        let max_leases = if self.answers {
-            limit.leases
-        } else {
-            limit.leases.min(limit.first)
-        };
-        self.backoff.allows(max_leases, now_ms)
-    }
-
-    /// Checks whether the limits allow another delivery to start now.
-    pub(crate) fn may_begin(&mut self, limit: Limit, now_ms: u64) -> Result<(), Blocked> {
-        if self.in_flight >= self.allowed_leases(limit, now_ms) {
-            return Err(match self.backoff.held_until() {
-                Some(until) if until > now_ms => Blocked::Until(until),
-                _ => Blocked::Full,
-            });
-        }
-        if limit.rated && self.tokens.left(now_ms) == 0 {
-            return Err(Blocked::Tokens);
-        }
-        Ok(())
-    }
-
-    /// Returns how many additional rate tokens the destination could use right now.
-    pub(crate) fn missing_tokens(&mut self, limit: Limit, now_ms: u64) -> u32 {
-        let allowed_leases = self.allowed_leases(limit, now_ms);
-        let ready = u32::try_from(self.ready).unwrap_or(u32::MAX);
-        let could = allowed_leases.saturating_sub(self.in_flight).min(ready);
-        could.saturating_sub(self.tokens.left(now_ms))
-    }
-
-    /// Spends the rate token for a delivery that [`Self::may_begin`] has allowed.
-    pub(crate) fn begin(&mut self, limit: Limit, now_ms: u64) {
-        if limit.rated {
-            self.tokens.take(now_ms);
-        }
-    }
-
-    /// Whether the destination is in backoff, because it refused the latest attempt.
-    pub(crate) fn refuses(&self) -> bool {
-        self.backoff.held_until().is_some()
-    }
-
     /// Whether the destination has neither due mail nor leases.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.ready == 0 && self.in_flight == 0
+        self.ready == 0 && self.limiter.in_flight() == 0
     }
 
     /// Returns when the backoff state of an idle destination can be dropped, or `None` if it has
     /// none.
     pub(crate) fn remembered_until(&self) -> Option<u64> {
-        self.backoff.remembered_until()
+        self.limiter.backoff.remembered_until()
     }
 }

@@ -3,11 +3,17 @@
 //! The highest priority is served first, and senders of the same priority are served round-robin.
 //! To prevent starvation, a priority that has been passed over [`MAX_OVERTAKES`] times in a row is
 //! served next.
-use crate::{destination::Ticket, names::Name};
+use crate::{
+    destination::Ticket,
+    names::Name,
+    turns::{Class, Due},
+};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 /// Maximum number of times in a row that more urgent mail may overtake other mail.
 pub(crate) const MAX_OVERTAKES: u32 = 4;
+/// The priority of bulk mail, which is below that of any other mail.
+pub(crate) const BULK_PRIORITY: i8 = i8::MIN;
 
 /// The due mail of one priority, with a FIFO queue per sender.
 #[derive(Debug, Default)]
@@ -34,14 +40,18 @@ impl Lanes {
 
     /// Removes the next item in priority and round-robin order. Drops stale tickets, for which
     /// `live` is false. Skips senders for which `served` is false, because no relay can take their
-    /// mail now.
+    /// mail now, and the classes below `lowest`.
     pub(crate) fn pop(
         &mut self,
+        lowest: Class,
         live: impl Fn(Ticket) -> bool,
         served: impl Fn(Name) -> bool,
     ) -> Option<Ticket> {
         // Priorities to skip, because no relay can take mail from any of their senders now.
         let mut waiting = Vec::new();
+        if lowest != Class::Bulk && self.0.contains_key(&BULK_PRIORITY) {
+            waiting.push(BULK_PRIORITY);
+        }
         while let Some(priority) = self.next(&waiting) {
             let lane = self.0.get_mut(&priority)?;
             let found = lane.pop(&live, &served);
@@ -67,9 +77,33 @@ impl Lanes {
         self.0.values().flat_map(|lane| &lane.turn).any(|s| of(*s))
     }
 
-    /// Whether any queued mail has a priority above the default of 0.
-    pub(crate) fn is_urgent(&self) -> bool {
-        self.0.last_key_value().is_some_and(|(p, _)| *p > 0)
+    /// Returns the classes of the queued mail.
+    pub(crate) fn due(&self) -> Due {
+        let other = match self.0.last_key_value() {
+            Some((&BULK_PRIORITY, _)) | None => None,
+            Some((priority, _)) if *priority > 0 => Some(Class::Urgent),
+            Some(_) => Some(Class::Normal),
+        };
+        Due {
+            other,
+            bulk: self.0.contains_key(&BULK_PRIORITY),
+        }
+    }
+
+    /// Removes and returns the tickets of these senders.
+    pub(crate) fn remove_senders(&mut self, senders: &[Name]) -> Vec<Ticket> {
+        let mut tickets = Vec::new();
+        for lane in self.0.values_mut() {
+            lane.turn.retain(|sender| !senders.contains(sender));
+            tickets.extend(
+                senders
+                    .iter()
+                    .filter_map(|s| lane.senders.remove(s))
+                    .flatten(),
+            );
+        }
+        self.0.retain(|_, lane| !lane.turn.is_empty());
+        tickets
     }
 
     fn next(&self, besides: &[i8]) -> Option<i8> {

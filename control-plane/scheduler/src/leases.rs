@@ -1,5 +1,5 @@
 //! Tracks the active leases and finds those that have expired.
-use crate::names::Name;
+use crate::{names::Name, providers::ProviderId, scheduler::Target, turns::Class};
 use sealane_types::{MessageId, ShardId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -25,8 +25,22 @@ pub(crate) const UNCOMMITTED_LEASE: Lease = Lease {
     until_ms: u64::MAX,
 };
 
+/// How a lease was counted when it began, so that its end can undo exactly that.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Charge {
+    pub(crate) provider: Option<ProviderId>,
+    pub(crate) class: Class,
+}
+
+impl Charge {
+    /// Returns the targets against whose limits a lease for `domain` counts.
+    pub(crate) fn targets(self, domain: Name) -> impl Iterator<Item = Target> {
+        std::iter::once(Target::Domain(domain)).chain(self.provider.map(Target::Provider))
+    }
+}
+
 /// The leases of one message, at most one per destination.
-type MessageLeases = Vec<(Name, Lease)>;
+type MessageLeases = Vec<(Name, Lease, Charge)>;
 
 /// The active leases of all shards that this node leads.
 #[derive(Debug, Default)]
@@ -37,18 +51,25 @@ pub(crate) struct Leases {
 }
 
 impl Leases {
-    /// Records a lease. Returns false if it replaces a lease for the same message and destination.
-    pub(crate) fn note(&mut self, id: MessageId, destination: Name, lease: Lease) -> bool {
+    /// Records a lease. Returns false if it replaces a lease for the same message and destination,
+    /// whose charge then stays.
+    pub(crate) fn note(
+        &mut self,
+        id: MessageId,
+        destination: Name,
+        lease: Lease,
+        charge: Charge,
+    ) -> bool {
         let shard = self.shards.entry(id.shard()).or_default();
         let leases = shard.entry(id).or_default();
-        let is_new = match leases.iter_mut().find(|(n, _)| *n == destination) {
-            Some((_, old)) => {
+        let is_new = match leases.iter_mut().find(|(n, ..)| *n == destination) {
+            Some((_, old, _)) => {
                 self.ends.remove(&(old.until_ms, id, destination));
                 *old = lease;
                 false
             }
             None => {
-                leases.push((destination, lease));
+                leases.push((destination, lease, charge));
                 true
             }
         };
@@ -60,7 +81,7 @@ impl Leases {
     pub(crate) fn remove(&mut self, id: MessageId) -> MessageLeases {
         let shard = self.shards.get_mut(&id.shard());
         let leases = shard.and_then(|s| s.remove(&id)).unwrap_or_default();
-        for (destination, lease) in &leases {
+        for (destination, lease, _) in &leases {
             self.ends.remove(&(lease.until_ms, id, *destination));
         }
         leases
@@ -75,11 +96,11 @@ impl Leases {
         self.of(id).is_some()
     }
 
-    /// Returns the destination of the message's lease with this epoch.
-    pub(crate) fn destination(&self, id: MessageId, epoch: u64) -> Option<Name> {
+    /// Returns the destination and the charge of the message's lease with this epoch.
+    pub(crate) fn destination(&self, id: MessageId, epoch: u64) -> Option<(Name, Charge)> {
         let mut leases = self.of(id)?.iter();
-        let found = leases.find(|(_, lease)| lease.epoch == epoch);
-        found.map(|(destination, _)| *destination)
+        let found = leases.find(|(_, lease, _)| lease.epoch == epoch);
+        found.map(|(destination, _, charge)| (*destination, *charge))
     }
 
     /// Returns up to `max` leases that expired before `now_ms`. Each is returned again after ten
@@ -98,8 +119,8 @@ impl Leases {
                 .shards
                 .get_mut(&id.shard())
                 .and_then(|s| s.get_mut(&id))
-                .and_then(|l| l.iter_mut().find(|(n, _)| *n == name));
-            if let Some((_, lease)) = lease {
+                .and_then(|l| l.iter_mut().find(|(n, ..)| *n == name));
+            if let Some((_, lease, _)) = lease {
                 let epoch = lease.epoch;
                 lease.until_ms = now_ms.saturating_add(10_000);
                 self.ends.insert((lease.until_ms, id, name));

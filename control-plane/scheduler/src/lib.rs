@@ -15,9 +15,13 @@
 //!   within a destination. A turn therefore comes after at most one item from each other
 //!   destination and sender, however large their backlogs are.
 //! - **Prioritized:** mail with a higher priority goes first, but at most four times in a row.
-//! - **Limited:** a destination's concurrency limit is never exceeded. If it has a rate limit, each
-//!   delivery needs a token supplied through [`Scheduler::tokens`]. A blocked destination is not
-//!   polled: it leaves the round-robin queue, and the event that unblocks it puts it back.
+//!   Bulk mail has the lowest priority, and leaves leases and credit for other mail.
+//! - **Grouped:** the domains of one provider take their turns together, and share its limits and
+//!   its backoff.
+//! - **Limited:** a destination's concurrency limit is exceeded only by mail that overtakes bulk
+//!   mail. If it has a rate limit, each delivery needs a token supplied through
+//!   [`Scheduler::tokens`]. A blocked destination is not polled: it leaves the round-robin queue,
+//!   and the event that unblocks it puts it back.
 //! - **Cheap:** every step costs O(log n). An item that is not due costs only memory, about 180
 //!   bytes.
 #![forbid(unsafe_code)]
@@ -29,13 +33,16 @@ mod destination;
 mod items;
 mod lanes;
 mod leases;
+mod limiter;
 mod names;
+mod providers;
 mod relays;
 mod retry;
 mod scheduler;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
+mod turns;
 
 pub use backoff::Outcome;
 pub use bloom_filter::BloomFilter;

@@ -59,6 +59,11 @@ impl Relays {
         self.credits.values().any(|c| *c > 0)
     }
 
+    /// Returns the credit that all relays together have left.
+    pub(crate) fn free_credits(&self) -> u64 {
+        self.credits.values().map(|c| u64::from(*c)).sum()
+    }
+
     /// Whether any relay satisfies `suits`. If `able` is true, only relays with credit count.
     pub(crate) fn some(&self, able: bool, suits: impl Fn(&str) -> bool) -> bool {
         let mut all = self.credits.iter().filter(|(_, c)| !able || **c > 0);

@@ -1,6 +1,10 @@
 //! The scheduler itself, which serves destinations round-robin within their limits.
+mod assign;
+mod bulk;
+mod providers;
 mod search;
 mod survey;
+mod tokens;
 
 pub use search::{Candidates, WaitState};
 pub use survey::{BlockReason, HopFault, LastError, QueueCounts};
@@ -8,15 +12,16 @@ pub use survey::{BlockReason, HopFault, LastError, QueueCounts};
 use crate::{
     backoff::Outcome,
     bloom_filter::BloomFilter,
-    destination::{Blocked, Destination, Limits},
+    destination::{Destination, Limits},
     items::{Item, ItemState, Items},
-    lanes::MAX_OVERTAKES,
-    leases::{ExpiredLease, Lease, Leases, UNCOMMITTED_LEASE},
+    leases::{Charge, ExpiredLease, Lease, Leases, UNCOMMITTED_LEASE},
     names::{Name, Names},
+    providers::{ProviderId, Providers},
     relays::{NO_RELAY, Relays},
+    turns::{Class, Due, Turns},
 };
 use sealane_types::{MessageId, ShardId};
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 /// The input of [`Scheduler::upsert`]: the waiting recipients of one message that share a
 /// destination.
@@ -52,6 +57,10 @@ pub struct WorkItem {
     pub id: MessageId,
     /// The recipients' domain, in lower case.
     pub destination: String,
+    /// The provider against whose limits the delivery counts.
+    pub provider: Option<String>,
+    /// Whether a relay has reported the domain's provider so recently that no other may correct it.
+    pub provider_is_settled: bool,
 }
 
 /// The deliveries assigned to one relay.
@@ -79,10 +88,17 @@ pub struct Busy {
 /// A destination whose due mail is blocked only by a lack of rate tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenDemand {
-    /// The destination domain.
+    /// The destination domain, or the name of a provider.
     pub destination: String,
     /// Number of additional tokens that it could use right now.
     pub tokens: u32,
+}
+
+/// What limits and backoff apply to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Target {
+    Domain(Name),
+    Provider(ProviderId),
 }
 
 /// The in-memory index of queued mail, which assigns due deliveries to relays. The crate's
@@ -93,25 +109,26 @@ pub struct Scheduler {
     leases: Leases,
     relays: Relays,
     destinations: HashMap<Name, Destination>,
-    /// The round-robin queue of destinations that have due mail.
-    turn: VecDeque<Name>,
-    /// The round-robin queue of destinations with urgent mail. `urgent_streak` counts how many
-    /// times in a row it was served ahead of `turn`.
-    urgent: VecDeque<Name>,
-    urgent_streak: u32,
+    providers: Providers,
+    /// The providers, and the domains without one, that have due mail.
+    turns: Turns<Target>,
     /// Timers that end a destination's pause or drop its idle state, as (time in milliseconds,
     /// destination).
-    wake: BTreeSet<(u64, Name)>,
+    wake: BTreeSet<(u64, Target)>,
     /// Destinations that are at their concurrency limit or have no usable relay. They are retried
     /// when a lease ends or the limits change.
-    full: BTreeSet<Name>,
+    full: BTreeSet<Target>,
     /// Destinations that are waiting for rate tokens.
-    short: BTreeSet<Name>,
+    short: BTreeSet<Target>,
     expired: VecDeque<MessageId>,
     /// Each destination's latest delivery error.
     last_errors: HashMap<Name, LastError>,
     names: Names,
     senders: Names,
+    /// The senders whose mail is bulk mail.
+    bulk_senders: BTreeSet<Box<str>>,
+    /// Number of active leases for bulk mail.
+    bulk_leases: u64,
     /// Number of timers and round-robin entries processed, with which tests measure cost.
     #[cfg(test)]
     pub(crate) steps: u64,
@@ -158,8 +175,8 @@ impl Scheduler {
     /// limits.
     pub fn remove(&mut self, id: MessageId) {
         self.remove_items(id);
-        for (destination, _) in self.leases.remove(id) {
-            self.free_slot(destination);
+        for (destination, _, charge) in self.leases.remove(id) {
+            self.free_slot(destination, charge);
         }
     }
 
@@ -198,7 +215,7 @@ impl Scheduler {
             && d.is_quiet()
         {
             match d.remembered_until() {
-                Some(at) => drop(self.wake.insert((at, destination))),
+                Some(at) => drop(self.wake.insert((at, Target::Domain(destination)))),
                 None => self.forget(destination),
             }
         }
@@ -217,20 +234,23 @@ impl Scheduler {
         let Some(d) = self.destinations.remove(&destination) else {
             return;
         };
-        if let Some(worker) = d.last_worker {
+        if let Some(worker) = d.limiter.last_worker {
             self.relays.names.drop_one(worker);
         }
-        self.full.remove(&destination);
-        self.short.remove(&destination);
+        self.full.remove(&Target::Domain(destination));
+        self.short.remove(&Target::Domain(destination));
         // Release the reference that the entry in `destinations` held.
         self.release_name(destination);
     }
 
     fn destination(&mut self, name: Name) -> &mut Destination {
-        if !self.destinations.contains_key(&name) {
+        self.destinations.entry(name).or_insert_with(|| {
             self.names.again(name);
-        }
-        self.destinations.entry(name).or_default()
+            Destination {
+                provider: self.providers.of(self.names.text(name)),
+                ..Destination::default()
+            }
+        })
     }
 
     // ---- Leases
@@ -238,26 +258,50 @@ impl Scheduler {
     /// Records a committed lease. It counts against the destination's concurrency limit until the
     /// message is removed.
     pub fn leased(&mut self, id: MessageId, destination: &str, epoch: u64, until_ms: u64) {
+        self.leased_for("", id, destination, epoch, until_ms);
+    }
+
+    /// Like [`Self::leased`], for a lease that this scheduler may not have assigned. Its `sender`
+    /// decides whether it counts as bulk mail.
+    pub fn leased_for(
+        &mut self,
+        sender: &str,
+        id: MessageId,
+        destination: &str,
+        epoch: u64,
+        until_ms: u64,
+    ) {
         let name = self.names.take(destination);
-        self.occupy_slot(id, name, Lease { epoch, until_ms });
+        let charge = Charge {
+            provider: self.providers.of(destination),
+            class: self.class_of(sender),
+        };
+        self.occupy_slot(id, name, Lease { epoch, until_ms }, charge);
         self.release_name(name);
     }
 
     /// Records a lease. A message counts only once against a destination's limit, so a lease that
     /// replaces another is not counted again.
-    fn occupy_slot(&mut self, id: MessageId, name: Name, lease: Lease) {
-        if self.leases.note(id, name, lease) {
-            self.names.again(name);
-            self.destination(name).in_flight += 1;
+    fn occupy_slot(&mut self, id: MessageId, name: Name, lease: Lease, charge: Charge) {
+        if !self.leases.note(id, name, lease, charge) {
+            return;
         }
+        self.names.again(name);
+        self.destination(name).limiter.add_lease(charge.class);
+        if let Some(provider) = charge.provider.and_then(|id| self.providers.get_mut(id)) {
+            provider.limiter.add_lease(charge.class);
+        }
+        self.bulk_leases += u64::from(charge.class == Class::Bulk);
     }
 
-    fn free_slot(&mut self, name: Name) {
-        if let Some(d) = self.destinations.get_mut(&name) {
-            d.in_flight = d.in_flight.saturating_sub(1);
+    fn free_slot(&mut self, name: Name, charge: Charge) {
+        self.bulk_leases -= u64::from(charge.class == Class::Bulk);
+        for target in charge.targets(name) {
+            if let Some(limiter) = self.limiter_mut(target) {
+                limiter.remove_lease(charge.class);
+            }
+            self.resume(target);
         }
-        self.full.remove(&name);
-        self.enter_round_robin(name);
         self.drop_name(name);
     }
 
@@ -271,6 +315,9 @@ impl Scheduler {
     /// deliver at once. Succeeds if no other mail is due for the destination, and the concurrency
     /// limit, the rate limit and the relay's credit all allow it. The reservation counts as a lease
     /// until [`Self::leased`] replaces it or the message is removed.
+    ///
+    /// It fails for the domain of a provider, because the relay would not learn that the lease counts
+    /// there.
     pub fn reserve(
         &mut self,
         id: MessageId,
@@ -283,16 +330,26 @@ impl Scheduler {
         let Some(relay) = self.relays.able(worker) else {
             return false;
         };
-        let limit = limits.of(destination);
+        if self.providers.of(destination).is_some() {
+            return false;
+        }
+        let (limit, class) = (limits.of(destination), Class::Normal);
         let name = self.names.take(destination);
         let d = self.destination(name);
         // Do not reserve during backoff, so that `Relays::choose` can rotate the probes among the
         // relays.
-        let free = d.ready == 0 && !d.refuses() && d.may_begin(limit, now_ms).is_ok();
+        let free = d.ready == 0
+            && !d.limiter.refuses()
+            && d.limiter
+                .may_begin(class, Due::default(), limit, now_ms)
+                .is_ok();
         if free {
-            d.begin(limit, now_ms);
-            self.served_by(name, relay);
-            self.occupy_slot(id, name, UNCOMMITTED_LEASE);
+            self.begin(Target::Domain(name), class, limit, relay, now_ms);
+            let charge = Charge {
+                provider: None,
+                class,
+            };
+            self.occupy_slot(id, name, UNCOMMITTED_LEASE, charge);
             self.relays.spend(relay);
         }
         self.drop_name(name);
@@ -317,133 +374,7 @@ impl Scheduler {
         self.relays.credits(name)
     }
 
-    fn served_by(&mut self, destination: Name, relay: Name) {
-        self.relays.names.again(relay);
-        let old = self.destination(destination).last_worker.replace(relay);
-        if let Some(old) = old {
-            self.relays.names.drop_one(old);
-        }
-    }
-
-    // ---- Assigning deliveries
-
-    /// Assigns up to `max` due items to relays. The items leave the queue and count as uncommitted
-    /// leases. Once the caller knows whether a lease was granted, it must record the lease or add
-    /// the item again.
-    pub fn next(&mut self, now_ms: u64, max: usize, limits: &impl Limits) -> Vec<Assignment> {
-        self.run_timers(now_ms);
-        let mut out: BTreeMap<Name, Vec<WorkItem>> = BTreeMap::new();
-        let mut assigned = 0;
-        while assigned < max && self.relays.any_able() {
-            let Some(name) = self.next_destination() else {
-                break;
-            };
-            self.count_step();
-            if let Some((relay, item)) = self.take_one(name, now_ms, limits) {
-                out.entry(relay).or_default().push(item);
-                assigned += 1;
-            }
-        }
-        out.into_iter()
-            .map(|(relay, items)| Assignment {
-                worker: self.relays.names.text(relay).to_owned(),
-                items,
-            })
-            .collect()
-    }
-
-    fn take_one(
-        &mut self,
-        name: Name,
-        now_ms: u64,
-        limits: &impl Limits,
-    ) -> Option<(Name, WorkItem)> {
-        let d = self.destinations.get_mut(&name)?;
-        let limit = limits.of(self.names.text(name));
-        if d.ready == 0 {
-            return None;
-        }
-        match d.may_begin(limit, now_ms) {
-            Ok(()) => {}
-            Err(Blocked::Full) => {
-                self.full.insert(name);
-                return None;
-            }
-            Err(Blocked::Until(at)) => {
-                self.wake.insert((at, name));
-                return None;
-            }
-            Err(Blocked::Tokens) => {
-                self.short.insert(name);
-                return None;
-            }
-        }
-        let (items, relays, senders) = (&self.items, &self.relays, &self.senders);
-        let destination = self.names.text(name);
-        let suits =
-            |relay: &str, sender: Name| limits.suits(relay, destination, senders.text(sender));
-        let ticket = d.pop(
-            |ticket| items.of_ticket(ticket).is_some(),
-            |sender| relays.some(true, |relay| suits(relay, sender)),
-        );
-        let Some(ticket) = ticket else {
-            // No eligible relay has credit. Park the destination until credits or eligibility
-            // change.
-            self.full.insert(name);
-            return None;
-        };
-        let item = items.of_ticket(ticket)?;
-        d.begin(limit, now_ms);
-        // This finds a relay, because `pop` has checked that an eligible one has credit.
-        let relay = relays.choose(item.prefer, d.last_worker, d.refuses(), |relay| {
-            suits(relay, item.sender)
-        })?;
-        limits.assigned(relays.names.text(relay), senders.text(item.sender), item.id);
-        self.served_by(name, relay);
-        self.relays.spend(relay);
-        let work = WorkItem {
-            id: item.id,
-            destination: self.names.text(name).to_owned(),
-        };
-        self.occupy_slot(item.id, name, UNCOMMITTED_LEASE);
-        self.items.remove(item.id, name);
-        // Do not call `removed` here: `pop` has already decremented the count of due items.
-        self.drop_names(&item);
-        self.enter_round_robin(name);
-        Some((relay, work))
-    }
-
-    /// Takes the next destination to serve. Those with urgent mail go first, but at most
-    /// `MAX_OVERTAKES` times in a row while others wait.
-    fn next_destination(&mut self) -> Option<Name> {
-        let first = self.urgent_streak < MAX_OVERTAKES || self.turn.is_empty();
-        if first && let Some(name) = self.urgent.pop_front() {
-            self.urgent_streak = self.urgent_streak.saturating_add(1);
-            if let Some(d) = self.destinations.get_mut(&name) {
-                d.queued_as_urgent = false;
-            }
-            return Some(name);
-        }
-        self.urgent_streak = 0;
-        let name = self.turn.pop_front()?;
-        if let Some(d) = self.destinations.get_mut(&name) {
-            d.queued = false;
-        }
-        Some(name)
-    }
-
-    fn enter_round_robin(&mut self, name: Name) {
-        let Some(d) = self.destinations.get_mut(&name).filter(|d| d.ready > 0) else {
-            return;
-        };
-        if d.lanes.is_urgent() && !d.queued_as_urgent {
-            d.queued_as_urgent = true;
-            self.urgent.push_back(name);
-        } else if !d.queued && !d.queued_as_urgent {
-            d.queued = true;
-            self.turn.push_back(name);
-        }
-    }
+    // ---- Timers and outcomes
 
     /// Runs the timers that have fired: queues items that became due, collects expired messages,
     /// and resumes destinations whose pause has ended.
@@ -458,22 +389,22 @@ impl Scheduler {
                 continue;
             }
             let ticket = self.items.ready(slot);
-            self.destination(item.destination)
-                .push(item.priority, item.sender, ticket);
-            self.enter_round_robin(item.destination);
+            self.destination(item.destination).ready += 1;
+            self.queue_ticket(&item, ticket);
         }
-        while let Some((at, name)) = self.wake.first().copied() {
+        while let Some((at, target)) = self.wake.first().copied() {
             if at > now_ms {
                 break;
             }
             self.count_step();
             self.wake.pop_first();
-            self.enter_round_robin(name);
-            if let Some(d) = self.destinations.get(&name)
+            self.enter_round_robin(target);
+            if let Target::Domain(name) = target
+                && let Some(d) = self.destinations.get(&name)
                 && d.is_quiet()
             {
                 match d.remembered_until() {
-                    Some(at) if at > now_ms => drop(self.wake.insert((at, name))),
+                    Some(at) if at > now_ms => drop(self.wake.insert((at, target))),
                     _ => self.forget(name),
                 }
             }
@@ -491,8 +422,8 @@ impl Scheduler {
 
     /// Retries the destinations that were at their limit. Call it when limits may have been raised.
     pub fn limits_changed(&mut self) {
-        for name in std::mem::take(&mut self.full) {
-            self.enter_round_robin(name);
+        for target in std::mem::take(&mut self.full) {
+            self.enter_round_robin(target);
         }
     }
 
@@ -509,69 +440,27 @@ impl Scheduler {
         if outcome == Outcome::Delivered {
             self.clear_fault(destination);
         }
-        let Some(name) = self.names.find(destination) else {
+        if let Some(name) = self.names.find(destination) {
+            self.note_outcome(Target::Domain(name), outcome, now_ms, jitter, limits);
+        }
+    }
+
+    fn note_outcome(
+        &mut self,
+        target: Target,
+        outcome: Outcome,
+        now_ms: u64,
+        jitter: u32,
+        limits: &impl Limits,
+    ) {
+        let limit = self.limit(target, limits);
+        let Some((limiter, limit)) = self.limiter_mut(target).zip(limit) else {
             return;
         };
-        let limit = limits.of(destination).leases;
-        let Some(d) = self.destinations.get_mut(&name) else {
-            return;
-        };
-        d.answers = outcome != Outcome::Refused;
-        if let Some(until) = d.backoff.note(outcome, limit, now_ms, jitter) {
-            self.wake.insert((until, name));
+        if let Some(until) = limiter.note(outcome, limit, now_ms, jitter) {
+            self.wake.insert((until, target));
         } else if outcome != Outcome::Refused {
-            self.full.remove(&name);
-            self.enter_round_robin(name);
-        }
-    }
-
-    // ---- Rate tokens
-
-    /// Returns up to `max` destinations that are blocked only by a lack of rate tokens. Returns
-    /// none while no relay has credit, because the tokens would expire unused.
-    pub fn short(&mut self, now_ms: u64, max: usize, limits: &impl Limits) -> Vec<TokenDemand> {
-        if !self.relays.any_able() {
-            return Vec::new();
-        }
-        let mut out = Vec::new();
-        let mut over = Vec::new();
-        for name in self.short.iter().take(max) {
-            let text = self.names.text(*name);
-            let limit = limits.of(text);
-            match self.destinations.get_mut(name) {
-                Some(d) if limit.rated && d.ready > 0 => {
-                    let tokens = d.missing_tokens(limit, now_ms);
-                    if tokens > 0 {
-                        out.push(TokenDemand {
-                            destination: text.to_owned(),
-                            tokens,
-                        });
-                    }
-                }
-                _ => over.push(*name),
-            }
-        }
-        for name in over {
-            self.short.remove(&name);
-            self.enter_round_robin(name);
-        }
-        out
-    }
-
-    /// Whether any destination is waiting for rate tokens.
-    pub fn is_short(&self) -> bool {
-        !self.short.is_empty()
-    }
-
-    /// Grants `n` rate tokens for a destination, which are valid until `until_ms`.
-    pub fn tokens(&mut self, destination: &str, n: u32, until_ms: u64) {
-        if n > 0
-            && let Some(name) = self.names.find(destination)
-            && let Some(d) = self.destinations.get_mut(&name)
-        {
-            d.tokens.add(n, until_ms);
-            self.short.remove(&name);
-            self.enter_round_robin(name);
+            self.resume(target);
         }
     }
 
@@ -584,11 +473,15 @@ impl Scheduler {
         now_ms: u64,
         limits: &impl Limits,
     ) {
-        if let Some(name) = self.leases.destination(id, epoch)
-            && let Some(d) = self.destinations.get_mut(&name)
-        {
-            let limit = limits.of(self.names.text(name)).leases;
-            d.backoff.no_connection_slot(limit, now_ms);
+        let Some((name, charge)) = self.leases.destination(id, epoch) else {
+            return;
+        };
+        let target = charge
+            .provider
+            .map_or(Target::Domain(name), Target::Provider);
+        let limit = self.limit(target, limits);
+        if let Some((limiter, limit)) = self.limiter_mut(target).zip(limit) {
+            limiter.backoff.no_connection_slot(limit.leases, now_ms);
         }
     }
 
@@ -620,8 +513,8 @@ impl Scheduler {
             .map(|(n, d)| Busy {
                 destination: self.names.text(*n).to_owned(),
                 ready: d.ready,
-                in_flight: d.in_flight,
-                held_until_ms: d.backoff.held_until(),
+                in_flight: d.limiter.in_flight(),
+                held_until_ms: d.limiter.backoff.held_until(),
             })
             .collect()
     }

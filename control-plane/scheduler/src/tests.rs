@@ -2,7 +2,9 @@
 use crate::{Assignment, BloomFilter, Limit, NewItem, Scheduler};
 use sealane_types::{MessageId, ShardId};
 
+mod bulk;
 mod limits;
+mod providers;
 mod survey;
 mod turns;
 mod waiting;

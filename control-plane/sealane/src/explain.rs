@@ -233,6 +233,13 @@ pub(crate) async fn run(
     let from = egress::explain(connection, &all, domain.as_str()).await?;
     let resolver = resolver(&args, connection)?;
     let (mut value, mut text) = entry(&resolver, &domain, &policy, from.as_deref()).await;
+    let hosts = value["hosts"].as_array().into_iter().flatten();
+    let provider = all.provider_of_hosts(hosts.filter_map(|row| row["host"].as_str()));
+    let provider = provider.filter(|_| all.may_have_provider(domain.as_str()));
+    if let Some(name) = provider {
+        text = format!("{text}\nIt shares the limits of the provider {name} (Destination/{name}).");
+    }
+    value["provider"] = json!(provider);
     let mut fallbacks = Vec::new();
     for fallback in &policy.fallbacks {
         let (value, more) = entry(&resolver, &domain, fallback, None).await;

@@ -77,7 +77,7 @@ pub(crate) struct Selection {
     #[arg(required_unless_present_any = ["destination", "all"])]
     ids: Vec<String>,
     /// Select all mail for this domain instead of giving ids. Recipients of the same messages in
-    /// other domains are not affected.
+    /// other domains are not affected. `hold --new` and `release` also take the name of a provider.
     // Reject an empty value, so that an unset variable in a script cannot select everything.
     #[arg(long, conflicts_with = "ids", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     destination: Option<String>,

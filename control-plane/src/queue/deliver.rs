@@ -165,7 +165,7 @@ impl DeliverStreams {
                 by_group.entry(id.shard().group()).or_default().push(l);
             }
         }
-        if give_back.spent.is_none() {
+        if give_back.spent.is_none() && give_back.provider.is_none() {
             self.dispatch.no_connection_slot(&all);
         }
         for (group, leases) in by_group {
@@ -253,6 +253,9 @@ impl Session {
             Frame::GiveBack(leases) => {
                 if let Some(spent) = &leases.spent {
                     dispatch.learn_spent(&self.relay, spent);
+                }
+                if let Some(found) = &leases.provider {
+                    dispatch.learn_provider(found);
                 }
                 self.spawn_release(leases);
             }

@@ -18,6 +18,7 @@ mod failing_routes;
 mod grant;
 mod incarnations;
 mod index;
+mod providers;
 pub(crate) mod reasons;
 mod revoke;
 mod rules;
@@ -265,7 +266,8 @@ impl Dispatch {
 
     /// Reserves a lease for a message that `relay` is enqueuing and could deliver at once. On
     /// `true`, the caller proposes the enqueue with a lease, and must call [`Self::unreserve`]
-    /// unless the relay is told of that lease.
+    /// unless the relay is told of that lease. Bulk mail gets no reservation, so that it leaves
+    /// credit for other mail.
     pub(crate) fn reserve(
         &self,
         id: MessageId,
@@ -274,7 +276,7 @@ impl Dispatch {
         relay: &str,
     ) -> bool {
         let rules = self.rules();
-        if !rules.suits(relay, destination, submitter) {
+        if rules.policy.is_bulk(submitter) || !rules.suits(relay, destination, submitter) {
             return false;
         }
         self.index()
@@ -322,6 +324,7 @@ impl Dispatch {
                     known = now;
                 }
                 _ = looks.tick() => {
+                    self.follow_policy();
                     self.follow_leadership();
                     self.index().scheduler.limits_changed();
                 }

@@ -55,6 +55,7 @@ impl Tally {
             reason,
             reason_kind: kind.into(),
             hold: String::new(),
+            provider: String::new(),
         }
     }
 }

@@ -247,6 +247,7 @@ fn destination(x: &v1::DestinationDocument) -> Result<(), FieldError> {
     if x.name != "*" {
         name_is_domain("name", x.name.strip_prefix('.').unwrap_or(&x.name))?;
     }
+    crate::providers::check(x)?;
     if let Some(r) = &x.route {
         crate::route::check(r)?;
     }

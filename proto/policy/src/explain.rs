@@ -6,6 +6,7 @@ mod directory;
 mod flow;
 mod next_hop;
 mod pickup;
+mod providers;
 mod words;
 
 pub use flow::FlowStep;
@@ -81,6 +82,9 @@ pub struct Explanation {
     /// The field that has the subject and the attachments recorded for proofs, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proof_manifest: Option<Source>,
+    /// The field that makes the message bulk mail, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bulk: Option<Source>,
     /// The Flow rules that act on the message, in their order.
     pub flow: Vec<FlowStep>,
     /// One delivery for each mailbox that the recipient expands to, and for each copy.
@@ -182,6 +186,7 @@ pub fn explain_message(
         not_asked: directory_login.iter().map(ToString::to_string).collect(),
         content_rules: Vec::new(),
         proof_manifest: None,
+        bulk: None,
         flow: Vec::new(),
         deliveries: Vec::new(),
     };
@@ -268,6 +273,7 @@ pub fn explain_message(
             out.deliveries = ways.collect();
             flow::explain(policy, question, &facts, message, &taken, &mut out);
             addresses::add_srs(policy, question, submitter, &taken, &mut out);
+            providers::explain(policy, submitter, &mut out);
             if submitter.is_some() {
                 pickup::explain(policy, question, &taken.named, &mut out);
             }

@@ -13,6 +13,7 @@ use crate::{
     listeners::SubmitterListeners,
     names::stored_domain,
     protection::ProtectionRule,
+    providers::Providers,
     scram::{ScramVerifier, Secret},
     senders::{Senders, covers_domain},
     served::{RecipientRefusal, local_part},
@@ -42,6 +43,9 @@ pub struct PolicySnapshot {
     /// The key for fake SCRAM verifiers. All relays derive the same one from the policy.
     secret: Secret,
     destinations: BTreeMap<String, v1::DestinationDocument>,
+    pub(crate) providers: Providers,
+    /// The names of the submitters with `priority: bulk`.
+    pub(crate) bulk_submitters: BTreeSet<String>,
     pub(crate) directories: Directories,
     contents: BTreeMap<String, ContentRule>,
     protections: BTreeMap<String, ProtectionRule>,
@@ -98,6 +102,9 @@ impl PolicySnapshot {
             }
         }
         out.domains.inherit();
+        out.providers = Providers::new(out.destinations.values());
+        let bulk = out.submitters.values().filter(|s| s.bulk);
+        out.bulk_submitters = bulk.map(|s| s.name.clone()).collect();
         let submitters = out.submitters.values().filter_map(|s| s.egress.as_ref());
         let destinations = out.destinations.values().filter_map(|d| d.egress.as_ref());
         let otherwise = |e: &v1::Egress| {

@@ -200,6 +200,9 @@ pub(crate) struct YamlSubmitter {
     /// `mx` lets its networks and certificates relay on port 25. Default: `submission`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     listener: Option<Words>,
+    /// `bulk`: other mail goes first. Default: `normal`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    priority: Option<Word>,
     /// Whether it may pass on mail with senders of other organisations.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     forwards: bool,
@@ -215,6 +218,9 @@ pub(crate) struct YamlSubmitter {
 pub(crate) struct YamlDestination {
     kind: KindName,
     name: String,
+    /// Host names and `.suffixes`. The domains whose MX hosts all match share this document's limits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mx: Option<Words>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     route: Option<YamlRoute>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -516,6 +522,7 @@ impl Yaml {
                 senders,
                 default_domain,
                 listener,
+                priority,
                 forwards,
                 from,
                 egress,
@@ -546,6 +553,7 @@ impl Yaml {
                     senders: each("senders", senders, stored_mailbox)?,
                     default_domain: domain_name("defaultDomain", default_domain)?,
                     listener: listeners::stored(listener)?,
+                    bulk: crate::priority::stored(priority)?,
                     forwards,
                     author_check: senders::stored(from, &directory)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
@@ -558,6 +566,7 @@ impl Yaml {
             Yaml::Destination(YamlDestination {
                 kind: _,
                 name,
+                mx,
                 route,
                 tls,
                 retry,
@@ -567,6 +576,7 @@ impl Yaml {
             }) => Kind::Destination(v1::DestinationDocument {
                 name: stored_domain(&name).or_else(|e| wrong("name", e))?,
                 route: route.map(YamlRoute::into_wire).transpose()?,
+                mx: crate::providers::stored(mx)?,
                 tls: tls.map(YamlTls::into_wire).transpose()?,
                 delay_notice: match &retry {
                     Some(retry) => retry.notice()?,

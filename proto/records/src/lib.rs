@@ -165,6 +165,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
             .field("default_domain", &self.default_domain)
             .field("listener", &self.listener)
             .field("forwards", &self.forwards)
+            .field("bulk", &self.bulk)
             .field("author_check", &self.author_check)
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)

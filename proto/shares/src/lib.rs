@@ -87,13 +87,3 @@ pub enum TokenKind {
     /// A message.
     Message,
 }
-
-impl TokenCounts {
-    /// Returns the count for `kind`.
-    pub fn of(&mut self, kind: TokenKind) -> &mut u32 {
-        match kind {
-            TokenKind::Connection => &mut self.connections,
-            TokenKind::Message => &mut self.messages,
-        }
-    }
-}

@@ -190,6 +190,12 @@ impl DeliverClient {
         self.table.give_back(vec![lease], Some(spent));
     }
 
+    /// Gives back a lease because its domain is hosted by `provider`, contrary to what the lease
+    /// says. An empty name means that the domain has no provider.
+    pub fn correct_provider(&self, lease: v1::LeaseRef, provider: String) {
+        self.table.correct_provider(lease, provider);
+    }
+
     /// Tells the shard's leader why a delivery attempt is taking long. Best effort.
     pub fn stalled(&self, id: MessageId, epoch: u64, stall: v1::Stall) {
         self.table.stalled(id, epoch, stall);

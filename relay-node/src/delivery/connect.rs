@@ -183,6 +183,7 @@ impl Connector {
                 remote: remote.clone(),
                 tls,
                 transactions: 0,
+                only_domain: None,
                 slot,
             };
             match self.until_ready(&mut connection.driver).await {

@@ -1,7 +1,7 @@
 //! An established connection to another server: TLS, or a Unix socket.
 use super::{DeliveryOptions, driver::Driver, result::HopFailure, slots::Slot};
 use sealane_smtp::client::Capabilities;
-use sealane_types::TlsFacts;
+use sealane_types::{DomainName, TlsFacts};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
@@ -19,6 +19,8 @@ pub(crate) struct Connection {
     /// The parameters of the TLS session, or `None` on a Unix socket.
     pub(super) tls: Option<TlsFacts>,
     pub(super) transactions: u32,
+    /// The one domain that the connection may carry mail for; see [`Self::may_carry`].
+    pub(super) only_domain: Option<Box<DomainName>>,
     /// The connection slot. It is declared after `driver`, so that it is freed only after the
     /// stream is closed.
     pub(super) slot: Slot,
@@ -72,10 +74,18 @@ impl Connection {
     pub(crate) fn is_stale(&mut self) -> bool {
         self.driver.has_input()
     }
-    /// Returns whether the connection must not be reused for other domains, because the server
-    /// limits the recipient domains per session (RFC 9422 section 4.3).
-    pub(crate) fn is_for_one_domain(&self) -> bool {
-        self.capabilities().limits.domains.is_some()
+    /// Notes that a transaction for `domain` begins.
+    pub(crate) fn note_domain(&mut self, domain: &DomainName) {
+        if self.only_domain.is_none() && self.capabilities().limits.domains.is_some() {
+            self.only_domain = Some(Box::new(domain.clone()));
+        }
+    }
+    /// Returns whether the connection may be reused for `domain`. It stays with its first domain if
+    /// the server limits the recipient domains per session (RFC 9422 section 4.3).
+    pub(crate) fn may_carry(&self, domain: &DomainName) -> bool {
+        self.only_domain
+            .as_deref()
+            .is_none_or(|only| only == domain)
     }
     /// Sends QUIT, waits for the reply and closes the connection. Errors are ignored.
     pub(crate) async fn quit(mut self, options: &DeliveryOptions) {

@@ -32,6 +32,9 @@ pub trait ControlPlane: Send + Sync + 'static {
         key: LeaseKey,
         spent: Option<v1::SpentAddress>,
     ) -> impl Future<Output = ()> + Send;
+    /// Returns an unused lease because its domain is hosted by `provider`, or by none if that is
+    /// empty. The message is then scheduled under the right limits.
+    fn correct_provider(&self, key: LeaseKey, provider: String);
     /// Counts a message against the daily warm-up limit of a source address. Returns whether it is
     /// within the limit, or `None` if the control plane does not answer.
     fn count_warm_up(

@@ -1,5 +1,6 @@
 //! One delivery attempt, from lease to delivery result: wait for a turn → resolve → decide on TLS →
-//! take a connection slot → connect → converse → report.
+//! take a connection slot → connect → converse → report. A domain that may have a provider is
+//! resolved first, because its hosts decide where it waits.
 mod acceptance;
 mod counts;
 mod entries;
@@ -8,6 +9,7 @@ mod opening;
 mod parts;
 mod pickup;
 mod progress;
+mod provider;
 mod waits;
 
 use super::{
@@ -26,7 +28,7 @@ use super::{
     result::{HopFailure, RecipientOutcome},
     rewrite,
     signing::Signing,
-    slots::SlotTable,
+    slots::{Priority, SlotTable},
     warm_up::WarmUps,
 };
 use crate::{
@@ -115,6 +117,9 @@ pub(super) enum Ended {
     NotStarted,
     /// The message must be sent from a source address that only another relay has.
     Elsewhere(v1::SpentAddress),
+    /// The domain is hosted by this provider, or by none if the name is empty, and the control plane
+    /// assumes otherwise.
+    OtherProvider(String),
 }
 
 impl<C: ControlPlane> DeliveryEngine<C> {
@@ -227,6 +232,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                     Span::current().record("outcome", "given back: its address warms up");
                     self.metrics.gave_back();
                     self.control.give_back(lease.key, Some(spent)).await;
+                }
+                Err(Ended::OtherProvider(provider)) => {
+                    Span::current().record("outcome", "given back: it has another provider");
+                    self.control.correct_provider(lease.key, provider);
                 }
                 Err(Ended::LeaseLost) => {
                     self.metrics.lease_lost();
@@ -357,19 +366,32 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             }
         }
         let lease = sent.as_deref().unwrap_or(lease);
-        let destination = match flow::destination(&policy, lease) {
+        let mut destination = match flow::destination(&policy, lease) {
             Ok(destination) => destination,
             Err(gone) => return Ok(HopFailure::own((4, 3, 5), gone.to_string()).for_all(lease)),
         };
+        let grouping = self.group(lease, &policy, &destination, ledger).await?;
+        if let Some(provider) = grouping.provider {
+            destination.limits = policy.limits(provider);
+        }
+        let name = grouping.provider.unwrap_or(lease.destination.as_str());
+        let priority = match policy.is_bulk(&lease.submitter) {
+            true => Priority::Bulk,
+            false => Priority::Normal,
+        };
         let until = Instant::now() + resource_timeout(lease);
-        let turn = self.turn(lease, &destination);
+        let turn = self.turn(lease, name, &destination.limits, priority);
         let turn = tokio::select! {
             biased;
             () = self.stopping.cancelled() => return Err(Ended::NotStarted),
             turn = timeout_at(until, turn) => turn.map_err(|_| Ended::NotStarted)?,
         };
         let resolving = Instant::now();
-        let first = match self.resolve_entry(lease, &destination, 0).await {
+        let first = match grouping.first {
+            Some(first) => first.map(|entry| *entry),
+            None => self.resolve_entry(lease, &destination, 0).await,
+        };
+        let first = match first {
             Err(failure) if destination.fallbacks.is_empty() => return Ok(failure.for_all(lease)),
             first => first,
         };
@@ -447,7 +469,9 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             }
             let warm = if pooled { progress.hops() } else { &[] };
             let key = |hop: &Hop| pool_key(hop, cx.requirements.of(hop));
-            let idle = self.pool.take_any(warm, key, cx.turn.destination());
+            let idle = self
+                .pool
+                .take_any(warm, key, cx.turn.destination(), &lease.destination);
             let (n, idle) = idle.unzip();
             let Some(hop) = progress.hops().get(n.unwrap_or(0)).cloned() else {
                 break;
@@ -554,6 +578,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             return Err(HopEnd::NoSlot);
         };
         account::record_session(connection.remote(), connection.tls());
+        connection.note_domain(&lease.destination);
         let ended = {
             let work = pin!(connection.transact(lease, content, reused));
             run_with_permit(running, self.options.slow_message(), work).await

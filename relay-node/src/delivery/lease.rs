@@ -83,6 +83,9 @@ pub struct Lease {
     pub(crate) needs_signature: bool,
     /// The earliest delivery time in Unix milliseconds, or 0 for none (RFC 4865).
     pub(crate) release_at_ms: u64,
+    /// The provider against whose limits the control plane counts the lease, or an empty name for
+    /// none. `None` if the lease must not be returned for a wrong assumption.
+    pub(crate) assumed_provider: Option<String>,
     /// Whether this is the synthetic lease of a callout, which has no message.
     pub(crate) is_callout: bool,
 }
@@ -148,6 +151,7 @@ impl Lease {
             certified: CertifiedMail::Unspecified,
             needs_signature: false,
             release_at_ms: 0,
+            assumed_provider: None,
             is_callout: true,
         })
     }
@@ -237,6 +241,7 @@ impl TryFrom<v1::Lease> for Lease {
             flow: l.flow.map(Arc::from),
             srs: l.srs,
             srs_sender: None,
+            assumed_provider: (!l.provider_is_settled).then_some(l.provider),
             is_callout: false,
         })
     }

@@ -1,6 +1,7 @@
 //! The pool of idle outbound connections.
 use super::{connection::Connection, slots::SlotTable};
 use crate::resolve::Hop;
+use sealane_types::DomainName;
 use std::{
     collections::HashMap,
     sync::{Mutex, PoisonError},
@@ -42,26 +43,29 @@ impl Pool {
     }
 
     /// Takes an idle connection to the first of `hops` that has one, and returns it with the index
-    /// of that hop.
+    /// of that hop. `destination` is the name under which mail for `domain` takes its slots.
     pub(crate) fn take_any(
         &self,
         hops: &[Hop],
         key: impl Fn(&Hop) -> PoolKey,
         destination: &str,
+        domain: &DomainName,
     ) -> Option<(usize, Connection)> {
         hops.iter().enumerate().find_map(|(n, hop)| {
-            let connection = self.take(&key(hop), destination)?;
+            let connection = self.take(&key(hop), destination, domain)?;
             Some((n, connection))
         })
     }
 
     /// Takes the most recently used connection for `key`, so that surplus ones expire. It prefers
     /// one whose slot already belongs to `destination`.
-    fn take(&self, key: &PoolKey, destination: &str) -> Option<Connection> {
+    fn take(&self, key: &PoolKey, destination: &str, domain: &DomainName) -> Option<Connection> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let waiting = idle.get_mut(key)?;
-        let own = waiting.iter().rposition(|(_, c)| c.is_at(destination));
-        let any = || waiting.iter().rposition(|(_, c)| !c.is_for_one_domain());
+        let own = waiting
+            .iter()
+            .rposition(|(_, c)| c.is_at(destination) && c.may_carry(domain));
+        let any = || waiting.iter().rposition(|(_, c)| c.may_carry(domain));
         let found = own.or_else(any).map(|n| waiting.remove(n));
         if waiting.is_empty() {
             idle.remove(key);

@@ -165,6 +165,14 @@ impl ControlPlane for QueueControl {
             None => self.client.give_back(vec![lease]),
         }
     }
+    fn correct_provider(&self, key: LeaseKey, provider: String) {
+        let lease = v1::LeaseRef {
+            id: key.id.as_bytes().to_vec().into(),
+            epoch: key.epoch,
+            until_ms: 0,
+        };
+        self.client.correct_provider(lease, provider);
+    }
     async fn count_warm_up(&self, asked: v1::CountWarmUpRequest) -> Option<bool> {
         let counted = self.transport.count_warm_up(&asked).await;
         let unknown = |error: &anyhow::Error| {

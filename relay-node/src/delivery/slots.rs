@@ -3,17 +3,22 @@
 //! An attempt first waits for its [`Turn`]. It then reuses an idle connection, or takes a [`Slot`]
 //! and opens a new one. A slot belongs to its connection, idle or not, and is
 //! freed when that closes. If a rate is limited, each new connection or message also spends a rate
-//! token.
+//! token. A destination is a domain, or a provider for all its domains.
 //!
 //! Reusing a connection needs no request to the quota coordinator, because a separate task renews
 //! the quotas (`quota_task.rs`).
+mod precedence;
+
+pub(crate) use precedence::Priority;
+
 use super::DeliveryMetrics;
+use precedence::{TokenWaiters, TurnQueue};
 use sealane_client::GrantedQuotas;
 use sealane_policy::Limits;
 use sealane_shares::{Grant, Need, Share, TokenCounts, TokenKind};
 use sealane_wire::v1;
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -38,14 +43,36 @@ struct Inner {
 #[derive(Debug, Default)]
 struct Entry {
     share: Share,
-    /// The attempts that wait for their turn, in order. Some of them may have been cancelled.
-    queue: VecDeque<oneshot::Sender<Turn>>,
-    /// The number of attempts that wait for a rate token of each kind.
-    wanted: TokenCounts,
+    queue: TurnQueue<Turn>,
+    wanted: Wanted,
     /// The destination's connection limit for the whole cluster.
     limit: u32,
     /// Notified when a slot is freed, or the quota coordinator has answered.
     changed: Arc<Notify>,
+}
+
+/// The attempts that wait for a rate token of each kind.
+#[derive(Debug, Default)]
+struct Wanted {
+    connections: TokenWaiters,
+    messages: TokenWaiters,
+}
+
+impl Wanted {
+    fn of(&mut self, kind: TokenKind) -> &mut TokenWaiters {
+        match kind {
+            TokenKind::Connection => &mut self.connections,
+            TokenKind::Message => &mut self.messages,
+        }
+    }
+
+    fn counts(&self) -> TokenCounts {
+        TokenCounts {
+            connections: self.connections.count(),
+            messages: self.messages.count(),
+            leases: 0,
+        }
+    }
 }
 
 impl Entry {
@@ -54,7 +81,7 @@ impl Entry {
     }
 
     fn wants_tokens(&self) -> bool {
-        self.wanted != TokenCounts::default()
+        self.wanted.counts() != TokenCounts::default()
     }
 
     /// Returns whether this destination belongs in a request of [`Scope::Urgent`].
@@ -101,19 +128,29 @@ impl SlotTable {
         }))
     }
 
-    /// Waits for a turn at `destination`. Waiters are served in order, and dropping the turn
-    /// releases it.
+    /// Waits for a turn at `destination`. Waiters of one priority are served in order, and dropping
+    /// the turn releases it.
     ///
     /// # Cancel safety
     /// A cancelled wait gives up its turn.
-    pub(crate) async fn enter(&self, destination: &str, limits: &Limits) -> Turn {
-        match self.begin(destination, limits) {
+    pub(crate) async fn enter(
+        &self,
+        destination: &str,
+        limits: &Limits,
+        priority: Priority,
+    ) -> Turn {
+        match self.begin(destination, limits, priority) {
             Ok(turn) => turn,
             Err(turn) => turn.await.expect("who waits stays in the table"),
         }
     }
 
-    fn begin(&self, destination: &str, limits: &Limits) -> Result<Turn, oneshot::Receiver<Turn>> {
+    fn begin(
+        &self,
+        destination: &str,
+        limits: &Limits,
+        priority: Priority,
+    ) -> Result<Turn, oneshot::Receiver<Turn>> {
         let now = self.0.now_ms();
         let mut table = self.0.lock();
         let (name, entry) = match table.get_key_value(destination) {
@@ -130,16 +167,17 @@ impl SlotTable {
         };
         let entry = entry.expect("it was found or inserted");
         entry.limit = limits.connections;
-        entry.queue.retain(|waiter| !waiter.is_closed());
+        entry.queue.remove_cancelled();
         if entry.queue.is_empty() && entry.share.begin(now) {
             return Ok(Turn {
                 inner: Some(Arc::clone(&self.0)),
                 destination: name,
+                priority,
             });
         }
         let (tx, rx) = oneshot::channel();
         let first = entry.queue.is_empty();
-        entry.queue.push_back(tx);
+        entry.queue.push(priority, tx);
         entry.share.queued(entry.waiting(), now);
         // If the last grant was too small, the quota task asks again soon anyway, and need not be
         // woken.
@@ -166,8 +204,10 @@ impl SlotTable {
         let entries = table.iter_mut();
         let named = entries.filter(|(_, entry)| scope == Scope::All || entry.is_urgent(now));
         let needs = named.map(|(name, entry)| {
-            entry.queue.retain(|waiter| !waiter.is_closed());
-            let need = entry.share.need(entry.waiting(), entry.wanted, now);
+            entry.queue.remove_cancelled();
+            let need = entry
+                .share
+                .need(entry.waiting(), entry.wanted.counts(), now);
             (Arc::clone(name), need)
         });
         QuotaRequest(needs.collect())
@@ -251,17 +291,11 @@ impl Inner {
         now: u64,
         undone: &mut Vec<Turn>,
     ) {
-        while let Some(waiter) = entry.queue.pop_front() {
-            if waiter.is_closed() {
-                continue;
-            }
-            if !entry.share.begin(now) {
-                entry.queue.push_front(waiter);
-                return;
-            }
+        while let Some((priority, waiter)) = entry.queue.pop_if(|| entry.share.begin(now)) {
             let turn = Turn {
                 inner: Some(Arc::clone(self)),
                 destination: Arc::clone(name),
+                priority,
             };
             if let Err(turn) = waiter.send(turn) {
                 undone.push(turn);
@@ -298,6 +332,7 @@ impl Inner {
 pub(crate) struct Turn {
     inner: Option<Arc<Inner>>,
     destination: Arc<str>,
+    priority: Priority,
 }
 
 /// A connection slot: the right to have one connection to a destination open. Dropping it frees the
@@ -337,19 +372,24 @@ impl Turn {
         })
     }
 
-    /// Spends a rate token of `kind`. Returns false if none is available.
+    /// Spends a rate token of `kind`. Returns false if none is available, or if the next one belongs
+    /// to mail of the other priority.
     pub(crate) fn spend(&self, kind: TokenKind) -> bool {
         let now = self.inner().now_ms();
         let mut table = self.inner().lock();
         let entry = table.get_mut(&self.destination);
-        entry.is_some_and(|e| e.share.spend(kind, now))
+        entry.is_some_and(|Entry { share, wanted, .. }| {
+            wanted
+                .of(kind)
+                .spend(self.priority, || share.spend(kind, now))
+        })
     }
 
     /// Registers demand for a rate token with the quota task, until the returned guard is dropped.
     pub(crate) fn wants_token(&self, kind: TokenKind) -> WantsToken<'_> {
         let mut table = self.inner().lock();
         if let Some(entry) = table.get_mut(&self.destination) {
-            *entry.wanted.of(kind) += 1;
+            entry.wanted.of(kind).add(self.priority);
         }
         drop(table);
         self.inner().ask.notify_one();
@@ -366,7 +406,11 @@ impl Drop for WantsToken<'_> {
         let Self(turn, kind) = *self;
         if let Some(entry) = turn.inner().lock().get_mut(&turn.destination) {
             let wanted = entry.wanted.of(kind);
-            *wanted = wanted.saturating_sub(1);
+            wanted.remove(turn.priority);
+            // Attempts of the other priority may have left tokens unspent for this one.
+            if wanted.has_rival(turn.priority) {
+                entry.changed.notify_waiters();
+            }
         }
     }
 }

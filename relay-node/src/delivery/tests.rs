@@ -22,6 +22,7 @@ mod oauth;
 mod old_certificate;
 mod panics;
 mod protection;
+mod providers;
 mod replies;
 mod route_lists;
 mod rows;

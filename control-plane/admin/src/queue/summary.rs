@@ -29,7 +29,13 @@ impl Cluster {
 
 /// Merges another node's counts for the same destination. The reason is taken from the side with
 /// more mail.
-fn add(all: &mut v1::DestinationSummary, other: v1::DestinationSummary) {
+fn add(all: &mut v1::DestinationSummary, mut other: v1::DestinationSummary) {
+    // A node that has not attempted the domain yet does not know its provider.
+    if all.provider.is_empty() {
+        all.provider.clone_from(&other.provider);
+    } else if other.provider.is_empty() {
+        other.provider.clone_from(&all.provider);
+    }
     let earliest = |a: u64, b: u64| if a == 0 || b == 0 { a.max(b) } else { a.min(b) };
     // A time of 0 means that mail is due now, so here it counts as the earliest.
     let next = match (all.waiting, other.waiting) {

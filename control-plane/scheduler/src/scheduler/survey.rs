@@ -1,8 +1,9 @@
 //! Queue statistics for operators: how much mail waits for each destination, and what blocks it.
-use super::Scheduler;
+use super::{Scheduler, Target};
 use crate::{
-    destination::{Blocked, Destination, Limits},
+    destination::{Destination, Limits},
     items::ItemState,
+    limiter::{Blocked, Limiter},
     names::Name,
 };
 use std::collections::HashMap;
@@ -31,6 +32,17 @@ pub enum BlockReason {
     Busy,
     /// No connected relay is eligible to deliver this mail.
     Stranded,
+}
+
+impl BlockReason {
+    pub(super) fn of(blocked: Blocked, limiter: &Limiter) -> Self {
+        match blocked {
+            Blocked::Until(at) => Self::Paused(at),
+            Blocked::Full if limiter.refuses() => Self::Probing,
+            Blocked::Full => Self::Full,
+            Blocked::Tokens => Self::Tokens,
+        }
+    }
 }
 
 /// The cause of a failed attempt that concerns the next hop as a whole, whatever the message.
@@ -98,7 +110,8 @@ impl Scheduler {
         if self.relays.nobody() {
             return BlockReason::NoRelay;
         }
-        let limit = limits.of(destination);
+        let limit = self.domain_limit(destination, limits);
+        let lowest_with_credit = self.lowest_class_with_credit();
         let mut unknown = Destination::default();
         let known = self.names.find(destination);
         let d = known.and_then(|name| self.destinations.get_mut(&name));
@@ -108,25 +121,27 @@ impl Scheduler {
             let sender = senders.text(sender);
             relays.some(false, |relay| limits.suits(relay, destination, sender))
         };
-        match d.may_begin(limit, now_ms) {
-            Err(Blocked::Until(at)) => BlockReason::Paused(at),
-            Err(Blocked::Full) if d.refuses() => BlockReason::Probing,
-            Err(Blocked::Full) => BlockReason::Full,
-            Err(Blocked::Tokens) => BlockReason::Tokens,
+        let due = d.lanes.due();
+        match d.limiter.may_begin(due.lowest(), due, limit, now_ms) {
+            Err(blocked) => BlockReason::of(blocked, &d.limiter),
             Ok(()) if d.is_stranded(served) => BlockReason::Stranded,
-            Ok(()) if self.relays.any_able() => BlockReason::Nothing,
+            Ok(()) if self.relays.any_able() && due.lowest() >= lowest_with_credit => {
+                BlockReason::Nothing
+            }
             Ok(()) => BlockReason::Busy,
         }
     }
 
-    /// Ends a destination's backoff pause early, so that one message can probe it.
+    /// Ends the backoff pause of a domain and of its provider early, so that one message can probe
+    /// them.
     pub fn lift_pause(&mut self, destination: &str) {
-        if let Some(name) = self.names.find(destination)
-            && let Some(d) = self.destinations.get_mut(&name)
-        {
-            d.backoff.lift_pause();
-            self.full.remove(&name);
-            self.enter_round_robin(name);
+        let domain = self.names.find(destination).map(Target::Domain);
+        let provider = self.providers.of(destination).map(Target::Provider);
+        for target in domain.into_iter().chain(provider) {
+            if let Some(limiter) = self.limiter_mut(target) {
+                limiter.backoff.lift_pause();
+                self.resume(target);
+            }
         }
     }
 
@@ -166,7 +181,7 @@ impl Scheduler {
     pub fn refuses(&self, destination: &str) -> bool {
         let name = self.names.find(destination);
         let known = name.and_then(|name| self.destinations.get(&name));
-        known.is_some_and(Destination::refuses)
+        known.is_some_and(|d| d.limiter.refuses())
     }
 
     /// Returns the destination's latest delivery error, with its time and cause.

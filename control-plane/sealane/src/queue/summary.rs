@@ -50,7 +50,7 @@ pub(super) async fn run(
                 "destination": d.destination, "waiting": d.waiting, "oldestAt": date(d.oldest_at_ms),
                 // Mail that is already due has no next try; `reason` says what blocks it.
                 "nextTryAt": (d.next_try_at_ms > 0).then(|| date(d.next_try_at_ms)), "reason": d.reason, "reasonKind": reason_name(d.reason_kind()),
-                "hold": d.hold,
+                "hold": d.hold, "provider": d.provider,
             })
         });
         let value = json!({
@@ -76,8 +76,13 @@ fn format_text(s: &v1::QueueSummary) -> String {
             NextAttempt::Now => "now".to_owned(),
             NextAttempt::At(next) => format!("in {}", age(next.saturating_sub(now))),
         };
+        let destination = match d.provider.as_str() {
+            "" => d.destination.clone(),
+            provider if provider == d.destination => format!("{provider} (provider)"),
+            provider => format!("{} (at {provider})", d.destination),
+        };
         t.add_row([
-            d.destination.clone(),
+            destination,
             d.waiting.to_string(),
             oldest,
             next,

@@ -92,6 +92,7 @@ impl ResultRecorder {
                 outcome = sealane_scheduler::Outcome::Answered;
             }
             self.dispatch.outcome(&report.destination, outcome);
+            self.dispatch.provider_outcome(&report, outcome);
         }
         let ack = |accepted| {
             Some(v1::ReportAck {

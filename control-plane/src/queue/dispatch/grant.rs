@@ -286,5 +286,7 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
         relay_trace: entry.relay_trace,
         flow: envelope.flow,
         srs: envelope.srs,
+        provider: offer.item.provider.unwrap_or_default(),
+        provider_is_settled: offer.item.provider_is_settled,
     }
 }

@@ -163,6 +163,8 @@ pub(super) struct Batch {
 pub(super) struct Index {
     pub(super) scheduler: Scheduler,
     pub(super) stalls: super::stalls::Stalls,
+    /// The revision of the policy whose providers and bulk submitters the scheduler has.
+    pub(super) policy_revision: u64,
     shards: BTreeMap<GroupId, Shard>,
     /// The number of builds started so far.
     builds: u64,
@@ -551,7 +553,7 @@ impl Index {
                         end,
                     });
                     self.scheduler
-                        .leased(m.id, &destination, known.epoch, known.end);
+                        .leased_for(&sender, m.id, &destination, known.epoch, known.end);
                     if !leases.iter().any(|k| k.epoch == known.epoch) {
                         leases.push(known);
                     }

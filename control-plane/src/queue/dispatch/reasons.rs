@@ -4,7 +4,7 @@ use super::{
     Dispatch, expires_at,
     index::RelayInfo,
     rules::Rules,
-    words::{WaitReason, explain_block, format_reply, held, time, with},
+    words::{WaitReason, explain_block, format_reply, time, with},
 };
 use crate::raft::Group;
 use sealane_policy::source_of;
@@ -130,7 +130,7 @@ impl Explainer<'_> {
             WaitState::Unknown => true,
             WaitState::Held => reason == Reason::Held,
             WaitState::Deferred => {
-                let is_held = self.rules.holds.contains_key(domain);
+                let is_held = self.hold(domain).is_some();
                 reason == Reason::Deferred || (reason == Reason::Held && is_held)
             }
             WaitState::Due => {
@@ -146,7 +146,7 @@ impl Explainer<'_> {
             let text = format!("released at {}, as its sender wants", time(r.due_ms, now));
             return (Reason::Deferred, text);
         }
-        if r.due_ms > now && !self.rules.holds.contains_key(domain) {
+        if r.due_ms > now && self.hold(domain).is_none() {
             let last = r.last_reply.as_ref().map(format_reply);
             let next = format!("next try {}", time(r.due_ms, now));
             return (Reason::Deferred, with(next, last.as_deref()));
@@ -183,9 +183,13 @@ impl Explainer<'_> {
         Some((Reason::Relays, text))
     }
 
+    fn hold(&self, domain: &str) -> Option<WaitReason> {
+        self.dispatch.destination_hold(domain, &self.rules)
+    }
+
     fn due(&self, domain: &str) -> WaitReason {
-        if let Some(reason) = self.rules.holds.get(domain) {
-            return held(domain, reason);
+        if let Some(held) = self.hold(domain) {
+            return held;
         }
         if !self.led {
             let text = "its shard has no leader with a majority of the copies";
@@ -245,10 +249,16 @@ impl Dispatch {
 
     /// Explains what keeps this node from leasing due mail for `domain`.
     fn blocked(&self, domain: &str, rules: &Rules, now: Now) -> WaitReason {
+        let provider = self.provider_of(domain);
+        let limits = rules.policy.limits(provider.as_deref().unwrap_or(domain));
         let mut index = self.index();
+        let shared = index.scheduler.provider_block(domain, now.steady_ms, rules);
+        if let Some((provider, (block, last_error))) = provider.zip(shared) {
+            let (kind, text) = explain_block(block, last_error.as_deref(), limits, now);
+            return (kind, format!("provider {provider}: {text}"));
+        }
         let block = index.scheduler.block(domain, now.steady_ms, rules);
-        let last_error = index.scheduler.last_error(domain);
-        explain_block(block, last_error, rules.policy.limits(domain), now)
+        explain_block(block, index.scheduler.last_error(domain), limits, now)
     }
 
     /// Counts the mail in the delivery index by destination.
@@ -297,8 +307,8 @@ impl Dispatch {
         };
         let hold = rules.holds.get(name).cloned().unwrap_or_default();
         let most = tally.deferred.max(tally.held).max(tally.under_way);
-        let why = if !hold.is_empty() {
-            held(name, &hold)
+        let why = if let Some(held) = self.destination_hold(name, rules) {
+            held
         } else if tally.ready > 0 && tally.ready >= most {
             self.blocked(name, rules, now)
         } else if tally.deferred == most {
@@ -325,6 +335,7 @@ impl Dispatch {
             reason,
             reason_kind: kind.into(),
             hold,
+            provider: self.provider_of(name).unwrap_or_default(),
         }
     }
 }

@@ -109,6 +109,11 @@ const ADDITIONS: &[Addition] = &[
     required(6, &[42, 1, 1, 200]), // apply_policy.documents.domain.mta_sts
     required(6, &[47, 5, 1, 200]), // restore_cluster.documents.domain.mta_sts
     required(6, &[47, 200]),       // restore_cluster.acme
+    // Providers, and bulk mail.
+    required(8, &[42, 1, 3, 380]), // apply_policy.documents.destination.mx
+    required(8, &[47, 5, 3, 380]), // restore_cluster.documents.destination.mx
+    required(8, &[42, 1, 2, 380]), // apply_policy.documents.submitter.bulk
+    required(8, &[47, 5, 2, 380]), // restore_cluster.documents.submitter.bulk
     // The style of a domain's mails to people.
     required(7, &[42, 1, 1, 290]), // apply_policy.documents.domain.letters
     required(7, &[47, 5, 1, 290]), // restore_cluster.documents.domain.letters

@@ -252,6 +252,22 @@ fn directories_and_references_to_them_are_refused_below_version_6() {
 }
 
 #[test]
+fn providers_and_bulk_mail_are_refused_below_version_8() {
+    let provider = Kind::Destination(v1::DestinationDocument {
+        mx: vec![".big.example".into()],
+        ..Default::default()
+    });
+    let submitter = Kind::Submitter(v1::SubmitterDocument {
+        bulk: true,
+        ..Default::default()
+    });
+    for op in [provider, submitter].map(apply_policy) {
+        assert_eq!(cut_for(7, op.clone()), Err(NeedsUpgrade));
+        assert_eq!(cut_for(8, op.clone()), Ok(op));
+    }
+}
+
+#[test]
 fn subdomains_and_the_catch_all_are_refused_below_version_6() {
     let domain = |name: &str, alias: &[&str]| {
         let alias = alias.iter().map(|name| v1::Alias {

@@ -34,6 +34,9 @@ impl fmt::Display for Explanation {
         if let Some(by) = &self.proof_manifest {
             write!(f, "\nproof      names subject and attachments ({by})")?;
         }
+        if let Some(by) = &self.bulk {
+            write!(f, "\npriority   bulk ({by})")?;
+        }
         for step in &self.flow {
             write!(f, "\nflow       {}: {}", step.rule, step.actions.join("; "))?;
         }

@@ -92,6 +92,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                     default_domain: (!x.default_domain.is_empty())
                         .then(|| x.default_domain.clone()),
                     listener: listeners::readable(x),
+                    priority: crate::priority::readable(x),
                     forwards: x.forwards,
                     from: senders::readable(x),
                     egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
@@ -99,6 +100,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                 Kind::Destination(x) => Yaml::Destination(YamlDestination {
                     kind: KindName::Destination,
                     name: x.name.clone(),
+                    mx: (!x.mx.is_empty()).then(|| words(&x.mx)),
                     route: x.route.as_ref().map(YamlRoute::readable),
                     tls: x.tls.as_ref().map(|t| YamlTls {
                         level: level_name(t.level()).to_owned(),

@@ -311,7 +311,25 @@ impl LeaseTable {
 
     /// Gives leases back to their nodes. `spent` may accompany a single lease; its destination is
     /// filled in from that lease, so that it matches the leader's name for the destination.
-    pub(super) fn give_back(&self, leases: Vec<v1::LeaseRef>, mut spent: Option<v1::SpentAddress>) {
+    pub(super) fn give_back(&self, leases: Vec<v1::LeaseRef>, spent: Option<v1::SpentAddress>) {
+        self.send_returns(leases, spent, None);
+    }
+
+    /// Gives back a lease whose domain is hosted by `provider`, contrary to what the lease says.
+    pub(super) fn correct_provider(&self, lease: v1::LeaseRef, provider: String) {
+        self.send_returns(vec![lease], None, Some(provider));
+    }
+
+    fn send_returns(
+        &self,
+        leases: Vec<v1::LeaseRef>,
+        mut spent: Option<v1::SpentAddress>,
+        provider: Option<String>,
+    ) {
+        let mut found = provider.map(|provider| v1::DomainProvider {
+            destination: String::new(),
+            provider,
+        });
         let mut t = self.lock();
         let mut by_node: BTreeMap<NodeId, Vec<v1::LeaseRef>> = BTreeMap::new();
         for lease in leases {
@@ -325,6 +343,9 @@ impl LeaseTable {
             if let (Some(spent), Some(held)) = (&mut spent, t.held.get(&key)) {
                 spent.destination.clone_from(&held.destination);
             }
+            if let (Some(found), Some(held)) = (&mut found, t.held.get(&key)) {
+                found.destination.clone_from(&held.destination);
+            }
             match t.held.get_mut(&key) {
                 // Keep the entry until its earlier results are acknowledged.
                 Some(h) if h.is_unacknowledged() => h.open.clear(),
@@ -333,8 +354,12 @@ impl LeaseTable {
             }
         }
         for (node, leases) in by_node {
-            let spent = spent.clone();
-            t.send(node, Frame::GiveBack(v1::Return { leases, spent }));
+            let returned = v1::Return {
+                leases,
+                spent: spent.clone(),
+                provider: found.clone(),
+            };
+            t.send(node, Frame::GiveBack(returned));
         }
         drop(t);
         self.settled.notify_waiters();

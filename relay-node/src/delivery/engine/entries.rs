@@ -14,6 +14,13 @@ pub(super) struct ResolvedEntry {
     requirements: Requirements,
 }
 
+impl ResolvedEntry {
+    /// Returns the host name of each hop.
+    pub(super) fn hosts(&self) -> impl Iterator<Item = &str> {
+        self.resolved.hops.iter().map(|hop| hop.host.as_str())
+    }
+}
+
 /// What an attempt has learnt about the domain's MTA-STS policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum StsState {

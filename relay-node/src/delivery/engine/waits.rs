@@ -5,11 +5,11 @@ use crate::delivery::{
     ControlPlane, Lease,
     connect::Requirements,
     ledger::Ledger,
-    slots::{Slot, Turn},
+    slots::{Priority, Slot, Turn},
 };
 use crate::resolve::Egress;
 use futures_util::FutureExt;
-use sealane_policy::Destination;
+use sealane_policy::{Destination, Limits};
 use sealane_shares::TokenKind;
 use std::{pin::Pin, sync::Arc, time::Duration};
 use tokio::{
@@ -72,15 +72,20 @@ impl AttemptContext<'_> {
 }
 
 impl<C: ControlPlane> DeliveryEngine<C> {
-    /// Waits for the lease's turn at its destination. No attempt begins while many delivery results
-    /// are unrecorded: the relay may be cut off from the control plane, and then everything that it
-    /// delivers would be delivered again.
-    pub(super) async fn turn(&self, lease: &Lease, destination: &Destination) -> Turn {
+    /// Waits for the lease's turn at the domain or provider `name`. No attempt begins while many
+    /// delivery results are unrecorded: the relay may be cut off from the control plane, and then
+    /// everything that it delivers would be delivered again.
+    pub(super) async fn turn(
+        &self,
+        lease: &Lease,
+        name: &str,
+        limits: &Limits,
+        priority: Priority,
+    ) -> Turn {
         let max = self.options.credits() as usize;
         let recorded = || self.control.until_recorded(lease.key, max);
         loop {
-            let name = lease.destination.as_str();
-            let turn = self.slots.enter(name, &destination.limits).await;
+            let turn = self.slots.enter(name, limits, priority).await;
             if recorded().now_or_never().is_some() {
                 return turn;
             }

@@ -75,7 +75,7 @@ fn relay() -> SlotTable {
 
 /// Returns the first turn of a relay that held no quota yet.
 async fn first_turn(slots: &SlotTable, table: &mut Table, name: &str, limits: &Limits) -> Turn {
-    let mut turn = Box::pin(slots.enter(A, limits));
+    let mut turn = Box::pin(slots.enter(A, limits, Priority::Normal));
     assert!(turn.as_mut().now_or_never().is_none(), "nothing is held");
     assert!(slots.asked().now_or_never().is_some(), "asked at once");
     table.round(slots, name);
@@ -86,18 +86,18 @@ async fn first_turn(slots: &SlotTable, table: &mut Table, name: &str, limits: &L
 async fn a_destination_has_so_many_turns_and_no_more() {
     let (slots, mut table, limits) = (relay(), Table::of(2, None), limits(2));
     let first = first_turn(&slots, &mut table, "r", &limits).await;
-    let mut second = Box::pin(slots.enter(A, &limits));
+    let mut second = Box::pin(slots.enter(A, &limits, Priority::Normal));
     assert!(second.as_mut().now_or_never().is_none());
     table.round(&slots, "r");
     let _second = second.now_or_never().expect("its turn");
     let _ = slots.asked().now_or_never();
-    let mut third = Box::pin(slots.enter(A, &limits));
+    let mut third = Box::pin(slots.enter(A, &limits, Priority::Normal));
     assert!(third.as_mut().now_or_never().is_none());
     assert!(
         slots.asked().now_or_never().is_none(),
         "there is no more to have"
     );
-    let mut fourth = Box::pin(slots.enter(A, &limits));
+    let mut fourth = Box::pin(slots.enter(A, &limits, Priority::Normal));
     assert!(fourth.as_mut().now_or_never().is_none());
     drop(third);
     drop(first);
@@ -114,7 +114,12 @@ async fn without_a_coordinator_nothing_begins_and_what_runs_may_finish() {
     let _place = turn.open().unwrap();
     table.valid = Duration::ZERO;
     table.renew(&slots, "r");
-    assert!(slots.enter(A, &limits).now_or_never().is_none());
+    assert!(
+        slots
+            .enter(A, &limits, Priority::Normal)
+            .now_or_never()
+            .is_none()
+    );
     assert!(turn.open().is_none());
     assert!(slots.exceeds(A), "it is to be closed when it is idle");
     assert_eq!(slots.excess()[0].1, 1);
@@ -129,7 +134,7 @@ async fn a_slot_goes_to_another_relay_once_its_connection_is_closed() {
     let turn = first_turn(&one, &mut table, "one", &limits).await;
     let slot = turn.open().unwrap();
     drop(turn);
-    let mut waits = Box::pin(two.enter(A, &limits));
+    let mut waits = Box::pin(two.enter(A, &limits, Priority::Normal));
     assert!(waits.as_mut().now_or_never().is_none());
     assert!(table.round(&two, "two"), "ask again soon");
     table.renew(&one, "one");
@@ -149,7 +154,9 @@ async fn a_slot_goes_to_another_relay_once_its_connection_is_closed() {
 async fn relays_whose_mail_comes_in_bursts_keep_their_slots() {
     let (mut table, limits) = (Table::of(20, None), limits(20));
     let burst = async |slots: &SlotTable| {
-        let mut attempts: Vec<_> = (0..40).map(|_| Box::pin(slots.enter(A, &limits))).collect();
+        let mut attempts: Vec<_> = (0..40)
+            .map(|_| Box::pin(slots.enter(A, &limits, Priority::Normal)))
+            .collect();
         let turns = attempts.iter_mut().filter_map(|a| a.now_or_never());
         turns.collect::<Vec<Turn>>()
     };
@@ -201,7 +208,7 @@ async fn urgent_requests_cover_only_quotas_that_are_exhausted_or_returned() {
     let turn = first_turn(&slots, &mut table, "r", &limits).await;
     let _idle = turn.open().unwrap();
     drop(turn);
-    let mut waits = Box::pin(slots.enter(B, &limits));
+    let mut waits = Box::pin(slots.enter(B, &limits, Priority::Normal));
     assert!(waits.as_mut().now_or_never().is_none());
     assert_eq!(named(Scope::Urgent), [B]);
     table.round(&slots, "r");
@@ -213,11 +220,31 @@ async fn urgent_requests_cover_only_quotas_that_are_exhausted_or_returned() {
     assert_eq!(named(Scope::All), [A]);
 
     let other = relay();
-    let mut waits = Box::pin(other.enter(A, &limits));
+    let mut waits = Box::pin(other.enter(A, &limits, Priority::Normal));
     assert!(waits.as_mut().now_or_never().is_none());
     table.round(&other, "other");
     assert!(
         waits.now_or_never().is_none(),
         "an unnamed place stays held"
     );
+}
+
+#[tokio::test]
+async fn other_mail_gets_the_next_turn_and_the_next_token_before_bulk_mail() {
+    let (slots, mut table, limits) = (relay(), Table::of(2, Some(60)), limits(2));
+    let mut bulk: Vec<_> = (0..5)
+        .map(|_| Box::pin(slots.enter(A, &limits, Priority::Bulk)))
+        .collect();
+    assert!(bulk.iter_mut().all(|turn| turn.now_or_never().is_none()));
+    table.round(&slots, "r");
+    let first = bulk.remove(0).now_or_never().expect("its turn");
+    let second = bulk.remove(0).now_or_never().expect("its turn");
+    let mut other = Box::pin(slots.enter(A, &limits, Priority::Normal));
+    assert!(other.as_mut().now_or_never().is_none());
+    drop(first);
+    let other = other.now_or_never().expect("it overtakes");
+    let _wants = [&second, &other].map(|turn| turn.wants_token(TokenKind::Connection));
+    table.round(&slots, "r");
+    assert!(!second.spend(TokenKind::Connection));
+    assert!(other.spend(TokenKind::Connection));
 }

@@ -33,6 +33,8 @@ pub(super) struct BenchControl {
     pub(super) reports: Arc<Mutex<Vec<DeliveryResult>>>,
     pub(super) given_back: Arc<Mutex<Vec<LeaseKey>>>,
     pub(super) spent: Arc<Mutex<Vec<v1::SpentAddress>>>,
+    /// The providers with which leases were returned.
+    pub(super) providers: Arc<Mutex<Vec<String>>>,
     /// The number of warm-up count requests received.
     pub(super) warmed: Arc<Mutex<u32>>,
     pub(super) renewal: Renewal,
@@ -70,6 +72,9 @@ impl ControlPlane for BenchControl {
     async fn give_back(&self, key: LeaseKey, spent: Option<v1::SpentAddress>) {
         self.given_back.lock().unwrap().push(key);
         self.spent.lock().unwrap().extend(spent);
+    }
+    fn correct_provider(&self, _: LeaseKey, provider: String) {
+        self.providers.lock().unwrap().push(provider);
     }
     async fn count_warm_up(&self, asked: v1::CountWarmUpRequest) -> Option<bool> {
         let mut counted = self.warmed.lock().unwrap();
@@ -207,6 +212,7 @@ impl Setup {
             reports: Arc::default(),
             given_back: Arc::default(),
             spent: Arc::default(),
+            providers: Arc::default(),
             warmed: Arc::default(),
             renewal: self.renewal,
             renewals: watch::Sender::new(0),
@@ -317,6 +323,7 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
         flow: None,
         srs: Vec::new(),
         srs_sender: None,
+        assumed_provider: None,
         is_callout: false,
     }
 }

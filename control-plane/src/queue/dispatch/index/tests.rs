@@ -248,6 +248,8 @@ fn a_lease_committed_after_its_shard_was_dropped_is_not_counted() {
     let item = WorkItem {
         id: id(),
         destination: "example.org".into(),
+        provider: None,
+        provider_is_settled: false,
     };
     index.follow(GroupId(1), None);
     index.granted(GroupId(1), &[item], 7, 9_000, 9_000);

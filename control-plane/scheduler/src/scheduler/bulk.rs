@@ -1,0 +1,58 @@
+//! Which mail is bulk mail, and how much of the relays' credit it may take.
+use super::{Scheduler, Target};
+use crate::{destination::Ticket, items::Item, lanes::BULK_PRIORITY, names::Name, turns::Class};
+use std::collections::BTreeSet;
+
+/// Bulk mail may have this many leases for each credit that the relays have left. It thus takes at
+/// most three quarters of their credit, and is never shut out by other mail.
+const BULK_LEASES_PER_FREE_CREDIT: u64 = 3;
+
+impl Scheduler {
+    /// Sets the senders whose mail is bulk mail. This also applies to their mail that is due
+    /// already.
+    pub fn set_bulk_senders<'a>(&mut self, senders: impl IntoIterator<Item = &'a str>) {
+        let senders: BTreeSet<Box<str>> = senders.into_iter().map(Box::from).collect();
+        let changed = senders.symmetric_difference(&self.bulk_senders);
+        let changed: Vec<Name> = changed.filter_map(|s| self.senders.find(s)).collect();
+        self.bulk_senders = senders;
+        if changed.is_empty() {
+            return;
+        }
+        let mut tickets = Vec::new();
+        for d in self.destinations.values_mut() {
+            tickets.extend(d.lanes.remove_senders(&changed));
+        }
+        for ticket in tickets {
+            if let Some(item) = self.items.of_ticket(ticket) {
+                self.queue_ticket(&item, ticket);
+            }
+        }
+    }
+
+    /// Puts the ticket of a due item into its domain's queue. The item must be counted as ready.
+    pub(super) fn queue_ticket(&mut self, item: &Item, ticket: Ticket) {
+        let priority = match self.class_of(self.senders.text(item.sender)) {
+            Class::Bulk => BULK_PRIORITY,
+            Class::Normal | Class::Urgent => item.priority.max(BULK_PRIORITY + 1),
+        };
+        let lanes = &mut self.destination(item.destination).lanes;
+        lanes.push(priority, item.sender, ticket);
+        self.enter_round_robin(Target::Domain(item.destination));
+    }
+
+    /// Returns the class in which the leases of a sender's mail are counted.
+    pub(super) fn class_of(&self, sender: &str) -> Class {
+        match self.bulk_senders.contains(sender) {
+            true => Class::Bulk,
+            false => Class::Normal,
+        }
+    }
+
+    /// Returns the lowest class of mail that may take more of the relays' credit.
+    pub(super) fn lowest_class_with_credit(&self) -> Class {
+        match self.bulk_leases < self.relays.free_credits() * BULK_LEASES_PER_FREE_CREDIT {
+            true => Class::Bulk,
+            false => Class::Normal,
+        }
+    }
+}
