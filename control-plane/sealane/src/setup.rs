@@ -7,6 +7,7 @@ pub(crate) mod join;
 mod machine;
 mod msmtp;
 mod plan;
+mod providers;
 pub(crate) mod services;
 mod summary;
 mod volume_key;
@@ -278,6 +279,7 @@ fn bootstrap_files(
     parts.extend(machine.encrypts.then(|| volume_key::part(&site.root)));
     parts.extend(machine.configurations());
     parts.push(first_policy(args, machine, domains).part(fresh_password()));
+    parts.push(providers::file());
     parts.push(plan::context(machine));
     parts.extend(site.system_parts(machine, args.programs.as_deref())?);
     if args.msmtp {
@@ -423,7 +425,10 @@ async fn apply_policy() -> anyhow::Result<()> {
     if status.await?.policy_revision > 0 {
         return Ok(());
     }
-    apply_file(POLICY)
+    // The user's file comes first, so that a mistake in it leaves the cluster without a policy, and
+    // setup can be run again.
+    apply_file(POLICY)?;
+    apply_file(providers::POLICY)
 }
 
 /// Runs `sealane policy apply` as a subprocess, exactly as an administrator would.
