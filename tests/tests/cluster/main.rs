@@ -33,6 +33,7 @@ mod postfix_import;
 mod powerloss;
 mod powerloss_calibration;
 mod powerloss_lies;
+mod providers;
 mod relay_deaths;
 mod revocation;
 mod roles;
