@@ -175,6 +175,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
             .field("listener", &self.listener)
             .field("forwards", &self.forwards)
             .field("deduplicate", &self.deduplicate)
+            .field("bulk", &self.bulk)
             .field("author_check", &self.author_check)
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)
