@@ -26,6 +26,9 @@ pub fn check(document: &v1::Document, stored: &[v1::Document], now: u64) -> Resu
             readable("tls.rootsPem", roots, pem::certificates)
         }
         Some(Kind::Directory(directory)) => check_directory(directory),
+        Some(Kind::Webhook(webhook)) => {
+            readable("tls.rootsPem", &webhook.roots_pem, pem::certificates)
+        }
         Some(Kind::Content(content)) => check_trust(content),
         Some(Kind::Protection(protection)) => {
             check_own_keys(protection, now)?;

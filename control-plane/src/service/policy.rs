@@ -46,25 +46,27 @@ pub(crate) struct PolicyRpc {
 type Sets = Pin<Box<dyn Stream<Item = Result<v1::PolicySet, Status>> + Send>>;
 
 /// Returns a stream of the current policy and each later revision. Private keys are included only
-/// for relays.
-fn sets(view: &PolicyView, in_pieces: bool, for_relay: bool) -> Sets {
+/// for relays, and the secrets of webhooks for nobody.
+fn sets(view: &PolicyView, request: &v1::PolicyWatchRequest, for_relay: bool) -> Sets {
     let sets = WatchStream::new(view.subscribe());
+    let knows_webhooks = request.webhooks;
     let shown = move |mut document: v1::Document| {
-        if !for_relay {
+        let is_webhook = matches!(document.kind, Some(v1::document::Kind::Webhook(_)));
+        if !for_relay || is_webhook {
             hide_private_keys(&mut document);
         }
-        document
+        (knows_webhooks || !is_webhook).then_some(document)
     };
-    if in_pieces {
+    if request.pieces {
         let pieces = move |r: PolicyRevision| {
-            let documents = r.documents().map(shown);
+            let documents = r.documents().filter_map(shown);
             iter(sealane_policy::pieces(r.parsed.revision(), documents).map(Ok))
         };
         Box::pin(futures_util::StreamExt::flat_map(sets, pieces))
     } else {
         let whole = move |r: PolicyRevision| v1::PolicySet {
             revision: r.parsed.revision(),
-            documents: r.documents().map(shown).collect(),
+            documents: r.documents().filter_map(shown).collect(),
         };
         Box::pin(sets.map(move |r| Ok(whole(r))))
     }
@@ -81,7 +83,7 @@ impl PolicyService for PolicyRpc {
         let caller = request.extensions().get::<WorkloadId>();
         let for_relay = caller.is_some_and(|c| c.role == Role::Relay);
         let r = request.into_inner();
-        let stream = sets(&self.view, r.pieces, for_relay);
+        let stream = sets(&self.view, &r, for_relay);
         let stream = self.view.watchers.watch(r.watcher, stream);
         // End the stream when this node is removed, since it gets no more updates. The watcher then
         // connects to another node.

@@ -186,6 +186,8 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (81, 2, &ONE),             // publish_checkpoint
     (82, 2, &ONE),             // cosign
     (300, 7, &ONE),            // log_outcomes
+    (360, 8, &ONE),            // record_webhook_progress
+    (361, 8, &ONE),            // remove_webhook_progress
     (301, 7, &ONE),            // add_timestamp
     (83, 4, &ONE),             // record_cluster_version
     (84, 4, &ONE),             // forget_trace_batches

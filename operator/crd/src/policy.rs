@@ -93,7 +93,7 @@ pub struct ClusterRef {
     pub name: String,
 }
 
-/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access, Flow: order, rules. Directory: url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem}, filters, attributes, timeout, cache. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key.
+/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access, Flow: order, rules. Directory: url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem}, filters, attributes, timeout, cache. Webhook: url or urlSecretRef, secretSecretRef, events, submitters, format, tls {rootsPem}. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.password)")
@@ -112,6 +112,7 @@ pub struct PolicyDocument {
     /// signed or encrypted. Protection: what the relays sign, encrypt and decrypt for a domain.
     /// Access: which clients are rejected, throttled or admitted. Flow: which mail is copied,
     /// edited, held or routed. Directory: an LDAP directory that knows recipients and users.
+    /// Webhook: an HTTP endpoint to which events are posted.
     pub kind: DocumentKind,
     /// Domain: a domain, or ".domain" for its subdomains. Submitter: the user name. Destination: a
     /// domain, ".domain", or "*" for the default. Protection: a domain. Other kinds: any name.
@@ -253,6 +254,8 @@ pub enum DocumentKind {
     Flow,
     /// An LDAP directory that knows recipients and users.
     Directory,
+    /// An HTTP endpoint to which events are posted.
+    Webhook,
 }
 
 impl DocumentKind {
@@ -268,6 +271,7 @@ impl DocumentKind {
             Self::Access => "Access",
             Self::Flow => "Flow",
             Self::Directory => "Directory",
+            Self::Webhook => "Webhook",
         }
     }
 }

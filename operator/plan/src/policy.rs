@@ -12,6 +12,7 @@ mod route;
 mod secrets;
 #[cfg(test)]
 mod tests;
+mod webhook;
 
 pub use redaction::{redacted_refusal, refused_document};
 
@@ -234,6 +235,7 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
             "{label}: password: a RelayPolicy takes no password: everybody who may read it would have it. Name a Secret with passwordVerifierSecretRef"
         ));
     }
+    webhook::check(&label, d)?;
     let mut rest = Value::Object(d.rest.clone().into_iter().collect());
     directory::resolve_bind(&label, &mut rest, verifiers)?;
     flow::resolve_routes(&label, &mut rest, verifiers)?;
@@ -307,6 +309,10 @@ fn without_secrets(d: &v1::Document) -> (v1::Document, bool) {
             key.public_key.clear();
             key.algorithm = 0;
         }
+        return (d, true);
+    }
+    if matches!(d.kind, Some(Kind::Webhook(_))) {
+        sealane_policy::hide_private_keys(&mut d);
         return (d, true);
     }
     if sealane_policy::hide_key(&mut d) {

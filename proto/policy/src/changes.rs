@@ -1,6 +1,6 @@
 //! Describes the differences between two policies, using the YAML field names. For a secret it
 //! shows only that it changed.
-use crate::{directory, document_key, logins, yaml::readable};
+use crate::{directory, document_key, logins, webhook, yaml::readable};
 use sealane_records::v1::{self, document::Kind};
 use serde_json::Value;
 use std::{
@@ -180,6 +180,12 @@ fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange>
     if a != b {
         let (a, b) = (hidden(a.is_some()), hidden(b.is_some()));
         out.push(change("bind.password", a, b));
+    }
+    let (before, after) = (webhook::secrets(old), webhook::secrets(new));
+    for ((field, a), (_, b)) in before.into_iter().zip(after) {
+        if a != b {
+            out.push(change(field, hidden(a.is_some()), hidden(b.is_some())));
+        }
     }
     if out.is_empty() {
         out.push(change("", hidden(true), hidden(true)));

@@ -47,6 +47,7 @@ pub fn document_key(d: &v1::Document) -> String {
         Some(Kind::Access(x)) => format!("Access/{}", x.name),
         Some(Kind::Flow(x)) => format!("Flow/{}", x.name),
         Some(Kind::Directory(x)) => format!("Directory/{}", x.name),
+        Some(Kind::Webhook(x)) => format!("Webhook/{}", x.name),
         None => "unknown".to_owned(),
     }
 }
@@ -63,7 +64,7 @@ impl Document {
             None => {
                 return err(
                     "kind",
-                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, Access, Flow or Directory",
+                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, Access, Flow, Directory or Webhook",
                 );
             }
             Some(Kind::Domain(x)) => domain(x)?,
@@ -75,6 +76,7 @@ impl Document {
             Some(Kind::Access(x)) => access::check(x)?,
             Some(Kind::Flow(x)) => flow::check(x)?,
             Some(Kind::Directory(x)) => directory::check(x)?,
+            Some(Kind::Webhook(x)) => crate::webhook::check(x)?,
         }
         Ok(())
     }

@@ -83,6 +83,9 @@ pub struct Explanation {
     pub proof_manifest: Option<Source>,
     /// The Flow rules that act on the message, in their order.
     pub flow: Vec<FlowStep>,
+    /// The webhooks that get events about the message, as "Webhook/name".
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub webhooks: Vec<String>,
     /// One delivery for each mailbox that the recipient expands to, and for each copy.
     pub deliveries: Vec<Delivery>,
 }
@@ -183,6 +186,7 @@ pub fn explain_message(
         content_rules: Vec::new(),
         proof_manifest: None,
         flow: Vec::new(),
+        webhooks: Vec::new(),
         deliveries: Vec::new(),
     };
     let refused = |out: Explanation, reply: &Reply, by, because| Explanation {
@@ -266,6 +270,7 @@ pub fn explain_message(
                 policy.way(mailbox, (*mailbox != taken.named).then(alias))
             });
             out.deliveries = ways.collect();
+            out.webhooks = crate::webhook::explain(policy, submitter);
             flow::explain(policy, question, &facts, message, &taken, &mut out);
             addresses::add_srs(policy, question, submitter, &taken, &mut out);
             if submitter.is_some() {

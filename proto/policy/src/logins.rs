@@ -20,6 +20,7 @@ pub(crate) fn route(document: &v1::Document) -> Option<&v1::Route> {
         | Kind::Protection(_)
         | Kind::Flow(_)
         | Kind::Directory(_)
+        | Kind::Webhook(_)
         | Kind::Access(_) => None,
     }
 }
@@ -34,16 +35,18 @@ fn route_mut(document: &mut v1::Document) -> Option<&mut v1::Route> {
         | Kind::Protection(_)
         | Kind::Flow(_)
         | Kind::Directory(_)
+        | Kind::Webhook(_)
         | Kind::Access(_) => None,
     }
 }
 
-/// Removes the DKIM keys, the Protection keys and the SRS secret from a document. Only relays need
-/// them.
+/// Removes the DKIM keys, the Protection keys and the SRS secret from a document, which only relays
+/// need, and the secrets of a Webhook, which only the control plane needs.
 pub fn hide_private_keys(document: &mut v1::Document) {
     crate::srs::hide_secret(document);
     hide_dkim_keys(document);
     hide_key(document);
+    crate::webhook::hide_secrets(document);
 }
 
 /// Removes the secrets of routes, and SCRAM verifiers, which allow faster guessing than argon2id.
@@ -77,6 +80,7 @@ pub fn keep_passwords(
         kept |= flow::keep_passwords(document, stored)?;
         kept |= keep_key(document, stored)?;
         kept |= directory::keep_password(document, stored)?;
+        kept |= crate::webhook::keep_secrets(document, stored)?;
         let key = document_key(document);
         let Some(route) = route_mut(document) else {
             continue;

@@ -5,6 +5,7 @@ use crate::directory::YamlDirectory;
 use crate::dkim::YamlDkimKey;
 use crate::flow::YamlFlow;
 use crate::protection::YamlProtection;
+use crate::webhook::YamlWebhook;
 use crate::yaml::{LEVELS, YamlDestination, YamlDomain, YamlSubmitter};
 use schemars::{JsonSchema, SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Value, json};
@@ -31,6 +32,7 @@ pub fn schema() -> Value {
         of::<YamlAccess>(&mut generator, "Access"),
         of::<YamlFlow>(&mut generator, "Flow"),
         of::<YamlDirectory>(&mut generator, "Directory"),
+        of::<YamlWebhook>(&mut generator, "Webhook"),
     ];
     let mut definitions = Value::Object(generator.take_definitions(true));
     if let Some(level) = definitions.pointer_mut("/YamlTls/properties/level") {

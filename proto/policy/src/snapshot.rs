@@ -54,6 +54,7 @@ pub struct PolicySnapshot {
     access: Vec<access::Rule>,
     /// The Flow rules, in the order in which they act.
     flow: Vec<Arc<FlowRule>>,
+    pub(crate) webhooks: Vec<v1::WebhookDocument>,
 }
 
 impl PolicySnapshot {
@@ -94,6 +95,7 @@ impl PolicySnapshot {
                 Some(Kind::Access(x)) => drop(access.insert((x.order, x.name), x.rules)),
                 Some(Kind::Flow(x)) => drop(flow.insert((x.order, x.name), x.rules)),
                 Some(Kind::Directory(x)) => out.directories.add(x),
+                Some(Kind::Webhook(x)) => out.webhooks.push(x),
                 None => {}
             }
         }

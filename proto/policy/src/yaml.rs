@@ -19,6 +19,7 @@ use crate::{
     protection::YamlProtection,
     route::YamlRoute,
     senders,
+    webhook::YamlWebhook,
     words::{Word, Words},
 };
 use schemars::JsonSchema;
@@ -78,9 +79,10 @@ pub(crate) enum KindName {
     Access,
     Flow,
     Directory,
+    Webhook,
 }
 
-const KINDS: [(&str, KindName); 9] = [
+const KINDS: [(&str, KindName); 10] = [
     ("Domain", KindName::Domain),
     ("Submitter", KindName::Submitter),
     ("Destination", KindName::Destination),
@@ -90,6 +92,7 @@ const KINDS: [(&str, KindName); 9] = [
     ("Access", KindName::Access),
     ("Flow", KindName::Flow),
     ("Directory", KindName::Directory),
+    ("Webhook", KindName::Webhook),
 ];
 
 /// All kinds, as they are spelt.
@@ -242,6 +245,7 @@ enum Yaml {
     Access(YamlAccess),
     Flow(YamlFlow),
     Directory(YamlDirectory),
+    Webhook(YamlWebhook),
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -429,6 +433,7 @@ impl Yaml {
             KindName::Access => Self::Access(document.parse()?),
             KindName::Flow => Self::Flow(document.parse()?),
             KindName::Directory => Self::Directory(document.parse()?),
+            KindName::Webhook => Self::Webhook(document.parse()?),
         })
     }
 
@@ -588,6 +593,7 @@ impl Yaml {
             Yaml::Access(document) => Kind::Access(document.into_wire()?),
             Yaml::Flow(document) => Kind::Flow(document.into_wire()?),
             Yaml::Directory(document) => Kind::Directory(document.into_wire()?),
+            Yaml::Webhook(document) => Kind::Webhook(document.into_wire()?),
         };
         Ok(v1::Document { kind: Some(kind) })
     }

@@ -148,6 +148,7 @@ fn every_policy_document_of_the_manual_is_valid() {
                 "Access",
                 "Flow",
                 "Directory",
+                "Webhook",
             ]
             .iter()
             .any(|kind| example.starts_with(&format!("kind: {kind}")));

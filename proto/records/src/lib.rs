@@ -48,6 +48,17 @@ impl std::fmt::Debug for v1::DirectoryBind {
     }
 }
 
+impl std::fmt::Debug for v1::WebhookDocument {
+    /// Omits the secrets, and the URL, whose path may hold a token.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WebhookDocument")
+            .field("name", &self.name)
+            .field("events", &self.events)
+            .field("submitters", &self.submitters)
+            .finish_non_exhaustive()
+    }
+}
+
 impl std::fmt::Debug for v1::OpenpgpKey {
     /// Omits the private key, to keep it out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

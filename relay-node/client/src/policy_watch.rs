@@ -68,6 +68,7 @@ async fn watch_one(
     let request = v1::PolicyWatchRequest {
         watcher: name.to_owned(),
         pieces: true,
+        webhooks: true,
     };
     let mut sets = tokio::time::timeout(FIRST_RESPONSE_TIMEOUT, client.watch(request))
         .await??

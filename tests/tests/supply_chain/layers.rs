@@ -27,6 +27,7 @@ const PURE: &[&str] = &[
     "sealane-scheduler",
     "sealane-search",
     "sealane-dsn",
+    "sealane-webhook",
     "sealane-dns-records",
     "sealane-backup",
     "sealane-postfix-import",

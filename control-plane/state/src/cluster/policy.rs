@@ -41,6 +41,7 @@ pub(crate) fn document_key(d: &v1::Document) -> Option<String> {
         Kind::Access(x) => format!("Access/{}", x.name),
         Kind::Flow(x) => format!("Flow/{}", x.name),
         Kind::Directory(x) => format!("Directory/{}", x.name),
+        Kind::Webhook(x) => format!("Webhook/{}", x.name),
     })
 }
 

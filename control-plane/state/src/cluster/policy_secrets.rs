@@ -77,6 +77,16 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
             });
             passwords.collect()
         }
+        Some(Kind::Webhook(webhook)) => {
+            let mut all = vec![("secret", &mut webhook.secret)];
+            all.extend(webhook.credentials.as_mut().map(|c| ("url (password)", c)));
+            let secret = |(field, value)| Secret {
+                field,
+                public: &[],
+                value,
+            };
+            all.into_iter().map(secret).collect()
+        }
         // A Submitter has only hashes of its password.
         Some(Kind::Submitter(_) | Kind::Content(_) | Kind::Access(_)) | None => Vec::new(),
     }

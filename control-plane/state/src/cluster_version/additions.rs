@@ -78,6 +78,9 @@ const ADDITIONS: &[Addition] = &[
     optional(6, &[21, 4, 3, 2, 180]), // restore.message.record.entry.user
     optional(6, &[24, 1, 4, 3, 180]), // return_recipients.results.dsn.entry.user
     optional(6, &[57, 3, 3, 180]),    // notice.report.entry.user
+    // Webhook documents.
+    required(8, &[42, 1, 360]), // apply_policy.documents.webhook
+    required(8, &[47, 5, 360]), // restore_cluster.documents.webhook
     // The subject in the entry record.
     optional(7, &[10, 3, 220]),       // enqueue.entry.subject
     optional(7, &[15, 4, 3, 220]),    // results.dsn.entry.subject

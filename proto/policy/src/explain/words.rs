@@ -37,6 +37,9 @@ impl fmt::Display for Explanation {
         for step in &self.flow {
             write!(f, "\nflow       {}: {}", step.rule, step.actions.join("; "))?;
         }
+        for webhook in &self.webhooks {
+            write!(f, "\nevents     go to {webhook}")?;
+        }
         for what in &self.not_asked {
             write!(f, "\nnot asked  {what}")?;
         }

@@ -19,6 +19,7 @@ use crate::{
     protection::YamlProtection,
     route::YamlRoute,
     senders,
+    webhook::YamlWebhook,
     words::{Word, Words},
 };
 use sealane_records::v1::{self, document::Kind};
@@ -139,6 +140,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                 Kind::Access(x) => Yaml::Access(YamlAccess::readable(x)),
                 Kind::Flow(x) => Yaml::Flow(YamlFlow::readable(x)),
                 Kind::Directory(x) => Yaml::Directory(YamlDirectory::readable(x)),
+                Kind::Webhook(x) => Yaml::Webhook(YamlWebhook::readable(x)),
             })
         })
         .collect()

@@ -1,0 +1,189 @@
+//! Events in the JSON that Amazon SES publishes.
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
+
+use sealane_records::v1::{self, event::Kind};
+use sealane_types::{MessageId, names_another_address};
+use serde_json::{Map, Value, json};
+use std::{collections::BTreeMap, net::IpAddr};
+
+/// Converts an event whose [`event_id`](crate::event_id) is `id`.
+pub(crate) fn event(event: &v1::Event, id: &str) -> Value {
+    let (event_type, key, details) = match event.kind() {
+        Kind::Accepted => ("Send", "send", json!({})),
+        Kind::Delivered => ("Delivery", "delivery", delivery(event)),
+        Kind::Delayed => ("DeliveryDelay", "deliveryDelay", delay(event)),
+        Kind::Bounced | Kind::Suppressed => ("Bounce", "bounce", bounce(event, id)),
+        Kind::Complained => ("Complaint", "complaint", complaint(event, id)),
+        // No webhook wants an event without a kind.
+        Kind::Deleted | Kind::Unspecified => {
+            ("Reject", "reject", json!({ "reason": event.reason }))
+        }
+    };
+    json!({ "eventType": event_type, "mail": mail(event), key: details })
+}
+
+/// Formats a time as SES does: in UTC, and always with three decimals.
+pub(crate) fn timestamp(ms: u64) -> String {
+    let at = i64::try_from(ms).ok();
+    let at = at.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    format!("{:.3}", at.unwrap_or(jiff::Timestamp::MAX))
+}
+
+fn mail(event: &v1::Event) -> Value {
+    let (no_mail, no_labels) = (v1::EventMail::default(), v1::MessageLabels::default());
+    let mail = event.mail.as_ref().unwrap_or(&no_mail);
+    let labels = mail.labels.as_deref().unwrap_or(&no_labels);
+    let header = |name: &str, value: &str| json!({ "name": name, "value": value });
+    let (mut headers, mut common_headers) = (Vec::new(), Map::new());
+    if !mail.message_id.is_empty() {
+        let value = format!("<{}>", mail.message_id);
+        headers.push(header("Message-ID", &value));
+        common_headers.insert("messageId".to_owned(), value.into());
+    }
+    headers.extend(labels.fields.iter().map(|f| header(&f.name, &f.value)));
+    let mut tags: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for tag in &labels.tags {
+        tags.entry(&tag.name).or_default().push(&tag.value);
+    }
+    // These come last, so that a client cannot name another submitter with a tag of its own.
+    for (name, value) in [
+        ("ses:caller-identity", &mail.submitter),
+        ("ses:configuration-set", &labels.configuration_set),
+    ] {
+        tags.remove(name);
+        tags.extend((!value.is_empty()).then(|| (name, vec![value.as_str()])));
+    }
+    // Only a test event has no id.
+    let id = MessageId::from_slice(&event.id);
+    json!({
+        "timestamp": timestamp(mail.accepted_at_ms),
+        "messageId": id.map_or_else(|_| "test".to_owned(), |id| id.to_string()),
+        "source": mail.sender,
+        "destination": event.recipients,
+        "headersTruncated": true,
+        "headers": headers,
+        "commonHeaders": common_headers,
+        "tags": tags,
+    })
+}
+
+fn delivery(event: &v1::Event) -> Value {
+    let accepted_at_ms = event.mail.as_ref().map_or(0, |mail| mail.accepted_at_ms);
+    let reply = event.reply.as_ref();
+    without_nulls(json!({
+        "timestamp": timestamp(event.at_ms),
+        "processingTimeMillis": event.at_ms.saturating_sub(accepted_at_ms),
+        "recipients": event.recipients,
+        "smtpResponse": reply.map(reply_line).unwrap_or_default(),
+        "remoteMtaIp": reply.and_then(remote_ip),
+    }))
+}
+
+fn delay(event: &v1::Event) -> Value {
+    let reply = event.reply.as_ref();
+    let delay_type = match (reply.map(|reply| reply.code), subject_and_detail(event)) {
+        (None, _) => "Undetermined",
+        (Some(0), _) => "TransientCommunicationFailure",
+        (_, "2.2") => "MailboxFull",
+        _ => "General",
+    };
+    json!({
+        "timestamp": timestamp(event.at_ms),
+        "delayType": delay_type,
+        "delayedRecipients": recipients(event, None),
+    })
+}
+
+fn bounce(event: &v1::Event, id: &str) -> Value {
+    // Handlers stop writing to an address after a permanent bounce. As in SES, a bounce for any
+    // other cause is transient, even after a 5xx reply.
+    let (bounce_type, sub_type) = match subject_and_detail(event) {
+        _ if event.kind() == Kind::Suppressed => ("Permanent", "OnAccountSuppressionList"),
+        _ if has_no_such_address(event) => ("Permanent", "NoEmail"),
+        "2.2" => ("Transient", "MailboxFull"),
+        "2.3" | "3.4" => ("Transient", "MessageTooLarge"),
+        status if status.starts_with("6.") => ("Transient", "ContentRejected"),
+        _ => ("Transient", "General"),
+    };
+    without_nulls(json!({
+        "timestamp": timestamp(event.at_ms),
+        "feedbackId": id,
+        "bounceType": bounce_type,
+        "bounceSubType": sub_type,
+        "bouncedRecipients": recipients(event, Some("failed")),
+        "remoteMtaIp": event.reply.as_ref().and_then(remote_ip),
+    }))
+}
+
+/// Whether the reply says of every recipient of the event that it does not exist.
+fn has_no_such_address(event: &v1::Event) -> bool {
+    let Some(reply) = event.reply.as_ref().filter(|_| !event.expired) else {
+        return false;
+    };
+    let is_meant = |recipient: &String| !names_another_address(&reply.text, recipient);
+    reply.says_no_such_address() && event.recipients.iter().all(is_meant)
+}
+
+fn complaint(event: &v1::Event, id: &str) -> Value {
+    let recipient = |address: &String| json!({ "emailAddress": address });
+    let recipients: Vec<Value> = event.recipients.iter().map(recipient).collect();
+    without_nulls(json!({
+        "timestamp": timestamp(event.at_ms),
+        "feedbackId": id,
+        "complainedRecipients": recipients,
+        "complaintFeedbackType": Some(&event.reason).filter(|reason| !reason.is_empty()),
+    }))
+}
+
+/// Describes each recipient with the fields of a DSN (RFC 3464 section 2.3).
+fn recipients(event: &v1::Event, action: Option<&str>) -> Vec<Value> {
+    let reply = event.reply.as_ref();
+    let status = reply.map(|r| &r.enhanced).filter(|s| !s.is_empty());
+    let diagnostic = reply.map(|reply| match reply.code {
+        0 => reply_line(reply),
+        _ => format!("smtp; {}", reply_line(reply)),
+    });
+    let describe = |address: &String| {
+        without_nulls(json!({
+            "emailAddress": address,
+            "action": action,
+            "status": status,
+            "diagnosticCode": diagnostic,
+        }))
+    };
+    event.recipients.iter().map(describe).collect()
+}
+
+/// Returns the enhanced status without its class, such as "2.2", or an empty string.
+fn subject_and_detail(event: &v1::Event) -> &str {
+    let parts = event
+        .reply
+        .as_ref()
+        .and_then(|r| r.enhanced.split_once('.'));
+    parts.map_or("", |(_, rest)| rest)
+}
+
+/// Formats a reply as the server sent it. A local error has no code.
+fn reply_line(reply: &v1::Reply) -> String {
+    let code = (reply.code != 0).then(|| reply.code.to_string());
+    let parts = [code.as_deref().unwrap_or(""), &reply.enhanced, &reply.text];
+    let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+    parts.join(" ")
+}
+
+/// Returns the address in "mx.example [192.0.2.1]:25".
+fn remote_ip(reply: &v1::Reply) -> Option<String> {
+    let (_, rest) = reply.remote.rsplit_once('[')?;
+    let address: IpAddr = rest.split_once(']')?.0.parse().ok()?;
+    Some(address.to_string())
+}
+
+/// Removes the fields that have no value, which SES omits.
+fn without_nulls(mut object: Value) -> Value {
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    object
+}

@@ -1,0 +1,90 @@
+//! Webhook documents: the HTTP endpoints to which the control plane posts events.
+mod secrets;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
+mod url;
+mod yaml;
+
+pub use secrets::webhook_key;
+pub(crate) use secrets::{hide_secrets, keep_secrets, secrets};
+pub use url::WebhookUrl;
+pub(crate) use yaml::YamlWebhook;
+
+use crate::{FieldError, PolicySnapshot, document::err};
+use sealane_records::v1::{self, event::Kind as EventKind};
+
+/// Maximum length of a name, in bytes.
+const MAX_NAME_BYTES: usize = 64;
+/// Maximum number of entries in `submitters`, which every event is compared with.
+const MAX_SUBMITTERS: usize = 1000;
+/// The values of `events`.
+const EVENTS: [(&str, EventKind); 7] = [
+    ("accepted", EventKind::Accepted),
+    ("delivered", EventKind::Delivered),
+    ("delayed", EventKind::Delayed),
+    ("bounced", EventKind::Bounced),
+    ("complained", EventKind::Complained),
+    ("suppressed", EventKind::Suppressed),
+    ("deleted", EventKind::Deleted),
+];
+
+/// Validates a document. No error quotes the URL or a secret.
+pub(crate) fn check(x: &v1::WebhookDocument) -> Result<(), FieldError> {
+    // The name appears in labels of metrics, and in a header field of the format `sns`.
+    let is_allowed = |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b);
+    if !(1..=MAX_NAME_BYTES).contains(&x.name.len()) || !x.name.bytes().all(is_allowed) {
+        let why = format!("needs 1 to {MAX_NAME_BYTES} letters, digits, \".\", \"_\" or \"-\"");
+        return err("name", why);
+    }
+    x.url.parse::<WebhookUrl>().or_else(|e| err("url", e))?;
+    secrets::check(x)?;
+    let is_known = |given: &&String| EVENTS.iter().any(|(name, _)| *name == given.as_str());
+    if let Some(unknown) = x.events.iter().find(|given| !is_known(given)) {
+        return err("events", format!("{unknown:?} is unknown"));
+    }
+    if x.submitters.len() > MAX_SUBMITTERS || x.submitters.iter().any(String::is_empty) {
+        let why = format!("takes up to {MAX_SUBMITTERS} names of Submitters");
+        return err("submitters", why);
+    }
+    if v1::WebhookFormat::try_from(x.format).is_err() {
+        return err("format", "is unknown: write ses or sns");
+    }
+    Ok(())
+}
+
+/// Whether an event passes the filters `events` and `submitters` of a webhook.
+pub fn webhook_wants(webhook: &v1::WebhookDocument, event: &v1::Event) -> bool {
+    let Some((name, _)) = EVENTS.iter().find(|(_, kind)| *kind == event.kind()) else {
+        return false;
+    };
+    let submitter = event.mail.as_ref().map_or("", |mail| &mail.submitter);
+    allows(&webhook.events, name) && allows(&webhook.submitters, submitter)
+}
+
+/// Whether a filter lets `value` through. An empty filter lets everything through.
+fn allows(filter: &[String], value: &str) -> bool {
+    filter.is_empty() || filter.iter().any(|entry| entry == value)
+}
+
+/// Returns the webhooks that get events about the mail of `submitter`, as "Webhook/name".
+pub(crate) fn explain(policy: &PolicySnapshot, submitter: Option<&str>) -> Vec<String> {
+    let all = policy.webhooks.iter();
+    let matching = all.filter(|x| allows(&x.submitters, submitter.unwrap_or_default()));
+    matching.map(|x| format!("Webhook/{}", x.name)).collect()
+}
+
+/// Returns a warning for each name in `submitters` that no Submitter has.
+pub(crate) fn hints(x: &v1::WebhookDocument, policy: &PolicySnapshot) -> Vec<String> {
+    // A file without any Submitter is probably only a part of the policy.
+    let is_unknown = |name: &&String| policy.has_submitters() && policy.senders(name).is_none();
+    let warn = |name: &String| format!("submitters: there is no Submitter {name:?}");
+    x.submitters.iter().filter(is_unknown).map(warn).collect()
+}
+
+impl PolicySnapshot {
+    /// Whether the policy has any Webhook document.
+    pub fn has_webhooks(&self) -> bool {
+        !self.webhooks.is_empty()
+    }
+}

@@ -1,0 +1,108 @@
+//! The YAML form of a Webhook document.
+use super::{EVENTS, url};
+use crate::{
+    content::{name_of, parse_keyword},
+    words::{Word, Words},
+    yaml::{ConversionError, KindName, wrong},
+};
+use schemars::JsonSchema;
+use sealane_records::v1::{self, WebhookFormat};
+use serde::{Deserialize, Serialize};
+
+const FORMATS: [(&str, WebhookFormat); 2] =
+    [("ses", WebhookFormat::Ses), ("sns", WebhookFormat::Sns)];
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct YamlWebhook {
+    kind: KindName,
+    name: String,
+    /// `https://host/path`. A user name and password in it become Basic authentication.
+    url: String,
+    /// The signing key: `whsec_` and Base64. It is never shown again. If omitted, the stored one is
+    /// kept.
+    #[serde(default, skip_serializing)]
+    secret: Option<String>,
+    /// `accepted`, `delivered`, `delayed`, `bounced`, `complained`, `suppressed`, `deleted`.
+    /// Default: all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    events: Option<Words>,
+    /// The Submitters whose mail is reported. Default: all mail, including incoming mail.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    submitters: Option<Words>,
+    /// `ses`, which is the default, or `sns`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    format: Option<Word>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tls: Option<WebhookTls>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct WebhookTls {
+    /// The CAs that are trusted in place of the public ones.
+    roots_pem: String,
+}
+
+impl YamlWebhook {
+    pub(crate) fn into_wire(self) -> Result<v1::WebhookDocument, ConversionError> {
+        let (url, credentials) = url::split(&self.url).or_else(|e| wrong("url", e))?;
+        // openssl breaks long Base64 into lines, and a value from a file ends with a line break.
+        let secret = self
+            .secret
+            .map(|text| text.replace(char::is_whitespace, ""));
+        if secret.as_deref() == Some("") {
+            let why = "is empty: leave the line out to keep the stored one";
+            return wrong("secret", why);
+        }
+        let mut events = filter("events", self.events)?;
+        for event in &mut events {
+            event.make_ascii_lowercase();
+            parse_keyword("events", event, EVENTS)?;
+        }
+        let format = match self.format {
+            Some(Word(word)) => parse_keyword("format", &word.to_ascii_lowercase(), FORMATS)?,
+            None => WebhookFormat::Ses,
+        };
+        Ok(v1::WebhookDocument {
+            name: self.name,
+            url,
+            secret: secret.unwrap_or_default(),
+            credentials,
+            events,
+            submitters: filter("submitters", self.submitters)?,
+            format: format.into(),
+            roots_pem: self.tls.map(|tls| tls.roots_pem).unwrap_or_default(),
+        })
+    }
+
+    /// Converts a document to its YAML form, without the secrets.
+    pub(crate) fn readable(x: &v1::WebhookDocument) -> Self {
+        let words = |all: &[String]| (!all.is_empty()).then(|| all.iter().cloned().collect());
+        Self {
+            kind: KindName::Webhook,
+            name: x.name.clone(),
+            url: match x.credentials {
+                Some(_) => url::with_hidden_credentials(&x.url),
+                None => x.url.clone(),
+            },
+            secret: None,
+            events: words(&x.events),
+            submitters: words(&x.submitters),
+            format: (x.format() != WebhookFormat::Ses).then(|| Word(name_of(x.format(), FORMATS))),
+            tls: (!x.roots_pem.is_empty()).then(|| WebhookTls {
+                roots_pem: x.roots_pem.clone(),
+            }),
+        }
+    }
+}
+
+/// Returns the entries of a filter. An empty list is refused, because it would be stored as "all".
+fn filter(field: &str, given: Option<Words>) -> Result<Vec<String>, ConversionError> {
+    match given {
+        Some(words) if words.is_empty() => {
+            wrong(field, "an empty list matches nothing: leave it out for all")
+        }
+        other => Ok(other.map(Words::into_texts).unwrap_or_default()),
+    }
+}
