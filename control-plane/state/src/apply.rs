@@ -6,6 +6,7 @@ use crate::{
         tls_reports, warm_up,
     },
     cluster_version,
+    events::{self, EventWriter},
     evidence::{
         batches, certified, checkpoints, keys, logged_batches, outcomes, pickup, timestamps,
     },
@@ -53,6 +54,7 @@ pub fn apply(
             if !mail {
                 cluster_version::reach(tables, cluster_version::needed_by(header))?;
                 traffic::enable(tables)?;
+                events::enable(tables, group)?;
             }
             let advanced = advance_clock(tables, group, now_ms, witness(&op))?;
             let latest = advanced.now_ms;
@@ -71,8 +73,10 @@ pub fn apply(
                 effects,
                 traffic: v1::TrafficBucket::default(),
                 outcomes: advanced.logs_outcomes.then(Vec::new),
+                events: advanced.events.map(EventWriter::new),
             };
             let result = run(&mut step, op)?;
+            events::store(&mut step)?;
             traffic::store(&mut step)?;
             outcomes::add_to_batch(&mut step)?;
             result
@@ -210,6 +214,9 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::ReturnRecipients(o) if !meta => steer::return_recipients(s, o),
         Op::RecordRefusals(o) if !meta => without_body(refusals::record(s, o)?),
         Op::ForgetRecords(o) if !meta => without_body(forget::forget(s, o)?),
+        Op::SweepEvents(o) if !meta => without_body(events::sweep(s, o)?),
+        Op::MoveEventConsumer(o) if !meta => without_body(events::move_consumer(s, &o)?),
+        Op::ForgetEvents(o) if !meta => without_body(events::forget(s, &o)?),
         Op::Release(o) if !meta => without_body(leases::release(s, o)?),
         Op::Restore(o) if !meta => restore::shard(s, o),
         Op::Sweep(o) if !meta => without_body(sweep::sweep(s, o)?),

@@ -195,6 +195,9 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (200, 6, &ONE),            // acme
     (220, 7, &ONE),            // record_refusals
     (221, 7, &ONE),            // forget_records
+    (350, 8, &ONE),            // sweep_events
+    (351, 8, &ONE),            // move_event_consumer
+    (352, 8, &ONE),            // forget_events
 ];
 
 /// Returns the field numbers in `COMMAND`.

@@ -18,6 +18,7 @@
 //!  evidence/           signed traces: keys and log in group 0, batches in shards
 //!  queue/    cluster/  shards: messages, leases, results │ group 0: policy, nodes, placement
 //!  traffic             the counts of mail over the last day
+//!  events/             the event log of a shard
 //!  queries   step      read-only access to the state │ the context shared by all commands
 //!  cluster_version     the cluster version that each command needs
 //!  records             keys and typed records
@@ -31,6 +32,7 @@
 mod apply;
 mod cluster;
 pub mod cluster_version;
+pub mod events;
 pub mod evidence;
 pub mod queries;
 mod queue;

@@ -7,7 +7,7 @@
 //! since been delivered is not restored again.
 use crate::{
     cluster::{acme, policy},
-    queries,
+    events, queries,
     queue::{
         body::{drop_uploads, take_body},
         fates::{exists, fate, set_fate},
@@ -307,6 +307,8 @@ fn message<T: WriteTables>(
         record.hold.clone_from(&r.hold);
     }
     history::list(s, id, &record);
+    let open = (0u32..).zip(&m.recipients).filter(|(_, r)| is_open(r));
+    events::restored(s, id, &record, open.map(|(n, _)| n));
     store(s, id, record, m.recipients, !r.hold.is_empty());
     count(s, 1, 0)?;
     s.effects.push(Effect::Message(id));

@@ -1,6 +1,7 @@
 //! What all command handlers share: the context of the entry being applied, its effects, refusals
 //! and auditing.
 use crate::{
+    events::EventWriter,
     records::put,
     tables::{Table, TableError, WriteTables},
 };
@@ -27,6 +28,8 @@ pub(crate) struct ApplyContext<'a, T> {
     pub(crate) traffic: v1::TrafficBucket,
     /// The outcomes that the entry has recorded so far, or `None` if the shard does not log them.
     pub(crate) outcomes: Option<Vec<v1::OutcomeLeaf>>,
+    /// The events that the entry has emitted so far, or `None` if the group has no event log.
+    pub(crate) events: Option<EventWriter>,
 }
 
 /// A handler's reply, and whether the state now refers to the entry's body.

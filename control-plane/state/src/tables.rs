@@ -73,11 +73,15 @@ pub enum Table {
     Traffic = 38,
     /// The links of pick-up. `evidence/pickup.rs` lists the keys.
     Pickup = 40,
+    /// sequence number of the row's last event (u64 BE), the group's time (u64 BE) → `EventRow`
+    Event = 49,
+    /// name → `EventConsumerRecord`
+    EventConsumer = 50,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 31] = [
+    pub const ALL: [Table; 33] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -109,6 +113,8 @@ impl Table {
         Table::Refusal,
         Table::Traffic,
         Table::Pickup,
+        Table::Event,
+        Table::EventConsumer,
     ];
 
     /// Returns the table with this on-disk number.

@@ -175,6 +175,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
 }
 
 mod convert;
+mod events;
 mod flow;
 mod pickup;
 mod revocations;

@@ -1,5 +1,6 @@
 //! Enqueuing, aborting and removing messages.
 use crate::{
+    events,
     evidence::batches,
     queue::{
         body::{drop_uploads, take_body},
@@ -168,6 +169,7 @@ fn store_message<T: WriteTables>(
     insert(s.tables, Table::Message, id.as_bytes(), &record);
     history::list(s, id, &record);
     batches::add(s, id, &record);
+    events::accepted(s, id, &record);
     count(s, 1, 0)?;
     traffic::count_accepted(s, &record);
     s.effects.push(match lease {
@@ -226,6 +228,7 @@ pub(crate) fn abort<T: WriteTables>(
             }
             traffic::subtract_withdrawn(s, &m)?;
             erase(s, id, &m)?;
+            events::withdrawn(s, id, &m);
             history::unlist(s, id, &m);
         }
         None => match fate(s, id)?.map(|f| f.fate()) {

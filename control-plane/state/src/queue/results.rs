@@ -1,5 +1,6 @@
 //! Recording delivery results, together with the DSNs that they cause.
 use crate::{
+    events,
     evidence::outcomes,
     queue::{
         body::inline_length,
@@ -76,6 +77,7 @@ pub(crate) fn results<T: WriteTables>(
         settled.push((n, r));
     }
     history_rows.keep(s, id);
+    events::results(s, id, &m, &settled);
     outcomes::note(s, id, &m, &settled)?;
     if m.open_recipients == 0 && settled.len() == recipient_count(&m) {
         // In the common case all recipients settle at once, so skip writing rows that would be

@@ -1,5 +1,6 @@
 //! The operator's commands on those recipients of a message that are in one destination domain.
 use crate::{
+    events,
     queue::{
         fates::set_fate,
         hold::{counted, names},
@@ -90,6 +91,11 @@ fn one<T: WriteTables>(
     let (concerned, whole) = (open(true), !open(false));
     if !concerned {
         return Ok(false);
+    }
+    if o.action() == Action::Delete {
+        let numbered = (0u32..).zip(all.iter().zip(&there));
+        let deleted = numbered.filter(|(_, (r, there))| **there && is_open(r));
+        events::deleted(s, id, &m, deleted.map(|(n, _)| n));
     }
     match o.action() {
         // A hold on the message applies to all recipients, so set it only if all unsettled ones are

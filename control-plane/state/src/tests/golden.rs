@@ -123,6 +123,7 @@ fn records_are_encoded_as_ever() {
         claimed_ms: 4,
         swept_to: Bytes::from_static(b"k"),
         traffic: None,
+        events: None,
         logs_outcomes: false,
     };
     check(&record, CLOCK);
@@ -250,7 +251,7 @@ fn keys_are_made_as_ever() {
         numbers,
         [
             1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 23, 24, 25,
-            27, 29, 31, 32, 33, 38, 40
+            27, 29, 31, 32, 33, 38, 40, 49, 50
         ]
     );
 }

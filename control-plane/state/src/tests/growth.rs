@@ -42,6 +42,7 @@ fn growth(table: Table) -> Growth {
         | Table::Certified | Table::PolicyHistory | Table::StsPolicy | Table::TlsReport
         | Table::TlsReceived | Table::TlsRefusal | Table::Throttle | Table::WarmUp
         | Table::Revocation | Table::Traffic | Table::Refusal | Table::Pickup
+        | Table::Event | Table::EventConsumer
         // As large as the cluster and its policy.
         | Table::Clock | Table::Cluster | Table::Node | Table::Placement | Table::Policy
         | Table::Hold => Growth::Bounded,
