@@ -186,6 +186,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
 }
 
 mod convert;
+mod events;
 mod flow;
 mod pickup;
 mod revocations;
