@@ -18,6 +18,7 @@ const PROTOS: &[&str] = &[
     "pickup",
     "cluster_admin",
     "throttle",
+    "suppression",
     "encryption",
     "pki",
     "acme",

@@ -203,6 +203,9 @@ pub(crate) struct YamlSubmitter {
     /// Whether it may pass on mail with senders of other organisations.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     forwards: bool,
+    /// Whether its mail is refused for addresses that do not exist, or whose owners complained.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    suppress: bool,
     /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<Word>,
@@ -517,6 +520,7 @@ impl Yaml {
                 default_domain,
                 listener,
                 forwards,
+                suppress,
                 from,
                 egress,
             }) => {
@@ -547,6 +551,7 @@ impl Yaml {
                     default_domain: domain_name("defaultDomain", default_domain)?,
                     listener: listeners::stored(listener)?,
                     forwards,
+                    suppress,
                     author_check: senders::stored(from, &directory)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),

@@ -165,6 +165,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
             .field("default_domain", &self.default_domain)
             .field("listener", &self.listener)
             .field("forwards", &self.forwards)
+            .field("suppress", &self.suppress)
             .field("author_check", &self.author_check)
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)
@@ -180,6 +181,7 @@ mod pickup;
 mod revocations;
 mod route;
 mod search;
+mod suppression;
 mod timing;
 mod traffic;
 mod visibility;

@@ -7,6 +7,7 @@
 mod access_scope;
 mod address;
 mod base_url;
+mod bounce;
 mod ids;
 mod message_id_field;
 mod milter_address;
@@ -20,6 +21,7 @@ mod tls;
 pub use access_scope::{AccessScope, ScopeError};
 pub use address::{AddressError, DomainName, Mailbox, ReversePath, displayable};
 pub use base_url::BaseUrl;
+pub use bounce::{names_another_address, says_no_such_address};
 pub use ids::{GroupId, IdError, MessageId, NodeId, ShardId};
 pub use message_id_field::message_id_field;
 pub use milter_address::MilterAddress;

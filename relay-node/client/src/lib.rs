@@ -16,6 +16,7 @@
 //! - [`TransportClient`] reads and stores what is known about other domains' TLS.
 //! - [`ThrottleClient`] asks how long SMTP clients must be delayed.
 //! - [`RefusalClient`] reports refused mail.
+//! - [`SuppressionClient`] reads and changes suppression lists, and hands over late bounces.
 //! - [`AcmeClient`] shares the relays' certificate, and the work of ordering it.
 //! - [`PickupClient`] keeps the links and codes of pick-up, and reads the messages that wait for it.
 //!
@@ -39,6 +40,7 @@ mod refusals;
 mod revoked_nodes;
 mod shares;
 mod submit;
+mod suppression;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
@@ -58,6 +60,7 @@ pub use submit::{
     Content, Durable, Grant, LeaderChanges, Submission, SubmitClient, SubmitError, Upload,
     UploadError,
 };
+pub use suppression::{SuppressionClient, SuppressionError};
 pub use throttle::ThrottleClient;
 pub use trace_key::TraceKeyWatch;
 pub use transport::TransportClient;

@@ -112,6 +112,9 @@ const ADDITIONS: &[Addition] = &[
     // The style of a domain's mails to people.
     required(7, &[42, 1, 1, 290]), // apply_policy.documents.domain.letters
     required(7, &[47, 5, 1, 290]), // restore_cluster.documents.domain.letters
+    // Suppression.
+    required(8, &[42, 1, 2, 390]), // apply_policy.documents.submitter.suppress
+    required(8, &[47, 5, 2, 390]), // restore_cluster.documents.submitter.suppress
     // Flow rules that ask for certified delivery.
     required(7, &[42, 1, 120, 3, 290]), // apply_policy.documents.flow.rules.certified
     required(7, &[47, 5, 120, 3, 290]), // restore_cluster.documents.flow.rules.certified

@@ -93,6 +93,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                         .then(|| x.default_domain.clone()),
                     listener: listeners::readable(x),
                     forwards: x.forwards,
+                    suppress: x.suppress,
                     from: senders::readable(x),
                     egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
                 }),
