@@ -33,3 +33,4 @@ pub mod salvage;
 mod search;
 mod service;
 mod volume;
+mod webhooks;

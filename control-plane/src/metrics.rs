@@ -1,4 +1,6 @@
 //! Prometheus metrics of a control-plane node. Labels come from closed sets only.
+mod webhooks;
+
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{
@@ -63,6 +65,7 @@ pub(crate) struct Metrics {
     disk_full: Gauge,
     scrubbed: Counter,
     scrub_passes: Counter,
+    pub(crate) webhooks: webhooks::WebhookMetrics,
     encrypted: Gauge,
     converted: Counter,
     erased_until: Gauge,
@@ -93,6 +96,7 @@ impl Metrics {
             disk_full: Gauge::default(),
             scrubbed: Counter::default(),
             scrub_passes: Counter::default(),
+            webhooks: webhooks::WebhookMetrics::default(),
             encrypted: Gauge::default(),
             converted: Counter::default(),
             erased_until: Gauge::default(),
@@ -116,6 +120,7 @@ impl Metrics {
             "Recorded recipient results by outcome",
             m.results.clone(),
         );
+        m.webhooks.register(r);
         r.register("leases", "Leases granted", m.leases.clone());
         r.register(
             "leases_expired",

@@ -23,3 +23,4 @@ pub(crate) mod search;
 mod target;
 pub(crate) mod throttle;
 pub(crate) mod transport;
+pub(crate) mod webhooks;

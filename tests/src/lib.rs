@@ -43,3 +43,4 @@ pub mod smtp;
 pub mod tls;
 pub mod tools;
 pub mod wait;
+pub mod webhook;

@@ -24,6 +24,14 @@ pub fn self_signed_pem(names: &[String]) -> Result<(String, String)> {
 /// # Errors
 /// When the certificate cannot be made.
 pub fn self_signed_server(name: &str) -> Result<Arc<ServerConfig>> {
+    Ok(self_signed_server_with_pem(name)?.0)
+}
+
+/// Like [`self_signed_server`], and also returns the certificate as PEM, for clients to trust.
+///
+/// # Errors
+/// When the certificate cannot be made.
+pub fn self_signed_server_with_pem(name: &str) -> Result<(Arc<ServerConfig>, String)> {
     let made = rcgen::generate_simple_self_signed(vec![name.to_owned()])
         .context("self-signed certificate")?;
     let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
@@ -31,7 +39,7 @@ pub fn self_signed_server(name: &str) -> Result<Arc<ServerConfig>> {
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_single_cert(vec![made.cert.der().clone()], key.into())?;
-    Ok(Arc::new(config))
+    Ok((Arc::new(config), made.cert.pem()))
 }
 
 /// Returns a client configuration that accepts any certificate, for tests that do not check the

@@ -175,6 +175,14 @@ impl ClusterAdmin for ClusterAdminRpc {
         ))
     }
 
+    async fn list_webhooks(
+        &self,
+        request: Request<v1::ListWebhooksRequest>,
+    ) -> Reply<v1::WebhookOverview> {
+        let (cluster, _) = self.parts(request)?;
+        Ok(Response::new(cluster.list_webhooks().await?))
+    }
+
     async fn summarize_tls(
         &self,
         request: Request<v1::TlsHistoryRequest>,

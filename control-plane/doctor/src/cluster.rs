@@ -1,7 +1,7 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
     Finding, Severity, certified, fail, held, next_hops, ok, revoked, routes, timestamps, warn,
-    zones,
+    webhooks, zones,
 };
 use sealane_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability};
 use sealane_admin_client::{
@@ -73,6 +73,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         all.extend(expiring(&policy.documents).into_iter().map(renew));
         all.extend(next_hops::check(policy));
         all.extend(Box::pin(certified::check(cluster, policy)).await);
+        all.extend(Box::pin(webhooks::check(cluster, policy)).await);
     }
     ClusterReport {
         findings: all,

@@ -45,6 +45,7 @@ mod tls_learn;
 mod tls_refused;
 mod tls_report;
 mod trace;
+mod webhook;
 mod x509;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -188,6 +189,9 @@ enum Command {
     /// Manage DKIM signing keys.
     #[command(subcommand)]
     Dkim(dkim::DkimCommand),
+    /// Show whether events reach the webhooks, or send a test event.
+    #[command(subcommand)]
+    Webhook(webhook::WebhookCommand),
     /// Print the DNS records to publish.
     #[command(subcommand)]
     Dns(dns::DnsCommand),
@@ -440,6 +444,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         }
         Command::Queue(c) => queue::run(c, &cli.connection, output).await,
         Command::Dns(c) => Box::pin(dns::run(c, &cli.connection, chosen)).await,
+        Command::Webhook(c) => Box::pin(webhook::run(c, &cli.connection, output)).await,
         Command::Certificate(c) => Box::pin(certificate::run(c, &cli.connection, output)).await,
         Command::Message(message::MessageCommand::List(args))
             if cli.output == Some(Format::Csv) =>

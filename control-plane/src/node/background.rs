@@ -9,6 +9,7 @@ use crate::{
     members::{leadership, membership, peer_check, quorum, reclaim, report, zone},
     policy_view::expiry,
     volume::{compaction, conversion, disk, erasure, policy_secrets, scrub},
+    webhooks,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +31,8 @@ pub(super) fn start(
         stop.clone(),
     );
     tasks.spawn("expiry", expiry);
+    let webhooks = webhooks::run(common.groups.clone(), common.metrics.clone(), stop.clone());
+    tasks.spawn("webhooks", webhooks);
     tasks.spawn("search index", common.search.clone().run(stop.clone()));
     let MailPath {
         dispatch,

@@ -14,7 +14,7 @@ use crate::{
         acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc,
         encryption::EncryptionRpc, history::HistoryRpc, large_request::LargeRequestRouter,
         pickup::PickupRpc, pki::PkiRpc, policy::PolicyRpc, queue::QueueRpc, search::SearchRpc,
-        throttle::ThrottleRpc, transport::TransportRpc,
+        throttle::ThrottleRpc, transport::TransportRpc, webhooks::WebhooksRpc,
     },
 };
 use sealane_admin::{Gateway, access};
@@ -26,6 +26,7 @@ use sealane_wire::v1::{
     history_server::HistoryServer, pickup_server::PickupServer, pki_server::PkiServer,
     policy_server::PolicyServer, queue_server::QueueServer, search_server::SearchServer,
     throttle_server::ThrottleServer, transport_server::TransportServer,
+    webhooks_server::WebhooksServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -146,6 +147,10 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             common.store.clone(),
             proposer.clone(),
         )))
+        .add_service(WebhooksServer::new(WebhooksRpc {
+            groups: groups.clone(),
+            node: config.name.clone(),
+        }))
         .add_service(AcmeServer::new(AcmeRpc {
             proposer: proposer.clone(),
         }))

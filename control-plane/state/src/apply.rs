@@ -16,7 +16,7 @@ use crate::{
     restore,
     step::{ApplyContext, Effect, HandlerResult, audit, refused},
     tables::{Table, TableError, WriteTables},
-    traffic,
+    traffic, webhooks,
 };
 use prost::Message;
 use sealane_mutants::mutant;
@@ -198,6 +198,8 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::Cosign(o) if meta => without_body(checkpoints::cosign(s, o)?),
         Op::AddTimestamp(o) if meta => without_body(timestamps::add(s, o)?),
         Op::LogOutcomes(o) if !meta => without_body(outcomes::switch(s, &o)?),
+        Op::RecordWebhookProgress(o) if !meta => without_body(webhooks::record_progress(s, o)?),
+        Op::RemoveWebhookProgress(o) if !meta => without_body(webhooks::remove_progress(s, &o)?),
         Op::CloseTraceBatch(_) if !meta => without_body(batches::close(s)?),
         Op::Enqueue(o) if !meta => message::enqueue(s, o),
         Op::Chunk(o) if !meta => body::chunk(s, o),

@@ -18,6 +18,7 @@
 //!  evidence/           signed traces: keys and log in group 0, batches in shards
 //!  queue/    cluster/  shards: messages, leases, results │ group 0: policy, nodes, placement
 //!  traffic             the counts of mail over the last day
+//!  webhooks            when each webhook was created, and its progress in a shard's events
 //!  events/             the event log of a shard
 //!  queries   step      read-only access to the state │ the context shared by all commands
 //!  cluster_version     the cluster version that each command needs
@@ -44,6 +45,7 @@ mod tables;
 #[allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 mod tests;
 pub mod traffic;
+pub mod webhooks;
 
 pub use apply::apply;
 pub use cluster::{acme, placement, policy_owners, policy_secrets, revocations};

@@ -18,6 +18,7 @@ use crate::{
     records::{RESTORE, clock, get, put, recipient_key},
     step::{ApplyContext, Effect, HandlerResult, audit, parse_id, refused},
     tables::{Table, TableError, WriteTables},
+    webhooks,
 };
 use sealane_records::v1::{
     self, command_reply::Result as Answer, dedupe_record::Fate, recipient_record::State,
@@ -160,6 +161,12 @@ fn policy<T: WriteTables>(
     for (key, d) in keys.iter().zip(&o.documents) {
         put(s.tables, Table::Policy, key.as_bytes(), d);
     }
+    // The event logs of a restored cluster are new, so its webhooks get all that they hold.
+    let origin = v1::WebhookOrigin {
+        revision: o.policy_revision,
+        at_ms: 0,
+    };
+    webhooks::record_origins(s.tables, origin, &keys, &[]);
     if o.policy_revision > 0 {
         let revision = o.policy_revision.to_be_bytes();
         s.tables.put(Table::Policy, b"", &revision);

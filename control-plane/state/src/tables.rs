@@ -77,11 +77,15 @@ pub enum Table {
     Event = 49,
     /// name → `EventConsumerRecord`
     EventConsumer = 50,
+    /// name → `WebhookOrigin`, in group 0
+    WebhookOrigin = 51,
+    /// name → `WebhookProgress`, in shards
+    WebhookProgress = 52,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 33] = [
+    pub const ALL: [Table; 35] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -115,6 +119,8 @@ impl Table {
         Table::Pickup,
         Table::Event,
         Table::EventConsumer,
+        Table::WebhookOrigin,
+        Table::WebhookProgress,
     ];
 
     /// Returns the table with this on-disk number.

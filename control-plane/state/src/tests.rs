@@ -44,6 +44,7 @@ mod tls_reports;
 mod traffic;
 mod walk;
 mod warm_up;
+mod webhooks;
 
 const SHARD: GroupId = GroupId(1);
 

@@ -55,12 +55,17 @@ fn mail(event: &v1::Event) -> Value {
         tags.remove(name);
         tags.extend((!value.is_empty()).then(|| (name, vec![value.as_str()])));
     }
+    // The application knows the sender that it gave, and not one that a Flow rule put in its place.
+    let source = match mail.original_sender.as_str() {
+        "" => mail.sender.as_str(),
+        original => original,
+    };
     // Only a test event has no id.
     let id = MessageId::from_slice(&event.id);
     json!({
         "timestamp": timestamp(mail.accepted_at_ms),
         "messageId": id.map_or_else(|_| "test".to_owned(), |id| id.to_string()),
-        "source": mail.sender,
+        "source": source,
         "destination": event.recipients,
         "headersTruncated": true,
         "headers": headers,

@@ -18,16 +18,11 @@ use sealane_records::v1::{self, event::Kind as EventKind};
 const MAX_NAME_BYTES: usize = 64;
 /// Maximum number of entries in `submitters`, which every event is compared with.
 const MAX_SUBMITTERS: usize = 1000;
-/// The values of `events`.
-const EVENTS: [(&str, EventKind); 7] = [
-    ("accepted", EventKind::Accepted),
-    ("delivered", EventKind::Delivered),
-    ("delayed", EventKind::Delayed),
-    ("bounced", EventKind::Bounced),
-    ("complained", EventKind::Complained),
-    ("suppressed", EventKind::Suppressed),
-    ("deleted", EventKind::Deleted),
-];
+
+/// Returns the values of `events`.
+fn event_words() -> [(&'static str, EventKind); 7] {
+    EventKind::OUTCOMES.map(|kind| (kind.word(), kind))
+}
 
 /// Validates a document. No error quotes the URL or a secret.
 pub(crate) fn check(x: &v1::WebhookDocument) -> Result<(), FieldError> {
@@ -39,7 +34,11 @@ pub(crate) fn check(x: &v1::WebhookDocument) -> Result<(), FieldError> {
     }
     x.url.parse::<WebhookUrl>().or_else(|e| err("url", e))?;
     secrets::check(x)?;
-    let is_known = |given: &&String| EVENTS.iter().any(|(name, _)| *name == given.as_str());
+    let is_known = |given: &&String| {
+        event_words()
+            .iter()
+            .any(|(word, _)| *word == given.as_str())
+    };
     if let Some(unknown) = x.events.iter().find(|given| !is_known(given)) {
         return err("events", format!("{unknown:?} is unknown"));
     }
@@ -53,13 +52,14 @@ pub(crate) fn check(x: &v1::WebhookDocument) -> Result<(), FieldError> {
     Ok(())
 }
 
-/// Whether an event passes the filters `events` and `submitters` of a webhook.
+/// Whether an event passes the filters `events` and `submitters` of a webhook. Events about the
+/// copies that Flow rules add never do, because the sender must not learn of them.
 pub fn webhook_wants(webhook: &v1::WebhookDocument, event: &v1::Event) -> bool {
-    let Some((name, _)) = EVENTS.iter().find(|(_, kind)| *kind == event.kind()) else {
-        return false;
-    };
     let submitter = event.mail.as_ref().map_or("", |mail| &mail.submitter);
-    allows(&webhook.events, name) && allows(&webhook.submitters, submitter)
+    event.kind() != EventKind::Unspecified
+        && !event.copies
+        && allows(&webhook.events, event.kind().word())
+        && allows(&webhook.submitters, submitter)
 }
 
 /// Whether a filter lets `value` through. An empty filter lets everything through.

@@ -41,4 +41,5 @@ mod telemetry;
 mod tour;
 mod unknown_outcome;
 mod upgrade;
+mod webhooks;
 mod zones;

@@ -57,6 +57,10 @@ pub(super) const LIMITS: &[(&str, Limited)] = &[
     ("/sealane.v1.Policy/History", Denied),
     ("/sealane.v1.Policy/GetRevision", Denied),
     ("/sealane.v1.Policy/Rollback", Denied),
+    // A webhook is a policy document, and may report the mail of every team.
+    ("/sealane.v1.Webhooks/ListWebhooks", Denied),
+    ("/sealane.v1.Webhooks/TestWebhook", Denied),
+    ("/sealane.v1.ClusterAdmin/ListWebhooks", Denied),
     // Backups, keys and identities.
     ("/sealane.v1.Backup/Export", Denied),
     ("/sealane.v1.Backup/RestoreCluster", Denied),

@@ -5,6 +5,7 @@ use crate::{
     records::put,
     step::{ApplyContext, Effect, audit, refused},
     tables::{Table, TableError, WriteTables},
+    webhooks,
 };
 use prost::Message;
 use sealane_records::v1::{self, command_reply::Result as Answer, document::Kind};
@@ -79,6 +80,9 @@ pub(crate) fn apply_policy<T: WriteTables>(
             Some(_) => {}
         }
     }
+    if let Some(refusal) = webhooks::refuse_excess(s.tables, &seen, &o.remove)? {
+        return Ok(refusal);
+    }
     let mut reply = v1::PolicyApplyReply::default();
     let mut replaced = Replaced::default();
     for d in &o.documents {
@@ -111,6 +115,11 @@ pub(crate) fn apply_policy<T: WriteTables>(
     if changed {
         s.tables
             .put(Table::Policy, b"", &reply.revision.to_be_bytes());
+        let origin = v1::WebhookOrigin {
+            revision: reply.revision,
+            at_ms: s.now,
+        };
+        webhooks::record_origins(s.tables, origin, &reply.created, &reply.removed);
         let describe = |keys: &[String]| named(s, keys, || format!("{keys:?}"));
         let mut what = format!(
             "created {}, updated {}, removed {}",

@@ -21,7 +21,8 @@ fn sample(kind: Kind) -> v1::Event {
         id: message_id().as_bytes().to_vec().into(),
         mail: Some(v1::EventMail {
             submitter: "shop".into(),
-            sender: "news@shop.example".into(),
+            sender: "rewritten@shop.example".into(),
+            original_sender: "news@shop.example".into(),
             message_id: "1@shop.example".into(),
             accepted_at_ms: 1_250,
             labels: Some(Box::new(v1::MessageLabels {
@@ -29,7 +30,6 @@ fn sample(kind: Kind) -> v1::Event {
                 configuration_set: "news".into(),
                 fields: vec![label("X-Metadata", "{\"order\":\"\u{e4}\"}")],
             })),
-            ..Default::default()
         }),
         recipients: vec!["ann@b.example".into()],
         ..Default::default()

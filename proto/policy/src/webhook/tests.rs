@@ -166,6 +166,11 @@ fn an_event_has_to_pass_both_filters() {
         };
         let wants = |documents: &[v1::Document]| webhook_wants(webhook(documents), &event);
         assert_eq!((wants(&filtered), wants(&unfiltered)), expected);
+        let copy = v1::Event {
+            copies: true,
+            ..event
+        };
+        assert!(!webhook_wants(webhook(&unfiltered), &copy));
     }
 }
 

@@ -1,5 +1,5 @@
 //! The YAML form of a Webhook document.
-use super::{EVENTS, url};
+use super::{event_words, url};
 use crate::{
     content::{name_of, parse_keyword},
     words::{Word, Words},
@@ -58,7 +58,7 @@ impl YamlWebhook {
         let mut events = filter("events", self.events)?;
         for event in &mut events {
             event.make_ascii_lowercase();
-            parse_keyword("events", event, EVENTS)?;
+            parse_keyword("events", event, event_words())?;
         }
         let format = match self.format {
             Some(Word(word)) => parse_keyword("format", &word.to_ascii_lowercase(), FORMATS)?,

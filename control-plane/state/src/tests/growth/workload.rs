@@ -29,6 +29,15 @@ pub(super) struct Counts {
     pub(super) key_rotations: u64,
 }
 
+fn webhook() -> v1::Document {
+    let webhook = v1::WebhookDocument {
+        name: "app".into(),
+        ..Default::default()
+    };
+    let kind = Some(v1::document::Kind::Webhook(webhook));
+    v1::Document { kind }
+}
+
 pub(super) struct Workload {
     pub(super) groups: Groups,
     pub(super) counts: Counts,
@@ -352,12 +361,20 @@ impl Workload {
             };
             let kind = Some(v1::document::Kind::Domain(domain));
             self.audited(Op::ApplyPolicy(v1::ApplyPolicyOp {
-                documents: vec![v1::Document { kind }],
+                documents: vec![v1::Document { kind }, webhook()],
                 actor: actor(),
                 note: Some(v1::PolicyNote::default()),
                 ..Default::default()
             }));
         }
+        let progress = v1::RecordWebhookProgressOp {
+            name: "app".into(),
+            progress: Some(v1::WebhookProgress {
+                position: u64::MAX,
+                ..Default::default()
+            }),
+        };
+        self.groups.commit(1, Op::RecordWebhookProgress(progress));
         let through = u64::MAX;
         self.audited(Op::ErasePolicySecrets(v1::ErasePolicySecretsOp { through }));
         for (destination, reason) in [(String::new(), ""), (self.new_name(), "maintenance")] {

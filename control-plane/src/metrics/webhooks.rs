@@ -1,0 +1,112 @@
+//! The metrics of webhooks. The values of the label `webhook` are names from the policy.
+use prometheus_client::{
+    encoding::EncodeLabelSet,
+    metrics::{counter::Counter, family::Family, gauge::Gauge},
+    registry::Registry,
+};
+use sealane_webhook::Outcome;
+
+const DELIVERED: &str = "delivered";
+const REFUSED: &str = "refused";
+const UNAVAILABLE: &str = "unavailable";
+const OUTCOMES: [&str; 3] = [DELIVERED, REFUSED, UNAVAILABLE];
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct WebhookLabel {
+    webhook: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct AttemptLabels {
+    webhook: String,
+    outcome: &'static str,
+}
+
+fn label(webhook: &str) -> WebhookLabel {
+    let webhook = webhook.to_owned();
+    WebhookLabel { webhook }
+}
+
+fn attempt_labels(webhook: &str, outcome: &'static str) -> AttemptLabels {
+    let webhook = webhook.to_owned();
+    AttemptLabels { webhook, outcome }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct WebhookMetrics {
+    attempts: Family<AttemptLabels, Counter>,
+    lost: Family<WebhookLabel, Counter>,
+    backlog: Family<WebhookLabel, Gauge>,
+    oldest_seconds: Family<WebhookLabel, Gauge>,
+}
+
+impl WebhookMetrics {
+    pub(super) fn register(&self, registry: &mut Registry) {
+        registry.register(
+            "webhook_attempts",
+            "Attempts to post an event to a webhook, by outcome",
+            self.attempts.clone(),
+        );
+        registry.register(
+            "webhook_lost_events",
+            "Events that were given up, or left the log before they reached the webhook",
+            self.lost.clone(),
+        );
+        registry.register(
+            "webhook_backlog",
+            "Events that wait for a webhook, in shards that this node leads",
+            self.backlog.clone(),
+        );
+        registry.register(
+            "webhook_oldest_age_seconds",
+            "Age of the oldest of them; 0: there is none",
+            self.oldest_seconds.clone(),
+        );
+    }
+
+    /// Creates the counters of a webhook at zero, so that an alert notices their first increase.
+    pub(crate) fn add(&self, webhook: &str) {
+        for outcome in OUTCOMES {
+            let labels = attempt_labels(webhook, outcome);
+            self.attempts.get_or_create(&labels).inc_by(0);
+        }
+        self.lost.get_or_create(&label(webhook)).inc_by(0);
+    }
+
+    /// Removes all series of a webhook. Senders that are still stopping do not bring them back.
+    pub(crate) fn remove(&self, webhook: &str) {
+        for outcome in OUTCOMES {
+            self.attempts.remove(&attempt_labels(webhook, outcome));
+        }
+        let label = label(webhook);
+        self.lost.remove(&label);
+        self.backlog.remove(&label);
+        self.oldest_seconds.remove(&label);
+    }
+
+    pub(crate) fn attempt(&self, webhook: &str, outcome: &Outcome) {
+        let outcome = match outcome {
+            Outcome::Delivered => DELIVERED,
+            Outcome::Refused(_) => REFUSED,
+            Outcome::Unavailable(_) => UNAVAILABLE,
+            Outcome::Skipped | Outcome::Overtaken => return,
+        };
+        if let Some(counter) = self.attempts.get(&attempt_labels(webhook, outcome)) {
+            counter.inc();
+        }
+    }
+
+    pub(crate) fn lost(&self, webhook: &str, events: u64) {
+        if let Some(counter) = self.lost.get(&label(webhook)) {
+            counter.inc_by(events);
+        }
+    }
+
+    pub(crate) fn backlog(&self, webhook: &str, events: u64, oldest_age_ms: u64) {
+        let label = label(webhook);
+        let number = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
+        self.backlog.get_or_create(&label).set(number(events));
+        let seconds = number(oldest_age_ms / 1000);
+        self.oldest_seconds.get_or_create(&label).set(seconds);
+    }
+}
