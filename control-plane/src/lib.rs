@@ -32,4 +32,5 @@ mod revocations;
 pub mod salvage;
 mod search;
 mod service;
+mod suppression;
 mod volume;

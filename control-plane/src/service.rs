@@ -20,6 +20,7 @@ pub(crate) mod policy;
 pub(crate) mod queue;
 pub(crate) mod restore;
 pub(crate) mod search;
+pub(crate) mod suppressions;
 mod target;
 pub(crate) mod throttle;
 pub(crate) mod transport;

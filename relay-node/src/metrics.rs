@@ -37,6 +37,8 @@ pub enum Refusal {
     Sender,
     /// The recipient is not served or not allowed.
     Recipient,
+    /// The recipient is on the submitter's suppression list.
+    Suppressed,
     /// An Access rule refused the mail, or the sender's domain does not exist.
     Access,
     /// The content is not acceptable, for example because of bare line endings or too many hops.
@@ -70,6 +72,7 @@ impl Refusal {
             Refusal::Plaintext => "plaintext",
             Refusal::Sender => "sender",
             Refusal::Recipient => "recipient",
+            Refusal::Suppressed => "suppressed",
             Refusal::Access => "access",
             Refusal::Content => "content",
             Refusal::Size => "size",

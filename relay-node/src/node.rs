@@ -23,7 +23,7 @@ use anyhow::Context;
 use prometheus_client::registry::Registry;
 use sealane_client::{
     AcmeClient, DeliverClient, Members, PolicyWatch, RefusalClient, RevokedNodesWatch, ShareClient,
-    SubmitClient, ThrottleClient, TraceKeyWatch, TransportClient, mtls,
+    SubmitClient, SuppressionClient, ThrottleClient, TraceKeyWatch, TransportClient, mtls,
 };
 use sealane_directory::{Directories, DirectoryMetrics};
 use sealane_policy::PolicySnapshot;
@@ -155,6 +155,7 @@ async fn serve(
     };
     let transport = TransportClient::new(members.clone());
     let refusals = RefusalClient::new(members.clone());
+    let suppressions = SuppressionClient::new(members.clone());
     let policies = StsPolicyCache::new(members.clone());
     let web = WebClient::new(roots.clone(), guard, HTTPS);
     let sts = || Arc::new(StsPolicies::new(web.clone(), Arc::new(policies)));
@@ -260,6 +261,7 @@ async fn serve(
     .signing(trace_key)
     .resolving(resolver)
     .throttling(throttle)
+    .suppressing(suppressions)
     .calling_out(call_outs)
     .consulting(directories)
     .inspecting(inspector)

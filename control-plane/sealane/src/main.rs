@@ -41,6 +41,7 @@ mod restore;
 mod roles;
 mod setup;
 mod show;
+mod suppression;
 mod tls_learn;
 mod tls_refused;
 mod tls_report;
@@ -182,6 +183,9 @@ enum Command {
     /// Manage the policy: served domains, submitters and destinations.
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
+    /// Manage the addresses to which a submitter's mail is refused after a bounce or a complaint.
+    #[command(subcommand)]
+    Suppression(suppression::SuppressionCommand),
     /// Explain how mail would be delivered, and why.
     #[command(subcommand)]
     Explain(explain::ExplainCommand),
@@ -401,6 +405,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Pki(pki::PkiCommand::Revocation(c)) => {
             pki::revocations::run(c, &cli.connection, output).await
         }
+        Command::Suppression(c) => Box::pin(suppression::run(c, &cli.connection, output)).await,
         Command::Encryption(c) => encryption::run(c, &cli.connection, output).await,
         Command::Cluster(ClusterCommand::Status) => {
             show::cluster_status(&cli.connection, output).await

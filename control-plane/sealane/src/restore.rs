@@ -2,8 +2,8 @@
 //!
 //! 1. Verify the whole file.
 //! 2. Record the start in group 0, and open every shard, which checks that it is empty.
-//! 3. Restore the revocations, the holds on destinations, and then the policy, into group 0. From
-//!    here on, the cluster also accepts new mail.
+//! 3. Restore the revocations, the holds on destinations, the suppression lists and then the policy,
+//!    into group 0. From here on, the cluster also accepts new mail.
 //! 4. Restore the messages of all shards concurrently, each shard in id order.
 //! 5. Record the end in group 0.
 //!
@@ -146,6 +146,8 @@ pub(crate) async fn run(
     }
     crate::pki::revocations::restore(connection, &summary.revocations).await?;
     restore_holds(connection, &summary.holds).await?;
+    let archive = Archive::new(summary.file.clone(), summary.catalog.clone());
+    Box::pin(crate::suppression::restore(connection, archive)).await?;
     let policy = v1::RestoreClusterRequest {
         documents: summary.policy.documents.clone(),
         policy_revision: summary.policy.revision,

@@ -8,6 +8,7 @@ use crate::{
     evidence::{Cosigner, batches, outcomes, witnesses},
     members::{leadership, membership, peer_check, quorum, reclaim, report, zone},
     policy_view::expiry,
+    suppression::feed::Feeder,
     volume::{compaction, conversion, disk, erasure, policy_secrets, scrub},
 };
 use tokio_util::sync::CancellationToken;
@@ -30,6 +31,12 @@ pub(super) fn start(
         stop.clone(),
     );
     tasks.spawn("expiry", expiry);
+    let feeder = Feeder {
+        groups: common.groups.clone(),
+        proposer: common.proposer.clone(),
+        policy: common.policy.clone(),
+    };
+    tasks.spawn("suppression", feeder.run(stop.clone()));
     tasks.spawn("search index", common.search.clone().run(stop.clone()));
     let MailPath {
         dispatch,

@@ -14,7 +14,7 @@ use crate::{
         acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc,
         encryption::EncryptionRpc, history::HistoryRpc, large_request::LargeRequestRouter,
         pickup::PickupRpc, pki::PkiRpc, policy::PolicyRpc, queue::QueueRpc, search::SearchRpc,
-        throttle::ThrottleRpc, transport::TransportRpc,
+        suppressions::SuppressionsRpc, throttle::ThrottleRpc, transport::TransportRpc,
     },
 };
 use sealane_admin::{Gateway, access};
@@ -25,7 +25,8 @@ use sealane_wire::v1::{
     encryption_server::EncryptionServer, evidence_server::EvidenceServer,
     history_server::HistoryServer, pickup_server::PickupServer, pki_server::PkiServer,
     policy_server::PolicyServer, queue_server::QueueServer, search_server::SearchServer,
-    throttle_server::ThrottleServer, transport_server::TransportServer,
+    suppressions_server::SuppressionsServer, throttle_server::ThrottleServer,
+    transport_server::TransportServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -161,6 +162,11 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             proposer: proposer.clone(),
             indexes: common.search.clone(),
             history: config.history.clone(),
+        }))
+        .add_service(SuppressionsServer::new(SuppressionsRpc {
+            groups: groups.clone(),
+            proposer: proposer.clone(),
+            policy: policy.clone(),
         }))
         .add_service(ThrottleServer::new(ThrottleRpc {
             groups: groups.clone(),

@@ -55,6 +55,7 @@ pub(super) fn group(
         copy.policy(cipher)?;
         copy.table(Table::Hold)?;
         copy.table(Table::Revocation)?;
+        copy.table(Table::Suppression)?;
     } else {
         copy.mail()?;
     }

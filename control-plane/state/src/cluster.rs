@@ -15,6 +15,7 @@ pub mod policy_secrets;
 mod registry;
 pub mod revocations;
 pub(crate) mod sts;
+pub mod suppressions;
 pub(crate) mod throttle;
 pub(crate) mod tls_refusals;
 pub(crate) mod tls_reports;

@@ -183,6 +183,8 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (77, 2, &ONE),             // answer_offer
     (80, 2, &ONE),             // forget_certified
     (270, 7, &ONE),            // pickup
+    (390, 8, &ONE),            // suppression
+    (391, 8, &ONE),            // record_event
     (81, 2, &ONE),             // publish_checkpoint
     (82, 2, &ONE),             // cosign
     (300, 7, &ONE),            // log_outcomes

@@ -46,13 +46,14 @@ mod tests;
 pub mod traffic;
 
 pub use apply::apply;
+pub use cluster::suppressions;
 pub use cluster::{acme, placement, policy_owners, policy_secrets, revocations};
 pub use queue::{
     fates::DEDUPE_WINDOW_MS,
     history::{look_up as history, tls::Deliveries},
     mail_records,
     notices::MIN_DELAY_DSN_AGE_MS,
-    refusals,
+    refusals, reported,
     steer::DELETED_BY_ADMINISTRATOR,
 };
 pub use step::Effect;

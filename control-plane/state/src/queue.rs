@@ -16,6 +16,7 @@ pub mod mail_records;
 pub(crate) mod message;
 pub(crate) mod notices;
 pub mod refusals;
+pub mod reported;
 pub(crate) mod results;
 pub(crate) mod steer;
 pub(crate) mod sweep;

@@ -77,11 +77,15 @@ pub enum Table {
     Event = 49,
     /// name → `EventConsumerRecord`
     EventConsumer = 50,
+    /// The suppression lists. `cluster/suppressions.rs` lists the keys.
+    Suppression = 56,
+    /// kind of event (u8), id → empty: `queue/reported.rs` has recorded this event
+    Reported = 57,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 33] = [
+    pub const ALL: [Table; 35] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -115,6 +119,8 @@ impl Table {
         Table::Pickup,
         Table::Event,
         Table::EventConsumer,
+        Table::Suppression,
+        Table::Reported,
     ];
 
     /// Returns the table with this on-disk number.

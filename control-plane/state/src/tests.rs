@@ -37,6 +37,7 @@ mod retention;
 mod revocations;
 mod steer;
 mod sts;
+mod suppressions;
 mod sweep;
 mod throttle;
 mod tls_refusals;

@@ -6,7 +6,8 @@
 //! whole body counts, because unsigned text next to a signed part would look signed too.
 //!
 //! Entry points: [`check`] with [`Trust`]; [`sign`], [`encrypt`] and [`decrypt`] for a domain that
-//! wants it. [`Manifest`] and [`timestamp`] serve proofs of delivery.
+//! wants it. [`Manifest`] and [`timestamp`] serve proofs of delivery, and [`report`] reads DSNs and
+//! feedback reports.
 //!
 //! # Why CMS and path validation are written here
 //!
@@ -42,6 +43,7 @@ mod parts;
 mod pem;
 mod protect;
 mod relabelled;
+pub mod report;
 mod revocations;
 mod saved;
 mod smime;

@@ -245,6 +245,11 @@ pub fn explain_message(
                 }
                 out.rule = Some(ruling.rule);
             }
+            if let Some(name) = submitter.filter(|name| policy.suppresses(name)) {
+                let by = source(format!("Submitter/{name}"), "suppress");
+                out.not_asked
+                    .push(format!("the suppression list, for {by}"));
+            }
             if let Some(name) = submitter.filter(|name| policy.checks_authors(name)) {
                 let by = source(format!("Submitter/{name}"), "from");
                 let author = question.author.as_ref();

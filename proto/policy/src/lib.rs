@@ -41,6 +41,7 @@ mod served;
 mod size;
 mod snapshot;
 mod srs;
+mod suppression;
 mod trusted_networks;
 mod warm_up;
 mod words;

@@ -35,6 +35,8 @@ pub struct PolicySnapshot {
     /// The allowed sender addresses, by submitter name.
     senders: BTreeMap<String, Senders>,
     submitter_listeners: SubmitterListeners,
+    /// The names of the submitters with `suppress: true`.
+    pub(crate) suppressing: BTreeSet<String>,
     trusted_networks: TrustedNetworks,
     credentials: Credentials,
     /// Whether every submitter with a password also has a SCRAM verifier.
@@ -124,6 +126,9 @@ impl PolicySnapshot {
             let senders = Senders::new(submitter);
             out.senders.insert(submitter.name.clone(), senders);
             out.submitter_listeners.add(submitter);
+            if submitter.suppress {
+                out.suppressing.insert(submitter.name.clone());
+            }
             out.credentials.add(submitter);
             out.directories.add_submitter(submitter);
             for network in &submitter.networks {

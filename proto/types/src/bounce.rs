@@ -63,7 +63,7 @@ const OTHER_CAUSES: &[&str] = &[
     "no such file",
     "procmail",
     // The text of a template with which receipt rules of Amazon SES bounce any unwanted mail.
-    "5.1.1 mailbox does not exist",
+    "mailbox does not exist",
 ];
 
 /// Whether a remote server's reply says that the recipient's address does not exist, or no longer
@@ -72,7 +72,7 @@ pub fn says_no_such_address(code: u32, enhanced: &str, text: &str) -> bool {
     if !matches!(code, 0 | 500..=599) || text.len() > MAX_TEXT_BYTES {
         return false;
     }
-    let prose = prose(enhanced, text);
+    let prose = prose(text);
     let has_any = |phrases: &[&str]| phrases.iter().any(|phrase| prose.contains(phrase));
     let agrees = match enhanced.parse::<EnhancedStatus>().ok() {
         // RFC 3463 section 3.2: a bad destination mailbox, and one that has moved.
@@ -94,12 +94,11 @@ pub fn names_another_address(text: &str, recipient: &str) -> bool {
     named.clone().next().is_some() && !named.any(|word| word.eq_ignore_ascii_case(recipient))
 }
 
-/// Returns the status and the words of a reply in lower case. It leaves out addresses and URLs,
-/// whose parts could be taken for phrases, and repetitions of the status.
-fn prose(enhanced: &str, text: &str) -> String {
-    let is_prose = |word: &&str| !word.contains('@') && !word.contains("://") && *word != enhanced;
-    let mut words = vec![enhanced];
-    words.extend(text.split_whitespace().filter(is_prose));
+/// Returns the words of a reply in lower case. It leaves out addresses and URLs, whose parts could be
+/// taken for phrases.
+fn prose(text: &str) -> String {
+    let is_prose = |word: &&str| !word.contains('@') && !word.contains("://");
+    let words: Vec<&str> = text.split_whitespace().filter(is_prose).collect();
     words.join(" ").to_ascii_lowercase()
 }
 

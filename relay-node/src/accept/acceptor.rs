@@ -2,14 +2,14 @@
 use super::{
     RefusalLog,
     body::Budget,
-    checks::{Inspector, RecipientVerifier, TrustCache},
+    checks::{Inspector, RecipientVerifier, RefusalPacer, ReportSlots, TrustCache},
     submit::{Handover, Queue},
 };
 use crate::{
     auth::throttle::Throttle, config::RelayNodeConfig, delivery::CalloutClient,
     metrics::IngressMetrics, protection::Protector, resolve::Resolver,
 };
-use sealane_client::{SubmitClient, ThrottleClient};
+use sealane_client::{SubmitClient, SuppressionClient, ThrottleClient};
 use sealane_directory::Directories;
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
@@ -35,6 +35,10 @@ pub struct Acceptor {
     pub(super) checks_sender_domains: bool,
     pub(super) throttle: Arc<Throttle>,
     pub(super) callouts: RecipientVerifier,
+    /// Has the suppression lists, and takes the reports that arrive by mail.
+    pub(super) suppressions: Option<SuppressionClient>,
+    pub(super) refusal_pacer: RefusalPacer,
+    pub(super) report_slots: ReportSlots,
     /// The directories, which logins share with recipients.
     pub(crate) directories: Arc<Directories>,
     pub(crate) refusals: RefusalLog,
@@ -75,6 +79,9 @@ impl Acceptor {
             checks_sender_domains: config.sessions.sender_domains,
             throttle: Arc::default(),
             callouts: RecipientVerifier::default(),
+            suppressions: None,
+            refusal_pacer: RefusalPacer::default(),
+            report_slots: ReportSlots::default(),
             directories: Arc::default(),
             refusals: RefusalLog::default(),
             inspector: Inspector::default(),
@@ -100,6 +107,15 @@ impl Acceptor {
     pub fn throttling(self, cluster: ThrottleClient) -> Self {
         let throttle = Arc::new(Throttle::new(cluster));
         Self { throttle, ..self }
+    }
+
+    /// Consults the cluster's suppression lists, and hands it the reports that arrive by mail.
+    pub(crate) fn suppressing(self, cluster: SuppressionClient) -> Self {
+        let suppressions = Some(cluster);
+        Self {
+            suppressions,
+            ..self
+        }
     }
 
     /// Asks next hops whether recipients exist.

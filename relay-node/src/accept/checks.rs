@@ -23,8 +23,10 @@ mod manifest;
 mod own_results;
 mod queue_space;
 mod relay;
+mod reports;
 mod results;
 mod srs;
+mod suppression;
 mod timing;
 
 pub(super) use callout::RecipientVerifier;
@@ -35,6 +37,8 @@ pub(crate) use flow::text::decode as decode_field_text;
 pub(crate) use inspector::Inspector;
 pub(crate) use relay::listener_role;
 pub(super) use relay::rule as admitting_rule;
+pub(super) use reports::ReportSlots;
+pub(super) use suppression::RefusalPacer;
 pub(crate) use timing::offer as future_release_offer;
 
 use super::{Refused, body::Staged, envelope::Recipient};
@@ -132,6 +136,7 @@ ordered_checks! {
     timing: timing::Timing,
     queue_space: queue_space::QueueSpace,
     access: access::AccessRules,
+    suppression: suppression::SuppressionList,
     // The callout follows the checks above, so that a recipient whom they reject causes no query to
     // the next hop.
     callout: callout::Callout,
@@ -154,6 +159,8 @@ ordered_checks! {
     manifest: manifest::RecordManifest,
     results: results::ResultsField,
     certified_size: certified::CertifiedSize,
+    // This comes last, so that a report which another check refuses causes no event.
+    reports: reports::Reports,
     #[cfg(test)]
     faulty: faulty::Faulty,
 }

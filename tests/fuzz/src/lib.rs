@@ -24,6 +24,7 @@ mod header;
 mod mutator;
 mod parsers;
 mod protected;
+mod report;
 mod samples;
 mod sessions;
 
@@ -133,6 +134,7 @@ const CONTENT: &[Target] = &[
     target("CMS", protected::cms, protected::CMS),
     target("OpenPGP packets", protected::packets, protected::PACKETS),
     target("decrypted content", protected::round_trip, samples::CONTENT),
+    target("DSNs and feedback reports", report::read, report::SAMPLES),
 ];
 
 const REENCODE: &[Target] = &[target("7-bit", parsers::seven_bit, samples::CONTENT)];

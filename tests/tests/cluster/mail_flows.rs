@@ -24,6 +24,7 @@ mod search;
 mod senders;
 mod signed;
 mod srs;
+mod suppression;
 
 use std::process::{Command, Stdio};
 use std::sync::Arc;

@@ -33,6 +33,12 @@ pub(super) const LIMITS: &[(&str, Limited)] = &[
     // A record is deleted whole, also for the other teams whose recipients it names.
     ("/sealane.v1.Search/ForgetAddress", Denied),
     ("/sealane.v1.ClusterAdmin/ForgetAddress", Denied),
+    // A suppression list belongs to one submitter.
+    ("/sealane.v1.Suppressions/ListSuppressions", Filtered),
+    ("/sealane.v1.Suppressions/AddSuppressions", Filtered),
+    ("/sealane.v1.Suppressions/RemoveSuppressions", Filtered),
+    ("/sealane.v1.Suppressions/ForgetSuppressions", Denied),
+    ("/sealane.v1.Suppressions/RestoreSuppressions", Denied),
     // A destination, a route and a TLS partner carry the mail of every team.
     ("/sealane.v1.Admin/HoldDestination", Denied),
     ("/sealane.v1.Admin/ListFailingRoutes", Denied),

@@ -4,9 +4,11 @@ use crate::{
     CallError, Cluster, NODE_TIMEOUT, NodeChannel,
     cluster::{is_transient, within},
 };
-use sealane_wire::v1::{self, search_client::SearchClient};
+use sealane_wire::v1::{
+    self, search_client::SearchClient, suppressions_client::SuppressionsClient,
+};
 use std::time::Duration;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Timeout for one part of a shard. It is long, because the part may take many log entries.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
@@ -31,8 +33,39 @@ impl Cluster {
             outcomes.push((shard, node.address.clone(), Box::pin(forgetting).await));
         }
         let done = replies(&mut survey, outcomes)?;
-        total.gaps = Some(survey.gaps(&[], done.into_keys()));
+        let mut gaps = survey.gaps(&[], done.into_keys());
+        // The lists come last, because until now an event could have added the address to one.
+        match Box::pin(self.forget_suppressions(request)).await {
+            Some(removed) => total.removed += u64::from(removed),
+            None => gaps.missing_shards.insert(0, 0),
+        }
+        total.gaps = Some(gaps);
         Ok(total)
+    }
+
+    /// Removes the address from all suppression lists, and returns the number of its entries. Returns
+    /// `None` if the leader of group 0 has not done so.
+    async fn forget_suppressions(&self, request: &v1::ForgetAddressRequest) -> Option<u32> {
+        for attempt in 0..=MAX_RETRIES {
+            if attempt > 0 {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+            let done = self.ask_first(|channel| {
+                let (mut client, request) = (SuppressionsClient::new(channel), request.clone());
+                async move { client.forget_suppressions(request).await }
+            });
+            match done.await {
+                Ok(done) => return Some(done.changed),
+                Err(CallError::Refused(status)) => {
+                    // A cluster with an older node has no lists, and that node knows no such call.
+                    let is_older =
+                        matches!(status.code(), Code::Unimplemented | Code::PermissionDenied);
+                    return is_older.then_some(0);
+                }
+                Err(CallError::Unreachable(_)) => {}
+            }
+        }
+        None
     }
 
     /// Goes through one shard, and adds what it finds to `total`.

@@ -3,7 +3,7 @@ use crate::{
     evidence::batches,
     queue::{
         fates::{DEDUPE_WINDOW_MS, exists, fate, set_fate},
-        history, refusals,
+        history, refusals, reported,
     },
     records::{clock, decode, put},
     step::ApplyContext,
@@ -30,6 +30,7 @@ pub(crate) fn sweep<T: WriteTables>(
     let proven = sweep_batches(s, &o)?;
     let effective = uploads.saturating_add(fates).saturating_add(history_rows);
     let refused = refusals::sweep(s, before, limit)?;
+    let effective = effective.saturating_add(reported::sweep(s, limit)?);
     let effective = effective.saturating_add(proven).saturating_add(refused);
     Ok(Answer::Counted(v1::Counted {
         effective,

@@ -41,6 +41,7 @@ fn growth(table: Table) -> Growth {
         | Table::Dedupe | Table::History | Table::HistoryIndex | Table::TraceBatch
         | Table::Certified | Table::PolicyHistory | Table::StsPolicy | Table::TlsReport
         | Table::TlsReceived | Table::TlsRefusal | Table::Throttle | Table::WarmUp
+        | Table::Suppression | Table::Reported
         | Table::Revocation | Table::Traffic | Table::Refusal | Table::Pickup
         | Table::Event | Table::EventConsumer
         // As large as the cluster and its policy.

@@ -79,6 +79,7 @@ impl Workload {
                 9 => self.administer(),
                 12 => self.throttle_clients(),
                 13 => self.refuse_mail(),
+                14 => self.suppress(),
                 15 => self.report_tls(),
                 18 => self.deliver_certified(),
                 24 => self.troubled_mail(),
@@ -224,6 +225,27 @@ impl Workload {
             max_records: 20,
         };
         self.groups.commit(1, Op::RecordRefusals(batch));
+    }
+
+    /// Records a complaint, lists its address and another, and removes the first one again.
+    fn suppress(&mut self) {
+        use v1::{event::Kind, suppression::Reason, suppression_op::Change};
+        let (id, _) = self.groups.new_message(1);
+        let complaint = suppressions::report(id, Kind::Complained);
+        self.groups.commit(1, complaint);
+        let new = format!("ann@{}", self.new_name());
+        let list = |address: &str| v1::SuppressionEntries {
+            entries: vec![suppressions::entry("shop", address, Reason::Complaint)],
+        };
+        for change in [
+            Change::Add(list(&new)),
+            Change::Add(list("bob@b.example")),
+            Change::Remove(list(&new)),
+        ] {
+            let (change, actor) = (Some(change), String::new());
+            let op = v1::SuppressionOp { change, actor };
+            self.groups.commit(0, Op::Suppression(op));
+        }
     }
 
     fn throttle_clients(&mut self) {
