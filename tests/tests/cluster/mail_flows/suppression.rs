@@ -131,7 +131,9 @@ async fn only_unknown_addresses_and_proven_reports_are_suppressed_also_after_a_f
 
     ensure!(submit(&cluster, SHOP, "gone@far.example").await?.code == 250);
     let late = delivered(&cluster, &["late@far.example"]).await?;
-    bounce_late(&cluster, "late@far.example", &late).await?;
+    for _ in 0..2 {
+        bounce_late(&cluster, "late@far.example", &late).await?;
+    }
     let spam = delivered(&cluster, &["annoyed@far.example"]).await?;
     let complaint = "Feedback-Type: abuse\r\nVersion: 1\r\n";
     report(&cluster, "feedback-report", complaint, &spam).await?;
@@ -162,6 +164,15 @@ async fn only_unknown_addresses_and_proven_reports_are_suppressed_also_after_a_f
     let remove = ["suppression", "remove", SHOP, "<Annoyed@far.example>"];
     ensure!(cluster.admin_json(&remove).await?["removed"] == 1);
     ensure!(submit(&cluster, SHOP, annoyed).await?.code == 250);
+    for (kind, to) in [
+        ("bounced", "late@far.example"),
+        ("complained", annoyed),
+        ("suppressed", annoyed),
+    ] {
+        // The output is one JSON document only if there is exactly one such event.
+        let events = ["events", "--type", kind, "--to", to];
+        wait::until(kind, TIMEOUT, || cluster.admin_json(&events)).await?;
+    }
     cluster.pass()
 }
 
