@@ -81,11 +81,15 @@ pub enum Table {
     WebhookOrigin = 51,
     /// name → `WebhookProgress`, in shards
     WebhookProgress = 52,
+    /// The suppression lists. `cluster/suppressions.rs` lists the keys.
+    Suppression = 56,
+    /// kind of event (u8), id → empty: `queue/reported.rs` has recorded this event
+    Reported = 57,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 35] = [
+    pub const ALL: [Table; 37] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -121,6 +125,8 @@ impl Table {
         Table::EventConsumer,
         Table::WebhookOrigin,
         Table::WebhookProgress,
+        Table::Suppression,
+        Table::Reported,
     ];
 
     /// Returns the table with this on-disk number.

@@ -187,7 +187,7 @@ fn explain_names_the_webhooks_of_a_submitter_and_lint_a_misspelt_one() {
         Some("Webhook/other: submitters: there is no Submitter \"shob\"")
     );
     let policy = PolicySnapshot::new(1, documents).unwrap();
-    assert!(policy.has_webhooks() && !PolicySnapshot::default().has_webhooks());
+    assert!(policy.reads_reports() && !PolicySnapshot::default().reads_reports());
     let question = Question {
         from: ReversePath::parse("ann@a.example").unwrap(),
         author: None,
