@@ -45,18 +45,25 @@ pub(crate) struct PolicyRpc {
 
 type Sets = Pin<Box<dyn Stream<Item = Result<v1::PolicySet, Status>> + Send>>;
 
-/// Returns a stream of the current policy and each later revision. Private keys are included only
-/// for relays, and the secrets of webhooks for nobody.
+/// Returns a document as a watcher gets it, if it does. Private keys are included only for relays,
+/// and the secrets of webhooks for nobody.
+fn watched(
+    mut document: v1::Document,
+    for_relay: bool,
+    knows_webhooks: bool,
+) -> Option<v1::Document> {
+    let is_webhook = matches!(document.kind, Some(v1::document::Kind::Webhook(_)));
+    if !for_relay || is_webhook {
+        hide_private_keys(&mut document);
+    }
+    (knows_webhooks || !is_webhook).then_some(document)
+}
+
+/// Returns a stream of the current policy and each later revision.
 fn sets(view: &PolicyView, request: &v1::PolicyWatchRequest, for_relay: bool) -> Sets {
     let sets = WatchStream::new(view.subscribe());
     let knows_webhooks = request.webhooks;
-    let shown = move |mut document: v1::Document| {
-        let is_webhook = matches!(document.kind, Some(v1::document::Kind::Webhook(_)));
-        if !for_relay || is_webhook {
-            hide_private_keys(&mut document);
-        }
-        (knows_webhooks || !is_webhook).then_some(document)
-    };
+    let shown = move |document: v1::Document| watched(document, for_relay, knows_webhooks);
     if request.pieces {
         let pieces = move |r: PolicyRevision| {
             let documents = r.documents().filter_map(shown);
@@ -384,5 +391,17 @@ mod tests {
         // Another change was committed in between.
         assert_eq!(list_changes(9, 7), 0);
         assert_eq!(list_changes(7, 7), 0, "nothing was changed");
+    }
+
+    #[test]
+    fn no_relay_gets_the_secret_of_a_webhook_and_an_older_one_not_the_document() {
+        let with_secret = |secret: &str| v1::Document {
+            kind: Some(v1::document::Kind::Webhook(v1::WebhookDocument {
+                secret: secret.to_owned(),
+                ..Default::default()
+            })),
+        };
+        assert_eq!(watched(with_secret("s"), true, true), Some(with_secret("")));
+        assert_eq!(watched(with_secret("s"), true, false), None);
     }
 }
