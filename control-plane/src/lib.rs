@@ -32,4 +32,6 @@ mod revocations;
 pub mod salvage;
 mod search;
 mod service;
+mod suppression;
 mod volume;
+mod webhooks;

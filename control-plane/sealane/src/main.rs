@@ -42,10 +42,12 @@ mod restore;
 mod roles;
 mod setup;
 mod show;
+mod suppression;
 mod tls_learn;
 mod tls_refused;
 mod tls_report;
 mod trace;
+mod webhook;
 mod x509;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -183,6 +185,9 @@ enum Command {
     /// Manage the policy: served domains, submitters and destinations.
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
+    /// Manage the addresses to which a submitter's mail is refused after a bounce or a complaint.
+    #[command(subcommand)]
+    Suppression(suppression::SuppressionCommand),
     /// Explain how mail would be delivered, and why.
     #[command(subcommand)]
     Explain(explain::ExplainCommand),
@@ -192,6 +197,9 @@ enum Command {
     /// Manage the keys with which programs send through the HTTP API.
     #[command(subcommand)]
     ApiKey(api_key::ApiKeyCommand),
+    /// Show whether events reach the webhooks, or send a test event.
+    #[command(subcommand)]
+    Webhook(webhook::WebhookCommand),
     /// Print the DNS records to publish.
     #[command(subcommand)]
     Dns(dns::DnsCommand),
@@ -405,6 +413,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Pki(pki::PkiCommand::Revocation(c)) => {
             pki::revocations::run(c, &cli.connection, output).await
         }
+        Command::Suppression(c) => Box::pin(suppression::run(c, &cli.connection, output)).await,
         Command::Encryption(c) => encryption::run(c, &cli.connection, output).await,
         Command::Cluster(ClusterCommand::Status) => {
             show::cluster_status(&cli.connection, output).await
@@ -444,6 +453,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         }
         Command::Queue(c) => queue::run(c, &cli.connection, output).await,
         Command::Dns(c) => Box::pin(dns::run(c, &cli.connection, chosen)).await,
+        Command::Webhook(c) => Box::pin(webhook::run(c, &cli.connection, output)).await,
         Command::Certificate(c) => Box::pin(certificate::run(c, &cli.connection, output)).await,
         Command::Message(message::MessageCommand::List(args))
             if cli.output == Some(Format::Csv) =>

@@ -6,6 +6,7 @@ use crate::{
         tls_reports, warm_up,
     },
     cluster_version,
+    events::{self, EventWriter},
     evidence::{
         batches, certified, checkpoints, keys, logged_batches, outcomes, pickup, timestamps,
     },
@@ -14,10 +15,11 @@ use crate::{
         body, forget, hold, idempotency, leases, message, notices, refusals, results, steer, sweep,
     },
     records::{clock, put},
-    restore,
+    reported, restore,
     step::{ApplyContext, Effect, HandlerResult, audit, refused},
+    suppressions,
     tables::{Table, TableError, WriteTables},
-    traffic,
+    traffic, webhooks,
 };
 use prost::Message;
 use sealane_mutants::mutant;
@@ -55,6 +57,7 @@ pub fn apply(
             if !mail {
                 cluster_version::reach(tables, cluster_version::needed_by(header))?;
                 traffic::enable(tables)?;
+                events::enable(tables, group)?;
             }
             let advanced = advance_clock(tables, group, now_ms, witness(&op))?;
             let latest = advanced.now_ms;
@@ -73,8 +76,10 @@ pub fn apply(
                 effects,
                 traffic: v1::TrafficBucket::default(),
                 outcomes: advanced.logs_outcomes.then(Vec::new),
+                events: advanced.events.map(EventWriter::new),
             };
             let result = run(&mut step, op)?;
+            events::store(&mut step)?;
             traffic::store(&mut step)?;
             outcomes::add_to_batch(&mut step)?;
             result
@@ -192,10 +197,13 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::AnswerOffer(o) if meta => without_body(certified::answer(s, o)?),
         Op::ForgetCertified(o) if meta => without_body(certified::forget(s, o.before_ms)?),
         Op::Pickup(o) if meta => without_body(pickup::apply(s, &o)?),
+        Op::Suppression(o) if meta => without_body(suppressions::apply(s, o)?),
         Op::PublishCheckpoint(o) if meta => without_body(checkpoints::publish(s, &o.origin)?),
         Op::Cosign(o) if meta => without_body(checkpoints::cosign(s, o)?),
         Op::AddTimestamp(o) if meta => without_body(timestamps::add(s, o)?),
         Op::LogOutcomes(o) if !meta => without_body(outcomes::switch(s, &o)?),
+        Op::RecordWebhookProgress(o) if !meta => without_body(webhooks::record_progress(s, o)?),
+        Op::RemoveWebhookProgress(o) if !meta => without_body(webhooks::remove_progress(s, &o)?),
         Op::CloseTraceBatch(_) if !meta => without_body(batches::close(s)?),
         Op::Enqueue(o) if !meta => message::enqueue(s, o),
         Op::Chunk(o) if !meta => body::chunk(s, o),
@@ -212,7 +220,11 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::Steer(o) if !meta => without_body(steer::steer(s, o)?),
         Op::ReturnRecipients(o) if !meta => steer::return_recipients(s, o),
         Op::RecordRefusals(o) if !meta => without_body(refusals::record(s, o)?),
+        Op::RecordEvent(o) if !meta => without_body(reported::record(s, o)?),
         Op::ForgetRecords(o) if !meta => without_body(forget::forget(s, o)?),
+        Op::SweepEvents(o) if !meta => without_body(events::sweep(s, o)?),
+        Op::MoveEventConsumer(o) if !meta => without_body(events::move_consumer(s, &o)?),
+        Op::ForgetEvents(o) if !meta => without_body(events::forget(s, &o)?),
         Op::Release(o) if !meta => without_body(leases::release(s, o)?),
         Op::Restore(o) if !meta => restore::shard(s, o),
         Op::Sweep(o) if !meta => without_body(sweep::sweep(s, o)?),

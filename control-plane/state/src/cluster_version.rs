@@ -184,9 +184,13 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (77, 2, &ONE),             // answer_offer
     (80, 2, &ONE),             // forget_certified
     (270, 7, &ONE),            // pickup
+    (390, 8, &ONE),            // suppression
+    (391, 8, &ONE),            // record_event
     (81, 2, &ONE),             // publish_checkpoint
     (82, 2, &ONE),             // cosign
     (300, 7, &ONE),            // log_outcomes
+    (360, 8, &ONE),            // record_webhook_progress
+    (361, 8, &ONE),            // remove_webhook_progress
     (301, 7, &ONE),            // add_timestamp
     (83, 4, &ONE),             // record_cluster_version
     (84, 4, &ONE),             // forget_trace_batches
@@ -196,6 +200,9 @@ static COMMAND: &[(u32, u32, &V1Schema)] = &[
     (200, 6, &ONE),            // acme
     (220, 7, &ONE),            // record_refusals
     (221, 7, &ONE),            // forget_records
+    (350, 8, &ONE),            // sweep_events
+    (351, 8, &ONE),            // move_event_consumer
+    (352, 8, &ONE),            // forget_events
 ];
 
 /// Returns the field numbers in `COMMAND`.

@@ -18,6 +18,8 @@
 //!  evidence/           signed traces: keys and log in group 0, batches in shards
 //!  queue/    cluster/  shards: messages, leases, results │ group 0: policy, nodes, placement
 //!  traffic             the counts of mail over the last day
+//!  webhooks            when each webhook was created, and its progress in a shard's events
+//!  events/             the event log of a shard
 //!  queries   step      read-only access to the state │ the context shared by all commands
 //!  cluster_version     the cluster version that each command needs
 //!  records             keys and typed records
@@ -31,6 +33,7 @@
 mod apply;
 mod cluster;
 pub mod cluster_version;
+pub mod events;
 pub mod evidence;
 pub mod queries;
 mod queue;
@@ -42,15 +45,17 @@ mod tables;
 #[allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 mod tests;
 pub mod traffic;
+pub mod webhooks;
 
 pub use apply::apply;
+pub use cluster::suppressions;
 pub use cluster::{acme, placement, policy_owners, policy_secrets, revocations};
 pub use queue::{
     fates::DEDUPE_WINDOW_MS,
     history::{look_up as history, tls::Deliveries},
     idempotency, mail_records,
     notices::MIN_DELAY_DSN_AGE_MS,
-    refusals,
+    refusals, reported,
     steer::DELETED_BY_ADMINISTRATOR,
 };
 pub use step::Effect;

@@ -77,11 +77,23 @@ pub enum Table {
     Idempotency = 47,
     /// message id → digest of its idempotency key; empty key → the id at which the sweep resumes
     IdempotencyIndex = 48,
+    /// sequence number of the row's last event (u64 BE), the group's time (u64 BE) → `EventRow`
+    Event = 49,
+    /// name → `EventConsumerRecord`
+    EventConsumer = 50,
+    /// name → `WebhookOrigin`, in group 0
+    WebhookOrigin = 51,
+    /// name → `WebhookProgress`, in shards
+    WebhookProgress = 52,
+    /// The suppression lists. `cluster/suppressions.rs` lists the keys.
+    Suppression = 56,
+    /// kind of event (u8), id → empty: `queue/reported.rs` has recorded this event
+    Reported = 57,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 33] = [
+    pub const ALL: [Table; 39] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -115,6 +127,12 @@ impl Table {
         Table::Pickup,
         Table::Idempotency,
         Table::IdempotencyIndex,
+        Table::Event,
+        Table::EventConsumer,
+        Table::WebhookOrigin,
+        Table::WebhookProgress,
+        Table::Suppression,
+        Table::Reported,
     ];
 
     /// Returns the table with this on-disk number.

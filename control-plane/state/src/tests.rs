@@ -38,6 +38,7 @@ mod retention;
 mod revocations;
 mod steer;
 mod sts;
+mod suppressions;
 mod sweep;
 mod throttle;
 mod tls_refusals;
@@ -45,6 +46,7 @@ mod tls_reports;
 mod traffic;
 mod walk;
 mod warm_up;
+mod webhooks;
 
 const SHARD: GroupId = GroupId(1);
 

@@ -13,6 +13,7 @@ mod route;
 mod secrets;
 #[cfg(test)]
 mod tests;
+mod webhook;
 
 pub use redaction::{redacted_refusal, refused_document};
 
@@ -235,6 +236,7 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
             "{label}: password: a RelayPolicy takes no password: everybody who may read it would have it. Name a Secret with passwordVerifierSecretRef"
         ));
     }
+    webhook::check(&label, d)?;
     let mut rest = Value::Object(d.rest.clone().into_iter().collect());
     api_keys::check_references(&label, &rest)?;
     directory::resolve_bind(&label, &mut rest, verifiers)?;
@@ -311,7 +313,7 @@ fn without_secrets(d: &v1::Document) -> (v1::Document, bool) {
         }
         return (d, true);
     }
-    if sealane_policy::lists_api_keys(&d) {
+    if sealane_policy::lists_api_keys(&d) || matches!(d.kind, Some(Kind::Webhook(_))) {
         sealane_policy::hide_private_keys(&mut d);
         return (d, true);
     }

@@ -87,6 +87,9 @@ pub struct Explanation {
     pub bulk: Option<Source>,
     /// The Flow rules that act on the message, in their order.
     pub flow: Vec<FlowStep>,
+    /// The webhooks that get events about the message, as "Webhook/name".
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub webhooks: Vec<String>,
     /// One delivery for each mailbox that the recipient expands to, and for each copy.
     pub deliveries: Vec<Delivery>,
 }
@@ -188,6 +191,7 @@ pub fn explain_message(
         proof_manifest: None,
         bulk: None,
         flow: Vec::new(),
+        webhooks: Vec::new(),
         deliveries: Vec::new(),
     };
     let refused = |out: Explanation, reply: &Reply, by, because| Explanation {
@@ -254,6 +258,11 @@ pub fn explain_message(
                 }
                 out.rule = Some(ruling.rule);
             }
+            if let Some(name) = submitter.filter(|name| policy.suppresses(name)) {
+                let by = source(format!("Submitter/{name}"), "suppress");
+                out.not_asked
+                    .push(format!("the suppression list, for {by}"));
+            }
             if let Some(name) = submitter.filter(|name| policy.checks_authors(name)) {
                 let by = source(format!("Submitter/{name}"), "from");
                 let author = question.author.as_ref();
@@ -275,6 +284,7 @@ pub fn explain_message(
                 policy.way(mailbox, (*mailbox != taken.named).then(alias))
             });
             out.deliveries = ways.collect();
+            out.webhooks = crate::webhook::explain(policy, submitter);
             flow::explain(policy, question, &facts, message, &taken, &mut out);
             addresses::add_srs(policy, question, submitter, &taken, &mut out);
             providers::explain(policy, submitter, &mut out);

@@ -20,6 +20,7 @@ pub(crate) fn route(document: &v1::Document) -> Option<&v1::Route> {
         | Kind::Protection(_)
         | Kind::Flow(_)
         | Kind::Directory(_)
+        | Kind::Webhook(_)
         | Kind::Access(_) => None,
     }
 }
@@ -34,17 +35,20 @@ fn route_mut(document: &mut v1::Document) -> Option<&mut v1::Route> {
         | Kind::Protection(_)
         | Kind::Flow(_)
         | Kind::Directory(_)
+        | Kind::Webhook(_)
         | Kind::Access(_) => None,
     }
 }
 
 /// Removes the DKIM keys, the Protection keys, the SRS secret and the secrets of API keys from a
-/// document. Only relays need them.
+/// document, which only relays need, and the secrets of a Webhook, which only the control plane
+/// needs.
 pub fn hide_private_keys(document: &mut v1::Document) {
     crate::srs::hide_secret(document);
     crate::api_keys::hide_secrets(document);
     hide_dkim_keys(document);
     hide_key(document);
+    crate::webhook::hide_secrets(document);
 }
 
 /// Removes the secrets of routes, and SCRAM verifiers, which allow faster guessing than argon2id.
@@ -80,6 +84,7 @@ pub fn keep_passwords(
         kept |= keep_key(document, stored)?;
         kept |= crate::api_keys::keep_secrets(document, stored)?;
         kept |= directory::keep_password(document, stored)?;
+        kept |= crate::webhook::keep_secrets(document, stored)?;
         let key = document_key(document);
         let Some(route) = route_mut(document) else {
             continue;

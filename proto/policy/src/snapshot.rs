@@ -37,6 +37,8 @@ pub struct PolicySnapshot {
     /// The allowed sender addresses, by submitter name.
     senders: BTreeMap<String, Senders>,
     submitter_listeners: SubmitterListeners,
+    /// The names of the submitters with `suppress: true`.
+    pub(crate) suppressing: BTreeSet<String>,
     trusted_networks: TrustedNetworks,
     credentials: Credentials,
     pub(crate) api_keys: ApiKeyIndex,
@@ -60,6 +62,7 @@ pub struct PolicySnapshot {
     access: Vec<access::Rule>,
     /// The Flow rules, in the order in which they act.
     flow: Vec<Arc<FlowRule>>,
+    pub(crate) webhooks: Vec<v1::WebhookDocument>,
 }
 
 impl PolicySnapshot {
@@ -100,6 +103,7 @@ impl PolicySnapshot {
                 Some(Kind::Access(x)) => drop(access.insert((x.order, x.name), x.rules)),
                 Some(Kind::Flow(x)) => drop(flow.insert((x.order, x.name), x.rules)),
                 Some(Kind::Directory(x)) => out.directories.add(x),
+                Some(Kind::Webhook(x)) => out.webhooks.push(x),
                 None => {}
             }
         }
@@ -133,6 +137,9 @@ impl PolicySnapshot {
             let senders = Senders::new(submitter);
             out.senders.insert(submitter.name.clone(), senders);
             out.submitter_listeners.add(submitter);
+            if submitter.suppress {
+                out.suppressing.insert(submitter.name.clone());
+            }
             out.credentials.add(submitter);
             out.api_keys.add(submitter);
             out.directories.add_submitter(submitter);

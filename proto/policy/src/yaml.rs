@@ -20,6 +20,7 @@ use crate::{
     protection::YamlProtection,
     route::YamlRoute,
     senders,
+    webhook::YamlWebhook,
     words::{Word, Words},
 };
 use schemars::JsonSchema;
@@ -79,9 +80,10 @@ pub(crate) enum KindName {
     Access,
     Flow,
     Directory,
+    Webhook,
 }
 
-const KINDS: [(&str, KindName); 9] = [
+const KINDS: [(&str, KindName); 10] = [
     ("Domain", KindName::Domain),
     ("Submitter", KindName::Submitter),
     ("Destination", KindName::Destination),
@@ -91,6 +93,7 @@ const KINDS: [(&str, KindName); 9] = [
     ("Access", KindName::Access),
     ("Flow", KindName::Flow),
     ("Directory", KindName::Directory),
+    ("Webhook", KindName::Webhook),
 ];
 
 /// All kinds, as they are spelt.
@@ -213,6 +216,9 @@ pub(crate) struct YamlSubmitter {
     /// Whether a message that it sends again within 24 hours is accepted only once.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     deduplicate: bool,
+    /// Whether its mail is refused for addresses that do not exist, or whose owners complained.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    suppress: bool,
     /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<Word>,
@@ -255,6 +261,7 @@ enum Yaml {
     Access(YamlAccess),
     Flow(YamlFlow),
     Directory(YamlDirectory),
+    Webhook(YamlWebhook),
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -445,6 +452,7 @@ impl Yaml {
             KindName::Access => Self::Access(document.parse()?),
             KindName::Flow => Self::Flow(document.parse()?),
             KindName::Directory => Self::Directory(document.parse()?),
+            KindName::Webhook => Self::Webhook(document.parse()?),
         })
     }
 
@@ -536,6 +544,7 @@ impl Yaml {
                 priority,
                 forwards,
                 deduplicate,
+                suppress,
                 from,
                 egress,
             }) => {
@@ -568,6 +577,7 @@ impl Yaml {
                     bulk: crate::priority::stored(priority)?,
                     forwards,
                     deduplicate,
+                    suppress,
                     author_check: senders::stored(from, &directory)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),
@@ -612,6 +622,7 @@ impl Yaml {
             Yaml::Access(document) => Kind::Access(document.into_wire()?),
             Yaml::Flow(document) => Kind::Flow(document.into_wire()?),
             Yaml::Directory(document) => Kind::Directory(document.into_wire()?),
+            Yaml::Webhook(document) => Kind::Webhook(document.into_wire()?),
         };
         Ok(v1::Document { kind: Some(kind) })
     }

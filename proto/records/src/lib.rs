@@ -48,6 +48,17 @@ impl std::fmt::Debug for v1::DirectoryBind {
     }
 }
 
+impl std::fmt::Debug for v1::WebhookDocument {
+    /// Omits the secrets, and the URL, whose path may hold a token.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WebhookDocument")
+            .field("name", &self.name)
+            .field("events", &self.events)
+            .field("submitters", &self.submitters)
+            .finish_non_exhaustive()
+    }
+}
+
 impl std::fmt::Debug for v1::OpenpgpKey {
     /// Omits the private key, to keep it out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -176,6 +187,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
             .field("forwards", &self.forwards)
             .field("deduplicate", &self.deduplicate)
             .field("bulk", &self.bulk)
+            .field("suppress", &self.suppress)
             .field("author_check", &self.author_check)
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)
@@ -187,11 +199,13 @@ impl std::fmt::Debug for v1::SubmitterDocument {
 }
 
 mod convert;
+mod events;
 mod flow;
 mod pickup;
 mod revocations;
 mod route;
 mod search;
+mod suppression;
 mod timing;
 mod traffic;
 mod visibility;

@@ -43,4 +43,5 @@ mod telemetry;
 mod tour;
 mod unknown_outcome;
 mod upgrade;
+mod webhooks;
 mod zones;

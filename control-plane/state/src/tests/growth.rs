@@ -41,10 +41,13 @@ fn growth(table: Table) -> Growth {
         | Table::Dedupe | Table::History | Table::HistoryIndex | Table::TraceBatch
         | Table::Certified | Table::PolicyHistory | Table::StsPolicy | Table::TlsReport
         | Table::TlsReceived | Table::TlsRefusal | Table::Throttle | Table::WarmUp
+        | Table::Suppression | Table::Reported
         | Table::Revocation | Table::Traffic | Table::Refusal | Table::Pickup
         | Table::Idempotency | Table::IdempotencyIndex
+        | Table::Event | Table::EventConsumer
         // As large as the cluster and its policy.
         | Table::Clock | Table::Cluster | Table::Node | Table::Placement | Table::Policy
+        | Table::WebhookOrigin | Table::WebhookProgress
         | Table::Hold => Growth::Bounded,
         Table::TraceLog => Growth::Per(Event::LogEntry, 230),
         Table::Checkpoint => Growth::Per(Event::Day, 550),

@@ -20,6 +20,7 @@ use crate::{
     protection::YamlProtection,
     route::YamlRoute,
     senders,
+    webhook::YamlWebhook,
     words::{Word, Words},
 };
 use sealane_records::v1::{self, document::Kind};
@@ -97,6 +98,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                     priority: crate::priority::readable(x),
                     forwards: x.forwards,
                     deduplicate: x.deduplicate,
+                    suppress: x.suppress,
                     from: senders::readable(x),
                     egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
                 }),
@@ -144,6 +146,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                 Kind::Access(x) => Yaml::Access(YamlAccess::readable(x)),
                 Kind::Flow(x) => Yaml::Flow(YamlFlow::readable(x)),
                 Kind::Directory(x) => Yaml::Directory(YamlDirectory::readable(x)),
+                Kind::Webhook(x) => Yaml::Webhook(YamlWebhook::readable(x)),
             })
         })
         .collect()

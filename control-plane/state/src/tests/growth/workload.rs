@@ -29,6 +29,15 @@ pub(super) struct Counts {
     pub(super) key_rotations: u64,
 }
 
+fn webhook() -> v1::Document {
+    let webhook = v1::WebhookDocument {
+        name: "app".into(),
+        ..Default::default()
+    };
+    let kind = Some(v1::document::Kind::Webhook(webhook));
+    v1::Document { kind }
+}
+
 pub(super) struct Workload {
     pub(super) groups: Groups,
     pub(super) counts: Counts,
@@ -81,6 +90,7 @@ impl Workload {
                 13 => self.refuse_mail(),
                 14 => self.submit_with_key(),
                 15 => self.report_tls(),
+                16 => self.suppress(),
                 18 => self.deliver_certified(),
                 24 => self.troubled_mail(),
                 _ => {}
@@ -238,6 +248,27 @@ impl Workload {
         self.groups.commit(1, Op::RecordRefusals(batch));
     }
 
+    /// Records a complaint, lists its address and another, and removes the first one again.
+    fn suppress(&mut self) {
+        use v1::{event::Kind, suppression::Reason, suppression_op::Change};
+        let (id, _) = self.groups.new_message(1);
+        let complaint = suppressions::report(id, Kind::Complained);
+        self.groups.commit(1, complaint);
+        let new = format!("ann@{}", self.new_name());
+        let list = |address: &str| v1::SuppressionEntries {
+            entries: vec![suppressions::entry("shop", address, Reason::Complaint)],
+        };
+        for change in [
+            Change::Add(list(&new)),
+            Change::Add(list("bob@b.example")),
+            Change::Remove(list(&new)),
+        ] {
+            let (change, actor) = (Some(change), String::new());
+            let op = v1::SuppressionOp { change, actor };
+            self.groups.commit(0, Op::Suppression(op));
+        }
+    }
+
     fn throttle_clients(&mut self) {
         let key = |role: &str| Bytes::from(format!("{role} {}", self.groups.index));
         let greylisted = |role, delay_ms| {
@@ -364,12 +395,20 @@ impl Workload {
             };
             let kind = Some(v1::document::Kind::Domain(domain));
             self.audited(Op::ApplyPolicy(v1::ApplyPolicyOp {
-                documents: vec![v1::Document { kind }],
+                documents: vec![v1::Document { kind }, webhook()],
                 actor: actor(),
                 note: Some(v1::PolicyNote::default()),
                 ..Default::default()
             }));
         }
+        let progress = v1::RecordWebhookProgressOp {
+            name: "app".into(),
+            progress: Some(v1::WebhookProgress {
+                position: u64::MAX,
+                ..Default::default()
+            }),
+        };
+        self.groups.commit(1, Op::RecordWebhookProgress(progress));
         let through = u64::MAX;
         self.audited(Op::ErasePolicySecrets(v1::ErasePolicySecretsOp { through }));
         for (destination, reason) in [(String::new(), ""), (self.new_name(), "maintenance")] {
