@@ -3,6 +3,8 @@
 //! Services pass each record through the [`CallerView`] before they filter, count or answer. A
 //! message that it hides is therefore treated like one that does not exist, and a filter cannot be
 //! used to probe for a hidden recipient.
+mod events;
+
 use aho_corasick::AhoCorasick;
 use bytes::Bytes;
 use sealane_runtime::{grpc::Peer, identity::Role};

@@ -1,9 +1,11 @@
 //! The configuration of a control-plane node. It is fully validated before any socket is bound.
 mod encryption;
+mod events;
 mod trace;
 mod zone;
 
 pub use encryption::EncryptionConfig;
+pub use events::EventsConfig;
 pub use trace::TraceConfig;
 pub use zone::{InvalidZone, Zone};
 
@@ -82,6 +84,9 @@ pub struct ControlPlaneConfig {
     /// Retention of the history of finished messages.
     #[serde(default)]
     pub history: HistoryConfig,
+    /// Retention of the event log.
+    #[serde(default)]
+    pub events: EventsConfig,
     /// The evidence log of signed traces: retention, public listener and witnesses.
     #[serde(default)]
     pub trace: TraceConfig,
@@ -329,6 +334,7 @@ impl Validate for ControlPlaneConfig {
             "history.messages",
             "must be at least 1000; to keep nothing, set history.keep to 0s",
         )?;
+        self.events.check()?;
         self.trace.check(self.history.keep.0)?;
         check(
             self.in_flight.0 >= 8 << 20,

@@ -18,7 +18,6 @@ mod cluster_version;
 pub(crate) mod codec;
 mod disk_space;
 mod effect_feed;
-mod events;
 mod groups;
 mod instance;
 mod local_registry;

@@ -9,6 +9,7 @@ pub(crate) mod cluster;
 mod content;
 mod dkim_keys;
 pub(crate) mod encryption;
+pub(crate) mod events;
 mod filter;
 pub(crate) mod history;
 pub(crate) mod large_request;

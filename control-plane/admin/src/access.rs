@@ -123,6 +123,18 @@ const ROLES: &[(&str, &[Role])] = &[
         "/sealane.v1.Search/ListMessages",
         &[Admin, Viewer, Helpdesk],
     ),
+    (
+        "/sealane.v1.EventLog/ListShardEvents",
+        &[Admin, Viewer, Helpdesk],
+    ),
+    (
+        "/sealane.v1.ClusterAdmin/ListEvents",
+        &[Admin, Viewer, Helpdesk],
+    ),
+    (
+        "/sealane.v1.ClusterAdmin/ListRecentEvents",
+        &[Admin, Viewer, Helpdesk],
+    ),
     ("/sealane.v1.Search/ForgetAddress", &[Admin]),
     ("/sealane.v1.Search/RecordRefusals", &[Relay]),
     (

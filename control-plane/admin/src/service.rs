@@ -35,6 +35,7 @@ fn or_default(limit: u32) -> u32 {
 impl ClusterAdmin for ClusterAdminRpc {
     type ReadMessageStream = Streaming<v1::ContentPiece>;
     type ChangeQueueStream = BoxStream<'static, Result<v1::ChangeQueueReply, Status>>;
+    type ListEventsStream = BoxStream<'static, Result<v1::EventBatch, Status>>;
 
     async fn get_caller(&self, request: Request<v1::GetCallerRequest>) -> Reply<v1::Caller> {
         let caller = Peer::of(request.extensions())?;
@@ -146,6 +147,27 @@ impl ClusterAdmin for ClusterAdminRpc {
     ) -> Reply<v1::ForgottenRecords> {
         let (cluster, request) = self.parts(request)?;
         Ok(Response::new(cluster.forget_address(&request).await?))
+    }
+
+    async fn list_events(
+        &self,
+        request: Request<v1::ListEventsRequest>,
+    ) -> Reply<Self::ListEventsStream> {
+        let (cluster, request) = self.parts(request)?;
+        let events = cluster.list_events(&request).await?;
+        let batches = stream::try_unfold(events, |mut events| async move {
+            let batch = events.next_batch().await?;
+            Ok::<_, Status>(batch.map(|batch| (batch, events)))
+        });
+        Ok(Response::new(batches.boxed()))
+    }
+
+    async fn list_recent_events(
+        &self,
+        request: Request<v1::ListRecentEventsRequest>,
+    ) -> Reply<v1::RecentEvents> {
+        let (cluster, request) = self.parts(request)?;
+        Ok(Response::new(cluster.list_recent_events(&request).await?))
     }
 
     async fn find_message(

@@ -25,6 +25,7 @@ mod dns;
 mod doctor;
 mod egress;
 mod encryption;
+mod events;
 mod explain;
 mod import;
 mod input;
@@ -179,6 +180,12 @@ enum Command {
     /// Find queued, finished and refused mail, and show what happened to it.
     #[command(subcommand)]
     Message(message::MessageCommand),
+    /// Print what happened to mail as JSON lines, oldest first, for a SIEM or a script.
+    ///
+    ///   sealane events --since 1h --type bounced
+    ///   sealane events --follow --cursor-file events.cursor
+    #[command(verbatim_doc_comment)]
+    Events(events::EventsArgs),
     /// Manage the policy: served domains, submitters and destinations.
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
@@ -447,6 +454,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
             Box::pin(message::list::export(&args, &cli.connection)).await
         }
         Command::Message(c) => message::run(c, &cli.connection, output).await,
+        Command::Events(args) => Box::pin(events::run(&args, &cli.connection, chosen)).await,
         Command::Explain(c) => Box::pin(explain::run(c, &cli.connection, output)).await,
         Command::Audit(args) => audit::run(&args, &cli.connection, output).await,
         Command::Policy(c) => policy::run(c, &cli.connection, chosen, output).await,

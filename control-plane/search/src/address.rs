@@ -90,6 +90,14 @@ impl Address {
             || envelope.recipients.iter().any(is_recipient)
     }
 
+    /// Whether an event names this as its sender, one of its recipients, or its submitter.
+    pub fn is_party_to_event(&self, event: &v1::Event) -> bool {
+        let mail = event.mail.iter();
+        let origin = mail.flat_map(|mail| [&mail.sender, &mail.original_sender, &mail.submitter]);
+        let mut parties = origin.chain(&event.recipients);
+        parties.any(|address| canonical(address) == self.0)
+    }
+
     /// Whether a text spells out this address.
     pub fn occurs_in(&self, text: &str) -> bool {
         let words = text.split(|c: char| c.is_whitespace() || "<>(),;:".contains(c));

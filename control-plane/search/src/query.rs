@@ -82,7 +82,7 @@ impl Query {
 }
 
 /// Returns the trimmed text of a condition, or `None` if it is empty.
-fn given<'a>(field: &'static str, text: &'a str) -> Result<Option<&'a str>, FieldError> {
+pub(crate) fn given<'a>(field: &'static str, text: &'a str) -> Result<Option<&'a str>, FieldError> {
     let text = text.trim_start_matches('\u{feff}').trim();
     if text.len() > MAX_TEXT_BYTES {
         let why = format!("give at most {MAX_TEXT_BYTES} bytes");

@@ -110,7 +110,7 @@ fn keep_volume(tasks: &Tasks, common: &NodeHandles, stop: &CancellationToken) {
         ..
     } = common;
     let (history, trace) = (config.history.clone(), config.trace.clone());
-    let compaction = compaction::run(groups.clone(), history, trace, stop.clone());
+    let compaction = compaction::run(groups.clone(), history, config.events, trace, stop.clone());
     tasks.spawn("compaction", compaction);
     let space = disk::Space::new(config.disk_reserve.0, config.disk_ballast.0);
     let disk = disk::run(

@@ -12,9 +12,9 @@ use crate::{
     raft::{self, RaftTransport},
     service::{
         acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc,
-        encryption::EncryptionRpc, history::HistoryRpc, large_request::LargeRequestRouter,
-        pickup::PickupRpc, pki::PkiRpc, policy::PolicyRpc, queue::QueueRpc, search::SearchRpc,
-        throttle::ThrottleRpc, transport::TransportRpc,
+        encryption::EncryptionRpc, events::EventLogRpc, history::HistoryRpc,
+        large_request::LargeRequestRouter, pickup::PickupRpc, pki::PkiRpc, policy::PolicyRpc,
+        queue::QueueRpc, search::SearchRpc, throttle::ThrottleRpc, transport::TransportRpc,
     },
 };
 use sealane_admin::{Gateway, access};
@@ -22,10 +22,11 @@ use sealane_runtime::{grpc, world::Listener};
 use sealane_wire::v1::{
     acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer,
     certified_server::CertifiedServer, cluster_server::ClusterServer,
-    encryption_server::EncryptionServer, evidence_server::EvidenceServer,
-    history_server::HistoryServer, pickup_server::PickupServer, pki_server::PkiServer,
-    policy_server::PolicyServer, queue_server::QueueServer, search_server::SearchServer,
-    throttle_server::ThrottleServer, transport_server::TransportServer,
+    encryption_server::EncryptionServer, event_log_server::EventLogServer,
+    evidence_server::EvidenceServer, history_server::HistoryServer, pickup_server::PickupServer,
+    pki_server::PkiServer, policy_server::PolicyServer, queue_server::QueueServer,
+    search_server::SearchServer, throttle_server::ThrottleServer,
+    transport_server::TransportServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -161,6 +162,9 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             proposer: proposer.clone(),
             indexes: common.search.clone(),
             history: config.history.clone(),
+        }))
+        .add_service(EventLogServer::new(EventLogRpc {
+            groups: groups.clone(),
         }))
         .add_service(ThrottleServer::new(ThrottleRpc {
             groups: groups.clone(),

@@ -1,6 +1,8 @@
 //! Purges the Raft logs, and periodically sweeps expired records from the state.
+mod events;
+
 use crate::{
-    config::{HistoryConfig, TraceConfig},
+    config::{EventsConfig, HistoryConfig, TraceConfig},
     raft::{Group, Groups},
 };
 use bytes::Bytes;
@@ -40,6 +42,7 @@ const FULL: u64 = 10;
 pub(crate) async fn run(
     groups: Arc<Groups>,
     history: HistoryConfig,
+    events: EventsConfig,
     trace: TraceConfig,
     stop: CancellationToken,
 ) {
@@ -73,6 +76,7 @@ pub(crate) async fn run(
                     break;
                 }
             }
+            events::sweep_shards(&groups, &events, &history).await;
             forget_certified(&groups, &trace).await;
             forget_pickups(&groups).await;
         }

@@ -13,6 +13,7 @@ mod acme;
 mod certified;
 mod clock;
 mod cluster_version;
+mod events;
 mod evidence;
 mod forget;
 mod golden;

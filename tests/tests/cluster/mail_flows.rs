@@ -6,6 +6,7 @@ mod certified;
 mod clients;
 mod content;
 mod dane;
+mod events;
 mod evidence;
 mod extensions;
 mod flow;

@@ -164,6 +164,9 @@ fn sees_only_its_own(cluster: &Cluster, shared: &str, foreign: &str) -> Result<(
         ensure!(count(&found["messages"]) == matches, "{found}");
     }
     ensure!(desk(cluster, &format!("message forget --address {ANN}"))?.0 == Some(1));
+    let event = desk_json(cluster, "events")?;
+    ensure!(event["type"] == "accepted", "{event}");
+    ensure!(desk(cluster, "events --to bob")? == (Some(0), String::new()));
     let summary = desk_json(cluster, "queue summary")?;
     ensure!(summary["waiting"] == 2, "{summary}");
     let status = desk_json(cluster, "cluster status")?;

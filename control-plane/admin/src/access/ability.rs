@@ -12,7 +12,7 @@ pub enum Ability {
     /// See the nodes, shards and leaders.
     SeeCluster,
     SeeQueue,
-    /// Search for messages, and see their history.
+    /// Search for messages, and see their history and their events.
     SeeMessage,
     /// Get the signed delivery statement of a message.
     SeeProof,
@@ -49,6 +49,7 @@ impl Ability {
             Self::SeeMessage => &[
                 "/sealane.v1.History/Find",
                 "/sealane.v1.Search/ListMessages",
+                "/sealane.v1.EventLog/ListShardEvents",
             ],
             Self::SeeProof => &["/sealane.v1.Evidence/OpenEvidence"],
             Self::ReadContent => &["/sealane.v1.Admin/ReadMessage"],

@@ -30,6 +30,9 @@ pub(super) const LIMITS: &[(&str, Limited)] = &[
     ("/sealane.v1.Evidence/ListTraceKeys", Unaffected),
     ("/sealane.v1.Search/ListMessages", Filtered),
     ("/sealane.v1.ClusterAdmin/ListMessages", Filtered),
+    ("/sealane.v1.EventLog/ListShardEvents", Filtered),
+    ("/sealane.v1.ClusterAdmin/ListEvents", Filtered),
+    ("/sealane.v1.ClusterAdmin/ListRecentEvents", Filtered),
     // A record is deleted whole, also for the other teams whose recipients it names.
     ("/sealane.v1.Search/ForgetAddress", Denied),
     ("/sealane.v1.ClusterAdmin/ForgetAddress", Denied),

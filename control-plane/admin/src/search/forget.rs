@@ -63,6 +63,7 @@ impl Cluster {
             };
             total.removed += part.removed;
             total.queued += part.queued;
+            total.events += part.events;
             if part.position.is_empty() {
                 return Ok(());
             }

@@ -42,7 +42,7 @@ pub(super) async fn run(
     let missing = missing_shards(done.gaps.as_ref());
     let value = json!({
         "removed": done.removed, "queued": done.queued, "dryRun": request.dry_run,
-        "shardsMissing": missing,
+        "events": done.events, "shardsMissing": missing,
     });
     print(output, &value, || {
         let mut lines = vec![if request.dry_run {
@@ -50,6 +50,11 @@ pub(super) async fn run(
         } else {
             format!("Records removed: {}.", done.removed)
         }];
+        lines.push(if request.dry_run {
+            format!("Events that would be erased: {}.", done.events)
+        } else {
+            format!("Events erased: {}.", done.events)
+        });
         if done.queued > 0 {
             lines.push(format!(
                 "Queued messages with this address: {}. They stay. Run this again when they have left the queue.",

@@ -1,7 +1,10 @@
 //! Finds the records that name an address in a part of a shard, and has them deleted.
 //!
 //! It reads the tables and not the search index, because those also hold the messages that are
-//! retained only for their trace records.
+//! retained only for their trace records. The events come last, so that those of a message that
+//! leaves the queue meanwhile are not missed.
+mod events;
+
 use super::{invalid, unreadable};
 use crate::raft::{Group, ProposeError};
 use bytes::Bytes;
@@ -52,6 +55,9 @@ pub(super) async fn run(
             "the shard has no leader with a quorum: try again when most of its nodes are up",
         ));
     }
+    if let Some(after) = events::decode_position(&request.position) {
+        return events::run(group, clock, address, after, forget.dry_run).await;
+    }
     let (read, position) = (group.clone(), request.position.to_vec());
     let found = blocking::run(move || find(&read, &clock, &address, position)).await;
     let found = found.map_err(|e| Status::internal(e.to_string()))?;
@@ -65,10 +71,16 @@ pub(super) async fn run(
         let ids = found.ids;
         delete(&group, v1::ForgetRecordsOp { ids, actor, reason }).await?
     };
+    let position = if found.position.is_empty() {
+        events::encode_position(0)
+    } else {
+        found.position
+    };
     Ok(v1::ForgetInShardReply {
         removed,
         queued: found.queued,
-        position: found.position.into(),
+        position: position.into(),
+        events: 0,
     })
 }
 

@@ -1,5 +1,6 @@
 //! Runs random logs of all shard commands against a naive model, then drains the queue. Every
 //! accepted recipient must reach exactly one final state, and no row may remain.
+mod events;
 mod model;
 mod steps;
 
@@ -65,7 +66,7 @@ fn compare(log: &Log, model: &Model) -> Result<(), TestCaseError> {
         .unwrap()
         .len();
     prop_assert_eq!(uploads, model.uploads.len());
-    Ok(())
+    events::compare(log, model)
 }
 
 struct Pair {
@@ -149,6 +150,8 @@ proptest! {
     ) {
         let mut pair = Pair { log: Log::default(), twin: Log::default(), model: Model::default() };
         pair.model.now = start;
+        events::begin(&mut pair.log);
+        events::begin(&mut pair.twin);
         let mut dsn_id = 100;
         let mut last: Option<(Do, Op, usize)> = None;
         for (s, wait) in steps {
@@ -187,7 +190,7 @@ proptest! {
             crate::WriteTables::delete(&mut log.tables, Table::HistoryIndex, b"");
         }
         let mut rows = 0;
-        for t in Table::ALL.into_iter().filter(|t| !matches!(t, Table::Clock | Table::Audit)) {
+        for t in Table::ALL.into_iter().filter(|t| !matches!(t, Table::Clock | Table::Audit | Table::Event)) {
             rows += pair.log.tables.scan(t, b"", b"", usize::MAX).unwrap().len();
         }
         prop_assert_eq!(rows, 0, "rows left");

@@ -81,6 +81,8 @@ pub(crate) const CONTROL: &[Field] = &[
     ("history", "keep", FieldType::Duration(0, UNBOUNDED)),
     ("history", "messages", FieldType::Number(1000, UNBOUNDED)),
     ("history", "subjects", FieldType::Flag),
+    ("events", "keep", FieldType::Duration(0, UNBOUNDED)),
+    ("events", "count", FieldType::Number(1000, UNBOUNDED)),
     ("trace", "retention", FieldType::Duration(0, UNBOUNDED)),
     ("trace", "listen", FieldType::Address),
     ("trace", "certificate", FieldType::File),

@@ -66,6 +66,19 @@ struct ClusterStatusReply {
     answered_by: u64,
 }
 
+/// An `EventBatch`, or `RecentEvents`.
+#[derive(Clone, PartialEq, Message)]
+struct Events {
+    #[prost(message, repeated, tag = "1")]
+    events: Vec<ListedEvent>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ListedEvent {
+    #[prost(string, tag = "3")]
+    id: String,
+}
+
 struct Client(Channel);
 
 impl Client {
@@ -153,6 +166,14 @@ pub(super) async fn check(laptop: &Laptop, leader: u64, queued: &[String]) -> Re
         }
     }
     ensure!(listed == queued.iter().cloned().collect(), "{listed:?}");
+
+    for method in ["ListEvents", "ListRecentEvents"] {
+        let method = format!("sealane.v1.ClusterAdmin/{method}");
+        let replies: Vec<Events> = victor.call(&method, Request::new(())).await?;
+        let events = replies.into_iter().flat_map(|reply| reply.events);
+        let ids: BTreeSet<String> = events.map(|event| event.id).collect();
+        ensure!(!ids.is_disjoint(&listed), "{method}: {ids:?}");
+    }
 
     let status = victor.call("sealane.v1.Admin/ClusterStatus", for_node(leader, ()));
     let status: Vec<ClusterStatusReply> = status.await?;

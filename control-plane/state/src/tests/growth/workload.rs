@@ -412,6 +412,22 @@ impl Workload {
         };
         self.groups.commit(0, Op::Pickup(Box::new(links)));
         (1..=SHARDS).for_each(|shard| self.groups.sweep(shard, op));
+        let consumer = v1::MoveEventConsumerOp {
+            name: "reader".into(),
+            position: u64::MAX,
+            remove: false,
+        };
+        let events = v1::SweepEventsOp {
+            before_ms: op.history_before_ms,
+            held_before_ms: 0,
+            max_events: 2 * op.history_messages,
+            limit: op.limit,
+        };
+        for shard in 1..=SHARDS {
+            self.groups
+                .commit(shard, Op::MoveEventConsumer(consumer.clone()));
+            self.groups.commit(shard, Op::SweepEvents(events));
+        }
         self.groups
             .commit(0, Op::ForgetCertified(v1::ForgetCertifiedOp { before_ms }));
     }

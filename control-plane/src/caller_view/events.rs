@@ -1,0 +1,89 @@
+//! What one caller may see of an event.
+use super::{CallerView, WITHHELD, address_words};
+use sealane_wire::v1;
+use std::collections::HashSet;
+
+impl CallerView {
+    /// Returns what is visible of an event, by the same rules as for its message.
+    pub(crate) fn event(&self, mut event: v1::Event) -> Option<v1::Event> {
+        if !self.scope.is_limited() {
+            return Some(event);
+        }
+        let mail = event.mail.as_mut()?;
+        let given_sender = if mail.original_sender.is_empty() {
+            &mail.sender
+        } else {
+            &mail.original_sender
+        };
+        if !self.scope.covers_origin(&mail.submitter, given_sender) {
+            event.recipients.retain(|to| self.scope.covers_address(to));
+            mail.labels = None;
+            mail.original_sender.clear();
+        }
+        if event.copies || event.recipients.is_empty() {
+            return None;
+        }
+        // The reply to the end of the content is shared by all recipients of a transaction. The
+        // hidden ones may be in other events, so any address that this one does not show counts.
+        let shown = event.recipients.iter();
+        let shown = shown.chain([&mail.sender, &mail.message_id]);
+        let shown: HashSet<String> = shown.flat_map(|text| address_words(text)).collect();
+        if let Some(reply) = &mut event.reply
+            && !address_words(&reply.text).all(|word| shown.contains(&word))
+        {
+            WITHHELD.clone_into(&mut reply.text);
+        }
+        Some(event)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use crate::caller_view::tests::team_a;
+
+    fn event(submitter: &str, sender: &str, reply: &str) -> v1::Event {
+        v1::Event {
+            mail: Some(v1::EventMail {
+                submitter: submitter.into(),
+                sender: sender.into(),
+                labels: Some(Box::default()),
+                ..Default::default()
+            }),
+            recipients: vec!["bob@b.example".into(), "ann@A.example".into()],
+            reply: Some(v1::Reply {
+                text: reply.into(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn a_team_sees_all_of_what_it_sent_and_only_its_recipients_of_other_mail() {
+        let sent = event("app", "app@a.example", "<Bob@b.example> is full");
+        assert_eq!(team_a().event(sent.clone()), Some(sent));
+        // Anybody can forge the sender of unauthenticated mail.
+        let received = event("", "app@a.example", "<Bob@b.example> is full");
+        let seen = team_a().event(received).unwrap();
+        assert_eq!(seen.recipients, ["ann@A.example"]);
+        assert_eq!(seen.reply.unwrap().text, WITHHELD);
+        assert_eq!(seen.mail.unwrap().labels, None);
+    }
+
+    #[test]
+    fn a_team_sees_no_copy_no_forgotten_event_and_no_mail_of_others() {
+        let copy = v1::Event {
+            copies: true,
+            ..event("app", "app@a.example", "")
+        };
+        let foreign = v1::Event {
+            recipients: vec!["bob@b.example".into()],
+            ..event("app", "app@b.example", "")
+        };
+        for hidden in [copy, foreign, v1::Event::default()] {
+            assert_eq!(team_a().event(hidden), None);
+        }
+    }
+}
