@@ -12,6 +12,7 @@ const PROTOS: &[&str] = &[
     "history",
     "search",
     "traffic",
+    "books",
     "transport",
     "evidence",
     "certified",

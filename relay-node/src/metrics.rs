@@ -45,6 +45,8 @@ pub enum Refusal {
     Size,
     /// There is no memory or disk space for the message at the moment.
     Resources,
+    /// The submitter has as much mail waiting as its quota allows.
+    Quota,
     /// The queue is unavailable.
     Queue,
     /// The relay has not received a policy yet.
@@ -74,6 +76,7 @@ impl Refusal {
             Refusal::Content => "content",
             Refusal::Size => "size",
             Refusal::Resources => "resources",
+            Refusal::Quota => "quota",
             Refusal::Queue => "queue",
             Refusal::Policy => "policy",
             Refusal::Handshake => "handshake",

@@ -23,7 +23,7 @@ use anyhow::Context;
 use prometheus_client::registry::Registry;
 use sealane_client::{
     AcmeClient, DeliverClient, Members, PolicyWatch, RefusalClient, RevokedNodesWatch, ShareClient,
-    SubmitClient, ThrottleClient, TraceKeyWatch, TransportClient, mtls,
+    SubmitClient, ThrottleClient, TraceKeyWatch, TransportClient, UsageClient, mtls,
 };
 use sealane_directory::{Directories, DirectoryMetrics};
 use sealane_policy::PolicySnapshot;
@@ -147,6 +147,7 @@ async fn serve(
         tasks.spawn(server.serve(socket, tasks.clone(), stop.clone()));
     }
     let shares = ShareClient::new(members.clone());
+    let usage = UsageClient::new(members.clone());
     let throttle = ThrottleClient::start(members.clone(), &tasks, last.clone());
     let roots = config.roots()?;
     let directories = Directories::new(roots.clone(), directory_metrics);
@@ -261,6 +262,7 @@ async fn serve(
     .resolving(resolver)
     .throttling(throttle)
     .calling_out(call_outs)
+    .enforcing_quotas(usage)
     .consulting(directories)
     .inspecting(inspector)
     .protecting(protector);

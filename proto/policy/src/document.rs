@@ -186,6 +186,7 @@ fn submitter(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
         egress::check(e)?;
     }
     listeners::check(x)?;
+    crate::quota::check(x)?;
     if !x.default_domain.is_empty() {
         name_is_domain("defaultDomain", &x.default_domain)?;
         if !x.default_domain.contains('.') {

@@ -215,6 +215,11 @@ pub fn explain_message(
             let by = out.decided_by.clone();
             return refused(out, &reply, by, None);
         }
+        if let Some(quota) = policy.quota(name) {
+            let by = source(format!("Submitter/{name}"), "quota");
+            let unknown = format!("the queue, for {by} of {quota}");
+            out.not_asked.push(unknown);
+        }
     }
     match policy.admit_unverified(listener_role, &question.to) {
         Err(reply) => {

@@ -33,6 +33,7 @@ mod networks;
 mod password;
 mod pem_texts;
 mod protection;
+mod quota;
 mod route;
 mod schema;
 mod scram;
@@ -80,6 +81,7 @@ pub use password::{
 };
 pub use pem_texts::pem_texts;
 pub use protection::{Encryption, ProtectionRule, SmimeEntry, hide_key, smime_entries};
+pub use quota::Quota;
 pub use schema::schema;
 pub use scram::{ScramVerifier, prepared};
 pub use served::RecipientRefusal;

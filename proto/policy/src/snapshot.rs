@@ -13,6 +13,7 @@ use crate::{
     listeners::SubmitterListeners,
     names::stored_domain,
     protection::ProtectionRule,
+    quota::Quota,
     scram::{ScramVerifier, Secret},
     senders::{Senders, covers_domain},
     served::{RecipientRefusal, local_part},
@@ -270,6 +271,12 @@ impl PolicySnapshot {
     /// Returns the submitter whose trusted network contains `address`. The longest prefix wins.
     pub fn submitter_at(&self, address: IpAddr) -> Option<&str> {
         self.trusted_networks.find(address)
+    }
+
+    /// Returns the limits on a submitter's waiting mail, if it has any.
+    pub fn quota(&self, submitter: &str) -> Option<Quota> {
+        let stored = self.submitters.get(submitter)?.quota.as_ref();
+        stored.map(Quota::new)
     }
 
     /// The addresses that a submitter may send as.

@@ -17,6 +17,7 @@ use crate::{
     networks::with_prefix,
     password,
     protection::YamlProtection,
+    quota::YamlQuota,
     route::YamlRoute,
     senders,
     words::{Word, Words},
@@ -203,6 +204,9 @@ pub(crate) struct YamlSubmitter {
     /// Whether it may pass on mail with senders of other organisations.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     forwards: bool,
+    /// The most of its mail that may wait in the queue. Further mail is deferred.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    quota: Option<Box<YamlQuota>>,
     /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<Word>,
@@ -517,6 +521,7 @@ impl Yaml {
                 default_domain,
                 listener,
                 forwards,
+                quota,
                 from,
                 egress,
             }) => {
@@ -547,6 +552,7 @@ impl Yaml {
                     default_domain: domain_name("defaultDomain", default_domain)?,
                     listener: listeners::stored(listener)?,
                     forwards,
+                    quota: quota.map(|q| q.into_wire()).transpose()?,
                     author_check: senders::stored(from, &directory)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),

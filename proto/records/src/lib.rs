@@ -165,6 +165,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
             .field("default_domain", &self.default_domain)
             .field("listener", &self.listener)
             .field("forwards", &self.forwards)
+            .field("quota", &self.quota)
             .field("author_check", &self.author_check)
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)
@@ -174,6 +175,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
     }
 }
 
+mod books;
 mod convert;
 mod flow;
 mod pickup;
@@ -183,6 +185,7 @@ mod search;
 mod timing;
 mod traffic;
 mod visibility;
+pub use books::AccountHolder;
 pub use convert::{FieldError, domain_of, message_id};
 pub use pickup::{PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
 

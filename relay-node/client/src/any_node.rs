@@ -60,6 +60,12 @@ impl AnyNode {
         Err(last)
     }
 
+    /// Returns a channel to every node, for a question that each can answer only in part.
+    pub(crate) fn channels(&self) -> Vec<NodeChannel> {
+        let all = self.members.addresses();
+        all.iter().filter_map(|node| self.line(node).ok()).collect()
+    }
+
     fn line(&self, address: &str) -> anyhow::Result<NodeChannel> {
         let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(line) = lines.get(address) {

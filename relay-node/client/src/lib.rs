@@ -16,6 +16,7 @@
 //! - [`TransportClient`] reads and stores what is known about other domains' TLS.
 //! - [`ThrottleClient`] asks how long SMTP clients must be delayed.
 //! - [`RefusalClient`] reports refused mail.
+//! - [`UsageClient`] asks how much mail of a submitter is waiting.
 //! - [`AcmeClient`] shares the relays' certificate, and the work of ordering it.
 //! - [`PickupClient`] keeps the links and codes of pick-up, and reads the messages that wait for it.
 //!
@@ -45,6 +46,7 @@ mod tests;
 mod throttle;
 mod trace_key;
 mod transport;
+mod usage;
 
 pub use acme::AcmeClient;
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
@@ -61,3 +63,4 @@ pub use submit::{
 pub use throttle::ThrottleClient;
 pub use trace_key::TraceKeyWatch;
 pub use transport::TransportClient;
+pub use usage::UsageClient;

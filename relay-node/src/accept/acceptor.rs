@@ -3,13 +3,14 @@ use super::{
     RefusalLog,
     body::Budget,
     checks::{Inspector, RecipientVerifier, TrustCache},
+    quotas::{QuotaUsage, Quotas},
     submit::{Handover, Queue},
 };
 use crate::{
     auth::throttle::Throttle, config::RelayNodeConfig, delivery::CalloutClient,
     metrics::IngressMetrics, protection::Protector, resolve::Resolver,
 };
-use sealane_client::{SubmitClient, ThrottleClient};
+use sealane_client::{SubmitClient, ThrottleClient, UsageClient};
 use sealane_directory::Directories;
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
@@ -35,6 +36,7 @@ pub struct Acceptor {
     pub(super) checks_sender_domains: bool,
     pub(super) throttle: Arc<Throttle>,
     pub(super) callouts: RecipientVerifier,
+    pub(super) quotas: Quotas,
     /// The directories, which logins share with recipients.
     pub(crate) directories: Arc<Directories>,
     pub(crate) refusals: RefusalLog,
@@ -75,6 +77,7 @@ impl Acceptor {
             checks_sender_domains: config.sessions.sender_domains,
             throttle: Arc::default(),
             callouts: RecipientVerifier::default(),
+            quotas: Quotas::new(None),
             directories: Arc::default(),
             refusals: RefusalLog::default(),
             inspector: Inspector::default(),
@@ -100,6 +103,12 @@ impl Acceptor {
     pub fn throttling(self, cluster: ThrottleClient) -> Self {
         let throttle = Arc::new(Throttle::new(cluster));
         Self { throttle, ..self }
+    }
+
+    /// Asks the cluster how much of their quotas submitters use.
+    pub(crate) fn enforcing_quotas(self, cluster: UsageClient) -> Self {
+        let quotas = Quotas::new(Some(cluster));
+        Self { quotas, ..self }
     }
 
     /// Asks next hops whether recipients exist.
@@ -130,6 +139,16 @@ impl Acceptor {
     /// Returns the policy in force, or `None` until the control plane has sent one.
     pub(crate) fn policy(&self) -> Option<Arc<PolicySnapshot>> {
         self.policy.borrow().clone()
+    }
+
+    /// Returns a submitter's quota and its use, or `None` if it has no quota. This may wait up to a
+    /// second for the control plane.
+    ///
+    /// # Cancel safety
+    /// A cancelled call changes nothing.
+    pub async fn quota_usage(&self, submitter: &str) -> Option<QuotaUsage> {
+        let quota = self.policy()?.quota(submitter)?;
+        Some(self.quotas.usage(submitter, quota).await)
     }
 
     /// Returns the throttle, which logins share with Access rules.

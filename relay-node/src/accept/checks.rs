@@ -22,6 +22,7 @@ mod mail_auth;
 mod manifest;
 mod own_results;
 mod queue_space;
+mod quota;
 mod relay;
 mod results;
 mod srs;
@@ -131,6 +132,7 @@ ordered_checks! {
     directory: directory::DirectoryCheck,
     timing: timing::Timing,
     queue_space: queue_space::QueueSpace,
+    quota: quota::SubmitterQuota,
     access: access::AccessRules,
     // The callout follows the checks above, so that a recipient whom they reject causes no query to
     // the next hop.

@@ -30,6 +30,8 @@ pub(super) const LIMITS: &[(&str, Limited)] = &[
     ("/sealane.v1.Evidence/ListTraceKeys", Unaffected),
     ("/sealane.v1.Search/ListMessages", Filtered),
     ("/sealane.v1.ClusterAdmin/ListMessages", Filtered),
+    // A statement has the accounts of the caller's submitters. Domains have no accounts.
+    ("/sealane.v1.Books/GetStatement", Filtered),
     // A record is deleted whole, also for the other teams whose recipients it names.
     ("/sealane.v1.Search/ForgetAddress", Denied),
     ("/sealane.v1.ClusterAdmin/ForgetAddress", Denied),

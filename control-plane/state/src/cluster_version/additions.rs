@@ -109,6 +109,9 @@ const ADDITIONS: &[Addition] = &[
     required(6, &[42, 1, 1, 200]), // apply_policy.documents.domain.mta_sts
     required(6, &[47, 5, 1, 200]), // restore_cluster.documents.domain.mta_sts
     required(6, &[47, 200]),       // restore_cluster.acme
+    // The quota of a submitter.
+    required(8, &[42, 1, 2, 370]), // apply_policy.documents.submitter.quota
+    required(8, &[47, 5, 2, 370]), // restore_cluster.documents.submitter.quota
     // The style of a domain's mails to people.
     required(7, &[42, 1, 1, 290]), // apply_policy.documents.domain.letters
     required(7, &[47, 5, 1, 290]), // restore_cluster.documents.domain.letters
