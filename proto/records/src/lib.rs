@@ -177,6 +177,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
 
 mod books;
 mod convert;
+mod events;
 mod flow;
 mod pickup;
 mod revocations;
