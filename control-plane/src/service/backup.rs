@@ -36,7 +36,7 @@ use tonic::{Request, Response, Status, Streaming};
 /// so history and counters are omitted. So are the evidence keys and records, so that a leaked
 /// backup can neither sign as the cluster nor decrypt unaccepted certified mail, and the policy
 /// history, which holds old keys.
-const EXCLUDED_TABLES: [Table; 17] = [
+const EXCLUDED_TABLES: [Table; 19] = [
     Table::PolicyHistory,
     Table::History,
     Table::HistoryIndex,
@@ -52,6 +52,8 @@ const EXCLUDED_TABLES: [Table; 17] = [
     Table::Pickup,
     Table::WarmUp,
     Table::Traffic,
+    Table::Account,
+    Table::ClosedDay,
     Table::TlsRefusal,
     Table::Throttle,
 ];

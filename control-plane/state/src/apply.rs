@@ -1,6 +1,7 @@
 //! Applying one log entry: decoding its command, advancing the group's clock, and dispatching to
 //! the command's handler.
 use crate::{
+    books::{self, Books},
     cluster::{
         acme, holds, nodes, policy, policy_secrets, revocations, sts, throttle, tls_refusals,
         tls_reports, warm_up,
@@ -72,12 +73,17 @@ pub fn apply(
                 body_len,
                 effects,
                 traffic: v1::TrafficBucket::default(),
+                books: Books::new(&advanced)?,
                 outcomes: advanced.logs_outcomes.then(Vec::new),
                 events: advanced.events.map(EventWriter::new),
             };
+            if !mail {
+                books::enable(&mut step, advanced.messages)?;
+            }
+            books::follow_time(&mut step)?;
             let result = run(&mut step, op)?;
             events::store(&mut step)?;
-            traffic::store(&mut step)?;
+            store_counts(&mut step)?;
             outcomes::add_to_batch(&mut step)?;
             result
         }
@@ -88,6 +94,22 @@ pub fn apply(
     Ok(v1::CommandReply {
         result: Some(answer),
     })
+}
+
+/// Stores what an entry has counted for the traffic and the books, with one write of the clock
+/// record.
+pub(crate) fn store_counts<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
+    let books = s.books.as_ref().filter(|books| books.is_changed());
+    if books.is_none() && s.traffic == v1::TrafficBucket::default() {
+        return Ok(());
+    }
+    let mut record = clock(s.tables)?;
+    if let Some(books) = books {
+        books.write_to(&mut record);
+    }
+    traffic::store(s, &mut record)?;
+    put(s.tables, Table::Clock, b"", &record);
+    Ok(())
 }
 
 /// How far a leader's timestamp may be ahead of a shard's time without confirmation, in

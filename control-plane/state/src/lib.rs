@@ -18,6 +18,7 @@
 //!  evidence/           signed traces: keys and log in group 0, batches in shards
 //!  queue/    cluster/  shards: messages, leases, results │ group 0: policy, nodes, placement
 //!  traffic             the counts of mail over the last day
+//!  books/              the daily accounts of each submitter's mail
 //!  events/             the event log of a shard
 //!  queries   step      read-only access to the state │ the context shared by all commands
 //!  cluster_version     the cluster version that each command needs
@@ -30,6 +31,7 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+pub mod books;
 mod cluster;
 pub mod cluster_version;
 pub mod events;

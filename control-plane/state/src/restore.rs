@@ -6,6 +6,7 @@
 //! skipped. An interrupted restore resumes from that id, so a message that was restored and has
 //! since been delivered is not restored again.
 use crate::{
+    books::{self, Flow},
     cluster::{acme, policy},
     events, queries,
     queue::{
@@ -309,7 +310,7 @@ fn message<T: WriteTables>(
     history::list(s, id, &record);
     let open = (0u32..).zip(&m.recipients).filter(|(_, r)| is_open(r));
     events::restored(s, id, &record, open.map(|(n, _)| n));
-    store(s, id, record, m.recipients, !r.hold.is_empty());
+    store(s, id, record, m.recipients, !r.hold.is_empty())?;
     count(s, 1, 0)?;
     s.effects.push(Effect::Message(id));
     r.messages = r.messages.saturating_add(1);
@@ -351,7 +352,7 @@ fn store<T: WriteTables>(
     mut record: v1::MessageRecord,
     recipients: Vec<v1::RecipientRecord>,
     holds: bool,
-) {
+) -> Result<(), TableError> {
     let open = recipients.iter().filter(|r| is_open(r)).count();
     record.open_recipients = u32::try_from(open).unwrap_or(u32::MAX);
     for (mut r, n) in recipients.into_iter().zip(0..) {
@@ -369,4 +370,6 @@ fn store<T: WriteTables>(
         put(s.tables, Table::Recipient, &recipient_key(id, n), &r);
     }
     put(s.tables, Table::Message, id.as_bytes(), &record);
+    books::count(s, &record, Flow::Restored, open)?;
+    books::enter_queue(s, &record)
 }

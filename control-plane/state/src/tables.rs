@@ -77,11 +77,15 @@ pub enum Table {
     Event = 49,
     /// name → `EventConsumerRecord`
     EventConsumer = 50,
+    /// holder → its `BookAccount` for the open day
+    Account = 53,
+    /// The accounts of closed days. `books/days.rs` lists the keys.
+    ClosedDay = 54,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 33] = [
+    pub const ALL: [Table; 35] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -115,6 +119,8 @@ impl Table {
         Table::Pickup,
         Table::Event,
         Table::EventConsumer,
+        Table::Account,
+        Table::ClosedDay,
     ];
 
     /// Returns the table with this on-disk number.

@@ -10,6 +10,7 @@ use sealane_types::{GroupId, MessageId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
 mod acme;
+mod books;
 mod certified;
 mod clock;
 mod cluster_version;

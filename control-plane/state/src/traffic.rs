@@ -129,12 +129,15 @@ pub(crate) fn subtract_withdrawn<T: WriteTables>(
     Ok(())
 }
 
-/// Adds what an entry has counted to the bucket of its time. Does nothing until counting is on.
-pub(crate) fn store<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
+/// Adds what an entry has counted to the bucket of its time in `record`, which the caller stores.
+/// Does nothing until counting is on.
+pub(crate) fn store<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    record: &mut v1::ClockRecord,
+) -> Result<(), TableError> {
     if s.traffic == TrafficBucket::default() {
         return Ok(());
     }
-    let mut record = clock(s.tables)?;
     let Some(mut open) = record.traffic else {
         return Ok(());
     };
@@ -147,7 +150,6 @@ pub(crate) fn store<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), T
     }
     open.add_counts(&s.traffic);
     record.traffic = Some(open);
-    put(s.tables, Table::Clock, b"", &record);
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Enqueuing, aborting and removing messages.
 use crate::{
+    books::{self, Flow},
     events,
     evidence::batches,
     queue::{
@@ -172,6 +173,8 @@ fn store_message<T: WriteTables>(
     events::accepted(s, id, &record);
     count(s, 1, 0)?;
     traffic::count_accepted(s, &record);
+    books::count(s, &record, Flow::Accepted, recipient_count(&record))?;
+    books::enter_queue(s, &record)?;
     s.effects.push(match lease {
         Some((epoch, until_ms)) => Effect::Leased {
             id,
@@ -227,6 +230,7 @@ pub(crate) fn abort<T: WriteTables>(
                 return Ok(Answer::Enqueued(duplicate()));
             }
             traffic::subtract_withdrawn(s, &m)?;
+            books::count(s, &m, Flow::Withdrawn, recipient_count(&m))?;
             erase(s, id, &m)?;
             events::withdrawn(s, id, &m);
             history::unlist(s, id, &m);
@@ -280,6 +284,7 @@ fn erase<T: WriteTables>(
         s.tables.release_body(part.log_index);
     }
     s.tables.delete(Table::Message, id.as_bytes());
+    books::leave_queue(s, id, m)?;
     count(s, -1, 1)?;
     s.effects.push(Effect::Gone(id));
     Ok(())

@@ -1,6 +1,6 @@
 //! Recording delivery results, together with the DSNs that they cause.
 use crate::{
-    events,
+    books, events,
     evidence::outcomes,
     queue::{
         body::inline_length,
@@ -64,6 +64,7 @@ pub(crate) fn results<T: WriteTables>(
         return Ok((a, false));
     }
     let effective = u32::try_from(current.len()).unwrap_or(u32::MAX);
+    let open_before = m.open_recipients;
     let mut history_rows = history::Results::new(dsn.as_ref());
     let mut settled = Vec::with_capacity(current.len());
     for (n, (mut r, result)) in current {
@@ -79,10 +80,12 @@ pub(crate) fn results<T: WriteTables>(
     history_rows.keep(s, id);
     events::results(s, id, &m, &settled);
     outcomes::note(s, id, &m, &settled)?;
+    books::count_results(s, &m, &settled)?;
     if m.open_recipients == 0 && settled.len() == recipient_count(&m) {
         // In the common case all recipients settle at once, so skip writing rows that would be
         // deleted immediately.
         let all: Vec<_> = settled.into_iter().map(|(_, r)| r).collect();
+        books::shrink_in_queue(s, id, &m, open_before)?;
         end(s, id, m, &all)?;
         set_fate(s, id, Fate::Finished)?;
     } else {
@@ -94,6 +97,7 @@ pub(crate) fn results<T: WriteTables>(
             set_fate(s, id, Fate::Finished)?;
         } else {
             put(s.tables, Table::Message, id.as_bytes(), &m);
+            books::shrink_in_queue(s, id, &m, open_before)?;
             s.effects.push(Effect::Message(id));
         }
     }

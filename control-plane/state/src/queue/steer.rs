@@ -1,5 +1,6 @@
 //! The operator's commands on those recipients of a message that are in one destination domain.
 use crate::{
+    books::{self, Flow},
     events,
     queue::{
         fates::set_fate,
@@ -105,6 +106,8 @@ fn one<T: WriteTables>(
         Action::Release if !hold_is_needed => m.hold.clear(),
         Action::Retry => s.effects.push(Effect::Retried(id)),
         Action::Delete if whole => {
+            let deleted = all.iter().filter(|r| is_open(r)).count();
+            books::count(s, &m, Flow::Deleted, deleted)?;
             remove_message(s, id)?;
             set_fate(s, id, Fate::Finished)?;
             return Ok(true);
@@ -114,16 +117,19 @@ fn one<T: WriteTables>(
     // An operator's release does not override the future release time that the sender requested
     // (RFC 4865).
     let due = s.now.max(m.release_at_ms());
+    let open_before = m.open_recipients;
     for ((n, mut r), there) in (0u32..).zip(all).zip(there) {
         if there && is_open(&r) {
             change(o.action(), &mut r, s.now, due);
             if !is_open(&r) {
                 m.open_recipients = m.open_recipients.saturating_sub(1);
+                books::count(s, &m, Flow::Deleted, 1)?;
             }
             put(s.tables, Table::Recipient, &recipient_key(id, n), &r);
         }
     }
     put(s.tables, Table::Message, id.as_bytes(), &m);
+    books::shrink_in_queue(s, id, &m, open_before)?;
     s.effects.push(Effect::Message(id));
     Ok(true)
 }

@@ -1,5 +1,6 @@
 //! The sweep, which periodically deletes a shard's expired records.
 use crate::{
+    books,
     evidence::batches,
     queue::{
         fates::{DEDUPE_WINDOW_MS, exists, fate, set_fate},
@@ -14,7 +15,8 @@ use sealane_types::MessageId;
 
 /// Deletes abandoned uploads, old deduplication records, old history, old refusals and old trace
 /// batches. The cut-off times are capped by the group's time, whatever the leader's clock says.
-/// Examines at most `limit` uploads and `limit` deduplication records, oldest ids first.
+/// Examines at most `limit` uploads and `limit` deduplication records, oldest ids first. It
+/// also counts up to `limit` messages that are older than the shard's books.
 pub(crate) fn sweep<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     o: v1::SweepOp,
@@ -31,6 +33,7 @@ pub(crate) fn sweep<T: WriteTables>(
     let effective = uploads.saturating_add(fates).saturating_add(history_rows);
     let refused = refusals::sweep(s, before, limit)?;
     let effective = effective.saturating_add(proven).saturating_add(refused);
+    let effective = effective.saturating_add(books::sweep(s, limit)?);
     Ok(Answer::Counted(v1::Counted {
         effective,
         accepted: Vec::new(),

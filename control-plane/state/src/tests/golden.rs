@@ -122,6 +122,7 @@ fn records_are_encoded_as_ever() {
         finished: 3,
         claimed_ms: 4,
         swept_to: Bytes::from_static(b"k"),
+        books: Bytes::new(),
         traffic: None,
         events: None,
         logs_outcomes: false,
@@ -251,7 +252,7 @@ fn keys_are_made_as_ever() {
         numbers,
         [
             1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 23, 24, 25,
-            27, 29, 31, 32, 33, 38, 40, 49, 50
+            27, 29, 31, 32, 33, 38, 40, 49, 50, 53, 54
         ]
     );
 }

@@ -43,11 +43,14 @@ fn growth(table: Table) -> Growth {
         | Table::TlsReceived | Table::TlsRefusal | Table::Throttle | Table::WarmUp
         | Table::Revocation | Table::Traffic | Table::Refusal | Table::Pickup
         | Table::Event | Table::EventConsumer
+        | Table::Account
         // As large as the cluster and its policy.
         | Table::Clock | Table::Cluster | Table::Node | Table::Placement | Table::Policy
         | Table::Hold => Growth::Bounded,
         Table::TraceLog => Growth::Per(Event::LogEntry, 230),
         Table::Checkpoint => Growth::Per(Event::Day, 550),
+        // This table stops growing after 400 days, which `books.rs` tests.
+        Table::ClosedDay => Growth::Per(Event::Day, 120),
         Table::Audit => Growth::Per(Event::AuditedAction, 100),
         Table::CertifiedEnd => Growth::Per(Event::CertifiedDelivery, 40),
         Table::TraceKey => Growth::Per(Event::KeyRotation, 100),

@@ -64,10 +64,11 @@ fn refuse(tables: &mut MemoryTables, group: GroupId, now: u64, refusals: u64) {
         body_len: 0,
         effects: &mut effects,
         traffic: TrafficBucket::default(),
+        books: None,
         outcomes: None,
     };
     traffic::count_refusals(&mut s, refusals);
-    traffic::store(&mut s).unwrap();
+    crate::apply::store_counts(&mut s).unwrap();
 }
 
 #[test]

@@ -1,0 +1,128 @@
+//! The books of a shard: for each UTC day and each submitter, what became of its recipients.
+//!
+//! ```text
+//!  handlers ──► ClockRecord.books ◄──another holder──► Table::Account ──day ends──► Table::ClosedDay
+//!               the last account                       the open day                 400 days
+//! ```
+//!
+//! Every account must balance:
+//!
+//! ```text
+//!  waiting before + accepted = delivered + bounced + deleted + waiting after
+//! ```
+//!
+//! The two sides have different sources. A handler counts a `Flow` where it decides an outcome.
+//! What is waiting follows `open_recipients` of the stored message records, where these are written
+//! and deleted. A recipient that left the queue without an outcome, or had two, upsets the balance.
+//!
+//! The account that was changed last is a field of the clock record, which the store keeps in
+//! memory. An entry thus reads and writes a row only if its mail has another holder than the mail
+//! before it, and its cost does not depend on the number of accounts.
+mod accounts;
+mod days;
+mod reader;
+
+pub(crate) use accounts::{Flow, count, count_results, enter_queue, leave_queue, shrink_in_queue};
+pub use reader::{day, open_day, waiting};
+
+use crate::{
+    cluster_version::reached,
+    records::decode,
+    step::ApplyContext,
+    tables::{Table, TableError, WriteTables},
+};
+use bytes::Bytes;
+use prost::Message;
+use sealane_records::v1;
+use sealane_types::GroupId;
+
+/// The cluster version from which a shard keeps books.
+const FIRST_VERSION: u32 = 8;
+/// The length of a day, in milliseconds.
+const DAY_MS: u64 = 86_400_000;
+/// The number of closed days that a shard keeps. It is a count and not an age, so that a clock that
+/// jumps ahead deletes no more than one of them.
+pub(crate) const KEPT_DAYS: u32 = 400;
+
+/// Returns the UTC day of a time in Unix milliseconds, in days since 1970-01-01.
+pub fn day_of(at_ms: u64) -> u32 {
+    u32::try_from(at_ms / DAY_MS).unwrap_or(u32::MAX)
+}
+
+/// A shard's books while an entry is applied.
+#[derive(Debug)]
+pub(crate) struct Books {
+    open: v1::OpenBooks,
+    /// Whether `open` differs from what the clock record holds.
+    is_changed: bool,
+}
+
+impl Books {
+    /// Reads the books from the clock record. Returns `None` if the group keeps none.
+    pub(crate) fn new(clock: &v1::ClockRecord) -> Result<Option<Self>, TableError> {
+        if clock.books.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Self {
+            open: decode(Table::Clock, clock.books.clone())?,
+            is_changed: false,
+        }))
+    }
+
+    pub(crate) fn is_changed(&self) -> bool {
+        self.is_changed
+    }
+
+    /// Writes the books to the clock record, which the caller stores.
+    pub(crate) fn write_to(&self, clock: &mut v1::ClockRecord) {
+        clock.books = self.open.encode_to_vec().into();
+    }
+}
+
+/// Opens a shard's books if it has reached the cluster version for them. `messages` is the number
+/// of messages in its queue. Sweeps count these, because one entry could not read a long queue.
+pub(crate) fn enable<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    messages: u64,
+) -> Result<(), TableError> {
+    if s.books.is_some() || s.group == GroupId::META || reached(s.tables)? < FIRST_VERSION {
+        return Ok(());
+    }
+    let open = v1::OpenBooks {
+        opened_index: s.index,
+        day: day_of(s.now),
+        recount_from: (messages > 0).then(Bytes::new),
+        ..Default::default()
+    };
+    days::begin(s.tables, s.now);
+    s.books = Some(Books {
+        open,
+        is_changed: true,
+    });
+    Ok(())
+}
+
+/// Closes the open day if the entry belongs to a later one. The first day stays open until the mail
+/// that was waiting before it has been counted.
+pub(crate) fn follow_time<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
+    let today = day_of(s.now);
+    match &mut s.books {
+        Some(books) if today > books.open.day && books.open.recount_from.is_none() => {
+            days::close(s.tables, books, today)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Does the books' part of a sweep, and returns the number of messages that it has read for them,
+/// which is at most `limit`.
+pub(crate) fn sweep<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    limit: usize,
+) -> Result<u32, TableError> {
+    let Some(books) = &mut s.books else {
+        return Ok(0);
+    };
+    days::return_from_future(s.tables, books, day_of(s.now))?;
+    accounts::recount(s.tables, books, limit)
+}
