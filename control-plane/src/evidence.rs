@@ -28,4 +28,5 @@ pub(crate) use certified::{CertifiedRpc, withdraw};
 pub(crate) use cosigner::Cosigner;
 pub(crate) use files::Files;
 pub(crate) use rpc::EvidenceRpc;
+pub(crate) use signer::newest as newest_key;
 pub(crate) use timestamps::{Authority, Timestamper};

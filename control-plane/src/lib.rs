@@ -17,6 +17,7 @@
 //! The control plane does not speak SMTP; only relay nodes do.
 #![forbid(unsafe_code)]
 
+mod books;
 mod caller_view;
 pub mod config;
 mod destinations;

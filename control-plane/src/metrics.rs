@@ -1,4 +1,6 @@
 //! Prometheus metrics of a control-plane node. Labels come from closed sets only.
+mod submitters;
+
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{
@@ -11,6 +13,7 @@ use prometheus_client::{
 };
 use sealane_wire::v1::submit_outcome::Kind;
 use std::time::Duration;
+use submitters::SubmitterMetrics;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct OutcomeLabel {
@@ -50,6 +53,7 @@ pub(crate) struct Metrics {
     leases: Counter,
     leases_expired: Counter,
     dsns: Counter,
+    pub(crate) submitters: SubmitterMetrics,
     watchdog: Family<KindLabel, Counter>,
     queue_depth: Family<ShardLabel, Gauge>,
     queue_oldest_seconds: Family<ShardLabel, Gauge>,
@@ -80,6 +84,7 @@ impl Metrics {
             leases: Counter::default(),
             leases_expired: Counter::default(),
             dsns: Counter::default(),
+            submitters: SubmitterMetrics::default(),
             watchdog: Family::default(),
             queue_depth: Family::default(),
             queue_oldest_seconds: Family::default(),
@@ -123,6 +128,7 @@ impl Metrics {
             m.leases_expired.clone(),
         );
         r.register("dsns", "Reports to senders enqueued", m.dsns.clone());
+        m.submitters.register(r);
         r.register(
             "watchdog_findings",
             "Messages that nobody looked after, by what was wrong; anything but 0 is worth a report",

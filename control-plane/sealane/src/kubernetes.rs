@@ -65,6 +65,10 @@ fn needs_cluster(command: &Command) -> bool {
             | Command::Man { .. }
             | Command::Content(_)
             | Command::Proof(_)
+            | Command::Statement(crate::statement::StatementArgs {
+                command: Some(_),
+                ..
+            })
             | Command::Node(NodeCommand::Invite(_))
             | Command::Pki(PkiCommand::Authority(_))
             | Command::Policy(Lint { .. } | Schema | Verifier)

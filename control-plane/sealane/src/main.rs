@@ -41,6 +41,7 @@ mod restore;
 mod roles;
 mod setup;
 mod show;
+mod statement;
 mod tls_learn;
 mod tls_refused;
 mod tls_report;
@@ -208,6 +209,8 @@ enum Command {
     /// Verify the proof page of a message.
     #[command(subcommand)]
     Proof(proof::ProofCommand),
+    /// Show the signed statement of a day: what became of the mail of each submitter.
+    Statement(statement::StatementArgs),
     /// Certified delivery: receipts that a court can check, and answers to offers.
     #[command(subcommand)]
     Certified(certified::CertifiedCommand),
@@ -375,6 +378,10 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
             | Command::Join(_)
             | Command::Import(_)
             | Command::Proof(_)
+            | Command::Statement(statement::StatementArgs {
+                command: Some(_),
+                ..
+            })
             | Command::Console(console::ConsoleArgs {
                 config: Some(_),
                 ..
@@ -463,6 +470,12 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Proof(c) => match proof::check(&c, output) {
             0 => Ok(()),
             status => std::process::exit(status.into()),
+        },
+        Command::Statement(args) => match &args.command {
+            None => Box::pin(statement::run(&args, &cli.connection, output)).await,
+            Some(statement::StatementCommand::Verify(args)) => {
+                std::process::exit(statement::verify::run(args, output).into())
+            }
         },
         Command::Certified(c) => {
             match Box::pin(certified::run(c, &cli.connection, output)).await? {

@@ -16,7 +16,7 @@ fn all(meta: &impl ReadTables) -> Result<Vec<SigningKey>, TableError> {
 }
 
 /// Returns the active key, or `None` if no relay has requested one yet.
-pub(super) fn newest(meta: &impl ReadTables) -> Result<Option<SigningKey>, TableError> {
+pub(crate) fn newest(meta: &impl ReadTables) -> Result<Option<SigningKey>, TableError> {
     Ok(all(meta)?.into_iter().next())
 }
 

@@ -4,6 +4,7 @@ use super::{
     tasks::Tasks,
 };
 use crate::{
+    books,
     destinations::tokens::TokenClient,
     evidence::{Cosigner, batches, outcomes, witnesses},
     members::{leadership, membership, peer_check, quorum, reclaim, report, zone},
@@ -30,6 +31,13 @@ pub(super) fn start(
         stop.clone(),
     );
     tasks.spawn("expiry", expiry);
+    let submitter_metrics = books::metrics::run(
+        common.groups.clone(),
+        common.policy.clone(),
+        common.metrics.clone(),
+        stop.clone(),
+    );
+    tasks.spawn("submitter metrics", submitter_metrics);
     tasks.spawn("search index", common.search.clone().run(stop.clone()));
     let MailPath {
         dispatch,

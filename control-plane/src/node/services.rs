@@ -4,6 +4,7 @@ use super::{
     tasks::Tasks,
 };
 use crate::{
+    books::BooksRpc,
     evidence::{CertifiedRpc, EvidenceRpc},
     queue::{
         deliver::DeliverStreams,
@@ -19,6 +20,7 @@ use crate::{
 };
 use sealane_admin::{Gateway, access};
 use sealane_runtime::{grpc, world::Listener};
+use sealane_wire::v1::books_server::BooksServer;
 use sealane_wire::v1::{
     acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer,
     certified_server::CertifiedServer, cluster_server::ClusterServer,
@@ -148,6 +150,11 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         )))
         .add_service(AcmeServer::new(AcmeRpc {
             proposer: proposer.clone(),
+        }))
+        .add_service(BooksServer::new(BooksRpc {
+            groups: groups.clone(),
+            identity: common.identity.clone(),
+            cluster_name: common.cluster_name.clone(),
         }))
         .add_service(PickupServer::new(PickupRpc {
             groups: groups.clone(),

@@ -45,7 +45,7 @@ const DAY_MS: u64 = 86_400_000;
 pub(crate) const KEPT_DAYS: u32 = 400;
 
 /// Returns the UTC day of a time in Unix milliseconds, in days since 1970-01-01.
-pub fn day_of(at_ms: u64) -> u32 {
+fn day_of(at_ms: u64) -> u32 {
     u32::try_from(at_ms / DAY_MS).unwrap_or(u32::MAX)
 }
 

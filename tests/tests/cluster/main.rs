@@ -7,6 +7,7 @@ mod backup;
 mod backup_keys;
 mod bad_input;
 mod big_mail;
+mod books;
 mod bootstrap;
 mod catch_up;
 mod certificates;
