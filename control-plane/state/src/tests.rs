@@ -14,6 +14,7 @@ mod books;
 mod certified;
 mod clock;
 mod cluster_version;
+mod events;
 mod evidence;
 mod forget;
 mod golden;
