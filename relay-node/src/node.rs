@@ -23,7 +23,8 @@ use anyhow::Context;
 use prometheus_client::registry::Registry;
 use sealane_client::{
     AcmeClient, DeliverClient, Members, PolicyWatch, RefusalClient, RevokedNodesWatch, ShareClient,
-    SubmitClient, SuppressionClient, ThrottleClient, TraceKeyWatch, TransportClient, mtls,
+    SubmitClient, SuppressionClient, ThrottleClient, TraceKeyWatch, TransportClient, UsageClient,
+    mtls,
 };
 use sealane_directory::{Directories, DirectoryMetrics};
 use sealane_policy::PolicySnapshot;
@@ -147,6 +148,7 @@ async fn serve(
         tasks.spawn(server.serve(socket, tasks.clone(), stop.clone()));
     }
     let shares = ShareClient::new(members.clone());
+    let usage = UsageClient::new(members.clone());
     let throttle = ThrottleClient::start(members.clone(), &tasks, last.clone());
     let roots = config.roots()?;
     let directories = Directories::new(roots.clone(), directory_metrics);
@@ -263,6 +265,7 @@ async fn serve(
     .throttling(throttle)
     .suppressing(suppressions)
     .calling_out(call_outs)
+    .enforcing_quotas(usage)
     .consulting(directories)
     .inspecting(inspector)
     .protecting(protector);

@@ -228,6 +228,11 @@ pub fn explain_message(
             let by = source(format!("Submitter/{name}"), "deduplicate");
             (out.not_asked).push(format!("whether the message was sent before, for {by}"));
         }
+        if let Some(quota) = policy.quota(name) {
+            let by = source(format!("Submitter/{name}"), "quota");
+            let unknown = format!("the queue, for {by} of {quota}");
+            out.not_asked.push(unknown);
+        }
     }
     match policy.admit_unverified(listener_role, &question.to) {
         Err(reply) => {

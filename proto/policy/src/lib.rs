@@ -36,6 +36,7 @@ mod pem_texts;
 mod priority;
 mod protection;
 mod providers;
+mod quota;
 mod route;
 mod schema;
 mod scram;
@@ -86,6 +87,7 @@ pub use password::{
 };
 pub use pem_texts::pem_texts;
 pub use protection::{Encryption, ProtectionRule, SmimeEntry, hide_key, smime_entries};
+pub use quota::Quota;
 pub use schema::schema;
 pub use scram::{ScramVerifier, prepared};
 pub use served::RecipientRefusal;

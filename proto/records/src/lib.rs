@@ -188,6 +188,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
             .field("deduplicate", &self.deduplicate)
             .field("bulk", &self.bulk)
             .field("suppress", &self.suppress)
+            .field("quota", &self.quota)
             .field("author_check", &self.author_check)
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)
@@ -198,6 +199,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
     }
 }
 
+mod books;
 mod convert;
 mod events;
 mod flow;
@@ -209,6 +211,7 @@ mod suppression;
 mod timing;
 mod traffic;
 mod visibility;
+pub use books::AccountHolder;
 pub use convert::{FieldError, domain_of, message_id};
 pub use pickup::{PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
 

@@ -17,6 +17,7 @@
 //! - [`ThrottleClient`] asks how long SMTP clients must be delayed.
 //! - [`RefusalClient`] reports refused mail.
 //! - [`SuppressionClient`] reads and changes suppression lists, and hands over late bounces.
+//! - [`UsageClient`] asks how much mail of a submitter is waiting.
 //! - [`AcmeClient`] shares the relays' certificate, and the work of ordering it.
 //! - [`PickupClient`] keeps the links and codes of pick-up, and reads the messages that wait for it.
 //!
@@ -47,6 +48,7 @@ mod tests;
 mod throttle;
 mod trace_key;
 mod transport;
+mod usage;
 
 pub use acme::AcmeClient;
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
@@ -64,3 +66,4 @@ pub use suppression::{SuppressionClient, SuppressionError};
 pub use throttle::ThrottleClient;
 pub use trace_key::TraceKeyWatch;
 pub use transport::TransportClient;
+pub use usage::UsageClient;

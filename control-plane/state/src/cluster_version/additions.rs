@@ -129,6 +129,9 @@ const ADDITIONS: &[Addition] = &[
     required(8, &[47, 5, 3, 380]), // restore_cluster.documents.destination.mx
     required(8, &[42, 1, 2, 380]), // apply_policy.documents.submitter.bulk
     required(8, &[47, 5, 2, 380]), // restore_cluster.documents.submitter.bulk
+    // The quota of a submitter.
+    required(8, &[42, 1, 2, 370]), // apply_policy.documents.submitter.quota
+    required(8, &[47, 5, 2, 370]), // restore_cluster.documents.submitter.quota
     // The style of a domain's mails to people.
     required(7, &[42, 1, 1, 290]), // apply_policy.documents.domain.letters
     required(7, &[47, 5, 1, 290]), // restore_cluster.documents.domain.letters
