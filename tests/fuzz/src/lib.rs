@@ -25,6 +25,7 @@ mod mutator;
 mod parsers;
 mod protected;
 mod samples;
+mod ses;
 mod sessions;
 
 pub use mutator::Mutator;
@@ -117,6 +118,7 @@ const SMTP: &[Target] = &[
         sealane_mail_checks::fuzzing::read_milter_packets,
         samples::MILTERS,
     ),
+    target("API requests", ses::request, ses::REQUESTS),
 ];
 
 const HEADER: &[Target] = &[

@@ -19,6 +19,7 @@ const PURE: &[&str] = &[
     "sealane-smtp",
     "sealane-sasl",
     "sealane-seven-bit",
+    "sealane-ses",
     "sealane-tls-policy",
     "sealane-content",
     "sealane-dkim",

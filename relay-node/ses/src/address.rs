@@ -1,0 +1,132 @@
+//! Addresses as programs give them: bare, or with a display name that may lack its quotes.
+use crate::{Error, ErrorKind};
+use mail_builder::headers::{Header as _, address};
+use sealane_message::{
+    Header,
+    address::{self as list, AddressList},
+};
+use sealane_types::Mailbox;
+
+/// Maximum bytes of an address with its display name. It then fits into one line of a header.
+const MAX_BYTES: usize = 900;
+
+/// One address of a request.
+#[derive(Debug)]
+pub(crate) struct Address<'a> {
+    pub(crate) mailbox: Mailbox,
+    text: &'a str,
+    /// Whether `text` can stand in a header as it is. Encoded-words in it then keep their meaning.
+    is_verbatim: bool,
+}
+
+impl<'a> Address<'a> {
+    /// Parses text that names exactly one mailbox.
+    pub(crate) fn parse(text: &'a str) -> Result<Self, Error> {
+        let text = text.trim();
+        if text.len() > MAX_BYTES {
+            return Err(malformed(text, "it is too long"));
+        }
+        if text.contains(char::is_control) {
+            return Err(malformed(text, "it contains a control character"));
+        }
+        let whole = list::parse(text);
+        let is_verbatim = text.is_ascii() && whole.as_ref().is_ok_and(|list| list.is_plain);
+        // A display name with unquoted special characters is only text, whatever it resembles.
+        let parsed = whole.or_else(|e| split(text).map_or(Err(e), |(_, at)| list::parse(at)));
+        let mailboxes = parsed.map(|list| list.mailboxes).unwrap_or_default();
+        let [only] = mailboxes.as_slice() else {
+            return Err(malformed(
+                text,
+                "expected local@domain or Name <local@domain>",
+            ));
+        };
+        Ok(Self {
+            mailbox: to_mailbox(only)?,
+            text,
+            is_verbatim,
+        })
+    }
+
+    pub(crate) fn parse_all(texts: &'a [String]) -> Result<Vec<Self>, Error> {
+        texts.iter().map(|text| Self::parse(text)).collect()
+    }
+
+    /// Writes the address, beginning in `column`, without a line end.
+    fn write(&self, out: &mut Vec<u8>, column: usize) {
+        if self.is_verbatim {
+            out.extend_from_slice(self.text.as_bytes());
+            return;
+        }
+        let name = split(self.text).map(|(name, _)| unquote(name.trim()));
+        let name = name.filter(|name| !name.is_empty());
+        address::Address::new_address(name, self.mailbox.as_given()).write_header(out, column);
+        out.truncate(out.trim_ascii_end().len());
+    }
+}
+
+/// Writes a field with one address on each line, or nothing if there is no address.
+pub(crate) fn write_field(out: &mut Vec<u8>, name: &str, addresses: &[Address<'_>]) {
+    let Some((first, others)) = addresses.split_first() else {
+        return;
+    };
+    out.extend_from_slice(name.as_bytes());
+    out.extend_from_slice(b": ");
+    first.write(out, name.len() + 2);
+    for address in others {
+        out.extend_from_slice(b",\r\n ");
+        address.write(out, 1);
+    }
+    out.extend_from_slice(b"\r\n");
+}
+
+/// Returns the mailboxes in all fields called `name`.
+pub(crate) fn in_header(header: &Header<'_>, name: &str) -> Result<Vec<Mailbox>, Error> {
+    let mut all = Vec::new();
+    for field in header.all(name) {
+        let AddressList { mailboxes, .. } = list::parse(&field.text()).map_err(|e| {
+            let text = format!("The {name} field of the message cannot be read: {e}");
+            Error::new(ErrorKind::Rejected, text)
+        })?;
+        for mailbox in &mailboxes {
+            all.push(to_mailbox(mailbox)?);
+        }
+        if all.len() > list::MAX_MAILBOXES {
+            let text = format!("The {name} fields of the message have too many addresses");
+            return Err(Error::new(ErrorKind::Rejected, text));
+        }
+    }
+    Ok(all)
+}
+
+fn to_mailbox(mailbox: &list::Mailbox) -> Result<Mailbox, Error> {
+    let text = mailbox.to_string();
+    Mailbox::parse(&text).map_err(|e| malformed(&text, e.0))
+}
+
+/// Splits `Name <address>` into the name and the address.
+fn split(text: &str) -> Option<(&str, &str)> {
+    text.strip_suffix('>')?.rsplit_once('<')
+}
+
+fn unquote(name: &str) -> String {
+    let Some(inner) = name.strip_prefix('"').and_then(|n| n.strip_suffix('"')) else {
+        return name.to_owned();
+    };
+    let mut unquoted = String::with_capacity(inner.len());
+    let mut characters = inner.chars();
+    while let Some(character) = characters.next() {
+        match character {
+            '\\' => unquoted.extend(characters.next()),
+            _ => unquoted.push(character),
+        }
+    }
+    unquoted
+}
+
+fn malformed(text: &str, problem: &str) -> Error {
+    let shown = &text[..text.floor_char_boundary(Mailbox::MAX_BYTES)];
+    Error::invalid(
+        &format!("The address '{shown}'"),
+        &format!("is invalid: {problem}"),
+    )
+}

@@ -1,0 +1,197 @@
+//! Composed messages.
+use super::*;
+use data_encoding::BASE64;
+use mail_parser::{MessageParser, MimeHeaders};
+
+const SUBJECT: &str = "Content.Simple.Subject.Data";
+const TEXT: &str = "Content.Simple.Body.Text.Data";
+const HEADERS: &str = "Content.Simple.Headers";
+const ATTACHMENTS: &str = "Content.Simple.Attachments";
+
+/// Composes a message, and asserts that any SMTP server can take it.
+fn compose(request: &Value) -> Box<Mail> {
+    let mail = send(request).unwrap();
+    let is_clean = |line: &str| line.len() <= 998 && !line.contains(['\r', '\n', '\0']);
+    let text = content(&mail);
+    assert!(
+        text.is_ascii() && text.split("\r\n").all(is_clean),
+        "{text}"
+    );
+    mail
+}
+
+fn file(name: &str, bytes: &[u8]) -> Value {
+    json!({ "FileName": name, "RawContent": BASE64.encode(bytes) })
+}
+
+#[test]
+fn plain_text_becomes_a_plain_message_without_bcc() {
+    let request = with(
+        simple(),
+        "Destination.BccAddresses",
+        json!(["eve@c.example"]),
+    );
+    let link = json!([{ "Name": "List-Unsubscribe", "Value": "<https://a.example/u?x=1>" }]);
+    let mail = compose(&with(request, HEADERS, link));
+    assert_eq!(recipients(&mail), ["bob@b.example", "eve@c.example"]);
+    assert_eq!(
+        content(&mail),
+        "From: ann@a.example\r\nTo: bob@b.example\r\nSubject: Hello\r\n\
+         List-Unsubscribe: <https://a.example/u?x=1>\r\nMIME-Version: 1.0\r\n\
+         Content-Type: text/plain; charset=utf-8\r\n\r\nText\r\n"
+    );
+}
+
+#[test]
+fn display_names_reach_the_reader_and_not_the_envelope() {
+    for (given, name, address) in [
+        ("Bob <Bob@b.example>", "Bob", "Bob@b.example"),
+        ("\"Lee, Bob\" <bob@b.example>", "Lee, Bob", "bob@b.example"),
+        ("Lee, Bob <bob@b.example.>", "Lee, Bob", "bob@b.example"),
+        ("Bob :-( <bob@b.example>", "Bob :-(", "bob@b.example"),
+        (
+            "=?utf-8?q?J=C3=B6rg?= <j@b.example>",
+            "J\u{f6}rg",
+            "j@b.example",
+        ),
+        (
+            "\"J\u{f6}rg\" <j@b\u{fc}cher.example>",
+            "J\u{f6}rg",
+            "j@xn--bcher-kva.example",
+        ),
+    ] {
+        let mail = compose(&with(simple(), "Destination.ToAddresses", json!([given])));
+        assert_eq!(recipients(&mail), [address]);
+        let message = MessageParser::default().parse(&mail.content).unwrap();
+        let to = message.to().and_then(|to| to.first()).unwrap();
+        assert_eq!((to.name(), to.address()), (Some(name), Some(address)));
+    }
+}
+
+#[test]
+fn an_international_local_part_needs_smtputf8() {
+    let request = with(simple(), "ReplyToAddresses", json!(["j\u{f6}rg@a.example"]));
+    assert!(send(&request).unwrap().needs_smtputf8);
+}
+
+#[test]
+fn any_subject_and_any_text_arrive_as_they_were_given() {
+    for (subject, text) in [
+        (
+            "Gr\u{fc}\u{df}e".to_owned(),
+            "sch\u{f6}ne Gr\u{fc}\u{df}e an alle, die dies lesen".to_owned(),
+        ),
+        ("\u{65e5}".repeat(300), "\u{672c}".repeat(2000)),
+        ("x".repeat(2000), "y".repeat(2000)),
+        (
+            "word ".repeat(400) + "end",
+            "a\r\n--=_alternative--\r\nand more text".to_owned(),
+        ),
+        ("Controls".to_owned(), "a\u{1}b\0c".to_owned()),
+    ] {
+        let request = with(with(simple(), SUBJECT, json!(subject)), TEXT, json!(text));
+        let request = with(request, "Content.Simple.Body.Html.Data", json!("<p>x</p>"));
+        let mail = compose(&request);
+        let message = MessageParser::default().parse(&mail.content).unwrap();
+        assert_eq!(message.subject(), Some(subject.as_str()));
+        assert_eq!(message.body_text(0).unwrap(), text);
+        assert_eq!(message.body_html(0).unwrap(), "<p>x</p>");
+    }
+}
+
+#[test]
+fn attachments_keep_their_names_and_bytes_and_images_stay_with_the_html() {
+    let bytes: Vec<u8> = (0..=255).collect();
+    let logo = with(file("logo.PNG", b"png"), "ContentId", json!("logo"));
+    let logo = with(logo, "ContentDisposition", json!("INLINE"));
+    let files = json!([file("M\u{e4}rz \"1\".pdf", &bytes), logo]);
+    let request = with(simple(), "Content.Simple.Body.Html.Data", json!("<img>"));
+    let mail = compose(&with(request, ATTACHMENTS, files));
+    let message = MessageParser::default().parse(&mail.content).unwrap();
+    let types = message
+        .parts
+        .iter()
+        .map(|part| part.content_type().unwrap());
+    let subtypes: Vec<&str> = types.map(|t| t.subtype().unwrap()).collect();
+    let expected = [
+        "mixed",
+        "related",
+        "alternative",
+        "plain",
+        "html",
+        "png",
+        "pdf",
+    ];
+    assert_eq!(subtypes, expected);
+    assert_eq!(message.parts[5].content_id(), Some("logo"));
+    assert_eq!(
+        message.parts[6].attachment_name(),
+        Some("M\u{e4}rz \"1\".pdf")
+    );
+    assert_eq!(message.parts[6].contents(), bytes.as_slice());
+}
+
+#[test]
+fn an_attached_message_cannot_add_a_part() {
+    let attach = |text: &str| {
+        let files = json!([file("a.eml", text.as_bytes())]);
+        compose(&with(simple(), ATTACHMENTS, files))
+    };
+    let plain = attach("Subject: x\n\ny\n");
+    assert!(content(&plain).contains("message/rfc822\r\n\r\nSubject: x\r\n\r\ny\r\n"));
+    let tricky = attach("Subject: x\n\n--=_mixed\n\ninjected\n");
+    assert!(!content(&tricky).contains("injected"));
+    assert!(content(&tricky).contains("application/octet-stream"));
+}
+
+#[test]
+fn no_text_can_add_a_header_field() {
+    for line_end in ["\r\n", "\n", "\r", "\0"] {
+        let evil = |start: &str| json!(format!("{start}{line_end}Bcc: eve@c.example"));
+        let in_file =
+            |member: &str, start: &str| json!([with(file("a", b""), member, evil(start))]);
+        let name = format!("Ann{line_end}X: y <ann@a.example>");
+        for (path, value) in [
+            (SUBJECT, evil("Hello")),
+            ("FromEmailAddress", json!(name)),
+            ("Destination.CcAddresses", json!([evil("c@c.example")])),
+            ("ReplyToAddresses", json!([name])),
+            (HEADERS, json!([{ "Name": "X-A", "Value": evil("a") }])),
+            (HEADERS, json!([{ "Name": evil("X-A"), "Value": "a" }])),
+            (ATTACHMENTS, in_file("FileName", "a.txt")),
+            (ATTACHMENTS, in_file("ContentType", "text/plain;")),
+            (ATTACHMENTS, in_file("ContentId", "id")),
+            (ATTACHMENTS, in_file("ContentDescription", "text")),
+        ] {
+            let error = send(&with(simple(), path, value)).unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::BadRequest, "{path}");
+            assert!(!error.to_string().contains(char::is_control), "{error}");
+        }
+    }
+}
+
+#[test]
+fn an_incomplete_or_ambiguous_request_is_refused() {
+    for (path, value, expected) in [
+        (
+            "FromEmailAddress",
+            Value::Null,
+            "FromEmailAddress or Source is required",
+        ),
+        ("Destination", json!({}), "recipient is required"),
+        (
+            "Destination.ToAddresses",
+            json!(["a@a.example, b@b.example"]),
+            "expected local@domain",
+        ),
+        (
+            HEADERS,
+            json!([{ "Name": "bcc", "Value": "a" }]),
+            "cannot be set in Headers",
+        ),
+        ("Content.Raw.Data", json!(""), "either Raw or Simple"),
+    ] {
+        let error = send(&with(simple(), path, value)).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
