@@ -37,6 +37,7 @@ pub(crate) mod tests;
 mod transaction;
 
 pub use acceptor::Acceptor;
+pub(crate) use body::RequestMemory;
 pub(crate) use checks::{Inspector, decode_field_text, future_release_offer, listener_role, trust};
 pub(crate) use client::Client;
 pub(crate) use refusal_log::{RefusalLog, RefusedMail};

@@ -109,7 +109,7 @@ pub struct Listeners {
     /// Mail for served domains from the relays of other clusters and partners, over implicit TLS
     /// 1.3 with certificates on both sides.
     pub smtps_relay: Option<SocketAddr>,
-    /// HTTPS, for MTA-STS policies, ACME challenges and pick-up (port 443).
+    /// HTTPS, for the sending API, MTA-STS policies, ACME challenges and pick-up (port 443).
     pub https: Option<SocketAddr>,
     /// The networks of load balancers that announce the client in a PROXY header (version 1 or 2).
     /// Connections from these networks must begin with that header, and it is never accepted from

@@ -7,6 +7,7 @@
 //!                               ├ crate::auth     who the client is
 //!                               └ crate::accept   one Transaction per message
 //!  https ─permit, accept─▶ TLS ─▶ crate::web, or the answer to an ACME challenge
+//!                             └▶ api ─▶ crate::auth, crate::accept
 //! ```
 //!
 //! Invariants:
@@ -14,9 +15,11 @@
 //! - resources are reserved before use: a permit before accepting a connection, and memory before
 //!   reading content;
 //! - the reply to the content is 250 only with a `Durable` from the transaction;
-//! - if it is unknown whether a message is durable, the connection is closed without a reply;
+//! - if it is unknown whether a message is durable, an SMTP connection is closed without a reply,
+//!   and a request to the API gets 500;
 //! - bodies and credentials appear in no log and no span.
 
+mod api;
 mod connection;
 mod context;
 mod https;
@@ -31,6 +34,7 @@ mod tests;
 mod tls;
 mod tls_refusals;
 
+pub(crate) use api::Api;
 pub use context::IngressContext;
 pub(crate) use https::HttpsServer;
 pub use tls::{PublicTls, public_tls};

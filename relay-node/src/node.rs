@@ -7,7 +7,7 @@ use crate::{
     config::{Certificates, RelayNodeConfig},
     crl_answers,
     delivery::{self, CalloutClient, DeliveryContext, DeliveryMetrics},
-    ingress::{self, HttpsServer, IngressContext},
+    ingress::{self, Api, HttpsServer, IngressContext},
     metrics::IngressMetrics,
     pickup::{self, Pickups},
     protection::{KeyFinder, Protector},
@@ -23,7 +23,7 @@ use anyhow::Context;
 use prometheus_client::registry::Registry;
 use sealane_client::{
     AcmeClient, DeliverClient, Members, PolicyWatch, RefusalClient, RevokedNodesWatch, ShareClient,
-    SubmitClient, ThrottleClient, TraceKeyWatch, TransportClient, mtls,
+    SubmitClient, SuppressionClient, ThrottleClient, TraceKeyWatch, TransportClient, mtls,
 };
 use sealane_directory::{Directories, DirectoryMetrics};
 use sealane_policy::PolicySnapshot;
@@ -140,12 +140,12 @@ async fn serve(
         memory_bytes: config.body_budget.0 / 4,
         tasks: tasks.clone(),
     }));
-    if let Some(socket) = https {
+    let https = https.map(|socket| {
         let pages = config.pickup.url.is_some().then(|| pickups.clone());
         let router = crate::web::router(policy.clone(), pages);
         let server = HttpsServer::new(config, tls.clone(), challenges, router);
-        tasks.spawn(server.serve(socket, tasks.clone(), stop.clone()));
-    }
+        (socket, server, SuppressionClient::new(members.clone()))
+    });
     let shares = ShareClient::new(members.clone());
     let throttle = ThrottleClient::start(members.clone(), &tasks, last.clone());
     let roots = config.roots()?;
@@ -273,6 +273,15 @@ async fn serve(
         metrics,
     )?);
     tasks.spawn(ingress.tls_refusals().upload(transport, last.clone()));
+    let api_requests = TaskTracker::new();
+    if let Some((socket, server, suppressions)) = https {
+        let api = Api::new(config, ingress.clone(), suppressions, api_requests.clone());
+        tasks.spawn(
+            server
+                .with_api(api)
+                .serve(socket, tasks.clone(), stop.clone()),
+        );
+    }
 
     let fetched = certificate_fetched.wait_for(|is_fetched| *is_fetched);
     drop(timeout(CERTIFICATE_TIMEOUT, stop.run_until_cancelled(fetched)).await);
@@ -285,6 +294,8 @@ async fn serve(
             Instant::now()
         },
     );
+    api_requests.close();
+    let _ = timeout_at(stopped + config.drain_timeout.0, api_requests.wait()).await;
     // Wait for pending withdrawals. A client that got no reply will send its message again, so a
     // copy left in the queue would be a duplicate.
     let _ = timeout_at(stopped + config.drain_timeout.0, submit.withdrawn()).await;

@@ -65,7 +65,7 @@ pub struct Settings {
 /// A message that is about to be accepted.
 #[derive(Debug, Clone, Default)]
 pub struct Mail {
-    /// The listener's role: "mx", "submission" or "submissions".
+    /// The listener's role: "mx", "submission", "submissions" or "https".
     pub listener: &'static str,
     /// The client's address, or `None` if a load balancer hides it.
     pub client: Option<IpAddr>,

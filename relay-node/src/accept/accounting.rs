@@ -1,6 +1,7 @@
 //! The span, the log record and the metrics of each transaction.
 use super::{Acceptor, Client, Refused, envelope::Envelope, header::Summary, submit::Submitted};
 use sealane_runtime::telemetry;
+use sealane_smtp::server::Listener;
 use sealane_types::MessageId;
 use std::time::Duration;
 use tracing::{Span, field, info_span};
@@ -21,24 +22,33 @@ pub(super) struct Finished {
     pub(super) result: Result<Submitted, Refused>,
 }
 
-/// Opens `smtp.receive`, the root span of a message's trace.
+/// Opens the root span of a message's trace: `smtp.receive`, or `http.receive` for the HTTP API.
 pub(super) fn span(client: &Client) -> Span {
-    info_span!(
-        parent: None,
-        "smtp.receive",
-        otel.kind = "server",
-        peer = %client.address,
-        listener = client.listener.as_str(),
-        helo = client.helo.as_str(),
-        tls.version = client.tls.version,
-        tls.cipher = client.tls.cipher,
-        tls.group = client.tls.group,
-        submitter = client.submitter.as_deref().unwrap_or_default(),
-        message.id = field::Empty,
-        message.size = field::Empty,
-        recipients = field::Empty,
-        outcome = field::Empty,
-    )
+    // The name of a span must be a constant.
+    macro_rules! root_span {
+        ($name:literal) => {
+            info_span!(
+                parent: None,
+                $name,
+                otel.kind = "server",
+                peer = %client.address,
+                listener = client.listener.as_str(),
+                helo = client.helo.as_str(),
+                tls.version = client.tls.version,
+                tls.cipher = client.tls.cipher,
+                tls.group = client.tls.group,
+                submitter = client.submitter.as_deref().unwrap_or_default(),
+                message.id = field::Empty,
+                message.size = field::Empty,
+                recipients = field::Empty,
+                outcome = field::Empty,
+            )
+        };
+    }
+    match client.listener {
+        Listener::Https => root_span!("http.receive"),
+        _ => root_span!("smtp.receive"),
+    }
 }
 
 /// Links the message's trace to that of the application which submitted it. Other clients could

@@ -10,9 +10,11 @@
 //! A message that cannot get more within 100 ms uploads what it has as a shorter piece, so that
 //! messages with half-filled buffers cannot deadlock. A slow message does the same.
 mod budget;
+mod requests;
 mod staging;
 
 pub(super) use budget::{Budget, INITIAL_CAPACITY};
+pub(crate) use requests::RequestMemory;
 pub(super) use staging::Staged;
 
 use super::{

@@ -14,6 +14,7 @@ pub(crate) struct Client {
     /// Whether `address` belongs to a load balancer that did not announce the real client.
     pub(crate) is_hidden: bool,
     pub(crate) listener: Listener,
+    /// The EHLO name, which is empty for a client of the HTTP API.
     pub(crate) helo: String,
     pub(crate) tls: TlsFacts,
     /// The client's certificate, if the policy reads it.

@@ -69,6 +69,8 @@ pub(super) struct Envelope {
     pub(super) postponed: Postponed,
     /// The names of the Access rules that accepted recipients.
     access_rules: BTreeSet<String>,
+    /// What a client of the HTTP API attached to the message.
+    pub(super) labels: Option<Box<v1::MessageLabels>>,
 }
 
 impl Envelope {
@@ -92,6 +94,7 @@ impl Envelope {
             several: false,
             postponed: Postponed::default(),
             access_rules: BTreeSet::new(),
+            labels: None,
         }
     }
 
@@ -268,6 +271,7 @@ impl Envelope {
             relay: relay.to_owned(),
             accepted_at_ms: now_ms(),
             access_rules: self.access_rules.iter().cloned().collect(),
+            labels: self.labels.clone(),
             ..Default::default()
         }
     }

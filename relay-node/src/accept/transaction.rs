@@ -346,6 +346,11 @@ impl Transaction {
         });
     }
 
+    /// Records `labels` with the message, for its events.
+    pub(crate) fn set_labels(&mut self, labels: sealane_wire::v1::MessageLabels) {
+        self.envelope.labels = Some(Box::new(labels));
+    }
+
     /// Whether the client has begun to send the content.
     pub(crate) fn has_content(&self) -> bool {
         self.body.is_some()

@@ -1,21 +1,22 @@
-//! The HTTPS listener: its limits, TLS, and HTTP/1.1. `crate::web` decides what it serves.
+//! The HTTPS listener: its limits, TLS, and HTTP/1.1. It serves `crate::web` and the sending API.
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
 use super::{
+    api::{Api, BodyUnread, Peer, close_after},
     listener::{self, PerAddress},
     proxy,
     tls::PublicTls,
 };
-use crate::{acme::ChallengeResponder, config::RelayNodeConfig, web::Download};
+use crate::{acme::ChallengeResponder, config::RelayNodeConfig, tls::tls_facts, web::Download};
 use anyhow::Context;
 use axum::{Router, response::Response};
-use futures_util::FutureExt;
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use sealane_runtime::{
     panics::{Scope, contain},
+    read_ahead::ReadAhead,
     reload::Live,
 };
 use sealane_types::Network;
@@ -30,14 +31,16 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    io::AsyncWriteExt,
+    io::{AsyncWriteExt, copy, sink},
     net::{TcpListener, TcpStream},
     sync::Semaphore,
-    time::timeout,
+    time::{Instant, timeout},
 };
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower::ServiceExt;
+
+type Tls = TlsStream<ReadAhead<TcpStream>>;
 
 const LISTENER: &str = "https";
 /// Maximum size of a request's header, in bytes. A longer one gets 431.
@@ -46,8 +49,24 @@ const MAX_HEADER_BYTES: usize = 16 << 10;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum lifetime of a connection, even if it is still in use.
 const MAX_CONNECTION_LIFETIME: Duration = Duration::from_secs(120);
-/// The additional lifetime of a connection that has been answered with a [`Download`].
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
+/// The additional lifetime of a connection that has been answered with a [`Download`], or on which
+/// a request to the API is in progress.
+const EXTENDED_LIFETIME: Duration = Duration::from_secs(600);
+/// The age from which the API closes a connection after its response, so that no request meets the
+/// end of the connection's lifetime.
+const MAX_KEEP_ALIVE: Duration = Duration::from_secs(60);
+/// How long the rest of a refused request is read and discarded.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What the requests of one connection have made of it.
+#[derive(Debug)]
+struct ConnectionState {
+    opened_at: Instant,
+    /// Whether the connection gets [`EXTENDED_LIFETIME`].
+    is_extended: AtomicBool,
+    /// Whether the client may still be sending the body of a refused request.
+    has_unread_body: AtomicBool,
+}
 
 /// The state and settings that all HTTPS connections share.
 #[derive(Debug)]
@@ -55,6 +74,7 @@ pub(crate) struct HttpsServer {
     tls: Arc<Live<PublicTls>>,
     challenges: Option<ChallengeResponder>,
     router: Router,
+    api: Option<Api>,
     proxies: Vec<Network>,
     permits: Arc<Semaphore>,
     per_address: PerAddress,
@@ -74,11 +94,18 @@ impl HttpsServer {
             tls,
             challenges,
             router,
+            api: None,
             proxies: config.listeners.proxy_protocol_from.clone(),
             permits: Arc::new(Semaphore::new(config.connections)),
             per_address: PerAddress::new(config.connections_per_address),
             handshake_timeout: config.sessions.handshake_timeout.0,
         }
+    }
+
+    /// Serves the sending API too.
+    pub(crate) fn with_api(self, api: Api) -> Self {
+        let api = Some(api);
+        Self { api, ..self }
     }
 
     /// Accepts connections until `stop` is cancelled. Each then ends after its current request.
@@ -95,12 +122,16 @@ impl HttpsServer {
         {
             let (server, stop) = (server.clone(), stop.clone());
             tasks.spawn(async move {
-                let is_download = AtomicBool::new(false);
-                let connection = Box::pin(server.connection(tcp, from, &stop, &is_download));
+                let state = ConnectionState {
+                    opened_at: Instant::now(),
+                    is_extended: AtomicBool::new(false),
+                    has_unread_body: AtomicBool::new(false),
+                };
+                let connection = Box::pin(server.connection(tcp, from, &stop, &state));
                 let mut connection = pin!(contain(Scope::Connection, connection));
                 let mut served = timeout(MAX_CONNECTION_LIFETIME, connection.as_mut()).await;
-                if served.is_err() && is_download.load(Ordering::Relaxed) {
-                    served = timeout(DOWNLOAD_TIMEOUT, connection).await;
+                if served.is_err() && state.is_extended.load(Ordering::Relaxed) {
+                    served = timeout(EXTENDED_LIFETIME, connection).await;
                 }
                 if let Ok(Ok(Err(e))) = served {
                     tracing::debug!(%from, listener = LISTENER, error = format!("{e:#}"), "connection closed");
@@ -113,45 +144,95 @@ impl HttpsServer {
     async fn connection(
         &self,
         mut tcp: TcpStream,
-        mut peer: SocketAddr,
+        from: SocketAddr,
         stop: &CancellationToken,
-        is_download: &AtomicBool,
+        state: &ConnectionState,
     ) -> anyhow::Result<()> {
-        if self.proxies.iter().any(|n| n.contains(peer.ip())) {
-            peer = proxy::client(&mut tcp, peer).await?;
+        let is_proxy = self.proxies.iter().any(|n| n.contains(from.ip()));
+        let mut address = from;
+        if is_proxy {
+            address = proxy::client(&mut tcp, from).await?;
         }
-        let slot = self.per_address.take(peer.ip());
+        let slot = self.per_address.take(address.ip());
         let _slot = slot.context("too many connections from this address")?;
         let handshake = timeout(self.handshake_timeout, Box::pin(self.handshake(tcp)));
-        let Some(tls) = handshake.await.context("TLS handshake")?? else {
+        let Some(mut tls) = handshake.await.context("TLS handshake")?? else {
             return Ok(());
         };
-        let note_download = |response: Result<Response, Infallible>| {
-            if matches!(&response, Ok(r) if r.extensions().get::<Download>().is_some()) {
-                is_download.store(true, Ordering::Relaxed);
-            }
-            response
+        let session = tls.get_ref().1;
+        let mut facts = tls_facts(session);
+        facts.server_name = session.server_name().unwrap_or_default().to_owned();
+        let peer = Peer {
+            address,
+            is_hidden: is_proxy && address == from,
+            tls: facts,
         };
-        let service = service_fn(|request: Request<Incoming>| {
-            self.router.clone().oneshot(request).map(note_download)
-        });
+        Box::pin(self.converse(&mut tls, &peer, stop, state)).await?;
+        if state.has_unread_body.load(Ordering::Relaxed) {
+            // Unread data would turn the close into a TCP reset. Most clients read the response only
+            // after they have sent everything, and would report a broken connection instead of it.
+            let (tcp, mut discard) = (tls.get_mut().0, sink());
+            let _ = timeout(LINGER_TIMEOUT, copy(tcp, &mut discard)).await;
+        }
+        Ok(())
+    }
+
+    /// Answers requests until the connection ends.
+    async fn converse(
+        &self,
+        tls: &mut Tls,
+        peer: &Peer,
+        stop: &CancellationToken,
+        state: &ConnectionState,
+    ) -> hyper::Result<()> {
+        let service =
+            service_fn(move |request: Request<Incoming>| self.respond(request, peer, state));
         let mut connection = pin!(
             http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(HEADER_TIMEOUT)
                 .max_buf_size(MAX_HEADER_BYTES)
+                // Otherwise a client that disconnects would cancel its request, and a message that
+                // is on its way to the queue would be neither settled nor logged.
+                .half_close(true)
                 .serve_connection(TokioIo::new(tls), service)
         );
         if let Some(ended) = stop.run_until_cancelled(connection.as_mut()).await {
-            return Ok(ended?);
+            return ended;
         }
         connection.as_mut().graceful_shutdown();
-        Ok(connection.await?)
+        connection.await
+    }
+
+    async fn respond(
+        &self,
+        request: Request<Incoming>,
+        peer: &Peer,
+        state: &ConnectionState,
+    ) -> Result<Response, Infallible> {
+        let api = self.api.as_ref();
+        let version = api.and_then(|api| api.version_of(&request));
+        let Some((api, version)) = api.zip(version) else {
+            let response = self.router.clone().oneshot(request).await?;
+            if response.extensions().get::<Download>().is_some() {
+                state.is_extended.store(true, Ordering::Relaxed);
+            }
+            return Ok(response);
+        };
+        let was_extended = state.is_extended.swap(true, Ordering::Relaxed);
+        let mut response = Box::pin(api.serve(version, request, peer)).await;
+        state.is_extended.store(was_extended, Ordering::Relaxed);
+        let is_unread = response.extensions().get::<BodyUnread>().is_some();
+        state.has_unread_body.store(is_unread, Ordering::Relaxed);
+        if is_unread || state.opened_at.elapsed() > MAX_KEEP_ALIVE {
+            close_after(&mut response);
+        }
+        Ok(response)
     }
 
     /// Returns the TLS stream, or `None` if the handshake was the answer to an ACME challenge.
-    async fn handshake(&self, tcp: TcpStream) -> anyhow::Result<Option<TlsStream<TcpStream>>> {
-        let start = LazyConfigAcceptor::new(Default::default(), tcp).await?;
+    async fn handshake(&self, tcp: TcpStream) -> anyhow::Result<Option<Tls>> {
+        let start = LazyConfigAcceptor::new(Default::default(), ReadAhead::new(tcp)).await?;
         let name = ChallengeResponder::validated_name(&start.client_hello());
         let Some((challenges, name)) = self.challenges.as_ref().zip(name) else {
             let config = self.tls.current().https.clone();

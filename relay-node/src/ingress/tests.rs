@@ -1,6 +1,7 @@
 //! Tests of whole SMTP sessions over sockets, with a fake queue.
 mod access;
 mod addresses;
+mod api;
 mod bare_lf;
 mod content;
 mod content_rules;
@@ -22,7 +23,7 @@ mod throttle;
 mod tls;
 mod tls_reports;
 
-use super::{IngressContext, public_tls, run, tls_refusals::TlsRefusals};
+use super::{Api, HttpsServer, IngressContext, public_tls, run, tls_refusals::TlsRefusals};
 use crate::{
     accept::{
         Acceptor, Handover, Inspector,
@@ -40,7 +41,7 @@ use crate::{
 };
 use memory::Memory;
 use prometheus_client::registry::Registry;
-use sealane_client::{DeliverClient, Members, SubmitClient, ThrottleClient};
+use sealane_client::{DeliverClient, Members, SubmitClient, SuppressionClient, ThrottleClient};
 use sealane_policy::{PolicySnapshot, hash_password};
 use sealane_smtp::server::Listener;
 use sealane_wire::v1::{
@@ -71,6 +72,7 @@ struct Relay {
     submission: SocketAddr,
     submissions: SocketAddr,
     smtps_relay: SocketAddr,
+    https: SocketAddr,
     policy: watch::Sender<Option<Arc<PolicySnapshot>>>,
     kept: StoredMessage,
     /// Sets whether all fake control-plane nodes advertise a full disk.
@@ -248,6 +250,7 @@ impl Relay {
             Ok(tonic::transport::Endpoint::from_shared(format!("http://{a}"))?.connect_lazy())
         };
         let members = Members::new(control_plane, Arc::new(dial));
+        let suppressions = SuppressionClient::new(members.clone());
         let (tasks, never) = (TaskTracker::new(), CancellationToken::new());
         let submit = SubmitClient::start("relay-1", members.clone(), &tasks, never.clone());
         let throttle = ThrottleClient::start(members.clone(), &tasks, never.clone());
@@ -287,6 +290,11 @@ impl Relay {
         let acceptor = Arc::new(change(acceptor, &mut config));
         let context = Arc::new(IngressContext::new(&config, tls, acceptor, metrics).unwrap());
         let tls_refusals = context.tls_refusals();
+        let api = Api::new(&config, context.clone(), suppressions, TaskTracker::new());
+        let web = HttpsServer::new(&config, context.tls.clone(), None, axum::Router::new());
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let https = socket.local_addr().unwrap();
+        tokio::spawn(web.with_api(api).serve(socket, tasks.clone(), stop.clone()));
         let mx = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let submission = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let submissions = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -307,6 +315,7 @@ impl Relay {
             submission: submission_address,
             submissions: submissions_address,
             smtps_relay,
+            https,
             policy: live,
             kept,
             full,

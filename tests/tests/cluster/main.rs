@@ -21,6 +21,7 @@ mod full_and_slow_disks;
 mod growth;
 mod harness;
 mod health;
+mod http_api;
 mod instances;
 mod interop_postfix;
 mod limits;

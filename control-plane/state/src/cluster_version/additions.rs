@@ -85,6 +85,13 @@ const ADDITIONS: &[Addition] = &[
     optional(7, &[21, 4, 3, 2, 220]), // restore.message.record.entry.subject
     optional(7, &[24, 1, 4, 3, 220]), // return_recipients.results.dsn.entry.subject
     optional(7, &[57, 3, 3, 220]),    // notice.report.entry.subject
+    // The labels in the entry record.
+    optional(8, &[10, 3, 320]),       // enqueue.entry.labels
+    optional(8, &[15, 4, 3, 320]),    // results.dsn.entry.labels
+    optional(8, &[18, 1, 4, 3, 320]), // results_batch.items.dsn.entry.labels
+    optional(8, &[21, 4, 3, 2, 320]), // restore.message.record.entry.labels
+    optional(8, &[24, 1, 4, 3, 320]), // return_recipients.results.dsn.entry.labels
+    optional(8, &[57, 3, 3, 320]),    // notice.report.entry.labels
     // Pick-up, and certified mail that excludes it.
     required(7, &[42, 1, 6, 270]), // apply_policy.documents.protection.pickup
     required(7, &[47, 5, 6, 270]), // restore_cluster.documents.protection.pickup

@@ -15,9 +15,14 @@ pub(super) fn apply(span: &mut SpanData) {
     for KeyValue { key, value, .. } in &span.attributes {
         derive(key.as_str(), &value.as_str(), &mut added);
     }
-    // Only the two ends of an SMTP transaction have a kind.
+    // Only the two ends of a mail transaction have a kind.
     if matches!(span.span_kind, SpanKind::Server | SpanKind::Client) {
-        added.push(KeyValue::new("network.protocol.name", "smtp"));
+        let protocol = if span.name.starts_with("http.") {
+            "http"
+        } else {
+            "smtp"
+        };
+        added.push(KeyValue::new("network.protocol.name", protocol));
     }
     if added.iter().any(|a| a.key.as_str() == "error.type") {
         span.status = Status::error("");

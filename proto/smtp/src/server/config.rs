@@ -12,6 +12,8 @@ pub enum Listener {
     Submissions,
     /// Mail for served domains over implicit TLS, from relays that are configured to use this port.
     SmtpsRelay,
+    /// Submission through the HTTP API. It has no SMTP session, but its mail passes the same checks.
+    Https,
 }
 
 impl Listener {
@@ -22,12 +24,16 @@ impl Listener {
             Listener::Submission => "submission",
             Listener::Submissions => "submissions",
             Listener::SmtpsRelay => "smtps-relay",
+            Listener::Https => "https",
         }
     }
     /// Returns whether this is a submission listener. Its clients are applications and devices, not
     /// mail servers, and their common protocol mistakes are tolerated.
     pub fn is_submission(self) -> bool {
-        matches!(self, Listener::Submission | Listener::Submissions)
+        matches!(
+            self,
+            Listener::Submission | Listener::Submissions | Listener::Https
+        )
     }
     /// Returns whether the TLS handshake precedes the SMTP greeting.
     pub fn is_implicit_tls(self) -> bool {

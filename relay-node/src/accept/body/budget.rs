@@ -1,4 +1,5 @@
 //! The memory budget of incoming mail, and the buffer that is charged to it.
+use super::requests::RequestQuotas;
 use crate::{
     accept::Refused,
     budget::{BodyBudget, Reservation},
@@ -26,6 +27,7 @@ pub(crate) struct Budget {
     staging_waiters: Arc<()>,
     /// When a message last found the staging quota exhausted.
     last_shortage: Mutex<Option<Instant>>,
+    pub(super) requests: RequestQuotas,
     /// How long a message waits for memory before it is deferred.
     pub(super) timeout: Duration,
 }
@@ -38,6 +40,7 @@ impl Budget {
             staging: BodyBudget::new(bytes / 2, Gauge::default()),
             staging_waiters: Arc::default(),
             last_shortage: Mutex::default(),
+            requests: RequestQuotas::new(bytes),
             timeout,
         }
     }

@@ -40,7 +40,7 @@ impl Check for Relay {
 pub(crate) fn listener_role(listener: Listener) -> ListenerRole {
     match listener {
         Listener::Mx | Listener::SmtpsRelay => ListenerRole::Mx,
-        Listener::Submission | Listener::Submissions => ListenerRole::Submission,
+        Listener::Submission | Listener::Submissions | Listener::Https => ListenerRole::Submission,
     }
 }
 

@@ -10,7 +10,7 @@ pub(crate) struct Received<'a> {
     pub(crate) helo: &'a str,
     pub(crate) peer: SocketAddr,
     pub(crate) hostname: &'a str,
-    /// "ESMTPS", or "ESMTPSA" if the client authenticated.
+    /// "ESMTPS", or "ESMTPSA" if the client authenticated. It is "HTTPS" for the HTTP API.
     pub(crate) protocol: &'a str,
     pub(crate) tls: &'a TlsFacts,
     pub(crate) id: MessageId,
@@ -39,11 +39,15 @@ pub(crate) struct Header {
 impl Received<'_> {
     /// Returns the Received field, folded and terminated with CRLF.
     pub(crate) fn header(&self) -> Header {
-        let helo = name(self.helo);
         let mut text = String::with_capacity(320);
         let address = match self.peer.ip().to_canonical() {
             std::net::IpAddr::V4(a) => format!("[{a}]"),
             std::net::IpAddr::V6(a) => format!("[IPv6:{a}]"),
+        };
+        // A client of the HTTP API gives no name, so its address stands in (RFC 5321 section 4.4).
+        let helo = match self.helo {
+            "" => Cow::Borrowed(address.as_str()),
+            helo => name(helo),
         };
         let _ = write!(
             text,

@@ -34,7 +34,7 @@ impl Connection {
                     self.announce_submitter(policy, name);
                 }
             }
-            Listener::SmtpsRelay => {}
+            Listener::SmtpsRelay | Listener::Https => {}
         }
     }
 

@@ -34,6 +34,7 @@ async fn start() -> Fixture {
         tls: pair,
         challenges: None,
         router: crate::web::router(receiver, None),
+        api: None,
         proxies: vec!["127.0.0.0/8".parse().unwrap()],
         permits: Arc::new(Semaphore::new(10)),
         per_address: PerAddress::new(1),

@@ -147,6 +147,7 @@ async fn client(
         Listener::Submission => relay.submission,
         Listener::Submissions => relay.submissions,
         Listener::SmtpsRelay => relay.smtps_relay,
+        Listener::Https => unreachable!("it speaks no SMTP"),
     };
     let mut plain = behind(at, header.as_bytes()).await;
     if !listener.is_implicit_tls() {
