@@ -14,7 +14,7 @@ async fn relay_with_key(verdict: Kind) -> Relay {
         "kind: Submitter\nname: web\nsenders: [web@own.example]\n\
          apiKeys: [{{ id: SEALEXAMPLE, secret: {SECRET} }}]\n\
          ---\nkind: Access\nname: a\n\
-         rules: [{{ name: r, listener: submission, recipient: nobody@served.example, then: reject }}]\n"
+         rules: [{{ name: r, listener: submission, to: nobody@served.example, then: reject }}]\n"
     );
     let (documents, _) = sealane_policy::parse_with_passwords(yaml, "t").unwrap();
     let policy = PolicySnapshot::new(2, documents).unwrap();
