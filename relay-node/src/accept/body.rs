@@ -18,7 +18,7 @@ pub(crate) use requests::RequestMemory;
 pub(super) use staging::Staged;
 
 use super::{
-    Refused,
+    IdempotencyKey, Refused,
     checks::Needs,
     header::{Prefix, Summary},
     submit::{Enqueue, Submitted, WholeMessage},
@@ -254,6 +254,7 @@ impl Body {
         staged: Option<Staged>,
         envelope: v1::Envelope,
         mut entry: v1::EntryRecord,
+        key: Option<IdempotencyKey>,
     ) -> Result<Submitted, Refused> {
         if let Some(staged) = staged
             && let Some(reservation) = self.append_staged(staged).await?
@@ -270,6 +271,7 @@ impl Body {
             size: self.size,
             first: self.first.as_mut().map(Buffer::take_compact),
             last: self.buffer.take_compact(),
+            key,
         };
         self.enqueue.finish(message, &mut self.prefix).await
     }
