@@ -13,6 +13,7 @@ const PROTOS: &[&str] = &[
     "history",
     "search",
     "traffic",
+    "books",
     "transport",
     "evidence",
     "certified",

@@ -1,11 +1,13 @@
 //! Applying one log entry: decoding its command, advancing the group's clock, and dispatching to
 //! the command's handler.
 use crate::{
+    books::{self, Books},
     cluster::{
         acme, holds, nodes, policy, policy_secrets, revocations, sts, throttle, tls_refusals,
         tls_reports, warm_up,
     },
     cluster_version,
+    events::{self, EventWriter},
     evidence::{
         batches, certified, checkpoints, keys, logged_batches, outcomes, pickup, timestamps,
     },
@@ -55,6 +57,7 @@ pub fn apply(
             if !mail {
                 cluster_version::reach(tables, cluster_version::needed_by(header))?;
                 traffic::enable(tables)?;
+                events::enable(tables, group)?;
             }
             let advanced = advance_clock(tables, group, now_ms, witness(&op))?;
             let latest = advanced.now_ms;
@@ -72,10 +75,17 @@ pub fn apply(
                 body_len,
                 effects,
                 traffic: v1::TrafficBucket::default(),
+                books: Books::new(&advanced)?,
                 outcomes: advanced.logs_outcomes.then(Vec::new),
+                events: advanced.events.map(EventWriter::new),
             };
+            if !mail {
+                books::enable(&mut step, advanced.messages)?;
+            }
+            books::follow_time(&mut step)?;
             let result = run(&mut step, op)?;
-            traffic::store(&mut step)?;
+            events::store(&mut step)?;
+            store_counts(&mut step)?;
             outcomes::add_to_batch(&mut step)?;
             result
         }
@@ -86,6 +96,22 @@ pub fn apply(
     Ok(v1::CommandReply {
         result: Some(answer),
     })
+}
+
+/// Stores what an entry has counted for the traffic and the books, with one write of the clock
+/// record.
+pub(crate) fn store_counts<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
+    let books = s.books.as_ref().filter(|books| books.is_changed());
+    if books.is_none() && s.traffic == v1::TrafficBucket::default() {
+        return Ok(());
+    }
+    let mut record = clock(s.tables)?;
+    if let Some(books) = books {
+        books.write_to(&mut record);
+    }
+    traffic::store(s, &mut record)?;
+    put(s.tables, Table::Clock, b"", &record);
+    Ok(())
 }
 
 /// How far a leader's timestamp may be ahead of a shard's time without confirmation, in
@@ -213,6 +239,9 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::ReturnRecipients(o) if !meta => steer::return_recipients(s, o),
         Op::RecordRefusals(o) if !meta => without_body(refusals::record(s, o)?),
         Op::ForgetRecords(o) if !meta => without_body(forget::forget(s, o)?),
+        Op::SweepEvents(o) if !meta => without_body(events::sweep(s, o)?),
+        Op::MoveEventConsumer(o) if !meta => without_body(events::move_consumer(s, &o)?),
+        Op::ForgetEvents(o) if !meta => without_body(events::forget(s, &o)?),
         Op::Release(o) if !meta => without_body(leases::release(s, o)?),
         Op::Restore(o) if !meta => restore::shard(s, o),
         Op::Sweep(o) if !meta => without_body(sweep::sweep(s, o)?),

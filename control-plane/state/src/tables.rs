@@ -77,11 +77,19 @@ pub enum Table {
     Idempotency = 47,
     /// message id → digest of its idempotency key; empty key → the id at which the sweep resumes
     IdempotencyIndex = 48,
+    /// sequence number of the row's last event (u64 BE), the group's time (u64 BE) → `EventRow`
+    Event = 49,
+    /// name → `EventConsumerRecord`
+    EventConsumer = 50,
+    /// holder → its `BookAccount` for the open day
+    Account = 53,
+    /// The accounts of closed days. `books/days.rs` lists the keys.
+    ClosedDay = 54,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 33] = [
+    pub const ALL: [Table; 37] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -115,6 +123,10 @@ impl Table {
         Table::Pickup,
         Table::Idempotency,
         Table::IdempotencyIndex,
+        Table::Event,
+        Table::EventConsumer,
+        Table::Account,
+        Table::ClosedDay,
     ];
 
     /// Returns the table with this on-disk number.

@@ -18,6 +18,7 @@ use crate::{
     networks::with_prefix,
     password,
     protection::YamlProtection,
+    quota::YamlQuota,
     route::YamlRoute,
     senders,
     words::{Word, Words},
@@ -210,6 +211,9 @@ pub(crate) struct YamlSubmitter {
     /// Whether a message that it sends again within 24 hours is accepted only once.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     deduplicate: bool,
+    /// The most of its mail that may wait in the queue. Further mail is deferred.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    quota: Option<Box<YamlQuota>>,
     /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<Word>,
@@ -529,6 +533,7 @@ impl Yaml {
                 listener,
                 forwards,
                 deduplicate,
+                quota,
                 from,
                 egress,
             }) => {
@@ -560,6 +565,7 @@ impl Yaml {
                     listener: listeners::stored(listener)?,
                     forwards,
                     deduplicate,
+                    quota: quota.map(|q| q.into_wire()).transpose()?,
                     author_check: senders::stored(from, &directory)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),

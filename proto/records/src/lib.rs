@@ -175,6 +175,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
             .field("listener", &self.listener)
             .field("forwards", &self.forwards)
             .field("deduplicate", &self.deduplicate)
+            .field("quota", &self.quota)
             .field("author_check", &self.author_check)
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)
@@ -185,7 +186,9 @@ impl std::fmt::Debug for v1::SubmitterDocument {
     }
 }
 
+mod books;
 mod convert;
+mod events;
 mod flow;
 mod pickup;
 mod revocations;
@@ -194,6 +197,7 @@ mod search;
 mod timing;
 mod traffic;
 mod visibility;
+pub use books::AccountHolder;
 pub use convert::{FieldError, domain_of, message_id};
 pub use pickup::{PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
 

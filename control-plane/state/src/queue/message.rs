@@ -1,5 +1,7 @@
 //! Enqueuing, aborting and removing messages.
 use crate::{
+    books::{self, Flow},
+    events,
     evidence::batches,
     queue::{
         body::{drop_uploads, take_body},
@@ -181,8 +183,11 @@ fn store_message<T: WriteTables>(
     insert(s.tables, Table::Message, id.as_bytes(), &record);
     history::list(s, id, &record);
     batches::add(s, id, &record);
+    events::accepted(s, id, &record);
     count(s, 1, 0)?;
     traffic::count_accepted(s, &record);
+    books::count(s, &record, Flow::Accepted, recipient_count(&record))?;
+    books::enter_queue(s, &record)?;
     s.effects.push(match lease {
         Some((epoch, until_ms)) => Effect::Leased {
             id,
@@ -238,7 +243,9 @@ pub(crate) fn abort<T: WriteTables>(
                 return Ok(Answer::Enqueued(duplicate()));
             }
             traffic::subtract_withdrawn(s, &m)?;
+            books::count(s, &m, Flow::Withdrawn, recipient_count(&m))?;
             erase(s, id, &m)?;
+            events::withdrawn(s, id, &m);
             history::unlist(s, id, &m);
             idempotency::free(s, id)?;
         }
@@ -293,6 +300,7 @@ fn erase<T: WriteTables>(
         s.tables.release_body(part.log_index);
     }
     s.tables.delete(Table::Message, id.as_bytes());
+    books::leave_queue(s, id, m)?;
     count(s, -1, 1)?;
     s.effects.push(Effect::Gone(id));
     Ok(())
