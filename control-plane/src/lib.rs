@@ -33,4 +33,5 @@ mod revocations;
 pub mod salvage;
 mod search;
 mod service;
+mod suppression;
 mod volume;

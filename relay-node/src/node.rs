@@ -157,6 +157,7 @@ async fn serve(
     };
     let transport = TransportClient::new(members.clone());
     let refusals = RefusalClient::new(members.clone());
+    let suppressions = SuppressionClient::new(members.clone());
     let policies = StsPolicyCache::new(members.clone());
     let web = WebClient::new(roots.clone(), guard, HTTPS);
     let sts = || Arc::new(StsPolicies::new(web.clone(), Arc::new(policies)));
@@ -262,6 +263,7 @@ async fn serve(
     .signing(trace_key)
     .resolving(resolver)
     .throttling(throttle)
+    .suppressing(suppressions)
     .calling_out(call_outs)
     .enforcing_quotas(usage)
     .consulting(directories)

@@ -85,11 +85,15 @@ pub enum Table {
     Account = 53,
     /// The accounts of closed days. `books/days.rs` lists the keys.
     ClosedDay = 54,
+    /// The suppression lists. `cluster/suppressions.rs` lists the keys.
+    Suppression = 56,
+    /// kind of event (u8), id → empty: `queue/reported.rs` has recorded this event
+    Reported = 57,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 37] = [
+    pub const ALL: [Table; 39] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -127,6 +131,8 @@ impl Table {
         Table::EventConsumer,
         Table::Account,
         Table::ClosedDay,
+        Table::Suppression,
+        Table::Reported,
     ];
 
     /// Returns the table with this on-disk number.

@@ -214,6 +214,9 @@ pub(crate) struct YamlSubmitter {
     /// The most of its mail that may wait in the queue. Further mail is deferred.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     quota: Option<Box<YamlQuota>>,
+    /// Whether its mail is refused for addresses that do not exist, or whose owners complained.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    suppress: bool,
     /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<Word>,
@@ -534,6 +537,7 @@ impl Yaml {
                 forwards,
                 deduplicate,
                 quota,
+                suppress,
                 from,
                 egress,
             }) => {
@@ -566,6 +570,7 @@ impl Yaml {
                     forwards,
                     deduplicate,
                     quota: quota.map(|q| q.into_wire()).transpose()?,
+                    suppress,
                     author_check: senders::stored(from, &directory)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),

@@ -176,6 +176,7 @@ impl std::fmt::Debug for v1::SubmitterDocument {
             .field("forwards", &self.forwards)
             .field("deduplicate", &self.deduplicate)
             .field("quota", &self.quota)
+            .field("suppress", &self.suppress)
             .field("author_check", &self.author_check)
             .field("networks", &self.networks)
             .field("certificates", &self.certificates)
@@ -194,6 +195,7 @@ mod pickup;
 mod revocations;
 mod route;
 mod search;
+mod suppression;
 mod timing;
 mod traffic;
 mod visibility;

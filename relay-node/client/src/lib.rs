@@ -17,6 +17,7 @@
 //! - [`ThrottleClient`] asks how long SMTP clients must be delayed.
 //! - [`RefusalClient`] reports refused mail.
 //! - [`UsageClient`] asks how much mail of a submitter is waiting.
+//! - [`SuppressionClient`] reads and changes suppression lists, and hands over late bounces.
 //! - [`AcmeClient`] shares the relays' certificate, and the work of ordering it.
 //! - [`PickupClient`] keeps the links and codes of pick-up, and reads the messages that wait for it.
 //!
@@ -40,6 +41,7 @@ mod refusals;
 mod revoked_nodes;
 mod shares;
 mod submit;
+mod suppression;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
@@ -60,6 +62,7 @@ pub use submit::{
     Content, Durable, Grant, KeyStatus, LeaderChanges, Submission, SubmitClient, SubmitError,
     Upload, UploadError,
 };
+pub use suppression::{SuppressionClient, SuppressionError};
 pub use throttle::ThrottleClient;
 pub use trace_key::TraceKeyWatch;
 pub use transport::TransportClient;

@@ -2,7 +2,7 @@
 use super::{
     RefusalLog,
     body::Budget,
-    checks::{Inspector, RecipientVerifier, TrustCache},
+    checks::{Inspector, RecipientVerifier, RefusalPacer, ReportSlots, TrustCache},
     quotas::{QuotaUsage, Quotas},
     submit::{Handover, Queue},
 };
@@ -10,7 +10,7 @@ use crate::{
     auth::throttle::Throttle, config::RelayNodeConfig, delivery::CalloutClient,
     metrics::IngressMetrics, protection::Protector, resolve::Resolver,
 };
-use sealane_client::{SubmitClient, ThrottleClient, UsageClient};
+use sealane_client::{SubmitClient, SuppressionClient, ThrottleClient, UsageClient};
 use sealane_directory::Directories;
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
@@ -37,6 +37,10 @@ pub struct Acceptor {
     pub(super) throttle: Arc<Throttle>,
     pub(super) callouts: RecipientVerifier,
     pub(super) quotas: Quotas,
+    /// Has the suppression lists, and takes the reports that arrive by mail.
+    pub(super) suppressions: Option<SuppressionClient>,
+    pub(super) refusal_pacer: RefusalPacer,
+    pub(super) report_slots: ReportSlots,
     /// The directories, which logins share with recipients.
     pub(crate) directories: Arc<Directories>,
     pub(crate) refusals: RefusalLog,
@@ -78,6 +82,9 @@ impl Acceptor {
             throttle: Arc::default(),
             callouts: RecipientVerifier::default(),
             quotas: Quotas::new(None),
+            suppressions: None,
+            refusal_pacer: RefusalPacer::default(),
+            report_slots: ReportSlots::default(),
             directories: Arc::default(),
             refusals: RefusalLog::default(),
             inspector: Inspector::default(),
@@ -109,6 +116,15 @@ impl Acceptor {
     pub(crate) fn enforcing_quotas(self, cluster: UsageClient) -> Self {
         let quotas = Quotas::new(Some(cluster));
         Self { quotas, ..self }
+    }
+
+    /// Consults the cluster's suppression lists, and hands it the reports that arrive by mail.
+    pub(crate) fn suppressing(self, cluster: SuppressionClient) -> Self {
+        let suppressions = Some(cluster);
+        Self {
+            suppressions,
+            ..self
+        }
     }
 
     /// Asks next hops whether recipients exist.

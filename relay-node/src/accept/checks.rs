@@ -24,8 +24,10 @@ mod own_results;
 mod queue_space;
 mod quota;
 mod relay;
+mod reports;
 mod results;
 mod srs;
+mod suppression;
 mod timing;
 
 pub(super) use callout::RecipientVerifier;
@@ -36,6 +38,8 @@ pub(crate) use flow::text::decode as decode_field_text;
 pub(crate) use inspector::Inspector;
 pub(crate) use relay::listener_role;
 pub(super) use relay::rule as admitting_rule;
+pub(super) use reports::ReportSlots;
+pub(super) use suppression::RefusalPacer;
 pub(crate) use timing::offer as future_release_offer;
 
 use super::{Refused, body::Staged, envelope::Recipient};
@@ -134,6 +138,7 @@ ordered_checks! {
     queue_space: queue_space::QueueSpace,
     quota: quota::SubmitterQuota,
     access: access::AccessRules,
+    suppression: suppression::SuppressionList,
     // The callout follows the checks above, so that a recipient whom they reject causes no query to
     // the next hop.
     callout: callout::Callout,
@@ -156,6 +161,8 @@ ordered_checks! {
     manifest: manifest::RecordManifest,
     results: results::ResultsField,
     certified_size: certified::CertifiedSize,
+    // This comes last, so that a report which another check refuses causes no event.
+    reports: reports::Reports,
     #[cfg(test)]
     faulty: faulty::Faulty,
 }

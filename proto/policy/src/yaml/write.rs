@@ -98,6 +98,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                     forwards: x.forwards,
                     deduplicate: x.deduplicate,
                     quota: x.quota.as_ref().map(|q| Box::new(YamlQuota::readable(q))),
+                    suppress: x.suppress,
                     from: senders::readable(x),
                     egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
                 }),
