@@ -145,7 +145,7 @@ async fn serve(
         let pages = config.pickup.url.is_some().then(|| pickups.clone());
         let router = crate::web::router(policy.clone(), pages);
         let server = HttpsServer::new(config, tls.clone(), challenges, router);
-        (socket, server, SuppressionClient::new(members.clone()))
+        (socket, server)
     });
     let shares = ShareClient::new(members.clone());
     let usage = UsageClient::new(members.clone());
@@ -263,7 +263,7 @@ async fn serve(
     .signing(trace_key)
     .resolving(resolver)
     .throttling(throttle)
-    .suppressing(suppressions)
+    .suppressing(suppressions.clone())
     .calling_out(call_outs)
     .enforcing_quotas(usage)
     .consulting(directories)
@@ -279,7 +279,7 @@ async fn serve(
     )?);
     tasks.spawn(ingress.tls_refusals().upload(transport, last.clone()));
     let api_requests = TaskTracker::new();
-    if let Some((socket, server, suppressions)) = https {
+    if let Some((socket, server)) = https {
         let api = Api::new(config, ingress.clone(), suppressions, api_requests.clone());
         tasks.spawn(
             server

@@ -104,6 +104,7 @@ async fn check(
             submitter: submitter.to_owned(),
             sender: cx.envelope.reverse_path.to_string(),
             accepted_at_ms: id.time_ms(),
+            labels: cx.envelope.labels.clone(),
             ..Default::default()
         }),
         recipients: vec![named.to_owned()],
