@@ -13,9 +13,10 @@ use crate::{
     raft::{self, RaftTransport},
     service::{
         acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc,
-        encryption::EncryptionRpc, history::HistoryRpc, large_request::LargeRequestRouter,
-        pickup::PickupRpc, pki::PkiRpc, policy::PolicyRpc, queue::QueueRpc, search::SearchRpc,
-        suppressions::SuppressionsRpc, throttle::ThrottleRpc, transport::TransportRpc,
+        encryption::EncryptionRpc, events::EventLogRpc, history::HistoryRpc,
+        large_request::LargeRequestRouter, pickup::PickupRpc, pki::PkiRpc, policy::PolicyRpc,
+        queue::QueueRpc, search::SearchRpc, suppressions::SuppressionsRpc, throttle::ThrottleRpc,
+        transport::TransportRpc,
     },
 };
 use sealane_admin::{Gateway, access};
@@ -24,11 +25,11 @@ use sealane_wire::v1::books_server::BooksServer;
 use sealane_wire::v1::{
     acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer,
     certified_server::CertifiedServer, cluster_server::ClusterServer,
-    encryption_server::EncryptionServer, evidence_server::EvidenceServer,
-    history_server::HistoryServer, pickup_server::PickupServer, pki_server::PkiServer,
-    policy_server::PolicyServer, queue_server::QueueServer, search_server::SearchServer,
-    suppressions_server::SuppressionsServer, throttle_server::ThrottleServer,
-    transport_server::TransportServer,
+    encryption_server::EncryptionServer, event_log_server::EventLogServer,
+    evidence_server::EvidenceServer, history_server::HistoryServer, pickup_server::PickupServer,
+    pki_server::PkiServer, policy_server::PolicyServer, queue_server::QueueServer,
+    search_server::SearchServer, suppressions_server::SuppressionsServer,
+    throttle_server::ThrottleServer, transport_server::TransportServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -174,6 +175,9 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             groups: groups.clone(),
             proposer: proposer.clone(),
             policy: policy.clone(),
+        }))
+        .add_service(EventLogServer::new(EventLogRpc {
+            groups: groups.clone(),
         }))
         .add_service(ThrottleServer::new(ThrottleRpc {
             groups: groups.clone(),
