@@ -26,6 +26,7 @@ mod parsers;
 mod protected;
 mod report;
 mod samples;
+mod ses;
 mod sessions;
 
 pub use mutator::Mutator;
@@ -118,6 +119,7 @@ const SMTP: &[Target] = &[
         sealane_mail_checks::fuzzing::read_milter_packets,
         samples::MILTERS,
     ),
+    target("API requests", ses::request, ses::REQUESTS),
 ];
 
 const HEADER: &[Target] = &[
