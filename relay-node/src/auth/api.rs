@@ -104,6 +104,20 @@ impl Authenticator {
         })
     }
 
+    /// Whether the client has shown that it has the secret: as a bearer token, or by the previous
+    /// request with this key from its address.
+    pub(crate) fn is_proven(&self, login: &ApiLogin) -> bool {
+        let throttle = &self.throttle;
+        login.signature.is_none() || throttle.is_trusted(login.from, &throttle_name(&login.key.id))
+    }
+
+    /// Counts a request whose body never arrived as a failed login. Otherwise a client could hold
+    /// memory again and again without ever presenting a wrong signature.
+    pub(crate) fn abandon_api_login(&self, login: &ApiLogin) {
+        let name = throttle_name(&login.key.id);
+        self.throttle.record_login(login.from, &name, false);
+    }
+
     /// Completes the check with the SHA-256 of the request's body, and returns the name of the
     /// submitter. A request without a body has the hash of no bytes.
     pub(crate) fn check_api_body(

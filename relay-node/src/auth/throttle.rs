@@ -132,6 +132,12 @@ impl Throttle {
         true
     }
 
+    /// Whether the latest login as `name` from this address on this relay succeeded, and is recent.
+    pub(crate) fn is_trusted(&self, from: IpAddr, name: &str) -> bool {
+        let since = self.trusted.get(&(host(from), key("name", name)));
+        since.is_some_and(|since| since.elapsed() < TRUST_TTL)
+    }
+
     /// Whether a login from this address has recently failed on this relay, with any name.
     pub(crate) fn has_seen_failure(&self, from: IpAddr) -> bool {
         let since = self.failed.get(&host(from));

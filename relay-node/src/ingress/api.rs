@@ -164,9 +164,9 @@ impl Api {
             bytes,
             sha256,
             memory,
-        } = self.receive(body, max_bytes).await?;
-        let verified = authenticator.check_api_body(login, &sha256);
-        *submitter = verified.map_err(|e| self.login_failed(peer, &e))?;
+        } = self
+            .receive(body, max_bytes, login, peer, submitter)
+            .await?;
         let name = submitter.as_str();
         let call = if bytes.len() > MAX_INLINE_BYTES {
             blocking::in_place(|| route.call(bytes))

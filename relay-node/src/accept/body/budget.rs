@@ -28,6 +28,8 @@ pub(crate) struct Budget {
     /// When a message last found the staging quota exhausted.
     last_shortage: Mutex<Option<Instant>>,
     pub(super) requests: RequestQuotas,
+    /// The memory for requests whose clients may be anybody. It is not part of `memory`.
+    pub(super) unverified_requests: RequestQuotas,
     /// How long a message waits for memory before it is deferred.
     pub(super) timeout: Duration,
 }
@@ -41,6 +43,7 @@ impl Budget {
             staging_waiters: Arc::default(),
             last_shortage: Mutex::default(),
             requests: RequestQuotas::new(bytes),
+            unverified_requests: RequestQuotas::new(bytes),
             timeout,
         }
     }

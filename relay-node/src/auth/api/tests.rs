@@ -114,3 +114,23 @@ async fn guesses_are_delayed_and_a_working_key_at_the_same_address_is_not() {
     relay.check("Bearer two", "").await.unwrap_err();
     assert!(began.elapsed() > Duration::ZERO);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_signing_client_is_proven_only_where_its_last_request_succeeded() {
+    let relay = Relay::new();
+    let authenticator = &relay.authenticator;
+    let bearer = relay.head(HOME, &format!("Bearer {SECRET}")).await.unwrap();
+    assert!(authenticator.is_proven(&bearer));
+    let signed = relay.head(HOME, SIGNED).await.unwrap();
+    assert!(!authenticator.is_proven(&signed));
+    relay.check(SIGNED, "").await.unwrap();
+    assert!(authenticator.is_proven(&signed));
+
+    let address = IpAddr::from([192, 0, 2, 2]);
+    let elsewhere = relay.head(address, SIGNED).await.unwrap();
+    assert!(!authenticator.is_proven(&elsewhere));
+    authenticator.abandon_api_login(&elsewhere);
+    let began = Instant::now();
+    relay.head(address, SIGNED).await.unwrap();
+    assert!(began.elapsed() > Duration::ZERO);
+}

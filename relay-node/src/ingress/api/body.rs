@@ -1,6 +1,10 @@
 //! Reads the body of a request into memory that is reserved for it first.
-use super::Api;
-use crate::{accept::RequestMemory, metrics::Refusal};
+use super::{Api, Peer};
+use crate::{
+    accept::{Refused, RequestMemory},
+    auth::api::ApiLogin,
+    metrics::Refusal,
+};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use sealane_ses::{Error, ErrorKind};
@@ -14,7 +18,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// the memory for all of its body is reserved from the start, and its signature is not verified yet.
 const MAX_SECONDS: u64 = 300;
 
-/// The complete body of a request.
+/// The complete body of a request whose credentials are valid.
 #[derive(Debug)]
 pub(super) struct Received {
     pub(super) bytes: Vec<u8>,
@@ -23,12 +27,49 @@ pub(super) struct Received {
 }
 
 impl Api {
-    /// Reads a body of at most `max_bytes`. A longer one is refused without being read.
+    /// Reads a body of at most `max_bytes`, and completes the `login` with it. A longer one is
+    /// refused without being read. Sets `submitter` once the client has proved to be one.
     pub(super) async fn receive(
         &self,
         body: &mut Incoming,
         max_bytes: usize,
+        login: ApiLogin,
+        peer: &Peer,
+        submitter: &mut String,
     ) -> Result<Received, Error> {
+        let (acceptor, authenticator) = (&self.context.acceptor, &self.context.authenticator);
+        let length = self.announced_length(body, max_bytes)?;
+        let no_memory = |refused: Refused| {
+            self.refuse(refused.why, ErrorKind::Unavailable, &refused.reply.text)
+        };
+        // The address of a load balancer says nothing about the client.
+        let is_proven = !peer.is_hidden && authenticator.is_proven(&login);
+        let (memory, _unverified) = if is_proven {
+            let memory = acceptor.reserve_request(length).await;
+            (Some(memory.map_err(no_memory)?), None)
+        } else {
+            let unverified = acceptor.reserve_unverified(length).await;
+            (None, Some(unverified.map_err(no_memory)?))
+        };
+        let read = self.read(body, length).await;
+        if read.is_err() && !authenticator.is_proven(&login) {
+            authenticator.abandon_api_login(&login);
+        }
+        let (bytes, sha256) = read?;
+        let verified = authenticator.check_api_body(login, &sha256);
+        *submitter = verified.map_err(|e| self.login_failed(peer, &e))?;
+        let memory = match memory {
+            Some(memory) => memory,
+            None => acceptor.reserve_request(length).await.map_err(no_memory)?,
+        };
+        Ok(Received {
+            bytes,
+            sha256,
+            memory,
+        })
+    }
+
+    fn announced_length(&self, body: &Incoming, max_bytes: usize) -> Result<usize, Error> {
         let Some(announced) = body.size_hint().exact() else {
             let text = "The request needs a Content-Length header";
             return Err(Error::new(ErrorKind::LengthRequired, text));
@@ -38,14 +79,15 @@ impl Api {
             let text = format!("The request has {announced} bytes, and the limit is {max_bytes}");
             return Err(self.refuse(Refusal::Size, ErrorKind::TooLarge, &text));
         }
-        let memory = self.context.acceptor.reserve_request(length).await;
-        let memory = memory.map_err(|refused| {
-            self.refuse(refused.why, ErrorKind::Unavailable, &refused.reply.text)
-        })?;
+        Ok(length)
+    }
+
+    /// Returns the `length` bytes of a body, and their SHA-256.
+    async fn read(&self, body: &mut Incoming, length: usize) -> Result<(Vec<u8>, [u8; 32]), Error> {
         let (mut bytes, mut hash) = (Vec::with_capacity(length), Sha256::new());
         let (began, minimum_rate) = (Instant::now(), self.context.limits.minimum_rate);
         while bytes.len() < length {
-            let deadline = began + allowed_time(bytes.len() as u64, announced, minimum_rate);
+            let deadline = began + allowed_time(bytes.len() as u64, length as u64, minimum_rate);
             let frame = match timeout_at(deadline, body.frame()).await {
                 Ok(Some(Ok(frame))) => frame,
                 Ok(Some(Err(_)) | None) => {
@@ -62,11 +104,7 @@ impl Api {
                 bytes.extend_from_slice(&data);
             }
         }
-        Ok(Received {
-            bytes,
-            sha256: hash.finalize().into(),
-            memory,
-        })
+        Ok((bytes, hash.finalize().into()))
     }
 }
 

@@ -168,6 +168,29 @@ async fn memory_is_reserved_before_the_body_and_a_stalled_large_request_delays_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_only_knows_the_id_of_a_key_takes_nothing_of_the_body_budget() {
+    let relay = relay_with_key(Kind::Durable).await;
+    let now = jiff::Timestamp::now();
+    let (date, time) = (now.strftime("%Y%m%d"), now.strftime("%Y%m%dT%H%M%SZ"));
+    let signature = "0".repeat(64);
+    let forged = format!(
+        "POST /v2/email/outbound-emails HTTP/1.1\r\nHost: relay.example\r\nX-Amz-Date: {time}\r\n\
+         Authorization: AWS4-HMAC-SHA256 Credential=SEALEXAMPLE/{date}/r/ses/aws4_request, \
+         SignedHeaders=host, Signature={signature}\r\n\
+         Content-Length: 1048576\r\nExpect: 100-continue\r\n\r\n"
+    );
+    let mut stalled = connect(&relay).await;
+    stalled.send(forged.as_bytes()).await;
+    let mut line = String::new();
+    let read = timeout(TIMEOUT, stalled.0.read_line(&mut line)).await;
+    read.unwrap().unwrap();
+    assert!(line.starts_with("HTTP/1.1 100 "), "{line}");
+    assert_eq!(relay.figure(BODY_BYTES), 0);
+    let mut client = connect(&relay).await;
+    assert_eq!(client.post(&raw(&body(1 << 20))).await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_queue_that_does_not_take_the_message_gives_a_status_that_the_sdks_retry() {
     for (verdict, status) in [(Kind::StorageFull, 503), (Kind::Unknown, 500)] {
         let relay = relay_with_key(verdict).await;
