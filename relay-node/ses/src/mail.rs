@@ -11,8 +11,16 @@ use sealane_message::{Field, Header, Limits as HeaderLimits, Line};
 use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
 
 const FROM_PARAMETER: &str = "FromEmailAddress or Source";
-/// The fields that are never delivered.
-const REMOVED: [&str; 4] = ["Bcc", "Resent-Bcc", CONFIGURATION_SET_FIELD, TAGS_FIELD];
+/// The fields that are never delivered. Those with an ARN would disclose an AWS account.
+const REMOVED: [&str; 7] = [
+    "Bcc",
+    "Resent-Bcc",
+    CONFIGURATION_SET_FIELD,
+    TAGS_FIELD,
+    "X-SES-SOURCE-ARN",
+    "X-SES-FROM-ARN",
+    "X-SES-RETURN-PATH-ARN",
+];
 /// SES would skip recipients who have unsubscribed, so ignoring this field would send to them.
 const LIST_MANAGEMENT_FIELD: &str = "X-SES-LIST-MANAGEMENT-OPTIONS";
 

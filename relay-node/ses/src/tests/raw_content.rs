@@ -122,3 +122,12 @@ fn the_probe_of_nodemailer_gets_message_rejected() {
     let kind = Error::refusal("Message", &reply).kind();
     assert_eq!(kind.code(Version::V2), "MessageRejected");
 }
+
+#[test]
+fn a_field_with_an_arn_is_not_delivered() {
+    let message = format!("{HEADER}\r\ntext\r\n");
+    let request = raw(&format!(
+        "X-SES-SOURCE-ARN: arn:aws:ses:r:1:identity/a\r\n{message}"
+    ));
+    assert_eq!(content(&send(&request).unwrap()), message);
+}

@@ -20,8 +20,9 @@ use std::sync::Arc;
 /// section 4.4 allows any atom.
 const PROTOCOL: &str = "HTTPS";
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
-/// The header whose value an AWS SDK keeps through the retries of one call.
-const INVOCATION_ID: &str = "amz-sdk-invocation-id";
+/// The headers whose value an AWS SDK keeps through the retries of one call. The second is that of
+/// the SDK for PHP.
+const INVOCATION_IDS: [&str; 2] = ["amz-sdk-invocation-id", "aws-sdk-invocation-id"];
 const MAX_KEY_BYTES: usize = 255;
 const WHOLE_MESSAGE: &str = "Message";
 
@@ -173,7 +174,8 @@ pub(super) fn idempotency_key(
     if let Some(key) = headers.get(IDEMPOTENCY_KEY) {
         return Some(IdempotencyKey::explicit(submitter, key.as_bytes(), sha256));
     }
-    let id = headers.get(INVOCATION_ID).filter(|id| !id.is_empty())?;
+    let id = (INVOCATION_IDS.into_iter())
+        .find_map(|name| headers.get(name).filter(|id| !id.is_empty()))?;
     Some(IdempotencyKey::of_sdk(submitter, id.as_bytes(), sha256))
 }
 
@@ -188,5 +190,22 @@ fn to_record(labels: Labels) -> v1::MessageLabels {
         tags: labels.tags.into_iter().map(tag).collect(),
         configuration_set: labels.configuration_set,
         fields: labels.fields.into_iter().map(field).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http::HeaderValue;
+
+    #[test]
+    fn the_invocation_id_of_every_sdk_is_a_key() {
+        let expected = IdempotencyKey::of_sdk("shop", b"1", &[0; 32]);
+        for name in ["amz-sdk-invocation-id", "aws-sdk-invocation-id"] {
+            let mut headers = HeaderMap::new();
+            headers.insert(name, HeaderValue::from_static("1"));
+            let key = idempotency_key(&headers, "shop", &[0; 32]);
+            assert_eq!(key.as_ref(), Some(&expected), "{name}");
+        }
     }
 }
