@@ -1,5 +1,7 @@
 //! The envelope of a transaction, and the records that the queue keeps of it.
-use super::{Client, Refused, RefusingRule, checks::admitting_rule, header::Summary};
+use super::{
+    Client, IdempotencyKey, Refused, RefusingRule, checks::admitting_rule, header::Summary,
+};
 use sealane_policy::{DirectoryPaths, PolicySnapshot, Postponed};
 use sealane_smtp::{MailParameters, RcptParameters, xtext};
 use sealane_types::{DomainName, MAX_RECIPIENTS, Mailbox, Returned, ReversePath};
@@ -71,6 +73,8 @@ pub(super) struct Envelope {
     access_rules: BTreeSet<String>,
     /// What a client of the HTTP API attached to the message.
     pub(super) labels: Option<Box<v1::MessageLabels>>,
+    /// The idempotency key that such a client has chosen.
+    pub(super) key: Option<Box<IdempotencyKey>>,
 }
 
 impl Envelope {
@@ -95,6 +99,7 @@ impl Envelope {
             postponed: Postponed::default(),
             access_rules: BTreeSet::new(),
             labels: None,
+            key: None,
         }
     }
 

@@ -89,10 +89,11 @@ impl Transaction {
         &self.envelope.reverse_path
     }
 
-    /// Gives the message an idempotency key, which must happen before [`data`](Self::data). If the
+    /// Gives the message an idempotency key, which must happen before [`rcpt`](Self::rcpt). If the
     /// key is in use, [`finish`](Self::finish) returns the first message as durable, or the reply of
     /// [`Refused::key_conflict`]. After a refusal by an earlier step, call [`Acceptor::recall`].
     pub(crate) fn set_idempotency_key(&mut self, key: IdempotencyKey) {
+        self.envelope.key = Some(Box::new(key.clone()));
         self.deduplication = Some(Box::new(Deduplication::ByKey(key)));
     }
 

@@ -127,6 +127,14 @@ async fn a_submitter_sees_its_quota_and_manages_its_own_suppression_list() -> Re
     .await?;
     ensure!(account["SendQuota"]["Max24HourSend"] == 500, "{account}");
 
+    let with_key = || -> Result<Value> {
+        let mut curl = curl(&cluster, 0, SEND_PATH)?;
+        curl.args(["--oauth2-bearer", SHOP_SECRET]);
+        curl.args(["--header", "Idempotency-Key: order-1", "--json"]);
+        expect_json(200, curl.arg(message("before the entry").to_string()))
+    };
+    let first = wait::until("keys can be stored", TIMEOUT, || async { with_key() }).await?;
+
     let entry = json!({ "EmailAddress": "You@remote.example", "Reason": "COMPLAINT" });
     shop(200, "PUT", ADDRESSES, Some(entry))?;
     let one = format!("{ADDRESSES}/you%40remote.example");
@@ -141,6 +149,7 @@ async fn a_submitter_sees_its_quota_and_manages_its_own_suppression_list() -> Re
     let other = expect(200, &mut signed(&cluster, 0, ADDRESSES)?)?;
     ensure!(!other.contains("you@"), "another submitter sees {other}");
 
+    ensure!(with_key()? == first, "a retry got another id than {first}");
     let refused = shop(400, "POST", SEND_PATH, Some(message("suppressed")))?;
     ensure!(
         refused.to_string().contains("Recipient you@remote.example"),
@@ -149,7 +158,7 @@ async fn a_submitter_sees_its_quota_and_manages_its_own_suppression_list() -> Re
     shop(200, "DELETE", &one, None)?;
     shop(404, "DELETE", &one, None)?;
     shop(200, "POST", SEND_PATH, Some(message("allowed")))?;
-    ensure!(delivered(&cluster).await?.len() == 1);
+    ensure!(delivered(&cluster).await?.len() == 2);
     cluster.pass()
 }
 

@@ -93,10 +93,17 @@ async fn check(
     if !wait.is_zero() {
         sleep(wait).await;
     }
+    let (reply, why) = (refusal(&entry), Refusal::Suppressed);
+    // A retry gets its first answer in place of this refusal, so it must cause no event. Its first
+    // message may be the very one whose bounce has listed the address.
+    if let Some(key) = &cx.envelope.key
+        && let Some(recalled) = cx.acceptor.queue.recall(key, &reply).await
+    {
+        return Err(recalled.err().unwrap_or(Refused { reply, why }));
+    }
     let queue = &cx.acceptor.queue.client;
     let shard = queue.choose_shard();
     let id = queue.new_id(shard.ok_or_else(|| unavailable(&"no shard has a leader"))?);
-    let reply = refusal(&entry);
     let event = v1::Event {
         kind: v1::event::Kind::Suppressed.into(),
         id: id.as_bytes().to_vec().into(),
@@ -120,7 +127,6 @@ async fn check(
     };
     let recorded = cluster.record_suppressed(&event).await;
     recorded.map_err(|error| unavailable(&error))?;
-    let why = Refusal::Suppressed;
     Err(Refused { reply, why })
 }
 
