@@ -98,6 +98,12 @@ impl Api {
         is_open.then_some(version)
     }
 
+    /// Whether some Submitter has `apiKeys`, or that is not known yet.
+    pub(super) fn may_be_open(&self) -> bool {
+        let policy = self.context.policy();
+        policy.is_none_or(|policy| policy.has_api_keys())
+    }
+
     /// Answers a request.
     ///
     /// # Cancel safety

@@ -193,8 +193,9 @@ impl HttpsServer {
                 .header_read_timeout(HEADER_TIMEOUT)
                 .max_buf_size(MAX_HEADER_BYTES)
                 // Otherwise a client that disconnects would cancel its request, and a message that
-                // is on its way to the queue would be neither settled nor logged.
-                .half_close(true)
+                // is on its way to the queue would be neither settled nor logged. The other routes
+                // have no use for a request that nobody waits for.
+                .half_close(self.api.as_ref().is_some_and(Api::may_be_open))
                 .serve_connection(TokioIo::new(tls), service)
         );
         if let Some(ended) = stop.run_until_cancelled(connection.as_mut()).await {
