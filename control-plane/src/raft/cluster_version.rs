@@ -163,6 +163,15 @@ impl Group {
         refusal(&older, &silent).map(|why| (lowest, why))
     }
 
+    /// Whether the group is known not to have reached the cluster version `version`. Only its leader
+    /// can tell, because a follower may not have applied all entries.
+    pub(crate) fn is_known_below(&self, version: u32) -> bool {
+        let is_below = || self.recorded_version().is_ok_and(|known| known < version);
+        // The first reading spares most calls the look at the leadership. Only the second one is
+        // certain to include the entries of earlier leaders.
+        is_below() && self.leading().is_some() && is_below()
+    }
+
     /// Returns the cluster version that the log already needs. All members supported it when it was
     /// recorded, so it may be used even while one of them is unreachable.
     pub(crate) fn recorded_version(&self) -> Result<u32, ProposeError> {

@@ -366,6 +366,7 @@ async fn a_leader_writes_nothing_that_a_member_of_an_older_version_does_not_know
     answered(&group).await;
     group.record_cluster_version().await;
     assert_eq!(reached(&group.store().reader()).unwrap(), 2);
+    assert!(group.is_known_below(3) && !group.is_known_below(2));
 
     level.store(CLUSTER_VERSION, Ordering::Relaxed);
     // Retry, because a reply with the older version may still be in flight.
@@ -376,6 +377,7 @@ async fn a_leader_writes_nothing_that_a_member_of_an_older_version_does_not_know
         }
     };
     timeout(LIMIT, upgraded).await.unwrap();
+    assert!(!group.is_known_below(CLUSTER_VERSION));
     assert_eq!(steer(&group).await, None);
     groups.shutdown(Duration::ZERO).await;
 }

@@ -29,16 +29,11 @@ impl SubmitStreams {
                 "the submitter has deduplicate, which this relay does not know: upgrade it",
             );
         }
-        let Some(key) = &e.idempotency_key else {
-            return Ok(());
-        };
-        if !MessageId::from_slice(&e.id).is_ok_and(|id| self.predates_keys(id)) {
-            return Ok(());
+        if e.idempotency_key.is_some()
+            && MessageId::from_slice(&e.id).is_ok_and(|id| self.predates_keys(id))
+        {
+            return without_key(e);
         }
-        if !key.best_effort {
-            return Err("idempotency keys need cluster version 8: upgrade all nodes");
-        }
-        e.idempotency_key = None;
         Ok(())
     }
 
@@ -54,18 +49,40 @@ impl SubmitStreams {
         }
     }
 
-    /// Whether the shard of `id` is known to be below the cluster version for keys, and so has
-    /// none. Only its leader can tell, because a follower may not have applied all entries.
+    /// Whether the shard of `id` is known to be below the cluster version for keys, and so has none.
     fn predates_keys(&self, id: MessageId) -> bool {
-        let Some(group) = self.groups.group(id.shard().group()) else {
-            return false;
-        };
-        let is_below = || {
-            let version = group.recorded_version();
-            version.is_ok_and(|version| version < MIN_CLUSTER_VERSION)
-        };
-        // The first reading spares most mail the look at the leadership. Only the second one is
-        // certain to include the entries of earlier leaders.
-        is_below() && group.leading().is_some() && is_below()
+        let group = self.groups.group(id.shard().group());
+        group.is_some_and(|group| group.is_known_below(MIN_CLUSTER_VERSION))
+    }
+}
+
+/// Handles the key of an enqueue to a shard that cannot store it. A key that is only best effort is
+/// removed, and any other makes the message wait.
+fn without_key(e: &mut v1::Enqueue) -> Result<(), &'static str> {
+    e.idempotency_key.take_if(|key| key.best_effort);
+    if e.idempotency_key.is_some() {
+        return Err("idempotency keys need cluster version 8: upgrade all nodes");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_shard_takes_a_message_only_without_a_key_that_nobody_asked_for() {
+        for best_effort in [true, false] {
+            let key = v1::IdempotencyKey {
+                best_effort,
+                ..Default::default()
+            };
+            let mut enqueue = v1::Enqueue {
+                idempotency_key: Some(Box::new(key)),
+                ..Default::default()
+            };
+            assert_eq!(without_key(&mut enqueue).is_ok(), best_effort);
+            assert_eq!(enqueue.idempotency_key.is_none(), best_effort);
+        }
     }
 }

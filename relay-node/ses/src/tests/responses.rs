@@ -9,6 +9,8 @@ fn only_a_refusal_that_a_retry_can_overcome_gets_a_status_that_the_sdks_retry() 
         (550, (5, 7, 1), 400),
         (452, (4, 5, 3), 400),
         (450, (4, 7, 1), 429),
+        // A reached quota.
+        (452, (4, 7, 1), 429),
         (452, (4, 3, 1), 503),
         (451, (4, 3, 0), 503),
     ] {
