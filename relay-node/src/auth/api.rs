@@ -63,6 +63,13 @@ pub(crate) struct ApiLogin {
     signature: Option<Box<SignedRequest>>,
 }
 
+impl ApiLogin {
+    /// Whether the client has sent the secret itself, so that nothing remains to be verified.
+    pub(crate) fn is_bearer(&self) -> bool {
+        self.signature.is_none()
+    }
+}
+
 impl Authenticator {
     /// Checks the credentials in the head of a request from the address `from`. After failures from
     /// that address it may wait for the throttle, for a little more than 30 seconds at most.
@@ -108,7 +115,7 @@ impl Authenticator {
     /// request with this key from its address.
     pub(crate) fn is_proven(&self, login: &ApiLogin) -> bool {
         let throttle = &self.throttle;
-        login.signature.is_none() || throttle.is_trusted(login.from, &throttle_name(&login.key.id))
+        login.is_bearer() || throttle.is_trusted(login.from, &throttle_name(&login.key.id))
     }
 
     /// Counts a request whose body never arrived as a failed login. Otherwise a client could hold

@@ -43,7 +43,7 @@ impl Api {
             self.refuse(refused.why, ErrorKind::Unavailable, &refused.reply.text)
         };
         // The address of a load balancer says nothing about the client.
-        let is_proven = !peer.is_hidden && authenticator.is_proven(&login);
+        let is_proven = login.is_bearer() || (!peer.is_hidden && authenticator.is_proven(&login));
         let (memory, _unverified) = if is_proven {
             let memory = acceptor.reserve_request(length).await;
             (Some(memory.map_err(no_memory)?), None)
