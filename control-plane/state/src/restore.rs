@@ -8,6 +8,7 @@
 use crate::{
     books::{self, Flow},
     cluster::{acme, policy},
+    cluster_version::reached,
     events, queries,
     queue::{
         body::{drop_uploads, take_body},
@@ -301,6 +302,7 @@ fn message<T: WriteTables>(
         ));
     }
     r.last = m.id.clone();
+    overrule_abort(s, id, &m)?;
     if exists(s, id)? || fate(s, id)?.is_some() {
         // The message's relay has already enqueued it in this cluster, or aborted it.
         drop_uploads(s, id)?;
@@ -327,6 +329,24 @@ fn message<T: WriteTables>(
     s.effects.push(Effect::Message(id));
     r.messages = r.messages.saturating_add(1);
     Ok((save(s, r), keeps))
+}
+
+/// Forgets an abort that reached this cluster before the message `m`, if the backup has marked that
+/// as `kept`. A retry with its idempotency key may have been acknowledged with its id, unknown to the
+/// relay that withdraws it. This cannot save a message in chunks, because the abort has refused them.
+fn overrule_abort<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    id: MessageId,
+    m: &v1::RestoredMessage,
+) -> Result<(), TableError> {
+    if m.chunks == 0
+        && m.record.as_ref().is_some_and(|record| record.kept)
+        && fate(s, id)?.is_some_and(|f| f.fate() == Fate::Aborted)
+        && reached(s.tables)? >= idempotency::MIN_CLUSTER_VERSION
+    {
+        s.tables.delete(Table::Dedupe, id.as_bytes());
+    }
+    Ok(())
 }
 
 /// Checks that a restored message has one record per envelope recipient, and that at least one

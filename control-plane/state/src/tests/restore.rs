@@ -278,6 +278,21 @@ fn what_this_cluster_knows_of_an_id_is_newer_than_the_backup() {
 }
 
 #[test]
+fn a_message_that_a_reply_has_named_outlives_an_abort_that_precedes_its_restore() {
+    for (version, is_restored) in [(7, false), (8, true)] {
+        let mut log = opened();
+        let reach = v1::RecordClusterVersionOp { version };
+        log.commit(Op::RecordClusterVersion(reach), 0);
+        log.commit(Op::Abort(v1::AbortOp { id: raw(1) }), 0);
+        let mut kept = stored(1, 0, &[State::Waiting], 5, 0);
+        kept.record.as_mut().unwrap().kept = true;
+        progress(log.commit(op(Do::Message(kept)), 5));
+        log.commit(Op::Abort(v1::AbortOp { id: raw(1) }), 0);
+        assert_eq!(log.message(1).is_some(), is_restored);
+    }
+}
+
+#[test]
 fn an_aborted_id_stays_aborted() {
     let mut log = opened();
     let fates = v1::RestoredFates {
