@@ -52,16 +52,18 @@ pub fn apply(
             if settled > 0 {
                 effects.push(Effect::Settled(settled));
             }
+            let stored = clock(tables)?;
+            let mut record = stored.clone();
             // Skip the version check on the hot path of mail. The shard still reaches cluster
             // version 2, because every sweep uses fields of that version.
             let mail = matches!(op, Op::Enqueue(_) | Op::Results(_) | Op::ResultsBatch(_));
             if !mail {
                 cluster_version::reach(tables, cluster_version::needed_by(header))?;
-                traffic::enable(tables)?;
-                events::enable(tables, group)?;
+                traffic::enable(tables, &mut record)?;
+                events::enable(tables, group, &mut record)?;
             }
-            let advanced = advance_clock(tables, group, now_ms, witness(&op))?;
-            let latest = advanced.now_ms;
+            advance_clock(&mut record, group, now_ms, witness(&op));
+            let latest = record.now_ms;
             let mut step = ApplyContext {
                 tables,
                 group,
@@ -76,18 +78,20 @@ pub fn apply(
                 body_len,
                 effects,
                 traffic: v1::TrafficBucket::default(),
-                books: Books::new(&advanced)?,
-                outcomes: advanced.logs_outcomes.then(Vec::new),
-                events: advanced.events.map(EventWriter::new),
+                books: record.books.take().map(Books::new),
+                outcomes: record.logs_outcomes.then(Vec::new),
+                events: record.events.map(EventWriter::new),
+                clock: record,
             };
             if !mail {
-                books::enable(&mut step, advanced.messages)?;
+                books::enable(&mut step)?;
             }
             books::follow_time(&mut step)?;
             let result = run(&mut step, op)?;
-            events::store(&mut step)?;
-            store_counts(&mut step)?;
+            events::store(&mut step);
+            traffic::store(&mut step)?;
             outcomes::add_to_batch(&mut step)?;
+            store_clock(&mut step, &stored);
             result
         }
     };
@@ -99,28 +103,19 @@ pub fn apply(
     })
 }
 
-/// Stores what an entry has counted for the traffic and the books, with one write of the clock
-/// record.
-pub(crate) fn store_counts<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
-    let books = s.books.as_ref().filter(|books| books.is_changed());
-    if books.is_none() && s.traffic == v1::TrafficBucket::default() {
-        return Ok(());
+/// Writes the clock record, unless it is still the one that was `stored` before the entry.
+fn store_clock<T: WriteTables>(s: &mut ApplyContext<'_, T>, stored: &v1::ClockRecord) {
+    s.clock.books = s.books.take().map(Books::into_record);
+    if s.clock != *stored {
+        put(s.tables, Table::Clock, b"", &s.clock);
     }
-    let mut record = clock(s.tables)?;
-    if let Some(books) = books {
-        books.write_to(&mut record);
-    }
-    traffic::store(s, &mut record)?;
-    put(s.tables, Table::Clock, b"", &record);
-    Ok(())
 }
 
 /// How far a leader's timestamp may be ahead of a shard's time without confirmation, in
 /// milliseconds.
 const JUMP_MS: u64 = 3_600_000;
 
-/// Advances the group's time for a command that the leader timestamped `stamp`, and returns the
-/// record that holds it.
+/// Advances the group's time for a command that the leader timestamped `stamp`.
 ///
 /// The group's time is the upper bound for the time of commands. It never runs backwards, and a
 /// single wrong timestamp cannot push a shard far ahead:
@@ -137,32 +132,22 @@ const JUMP_MS: u64 = 3_600_000;
 /// of two such timestamps in a row always advances it. If the group's time has run ahead, a command
 /// runs at its own earlier timestamp ([`ApplyContext::now`]). Group 0 accepts every later
 /// timestamp, because it can be idle for days.
-fn advance_clock(
-    tables: &mut impl WriteTables,
-    group: GroupId,
-    stamp: u64,
-    witness: u64,
-) -> Result<v1::ClockRecord, TableError> {
-    let before = clock(tables)?;
-    let mut record = before.clone();
-    let unquestioned = group == GroupId::META || before.now_ms == 0;
-    let stamp = if before.now_ms == 0 {
+fn advance_clock(record: &mut v1::ClockRecord, group: GroupId, stamp: u64, witness: u64) {
+    let before = record.now_ms;
+    let unquestioned = group == GroupId::META || before == 0;
+    let stamp = if before == 0 {
         stamp.max(witness)
     } else {
         stamp
     };
-    if unquestioned || stamp <= before.now_ms.saturating_add(JUMP_MS) {
-        record.now_ms = before.now_ms.max(stamp);
+    if unquestioned || stamp <= before.saturating_add(JUMP_MS) {
+        record.now_ms = before.max(stamp);
         record.claimed_ms = 0;
     } else {
-        let agreed = stamp.min(before.claimed_ms.max(witness));
-        record.now_ms = before.now_ms.max(agreed);
+        let agreed = stamp.min(record.claimed_ms.max(witness));
+        record.now_ms = before.max(agreed);
         record.claimed_ms = if agreed == stamp { 0 } else { stamp };
     }
-    if record != before {
-        put(tables, Table::Clock, b"", &record);
-    }
-    Ok(record)
 }
 
 /// Returns the creation time of the message that `op` submits or aborts, by the relay's clock, in

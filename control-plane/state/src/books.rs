@@ -27,12 +27,10 @@ pub use reader::{day, open_day, waiting};
 
 use crate::{
     cluster_version::reached,
-    records::decode,
     step::ApplyContext,
-    tables::{Table, TableError, WriteTables},
+    tables::{TableError, WriteTables},
 };
 use bytes::Bytes;
-use prost::Message;
 use sealane_records::v1;
 use sealane_types::GroupId;
 
@@ -53,52 +51,33 @@ fn day_of(at_ms: u64) -> u32 {
 #[derive(Debug)]
 pub(crate) struct Books {
     open: v1::OpenBooks,
-    /// Whether `open` differs from what the clock record holds.
-    is_changed: bool,
 }
 
 impl Books {
-    /// Reads the books from the clock record. Returns `None` if the group keeps none.
-    pub(crate) fn new(clock: &v1::ClockRecord) -> Result<Option<Self>, TableError> {
-        if clock.books.is_empty() {
-            return Ok(None);
-        }
-        Ok(Some(Self {
-            open: decode(Table::Clock, clock.books.clone())?,
-            is_changed: false,
-        }))
+    pub(crate) fn new(open: v1::OpenBooks) -> Self {
+        Self { open }
     }
 
-    pub(crate) fn is_changed(&self) -> bool {
-        self.is_changed
-    }
-
-    /// Writes the books to the clock record, which the caller stores.
-    pub(crate) fn write_to(&self, clock: &mut v1::ClockRecord) {
-        clock.books = self.open.encode_to_vec().into();
+    /// Returns the books as the clock record holds them.
+    pub(crate) fn into_record(self) -> v1::OpenBooks {
+        self.open
     }
 }
 
-/// Opens a shard's books if it has reached the cluster version for them. `messages` is the number
-/// of messages in its queue. Sweeps count these, because one entry could not read a long queue.
-pub(crate) fn enable<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    messages: u64,
-) -> Result<(), TableError> {
+/// Opens a shard's books if it has reached the cluster version for them. Sweeps count the messages
+/// that are in its queue by then, because one entry could not read a long queue.
+pub(crate) fn enable<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
     if s.books.is_some() || s.group == GroupId::META || reached(s.tables)? < FIRST_VERSION {
         return Ok(());
     }
     let open = v1::OpenBooks {
         opened_index: s.index,
         day: day_of(s.now),
-        recount_from: (messages > 0).then(Bytes::new),
+        recount_from: (s.clock.messages > 0).then(Bytes::new),
         ..Default::default()
     };
     days::begin(s.tables, s.now);
-    s.books = Some(Books {
-        open,
-        is_changed: true,
-    });
+    s.books = Some(Books::new(open));
     Ok(())
 }
 

@@ -127,6 +127,7 @@ pub(crate) fn uploads(
     .collect()
 }
 
+/// Reads the stored clock record. A handler has the current one in its `ApplyContext`.
 pub(crate) fn clock(t: &impl ReadTables) -> Result<v1::ClockRecord, TableError> {
     Ok(get(t, Table::Clock, b"")?.unwrap_or_default())
 }

@@ -16,7 +16,7 @@ use crate::{
         leases::wait,
         message::{check_envelope, count},
     },
-    records::{RESTORE, clock, get, put, recipient_key},
+    records::{RESTORE, get, put, recipient_key},
     step::{ApplyContext, Effect, HandlerResult, audit, parse_id, refused},
     tables::{Table, TableError, WriteTables},
     webhooks,
@@ -212,7 +212,7 @@ pub(crate) fn shard<T: WriteTables>(
 ) -> HandlerResult {
     let step = match o.step {
         Some(Do::Open(open)) => {
-            let c = clock(s.tables)?;
+            let c = &s.clock;
             let fresh = if c.messages == 0 && c.finished == 0 {
                 Ok(())
             } else {
@@ -323,7 +323,7 @@ fn message<T: WriteTables>(
     let open = (0u32..).zip(&m.recipients).filter(|(_, r)| is_open(r));
     events::restored(s, id, &record, open.map(|(n, _)| n));
     store(s, id, record, m.recipients, !r.hold.is_empty())?;
-    count(s, 1, 0)?;
+    count(s, 1, 0);
     s.effects.push(Effect::Message(id));
     r.messages = r.messages.saturating_add(1);
     Ok((save(s, r), keeps))

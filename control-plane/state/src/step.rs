@@ -25,6 +25,9 @@ pub(crate) struct ApplyContext<'a, T> {
     pub(crate) bytes: usize,
     pub(crate) body_len: usize,
     pub(crate) effects: &'a mut Vec<Effect>,
+    /// The group's clock record, without its `books`. It is written once the handler has returned,
+    /// so a handler reads and changes it only here.
+    pub(crate) clock: v1::ClockRecord,
     /// The mail that this entry has counted. It is stored once the handler has returned.
     pub(crate) traffic: v1::TrafficBucket,
     /// The shard's books, or `None` if the group keeps none.

@@ -14,6 +14,7 @@ mod books;
 mod certified;
 mod clock;
 mod cluster_version;
+mod cost;
 mod events;
 mod evidence;
 mod forget;

@@ -43,11 +43,9 @@ fn closed(t: &impl ReadTables, start_ms: u64) -> Result<Option<TrafficBucket>, T
 
 /// Switches counting on if the group has reached the cluster version for it. The clock record then
 /// shows that it is on, so that commands for mail need not read the version.
-pub(crate) fn enable(t: &mut impl WriteTables) -> Result<(), TableError> {
-    let mut record = clock(t)?;
+pub(crate) fn enable(t: &impl ReadTables, record: &mut v1::ClockRecord) -> Result<(), TableError> {
     if record.traffic.is_none() && reached(t)? >= FIRST_VERSION {
         record.traffic = Some(TrafficBucket::default());
-        put(t, Table::Clock, b"", &record);
     }
     Ok(())
 }
@@ -118,10 +116,8 @@ pub(crate) fn subtract_withdrawn<T: WriteTables>(
     }
     let recipients = recipient_count(m) as u64;
     let start_ms = interval_start(m.enqueued_at_ms.min(s.now));
-    let mut record = clock(s.tables)?;
-    if let Some(open) = record.traffic.as_mut().filter(|b| b.start_ms == start_ms) {
+    if let Some(open) = s.clock.traffic.as_mut().filter(|b| b.start_ms == start_ms) {
         open.accepted = open.accepted.saturating_sub(recipients);
-        put(s.tables, Table::Clock, b"", &record);
     } else if let Some(mut bucket) = closed(s.tables, start_ms)? {
         bucket.accepted = bucket.accepted.saturating_sub(recipients);
         put(s.tables, Table::Traffic, &slot_key(start_ms), &bucket);
@@ -129,16 +125,12 @@ pub(crate) fn subtract_withdrawn<T: WriteTables>(
     Ok(())
 }
 
-/// Adds what an entry has counted to the bucket of its time in `record`, which the caller stores.
-/// Does nothing until counting is on.
-pub(crate) fn store<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    record: &mut v1::ClockRecord,
-) -> Result<(), TableError> {
+/// Adds what an entry has counted to the bucket of its time. Does nothing until counting is on.
+pub(crate) fn store<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
     if s.traffic == TrafficBucket::default() {
         return Ok(());
     }
-    let Some(mut open) = record.traffic else {
+    let Some(mut open) = s.clock.traffic else {
         return Ok(());
     };
     let start_ms = interval_start(s.now);
@@ -149,7 +141,7 @@ pub(crate) fn store<T: WriteTables>(
         open = closed(s.tables, start_ms)?.unwrap_or(TrafficBucket::empty(start_ms));
     }
     open.add_counts(&s.traffic);
-    record.traffic = Some(open);
+    s.clock.traffic = Some(open);
     Ok(())
 }
 

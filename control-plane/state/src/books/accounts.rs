@@ -35,7 +35,6 @@ impl Books {
             self.open.account = get(t, Table::Account, holder)?;
             self.open.holder = Bytes::copy_from_slice(holder);
         }
-        self.is_changed = true;
         Ok(self.open.account.get_or_insert_default())
     }
 
@@ -45,7 +44,6 @@ impl Books {
         if let Some(account) = self.open.account.take() {
             put(t, Table::Account, &holder, &account);
         }
-        self.is_changed = true;
     }
 
     /// Whether the message is older than the books, and the recount has yet to reach it. It is then
@@ -179,7 +177,6 @@ pub(super) fn recount(
     let read = rows.len();
     let last = rows.last().filter(|_| read == limit);
     books.open.recount_from = last.map(|(key, _)| [key.as_ref(), &[0]].concat().into());
-    books.is_changed = true;
     for (_, value) in rows {
         let m: v1::MessageRecord = decode(Table::Message, value)?;
         if m.log_index < books.open.opened_index {

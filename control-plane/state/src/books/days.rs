@@ -122,7 +122,6 @@ pub(super) fn return_from_future(
     for day in [today, tomorrow] {
         if !is_closed(t, day)? {
             books.open.day = day;
-            books.is_changed = true;
             break;
         }
     }

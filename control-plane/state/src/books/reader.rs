@@ -1,6 +1,6 @@
 //! Reading the books. Entries may be applied meanwhile. Each account is one record and so is
 //! consistent in itself, but the open accounts of two holders may be from different moments.
-use super::{Books, days};
+use super::days;
 use crate::{
     records::{clock, decode, get},
     tables::{ReadTables, Table, TableError},
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 type Accounts = Vec<(Bytes, BookAccount)>;
 
 fn open_books(t: &impl ReadTables) -> Result<Option<v1::OpenBooks>, TableError> {
-    Ok(Books::new(&clock(t)?)?.map(|books| books.open))
+    Ok(clock(t)?.books)
 }
 
 /// Returns the day under which a shard counts mail now, or `None` if it keeps no books yet.

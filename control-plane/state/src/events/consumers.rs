@@ -1,6 +1,5 @@
 //! Named positions in the event log. A consumer is a task of the shard's leader that must see every
 //! event, so its position holds back the expiry by age, and a new leader resumes from it.
-use super::range;
 use crate::{
     records::{decode, get, put},
     step::{ApplyContext, refused},
@@ -42,7 +41,7 @@ pub(crate) fn move_consumer<T: WriteTables>(
         return Ok(refused("move_event_consumer.name", reason));
     }
     let before = consumer(s.tables, &o.name)?;
-    let position = o.position.min(range(s.tables)?.unwrap_or_default().last);
+    let position = o.position.min(s.clock.events.unwrap_or_default().last);
     let after = before.max(Some(position)).filter(|_| !o.remove);
     if before.is_none() && after.is_some() && consumers(s.tables)?.len() >= MAX_CONSUMERS {
         let reason = format!("a shard has at most {MAX_CONSUMERS} consumers");

@@ -1,8 +1,8 @@
 //! The two ways in which events leave the log: the oldest expire, and those that name a person are
 //! erased in place.
-use super::{MAX_FORGOTTEN, consumers, range, row::rows_after};
+use super::{MAX_FORGOTTEN, consumers, row::rows_after};
 use crate::{
-    records::{clock, put},
+    records::put,
     step::{ApplyContext, refused},
     tables::{Table, TableError, WriteTables},
 };
@@ -25,7 +25,7 @@ pub(crate) fn sweep<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     o: v1::SweepEventsOp,
 ) -> Result<Answer, TableError> {
-    let mut range = range(s.tables)?.unwrap_or_default();
+    let mut range = s.clock.events.unwrap_or_default();
     let passed = consumers(s.tables)?.into_values().min().unwrap_or(u64::MAX);
     let mut deleted = 0;
     'sweep: loop {
@@ -52,9 +52,7 @@ pub(crate) fn sweep<T: WriteTables>(
         }
     }
     if deleted > 0 {
-        let mut record = clock(s.tables)?;
-        record.events = Some(range);
-        put(s.tables, Table::Clock, b"", &record);
+        s.clock.events = Some(range);
     }
     Ok(counted(deleted))
 }
@@ -68,7 +66,7 @@ pub(crate) fn forget<T: WriteTables>(
     if o.sequences.len() > MAX_FORGOTTEN {
         return Ok(refused("forget_events.sequences", "too many"));
     }
-    let expired = range(s.tables)?.unwrap_or_default().expired;
+    let expired = s.clock.events.unwrap_or_default().expired;
     let sequences: BTreeSet<u64> = o.sequences.iter().copied().collect();
     let (mut position, mut erased) = (expired, 0);
     for sequence in &sequences {

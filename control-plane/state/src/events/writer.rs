@@ -2,9 +2,8 @@
 use super::row;
 use crate::{
     cluster_version::reached,
-    records::{clock, put},
     step::ApplyContext,
-    tables::{Table, TableError, WriteTables},
+    tables::{ReadTables, Table, TableError, WriteTables},
 };
 use prost::{
     Message,
@@ -27,9 +26,7 @@ const AT_MS: u32 = 2;
 /// The events of the entry that is being applied.
 #[derive(Debug)]
 pub(crate) struct EventWriter {
-    /// The sequence number of the shard's last event before this entry.
-    before: u64,
-    /// The sequence number of its last event so far.
+    /// The sequence number of the shard's last event so far.
     last: u64,
     /// The encoded events that are in no stored row yet.
     row: Vec<u8>,
@@ -38,7 +35,6 @@ pub(crate) struct EventWriter {
 impl EventWriter {
     pub(crate) fn new(range: v1::EventRange) -> Self {
         Self {
-            before: range.last,
             last: range.last,
             row: Vec::new(),
         }
@@ -89,26 +85,21 @@ impl<T: WriteTables> ApplyContext<'_, T> {
 
 /// Begins a shard's event log if the shard has reached the cluster version for it. The clock record
 /// then shows that there is one, so that commands for mail need not read the version.
-pub(crate) fn enable(t: &mut impl WriteTables, group: GroupId) -> Result<(), TableError> {
-    if group == GroupId::META {
-        return Ok(());
-    }
-    let mut record = clock(t)?;
-    if record.events.is_none() && reached(t)? >= FIRST_VERSION {
+pub(crate) fn enable(
+    t: &impl ReadTables,
+    group: GroupId,
+    record: &mut v1::ClockRecord,
+) -> Result<(), TableError> {
+    if group != GroupId::META && record.events.is_none() && reached(t)? >= FIRST_VERSION {
         record.events = Some(v1::EventRange::default());
-        put(t, Table::Clock, b"", &record);
     }
     Ok(())
 }
 
 /// Stores the events that an entry has emitted.
-pub(crate) fn store<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
-    let Some(writer) = s.events.as_mut().filter(|w| w.last > w.before) else {
-        return Ok(());
-    };
-    writer.close_row(s.tables, s.now, s.latest);
-    let mut record = clock(s.tables)?;
-    record.events.get_or_insert_default().last = writer.last;
-    put(s.tables, Table::Clock, b"", &record);
-    Ok(())
+pub(crate) fn store<T: WriteTables>(s: &mut ApplyContext<'_, T>) {
+    if let (Some(writer), Some(range)) = (&mut s.events, &mut s.clock.events) {
+        writer.close_row(s.tables, s.now, s.latest);
+        range.last = writer.last;
+    }
 }

@@ -78,10 +78,8 @@ pub(crate) fn switch<T: WriteTables>(
     if s.tables.get(TABLE, SALT_KEY)?.is_none() {
         s.tables.put(TABLE, SALT_KEY, &o.salt_key);
     }
-    let mut record = clock(s.tables)?;
-    let is_changed = record.logs_outcomes != o.enabled;
-    record.logs_outcomes = o.enabled;
-    put(s.tables, Table::Clock, b"", &record);
+    let is_changed = s.clock.logs_outcomes != o.enabled;
+    s.clock.logs_outcomes = o.enabled;
     Ok(counted(is_changed))
 }
 

@@ -1,7 +1,7 @@
 //! Deduplication records, which remember the fate of a message id (finished or aborted) after the
 //! message has left the queue.
 use crate::{
-    records::{clock, get, put},
+    records::{get, put},
     step::ApplyContext,
     tables::{Table, TableError, WriteTables},
 };
@@ -45,10 +45,8 @@ pub(crate) fn set_fate<T: WriteTables>(
     };
     put(s.tables, Table::Dedupe, id.as_bytes(), &record);
     // The sweep has already passed this id because a clock was ahead. Move its cursor back.
-    let mut c = clock(s.tables)?;
-    if c.swept_to.as_ref() > id.as_bytes().as_slice() {
-        c.swept_to = bytes::Bytes::copy_from_slice(id.as_bytes());
-        put(s.tables, Table::Clock, b"", &c);
+    if s.clock.swept_to.as_ref() > id.as_bytes().as_slice() {
+        s.clock.swept_to = bytes::Bytes::copy_from_slice(id.as_bytes());
     }
     Ok(())
 }

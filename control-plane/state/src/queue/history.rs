@@ -15,7 +15,7 @@ pub mod look_up;
 pub(crate) mod tls;
 
 use crate::{
-    records::{clock, decode, get, prefix_end, put},
+    records::{decode, get, prefix_end, put},
     step::{ApplyContext, Effect},
     tables::{ReadTables, Table, TableError, WriteTables},
 };
@@ -197,7 +197,7 @@ pub(crate) fn end<T: WriteTables>(
 ) -> Result<(), TableError> {
     let end = v1::MessageHistoryEnd {
         ended_at_ms: s.latest,
-        number: clock(s.tables)?.finished,
+        number: s.clock.finished,
         message_id_hash: hash_of(&m),
         steps: (recipients.iter()).any(|r| r.state() != State::Delivered || r.attempts != 1),
     };
@@ -234,7 +234,7 @@ pub(crate) fn sweep<T: WriteTables>(
         return Ok(0);
     }
     let before_ms = before_ms.min(s.latest);
-    let finished = clock(s.tables)?.finished;
+    let finished = s.clock.finished;
     let cursor: v1::MessageHistoryCursor =
         get(s.tables, Table::HistoryIndex, CURSOR)?.unwrap_or_default();
     // Resume at the cursor to skip tombstones. New rows never precede it, because they are keyed by

@@ -8,9 +8,7 @@ use crate::{
         fates::{fate, set_fate},
         history, idempotency, notices,
     },
-    records::{
-        RECIPIENT_LIMIT, clock, get, insert, put, recipient_count, recipient_key, recipients,
-    },
+    records::{RECIPIENT_LIMIT, get, insert, put, recipient_count, recipient_key, recipients},
     step::{ApplyContext, Effect, HandlerResult, parse_id, refused},
     tables::{Table, TableError, WriteTables},
     traffic,
@@ -184,7 +182,7 @@ fn store_message<T: WriteTables>(
     history::list(s, id, &record);
     batches::add(s, id, &record);
     events::accepted(s, id, &record);
-    count(s, 1, 0)?;
+    count(s, 1, 0);
     traffic::count_accepted(s, &record);
     books::count(s, &record, Flow::Accepted, recipient_count(&record))?;
     books::enter_queue(s, &record)?;
@@ -199,16 +197,10 @@ fn store_message<T: WriteTables>(
     Ok(lease)
 }
 
-pub(crate) fn count<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    messages: i64,
-    finished: u64,
-) -> Result<(), TableError> {
-    let mut c = clock(s.tables)?;
-    c.messages = c.messages.saturating_add_signed(messages);
-    c.finished = c.finished.saturating_add(finished);
-    put(s.tables, Table::Clock, b"", &c);
-    Ok(())
+/// Adds to the shard's numbers of queued and of finished messages.
+pub(crate) fn count<T>(s: &mut ApplyContext<'_, T>, messages: i64, finished: u64) {
+    s.clock.messages = s.clock.messages.saturating_add_signed(messages);
+    s.clock.finished = s.clock.finished.saturating_add(finished);
 }
 
 /// Resolves an enqueue whose outcome the relay does not know. Afterwards the id is either aborted
@@ -301,7 +293,7 @@ fn erase<T: WriteTables>(
     }
     s.tables.delete(Table::Message, id.as_bytes());
     books::leave_queue(s, id, m)?;
-    count(s, -1, 1)?;
+    count(s, -1, 1);
     s.effects.push(Effect::Gone(id));
     Ok(())
 }

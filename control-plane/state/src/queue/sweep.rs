@@ -6,7 +6,7 @@ use crate::{
         fates::{DEDUPE_WINDOW_MS, exists, fate, set_fate},
         history, idempotency, refusals, reported,
     },
-    records::{clock, decode, put},
+    records::decode,
     step::ApplyContext,
     tables::{Table, TableError, WriteTables},
 };
@@ -102,7 +102,7 @@ fn sweep_fates<T: WriteTables>(
     limit: usize,
 ) -> Result<u32, TableError> {
     let before_ms = before_ms.min(s.now.saturating_sub(DEDUPE_WINDOW_MS));
-    let start = clock(s.tables)?.swept_to;
+    let start = s.clock.swept_to.clone();
     let mut last = None;
     let mut effective = 0;
     for (key, _) in s.tables.scan(Table::Dedupe, &start, b"", limit)? {
@@ -118,10 +118,8 @@ fn sweep_fates<T: WriteTables>(
         last = Some(key);
     }
     if let Some(key) = last {
-        let mut record = clock(s.tables)?;
         // Move the cursor just past the last deleted key.
-        record.swept_to = [key.as_ref(), &[0]].concat().into();
-        put(s.tables, Table::Clock, b"", &record);
+        s.clock.swept_to = [key.as_ref(), &[0]].concat().into();
     }
     Ok(effective)
 }

@@ -122,7 +122,7 @@ fn records_are_encoded_as_ever() {
         finished: 3,
         claimed_ms: 4,
         swept_to: Bytes::from_static(b"k"),
-        books: Bytes::new(),
+        books: None,
         traffic: None,
         events: None,
         logs_outcomes: false,

@@ -55,6 +55,7 @@ fn accepted(log: &Log) -> Vec<(u64, u64)> {
 fn refuse(tables: &mut MemoryTables, group: GroupId, now: u64, refusals: u64) {
     let mut effects = Vec::new();
     let mut s = ApplyContext {
+        clock: crate::records::clock(tables).unwrap(),
         tables,
         group,
         index: 1,
@@ -69,7 +70,8 @@ fn refuse(tables: &mut MemoryTables, group: GroupId, now: u64, refusals: u64) {
         events: None,
     };
     traffic::count_refusals(&mut s, refusals);
-    crate::apply::store_counts(&mut s).unwrap();
+    traffic::store(&mut s).unwrap();
+    crate::records::put(s.tables, Table::Clock, b"", &s.clock);
 }
 
 #[test]
