@@ -370,7 +370,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Ok(destination) => destination,
             Err(gone) => return Ok(HopFailure::own((4, 3, 5), gone.to_string()).for_all(lease)),
         };
-        let grouping = self.group(lease, &policy, &destination, ledger).await?;
+        let grouping = self.group(lease, &policy, &destination).await?;
         if let Some(provider) = grouping.provider {
             destination.limits = policy.limits(provider);
         }

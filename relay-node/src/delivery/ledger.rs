@@ -36,11 +36,6 @@ impl Ledger {
         self.lock().reported.extend(numbers);
     }
 
-    /// Whether any outcome has gone to the control plane.
-    pub(super) fn has_reported(&self) -> bool {
-        !self.lock().reported.is_empty()
-    }
-
     /// Returns an outcome for each recipient that was not reported: its delivery, or a deferral.
     pub(super) fn outcomes_after_panic(&self, lease: &Lease) -> Vec<RecipientOutcome> {
         let Entries {

@@ -98,6 +98,9 @@ struct HeldLease {
     /// because an acknowledgement identifies the lease and not the report.
     queued: Vec<v1::RecipientReport>,
     sent: Option<Sent>,
+    /// The return of the other recipients, which waits until the results are acknowledged. The node
+    /// could otherwise release the lease before it records them, and they would be delivered again.
+    pending_return: Option<Box<v1::Return>>,
     /// Whether this is a long-running lease, whose credit has already been returned.
     is_long_running: bool,
 }
@@ -114,6 +117,7 @@ impl HeldLease {
             open: BTreeSet::new(),
             queued: Vec::new(),
             sent: None,
+            pending_return: None,
             is_long_running: true,
         }
     }
@@ -245,6 +249,7 @@ impl LeaseTable {
             open: lease.recipients.iter().map(|r| r.recipient).collect(),
             queued: Vec::new(),
             sent: None,
+            pending_return: None,
             is_long_running: false,
         };
         if t.held.contains_key(&(id, lease.epoch)) {
@@ -304,6 +309,11 @@ impl LeaseTable {
         if !held.queued.is_empty() {
             t.send_report(key, &self.submit);
         } else if held.open.is_empty() || !ack.accepted {
+            if let Some(returned) = held.pending_return.take()
+                && let Some(node) = t.link_for(key, &self.submit).map(|l| l.node)
+            {
+                t.send(node, Frame::GiveBack(*returned));
+            }
             t.end(key);
         }
         self.settled.notify_waiters();
@@ -337,21 +347,25 @@ impl LeaseTable {
                 continue;
             };
             let key = (id, lease.epoch);
-            if let Some(node) = t.link_for(key, &self.submit).map(|l| l.node) {
-                by_node.entry(node).or_default().push(lease);
-            }
             if let (Some(spent), Some(held)) = (&mut spent, t.held.get(&key)) {
                 spent.destination.clone_from(&held.destination);
             }
             if let (Some(found), Some(held)) = (&mut found, t.held.get(&key)) {
                 found.destination.clone_from(&held.destination);
             }
-            match t.held.get_mut(&key) {
-                // Keep the entry until its earlier results are acknowledged.
-                Some(h) if h.is_unacknowledged() => h.open.clear(),
-                Some(_) => t.end(key),
-                None => {}
+            if let Some(held) = t.held.get_mut(&key).filter(|h| h.is_unacknowledged()) {
+                held.open.clear();
+                held.pending_return = Some(Box::new(v1::Return {
+                    leases: vec![lease],
+                    spent: spent.clone(),
+                    provider: found.clone(),
+                }));
+                continue;
             }
+            if let Some(node) = t.link_for(key, &self.submit).map(|l| l.node) {
+                by_node.entry(node).or_default().push(lease);
+            }
+            t.end(key);
         }
         for (node, leases) in by_node {
             let returned = v1::Return {

@@ -1,6 +1,6 @@
 //! Finds the provider whose limits apply to an attempt, from the hosts that it is about to use.
 use super::{DeliveryEngine, Ended, entries::ResolvedEntry};
-use crate::delivery::{ControlPlane, HopFailure, Lease, ledger::Ledger};
+use crate::delivery::{ControlPlane, HopFailure, Lease};
 use sealane_policy::{Destination, PolicySnapshot};
 
 /// What is known of an attempt before it waits for its turn.
@@ -22,7 +22,6 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         lease: &Lease,
         policy: &'a PolicySnapshot,
         destination: &Destination,
-        ledger: &Ledger,
     ) -> Result<Grouping<'a>, Ended> {
         if destination.route.is_some() || !policy.may_have_provider(lease.destination.as_str()) {
             return Ok(Grouping::default());
@@ -32,9 +31,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         if let Ok(entry) = &first {
             provider = policy.provider_of_hosts(entry.hosts());
             let (found, assumed) = (provider.unwrap_or(""), lease.assumed_provider.as_deref());
-            // A returned lease could be released before the results of its earlier parts are
-            // recorded, and those parts would then be delivered twice.
-            if assumed.is_some_and(|assumed| assumed != found) && !ledger.has_reported() {
+            if assumed.is_some_and(|assumed| assumed != found) {
                 return Err(Ended::OtherProvider(found.to_owned()));
             }
         }

@@ -213,6 +213,40 @@ async fn a_report_that_is_too_long_for_a_frame_goes_in_parts_one_after_the_other
 }
 
 #[tokio::test]
+async fn a_lease_is_returned_only_after_its_earlier_results_are_acknowledged() {
+    let returned = |sent: &mut Sent| {
+        drain_frames(sent, |frame| match frame {
+            Frame::GiveBack(r) => Some((r.leases.len(), r.provider?.provider)),
+            _ => None,
+        })
+    };
+    let (table, generation, mut sent) = table(1);
+    let now = Instant::now();
+    table.leased(&lease(2), NODE, generation, now).unwrap();
+    table.report(v1::Report {
+        id: id(),
+        epoch: EPOCH,
+        recipients: vec![v1::RecipientReport::default()],
+        ..Default::default()
+    });
+    let reference = v1::LeaseRef {
+        id: id(),
+        epoch: EPOCH,
+        until_ms: 0,
+    };
+    table.correct_provider(reference, "big".to_owned());
+    assert!(returned(&mut sent).is_empty());
+    table.acknowledged(&v1::ReportAck {
+        id: id(),
+        epoch: EPOCH,
+        accepted: true,
+    });
+    assert_eq!(returned(&mut sent), [(1, "big".to_owned())]);
+    table.scan();
+    assert_eq!(credits(&mut sent), [1]);
+}
+
+#[tokio::test]
 async fn a_node_receives_our_source_addresses_when_they_are_known_or_change() {
     let (table, generation, mut sent) = table(8);
     let mut received = move || match sent.try_recv().map(|r| r.frame) {
