@@ -42,5 +42,13 @@ mod tests {
             assert_eq!(policy.provider_of_hosts(hosts.split(' ')), Some(provider));
             assert!(policy.limits(provider).connections < policy.limits("a.example").connections);
         }
+        for other in [
+            "www3.l.google.com",
+            "www.googlemail.com",
+            "edge.b.yahoodns.net",
+            "imap.mail.icloud.com",
+        ] {
+            assert_eq!(policy.provider_of_hosts([other]), None);
+        }
     }
 }

@@ -14,22 +14,18 @@ use sealane_policy::PolicySnapshot;
 use sealane_scheduler::Outcome;
 use sealane_wire::v1::{self, reply::Origin};
 
-/// Returns the provider that an attempt's `outcome` says something about, with the reply of its
-/// host. A failure of DNS or TLS concerns only the domain, whose records and policy cause it.
+/// Returns the provider whose host has replied to an attempt, with that reply.
+///
+/// A failure of DNS, TLS or the connection concerns only the domain, because its owner can cause
+/// one: for instance with an MX record that names a web server of the provider.
 fn concerned<'a>(
     policy: &'a PolicySnapshot,
     report: &'a v1::Report,
-    outcome: Outcome,
 ) -> Option<(&'a str, &'a v1::Reply)> {
     // Most policies have no provider.
     policy.providers().next()?;
-    let replies = report.recipients.iter().filter_map(|r| r.reply.as_ref());
-    let mut replies = replies.filter(|reply| match reply.effective_origin() {
-        Origin::Host => true,
-        Origin::Unreachable | Origin::Broken => outcome == Outcome::Refused,
-        Origin::Tls | Origin::Relay | Origin::Unspecified => false,
-    });
-    let reply = replies.next()?;
+    let mut replies = report.recipients.iter().filter_map(|r| r.reply.as_ref());
+    let reply = replies.find(|reply| reply.effective_origin() == Origin::Host)?;
     let (host, _address) = reply.remote.split_once(' ')?;
     Some((policy.provider_of_hosts([host])?, reply))
 }
@@ -65,7 +61,7 @@ impl Dispatch {
     /// Tells the scheduler how an attempt went for the provider of the report's domain, if any.
     pub(crate) fn provider_outcome(&self, report: &v1::Report, outcome: Outcome) {
         let policy = self.0.policy.current().parsed;
-        let Some((provider, reply)) = concerned(&policy, report, outcome) else {
+        let Some((provider, reply)) = concerned(&policy, report) else {
             return;
         };
         let (now, rules) = (self.steady_ms(), self.rules());
@@ -103,25 +99,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_hosts_of_a_provider_do_concerns_it() {
+    fn only_the_replies_of_its_hosts_concern_a_provider() {
         let yaml = "kind: Destination\nname: big\nmx: .big.example\n";
         let documents = sealane_policy::parse_with_passwords(yaml, "t").unwrap().0;
         let policy = PolicySnapshot::new(1, documents).unwrap();
         let own = "a.big.example [192.0.2.1]:25";
-        for (origin, remote, outcome, expected) in [
-            (Origin::Host, own, Outcome::Delivered, Some("big")),
-            (Origin::Host, own, Outcome::Refused, Some("big")),
-            (Origin::Unreachable, own, Outcome::Refused, Some("big")),
-            // A Flow rule's route that fails counts as answered.
-            (Origin::Unreachable, own, Outcome::Answered, None),
-            (Origin::Tls, own, Outcome::Refused, None),
-            (Origin::Unreachable, "", Outcome::Refused, None),
-            (
-                Origin::Host,
-                "mx.example [192.0.2.9]:25",
-                Outcome::Refused,
-                None,
-            ),
+        for (origin, remote, expected) in [
+            (Origin::Host, own, Some("big")),
+            (Origin::Unreachable, own, None),
+            (Origin::Broken, own, None),
+            (Origin::Tls, own, None),
+            (Origin::Host, "", None),
+            (Origin::Host, "mx.example [192.0.2.9]:25", None),
         ] {
             let reply = v1::Reply {
                 origin: origin.into(),
@@ -135,8 +124,8 @@ mod tests {
                 }],
                 ..Default::default()
             };
-            let found = concerned(&policy, &report, outcome).map(|(name, _)| name);
-            assert_eq!(found, expected, "{origin:?} {remote} {outcome:?}");
+            let found = concerned(&policy, &report).map(|(name, _)| name);
+            assert_eq!(found, expected, "{origin:?} {remote}");
         }
     }
 }
