@@ -9,7 +9,7 @@
 //!
 //! `sealane-webhook` decides what is sent and when. Mail never waits for anything here.
 //!
-//! It may import `raft` and `metrics`.
+//! It may import `raft`, `policy_view` and `metrics`.
 mod endpoint;
 mod sender;
 
@@ -17,6 +17,7 @@ pub(crate) use endpoint::Endpoint;
 
 use crate::{
     metrics::Metrics,
+    policy_view::PolicyView,
     raft::{Group, Groups},
 };
 use bytes::Bytes;
@@ -34,11 +35,20 @@ use tokio_util::sync::CancellationToken;
 
 /// Interval at which changes of the policy and of leadership are noticed.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
+/// The same while there is no webhook and the policy does not change. Such a round only finds the
+/// progress of a removed webhook that an earlier leader has left behind.
+const IDLE_INTERVAL: Duration = Duration::from_secs(600);
 /// Timeout for one log entry, so that a shard without a quorum holds nothing up for long.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps a sender running for each webhook in each shard that this node leads, until `stop`.
-pub(crate) async fn run(groups: Arc<Groups>, metrics: Arc<Metrics>, stop: CancellationToken) {
+pub(crate) async fn run(
+    groups: Arc<Groups>,
+    policy: PolicyView,
+    metrics: Arc<Metrics>,
+    stop: CancellationToken,
+) {
+    let mut policy_changes = policy.subscribe();
     let mut supervisor = Supervisor {
         groups,
         metrics,
@@ -49,8 +59,12 @@ pub(crate) async fn run(groups: Arc<Groups>, metrics: Arc<Metrics>, stop: Cancel
     let reconcile = async {
         loop {
             sleep(RECONCILE_INTERVAL).await;
-            if let Err(e) = supervisor.reconcile().await {
-                tracing::warn!(error = %e, "the state of webhooks cannot be read");
+            match supervisor.reconcile().await {
+                Ok(Activity::Busy) => {}
+                Ok(Activity::Idle) => {
+                    let _elapsed = timeout(IDLE_INTERVAL, policy_changes.changed()).await;
+                }
+                Err(e) => tracing::warn!(error = %e, "the state of webhooks cannot be read"),
             }
         }
     };
@@ -59,6 +73,12 @@ pub(crate) async fn run(groups: Arc<Groups>, metrics: Arc<Metrics>, stop: Cancel
     for sender in supervisor.senders.into_values() {
         let _ended = sender.task.await;
     }
+}
+
+/// Whether a round has found a webhook, or anything that one has left behind.
+enum Activity {
+    Busy,
+    Idle,
 }
 
 struct Supervisor {
@@ -79,7 +99,7 @@ struct RunningSender {
 }
 
 impl Supervisor {
-    async fn reconcile(&mut self) -> Result<(), TableError> {
+    async fn reconcile(&mut self) -> Result<Activity, TableError> {
         let shards = self.groups.iter().filter(|g| g.id() != GroupId::META);
         let led: Vec<(Group, u64)> = shards
             .filter_map(|shard| shard.leads().map(|term| (shard, term)))
@@ -89,6 +109,11 @@ impl Supervisor {
             self.update_gauges(&led)?;
             self.orphans(&led)
         })?;
+        // A sender that is still listed may have committed its progress after `orphans` was read.
+        let is_idle = self.endpoints.is_empty() && self.senders.is_empty() && orphans.is_empty();
+        if is_idle {
+            return Ok(Activity::Idle);
+        }
         self.stop_outdated_senders();
         for (shard, term) in &led {
             self.start_senders(shard, *term);
@@ -102,7 +127,7 @@ impl Supervisor {
                 break;
             }
         }
-        Ok(())
+        Ok(Activity::Busy)
     }
 
     /// Updates `endpoints`. An unchanged webhook keeps its endpoint, and with it its senders.

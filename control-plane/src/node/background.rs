@@ -33,7 +33,12 @@ pub(super) fn start(
         stop.clone(),
     );
     tasks.spawn("expiry", expiry);
-    let webhooks = webhooks::run(common.groups.clone(), common.metrics.clone(), stop.clone());
+    let webhooks = webhooks::run(
+        common.groups.clone(),
+        common.policy.clone(),
+        common.metrics.clone(),
+        stop.clone(),
+    );
     tasks.spawn("webhooks", webhooks);
     let feeder = Feeder {
         groups: common.groups.clone(),

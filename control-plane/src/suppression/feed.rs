@@ -26,6 +26,9 @@ use tokio_util::sync::CancellationToken;
 const CONSUMER: &str = "suppression";
 /// The pause between two rounds over the shards.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// The same while no submitter has `suppress: true` and the policy does not change. Such a round only
+/// finds a position that an earlier leader has left behind.
+const IDLE_INTERVAL: Duration = Duration::from_secs(600);
 /// Timeout for one shard's turn in a round.
 const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of events that are read at once, and of such pages in one turn.
@@ -60,8 +63,10 @@ impl Feeder {
 
     async fn rounds(&self) {
         let mut progress: BTreeMap<GroupId, Progress> = BTreeMap::new();
+        let mut policy_changes = self.policy.subscribe();
         loop {
             sleep(INTERVAL).await;
+            let mut is_idle = !self.policy.current().parsed.has_suppression();
             let is_led = |g: &Group| g.id() != GroupId::META && g.leads().is_some();
             let led: Vec<Group> = self.groups.iter().filter(is_led).collect();
             for shard in led {
@@ -72,7 +77,11 @@ impl Feeder {
                 let turn = timeout(TURN_TIMEOUT, Box::pin(self.turn(&shard, own))).await;
                 if let Err(e) = turn.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                     tracing::warn!(group = %shard.id(), error = %format!("{e:#}"), "bounces and complaints are not in the suppression lists yet");
+                    is_idle = false;
                 }
+            }
+            if is_idle {
+                let _elapsed = timeout(IDLE_INTERVAL, policy_changes.changed()).await;
             }
         }
     }
