@@ -69,6 +69,7 @@ pub(crate) struct Metrics {
     scrubbed: Counter,
     scrub_passes: Counter,
     pub(crate) webhooks: webhooks::WebhookMetrics,
+    pub(crate) suppressions_dropped: Counter,
     encrypted: Gauge,
     converted: Counter,
     erased_until: Gauge,
@@ -101,6 +102,7 @@ impl Metrics {
             scrubbed: Counter::default(),
             scrub_passes: Counter::default(),
             webhooks: webhooks::WebhookMetrics::default(),
+            suppressions_dropped: Counter::default(),
             encrypted: Gauge::default(),
             converted: Counter::default(),
             erased_until: Gauge::default(),
@@ -125,6 +127,11 @@ impl Metrics {
             m.results.clone(),
         );
         m.webhooks.register(r);
+        r.register(
+            "suppressions_dropped",
+            "Bounces and complaints that were not listed, because a suppression list is full",
+            m.suppressions_dropped.clone(),
+        );
         r.register("leases", "Leases granted", m.leases.clone());
         r.register(
             "leases_expired",

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `proof` decides whether a report counts, `feed` turns events into entries, and `listing` pages
-//! through the lists. The module may import `raft`, `members` and `policy_view`.
+//! through the lists. The module may import `raft`, `members`, `metrics` and `policy_view`.
 pub(crate) mod feed;
 pub(crate) mod listing;
 pub(crate) mod proof;

@@ -170,6 +170,10 @@ const ROLES: &[(&str, &[Role])] = &[
         "/sealane.v1.Suppressions/ListSuppressions",
         &[Admin, Viewer, Helpdesk, Relay],
     ),
+    (
+        "/sealane.v1.Suppressions/GetSuppressionUsage",
+        &[Admin, Viewer],
+    ),
     ("/sealane.v1.Suppressions/AddSuppressions", &[Admin, Relay]),
     (
         "/sealane.v1.Suppressions/RemoveSuppressions",

@@ -1,7 +1,7 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
-    Finding, Severity, certified, fail, held, next_hops, ok, revoked, routes, timestamps, warn,
-    webhooks, zones,
+    Finding, Severity, certified, fail, held, next_hops, ok, revoked, routes, suppression,
+    timestamps, warn, webhooks, zones,
 };
 use sealane_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability};
 use sealane_admin_client::{
@@ -74,6 +74,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         all.extend(next_hops::check(policy));
         all.extend(Box::pin(certified::check(cluster, policy)).await);
         all.extend(Box::pin(webhooks::check(cluster, policy)).await);
+        all.extend(Box::pin(suppression::check(cluster, policy)).await);
     }
     ClusterReport {
         findings: all,

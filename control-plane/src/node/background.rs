@@ -44,6 +44,7 @@ pub(super) fn start(
         groups: common.groups.clone(),
         proposer: common.proposer.clone(),
         policy: common.policy.clone(),
+        metrics: common.metrics.clone(),
     };
     tasks.spawn("suppression", feeder.run(stop.clone()));
     let submitter_metrics = books::metrics::run(

@@ -187,6 +187,18 @@ impl Suppressions for SuppressionsRpc {
         Ok(Response::new(page.map_err(unreadable)?))
     }
 
+    async fn get_suppression_usage(
+        &self,
+        _: Request<v1::GetSuppressionUsageRequest>,
+    ) -> Reply<v1::SuppressionUsage> {
+        let meta = self.groups.meta();
+        if meta.view().applied == 0 {
+            return Err(Status::unavailable("this node has no replica of group 0"));
+        }
+        let usage = blocking::in_place(|| suppressions::usage(&meta.store().reader()));
+        Ok(Response::new(usage.map_err(unreadable)?))
+    }
+
     async fn add_suppressions(
         &self,
         request: Request<v1::AddSuppressionsRequest>,

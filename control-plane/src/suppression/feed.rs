@@ -5,6 +5,7 @@
 use super::{canonical, detail};
 use crate::{
     members::proposer::Proposer,
+    metrics::Metrics,
     policy_view::PolicyView,
     raft::{Group, Groups},
 };
@@ -53,6 +54,7 @@ pub(crate) struct Feeder {
     pub(crate) groups: Arc<Groups>,
     pub(crate) proposer: Proposer,
     pub(crate) policy: PolicyView,
+    pub(crate) metrics: Arc<Metrics>,
 }
 
 impl Feeder {
@@ -148,6 +150,8 @@ impl Feeder {
                 bail!("unexpected answer of the state machine");
             };
             if done.dropped > 0 {
+                let dropped = &self.metrics.suppressions_dropped;
+                dropped.inc_by(u64::from(done.dropped));
                 tracing::error!(
                     addresses = done.dropped,
                     "a suppression list is full: remove old entries from it"

@@ -42,6 +42,7 @@ pub(super) const LIMITS: &[(&str, Limited)] = &[
     ("/sealane.v1.Suppressions/ListSuppressions", Filtered),
     ("/sealane.v1.Suppressions/AddSuppressions", Filtered),
     ("/sealane.v1.Suppressions/RemoveSuppressions", Filtered),
+    ("/sealane.v1.Suppressions/GetSuppressionUsage", Denied),
     ("/sealane.v1.Suppressions/ForgetSuppressions", Denied),
     ("/sealane.v1.Suppressions/RestoreSuppressions", Denied),
     // A destination, a route and a TLS partner carry the mail of every team.

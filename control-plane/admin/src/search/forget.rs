@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     /// Removes the address from all suppression lists, and returns the number of its entries. Returns
-    /// `None` if the leader of group 0 has not done so.
+    /// `None` if there are lists, and the leader of group 0 has not done so.
     async fn forget_suppressions(&self, request: &v1::ForgetAddressRequest) -> Option<u32> {
         for attempt in 0..=MAX_RETRIES {
             if attempt > 0 {
@@ -65,7 +65,9 @@ impl Cluster {
                 Err(CallError::Unreachable(_)) => {}
             }
         }
-        None
+        // A cluster that does not use suppression can forget an address without that leader.
+        let usage = self.suppression_usage().await.ok()?;
+        usage.lists.is_empty().then_some(0)
     }
 
     /// Goes through one shard, and adds what it finds to `total`.

@@ -60,6 +60,20 @@ pub fn submitters(t: &impl ReadTables) -> Result<Vec<String>, TableError> {
         .collect())
 }
 
+/// Returns the sizes of the lists that have entries, and their limits.
+pub fn usage(t: &impl ReadTables) -> Result<v1::SuppressionUsage, TableError> {
+    let mut lists = Vec::new();
+    for submitter in submitters(t)? {
+        let entries = count(t, &count_key(&submitter))?;
+        lists.push(v1::SuppressionListSize { submitter, entries });
+    }
+    Ok(v1::SuppressionUsage {
+        lists,
+        max_entries_per_list: MAX_ENTRIES_PER_LIST,
+        max_entries: MAX_ENTRIES,
+    })
+}
+
 /// Returns up to `limit` entries of a submitter that [`submitters`] names, in the order of their
 /// addresses, beginning behind `after`.
 pub fn entries(

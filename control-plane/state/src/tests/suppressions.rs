@@ -117,6 +117,9 @@ fn a_full_list_takes_no_further_address_and_others_still_do() {
         entry("", "\u{1}shop", Reason::Manual),
     ];
     assert_eq!(change(&mut groups, Change::Add(list(&all))), (3, 2));
+    let usage = suppressions::usage(groups.of(0)).unwrap();
+    let sizes: Vec<u64> = usage.lists.iter().map(|list| list.entries).collect();
+    assert_eq!(sizes, [1, usage.max_entries_per_list]);
     assert_eq!(reason_of_ann(&groups), Some(Reason::Bounce));
 }
 
