@@ -33,12 +33,18 @@ pub(super) fn start(
         stop.clone(),
     );
     tasks.spawn("expiry", expiry);
-    let webhooks = webhooks::run(common.groups.clone(), common.metrics.clone(), stop.clone());
+    let webhooks = webhooks::run(
+        common.groups.clone(),
+        common.policy.clone(),
+        common.metrics.clone(),
+        stop.clone(),
+    );
     tasks.spawn("webhooks", webhooks);
     let feeder = Feeder {
         groups: common.groups.clone(),
         proposer: common.proposer.clone(),
         policy: common.policy.clone(),
+        metrics: common.metrics.clone(),
     };
     tasks.spawn("suppression", feeder.run(stop.clone()));
     let submitter_metrics = books::metrics::run(
