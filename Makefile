@@ -20,7 +20,8 @@
 #                                 ARGS=--profile draws flame graphs, ARGS=--markdown prints the table of the manual
 #   make sim SEEDS=200            simulate clusters under faults, every seed twice; SEED=7 replays one with its events
 #   make chaos                    faults on real processes under load, as root; MINUTES=10, SEED=n, BACKLOG=20000
-#                                 messages that wait meanwhile; PLAN=mixed, powerloss, damage, space or certified;
+#                                 messages that wait meanwhile; PLAN=mixed, powerloss, damage, space, certified, or
+#                                 api: clients that retry by HTTPS, with webhooks, events and statements;
 #                                 ROUNDS=20 power losses of each kind; REPLICAS=5 copies in the mixed plan; LIE=1: disks
 #                                 lie about syncs, mail is lost, and the run has to fail; ARGS="--only NAME" for one
 #                                 fault, damage or case of its PLAN

@@ -25,6 +25,9 @@ enum Plan {
     Space,
     /// Certified mail while nodes are killed.
     Certified,
+    /// Retrying clients of the HTTPS API, a failing webhook and a follower of the events, while
+    /// processes and the network fail.
+    Api,
 }
 
 /// Injects faults into a cluster of real processes under load. Exits with 0 if all guarantees held.
@@ -35,7 +38,7 @@ struct Args {
     /// Repeats the random choices of an earlier run. The timing of the processes will still differ.
     #[arg(long)]
     seed: Option<u64>,
-    /// Duration of the plans mixed and certified, in minutes.
+    /// Duration of the plans mixed, certified and api, in minutes.
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..))]
     minutes: u64,
     /// Number of messages that stay queued throughout the mixed plan.
@@ -157,6 +160,14 @@ async fn main() -> Result<ExitCode> {
                 only: args.only.clone(),
             };
             Box::pin(certified::run(&plan)).await?;
+        }
+        Plan::Api => {
+            let plan = mixed::api::Plan {
+                seed,
+                time: std::time::Duration::from_secs(60 * args.minutes),
+                only: args.only.clone(),
+            };
+            Box::pin(mixed::api::run(&plan)).await?;
         }
     }
     println!("all promises held");

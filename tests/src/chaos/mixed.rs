@@ -2,6 +2,7 @@
 //! losses, disk faults, damaged volumes, network partitions, misbehaving next hops and membership
 //! changes.
 
+pub mod api;
 mod invariants;
 mod members;
 mod network;
@@ -302,6 +303,23 @@ pub async fn run(plan: &Plan) -> Result<RunStats> {
 }
 
 impl Run {
+    /// Begins a run without a backlog, under a load that reports to `ledger`.
+    async fn new(cluster: Cluster, ledger: Arc<Ledger>, seed: u64) -> Result<Self> {
+        let sink = cluster.sink.address();
+        let anywhere = SocketAddr::new(sink.ip(), 0);
+        Ok(Self {
+            began: Instant::now(),
+            hole: BlackHole::start(anywhere, sink).await?,
+            backlog: BlackHole::start(anywhere, sink).await?,
+            cluster,
+            ledger,
+            rng: StdRng::seed_from_u64(seed),
+            stats: RunStats::default(),
+            leaders: BTreeMap::new(),
+            epochs: BTreeMap::new(),
+        })
+    }
+
     /// Queues the backlog, injects the faults, and checks that the backlog is still queued.
     async fn with_backlog(&mut self, faults: &[Fault], plan: &Plan) -> Result<()> {
         self.fill(plan.backlog).await?;

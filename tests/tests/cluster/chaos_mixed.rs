@@ -48,6 +48,17 @@ async fn certified_mail_loses_no_evidence_and_none_contradicts_another() -> Resu
     Box::pin(certified::run(&plan)).await
 }
 
+/// Clients of the API retry and a webhook fails, while a node or a relay is killed.
+#[tokio::test(flavor = "multi_thread")]
+async fn api_requests_are_accepted_once_and_events_and_statements_equal_the_ledger() -> Result<()> {
+    let plan = mixed::api::Plan {
+        seed: rand::random_range(0..1_000_000),
+        time: Duration::from_secs(8),
+        only: ["KillNode", "KillRelay"].map(str::to_owned).into(),
+    };
+    Box::pin(mixed::api::run(&plan)).await
+}
+
 /// With pre-vote, a partitioned follower keeps its last known leader and does not raise its term.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partitioned_follower_is_not_ready_and_deposes_no_leader() -> Result<()> {
