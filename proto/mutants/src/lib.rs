@@ -80,6 +80,12 @@ pub enum Mutant {
     PassesRevokedKey = 28,
     /// Mail that must be encrypted is sent unencrypted if its recipient has no key.
     SendsRequiredUnencrypted = 29,
+    /// A submission whose idempotency key is in use is queued as a second message.
+    QueuesRepeatedKey = 30,
+    /// A reply to a repeated key names the first message, but does not mark it as kept.
+    LeavesNamedMessageAbortable = 31,
+    /// A delivery result is recorded without its event.
+    OmitsResultEvent = 32,
 }
 
 /// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.

@@ -1,6 +1,8 @@
-//! Scans whole volumes, to check that every message has its body and that no body is orphaned.
+//! Scans whole volumes, to check that every message has its body, that no body is orphaned, and that
+//! the events agree with the queue.
 use crate::{
     disk::Disk,
+    events::EventBalance,
     image::{Image, group_of},
 };
 use bytes::Bytes;
@@ -11,6 +13,10 @@ use sealane_types::GroupId;
 use sealane_wire::v1;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The events are checked only in some scans, because the whole log is decoded and a disagreement
+/// lasts. The number is prime, so that the nodes take turns.
+const SCANS_PER_EVENT_CHECK: u64 = 17;
 
 /// The results of earlier scans.
 #[derive(Debug, Default)]
@@ -32,6 +38,8 @@ struct GroupData {
     /// The log indexes of the bodies that a message or an upload refers to.
     referred: BTreeSet<u64>,
     bodies: BTreeMap<u64, Bytes>,
+    /// The encoded rows of the event log, oldest first.
+    events: Vec<Bytes>,
 }
 
 fn read_groups(
@@ -44,7 +52,12 @@ fn read_groups(
             let f = &mut group.0;
             if family == inspect::ROWS {
                 let table = key.get(4).copied().unwrap_or_default();
-                if table != Table::Message as u8 && table != Table::Upload as u8 {
+                let audited = [
+                    Table::Message as u8,
+                    Table::Upload as u8,
+                    Table::Event as u8,
+                ];
+                if !audited.contains(&table) {
                     continue;
                 }
             }
@@ -60,6 +73,7 @@ fn read_groups(
                     f.referred.extend(m.body.iter().map(|p| p.log_index));
                     f.messages.push((key.to_vec(), m));
                 }
+                Record::Row(t, _, value) if t == Table::Event as u8 => f.events.push(value),
                 Record::Row(_, _, value) => {
                     let u = v1::UploadRecord::decode(value).map_err(|e| e.to_string())?;
                     f.referred.extend(u.part.map(|p| p.log_index));
@@ -72,6 +86,17 @@ fn read_groups(
 }
 
 impl GroupData {
+    fn event_disagreements(&self) -> Vec<String> {
+        let mut balance = EventBalance::default();
+        for row in &self.events {
+            match v1::EventRow::decode(row.clone()) {
+                Ok(row) => balance.add(&row),
+                Err(e) => return vec![e.to_string()],
+            }
+        }
+        balance.disagreements(&self.messages)
+    }
+
     fn body(&self, m: &v1::MessageRecord) -> Result<(), String> {
         let mut digest = Sha256::new();
         for part in &m.body {
@@ -136,6 +161,10 @@ impl Audit {
             }
             if !group.installing {
                 self.bodies(node, id, &group, &mut wrong);
+                if self.looks.is_multiple_of(SCANS_PER_EVENT_CHECK) {
+                    let found = group.event_disagreements().into_iter();
+                    wrong.extend(found.map(|what| format!("I11: group {id} on {node}: {what}")));
+                }
             }
         }
         wrong

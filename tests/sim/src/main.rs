@@ -21,6 +21,7 @@ mod admin;
 mod audit;
 mod clocks;
 mod disk;
+mod events;
 mod files;
 mod image;
 mod ledger;

@@ -82,8 +82,9 @@ const BUSY_LOOP: &str = "a task goes round without time passing";
 
 /// All mutants. M1 to M15 are the classic mistakes of a durable relay, and M16 to M20 concern
 /// unknown outcomes and leases. M21 to M26 reintroduce bugs that the simulation found
-/// (`tests/sim/regressions.seeds`). The rest concern signatures and encryption.
-pub(super) const MUTANTS: [Mutant; 29] = [
+/// (`tests/sim/regressions.seeds`). M27 to M29 concern signatures and encryption, and the rest
+/// idempotency keys and events.
+pub(super) const MUTANTS: [Mutant; 32] = [
     Mutant {
         name: "M1",
         breaks: "250 is said before the entry is committed",
@@ -315,5 +316,32 @@ pub(super) const MUTANTS: [Mutant; 29] = [
             "relay_node",
             "protection::tests::no_spelling_of_sender_or_recipient_lets_required_mail_leave_in_clear",
         )],
+    },
+    Mutant {
+        name: "M30",
+        breaks: "a repeated key queues a second message",
+        caught_by: &[test(
+            "sealane_state",
+            "tests::idempotency::a_repetition_gets_the_first_id_before_and_after_the_delivery",
+        )],
+    },
+    Mutant {
+        name: "M31",
+        breaks: "a repetition does not mark the first message as kept",
+        caught_by: &[test(
+            "sealane_state",
+            "tests::idempotency::a_message_that_a_reply_has_named_cannot_be_aborted",
+        )],
+    },
+    Mutant {
+        name: "M32",
+        breaks: "a result writes no event",
+        caught_by: &[
+            test(
+                "sealane_state",
+                "tests::events::an_entry_writes_one_row_and_its_repetition_none",
+            ),
+            simulation("I11: "),
+        ],
     },
 ];

@@ -78,7 +78,9 @@ pub(crate) fn results<T: WriteTables>(
         settled.push((n, r));
     }
     history_rows.keep(s, id);
-    events::results(s, id, &m, &settled);
+    if !mutant!(OmitsResultEvent) {
+        events::results(s, id, &m, &settled);
+    }
     outcomes::note(s, id, &m, &settled)?;
     books::count_results(s, &m, &settled)?;
     if m.open_recipients == 0 && settled.len() == recipient_count(&m) {
