@@ -7,7 +7,7 @@ use crate::{
     config::{Certificates, RelayNodeConfig},
     crl_answers,
     delivery::{self, CalloutClient, DeliveryContext, DeliveryMetrics},
-    ingress::{self, HttpsServer, IngressContext},
+    ingress::{self, Api, HttpsServer, IngressContext},
     metrics::IngressMetrics,
     pickup::{self, Pickups},
     protection::{KeyFinder, Protector},
@@ -141,12 +141,12 @@ async fn serve(
         memory_bytes: config.body_budget.0 / 4,
         tasks: tasks.clone(),
     }));
-    if let Some(socket) = https {
+    let https = https.map(|socket| {
         let pages = config.pickup.url.is_some().then(|| pickups.clone());
         let router = crate::web::router(policy.clone(), pages);
         let server = HttpsServer::new(config, tls.clone(), challenges, router);
-        tasks.spawn(server.serve(socket, tasks.clone(), stop.clone()));
-    }
+        (socket, server)
+    });
     let shares = ShareClient::new(members.clone());
     let usage = UsageClient::new(members.clone());
     let throttle = ThrottleClient::start(members.clone(), &tasks, last.clone());
@@ -263,7 +263,7 @@ async fn serve(
     .signing(trace_key)
     .resolving(resolver)
     .throttling(throttle)
-    .suppressing(suppressions)
+    .suppressing(suppressions.clone())
     .calling_out(call_outs)
     .enforcing_quotas(usage)
     .consulting(directories)
@@ -278,6 +278,15 @@ async fn serve(
         metrics,
     )?);
     tasks.spawn(ingress.tls_refusals().upload(transport, last.clone()));
+    let api_requests = TaskTracker::new();
+    if let Some((socket, server)) = https {
+        let api = Api::new(config, ingress.clone(), suppressions, api_requests.clone());
+        tasks.spawn(
+            server
+                .with_api(api)
+                .serve(socket, tasks.clone(), stop.clone()),
+        );
+    }
 
     let fetched = certificate_fetched.wait_for(|is_fetched| *is_fetched);
     drop(timeout(CERTIFICATE_TIMEOUT, stop.run_until_cancelled(fetched)).await);
@@ -290,6 +299,8 @@ async fn serve(
             Instant::now()
         },
     );
+    api_requests.close();
+    let _ = timeout_at(stopped + config.drain_timeout.0, api_requests.wait()).await;
     // Wait for pending withdrawals. A client that got no reply will send its message again, so a
     // copy left in the queue would be a duplicate.
     let _ = timeout_at(stopped + config.drain_timeout.0, submit.withdrawn()).await;

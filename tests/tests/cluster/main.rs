@@ -22,6 +22,7 @@ mod full_and_slow_disks;
 mod growth;
 mod harness;
 mod health;
+mod http_api;
 mod idempotency;
 mod instances;
 mod interop_postfix;
