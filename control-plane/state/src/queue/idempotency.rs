@@ -24,6 +24,7 @@ use crate::{
     step::{ApplyContext, parse_id, refused},
     tables::{Table, TableError, WriteTables},
 };
+use sealane_mutants::mutant;
 use sealane_records::v1::{self, command_reply::Result as Answer, dedupe_record::Fate};
 use sealane_types::MessageId;
 
@@ -62,6 +63,9 @@ pub(crate) fn intercept<T: WriteTables>(
     else {
         return Ok(None);
     };
+    if mutant!(QueuesRepeatedKey) {
+        return Ok(None);
+    }
     drop_uploads(s, id)?;
     // The key outlives the fate of its own message, which must not be recorded as aborted.
     if record.id != id.as_bytes().as_slice() {
@@ -96,6 +100,7 @@ fn answer_from<T: WriteTables>(
     }
     if let Some(mut message) = get::<v1::MessageRecord>(s.tables, Table::Message, &record.id)?
         && !message.kept
+        && !mutant!(LeavesNamedMessageAbortable)
     {
         message.kept = true;
         put(s.tables, Table::Message, &record.id, &message);
