@@ -1,11 +1,14 @@
 //! The sections of the console. One table makes both the routes and the navigation.
 mod cluster;
 mod domains;
+mod events;
 mod messages;
 mod overview;
 mod policy;
 mod queue;
+mod suppressions;
 mod tls;
+mod webhooks;
 
 use crate::{page::StatusPage, router::SignedIn};
 use axum::{Extension, Router, response::Redirect, routing::get};
@@ -23,7 +26,7 @@ pub(crate) struct Section {
     routes: fn() -> Router,
 }
 
-static SECTIONS: [Section; 7] = [
+static SECTIONS: [Section; 10] = [
     Section {
         path: "/overview",
         label: "Overview",
@@ -44,6 +47,27 @@ static SECTIONS: [Section; 7] = [
         icon: "queue",
         ability: Ability::SeeQueue,
         routes: queue::routes,
+    },
+    Section {
+        path: "/events",
+        label: "Events",
+        icon: "events",
+        ability: Ability::SeeMessage,
+        routes: events::routes,
+    },
+    Section {
+        path: "/webhooks",
+        label: "Webhooks",
+        icon: "webhooks",
+        ability: Ability::SeeWebhooks,
+        routes: webhooks::routes,
+    },
+    Section {
+        path: "/suppressions",
+        label: "Suppressions",
+        icon: "suppressions",
+        ability: Ability::SeeSuppressions,
+        routes: suppressions::routes,
     },
     Section {
         path: "/tls",

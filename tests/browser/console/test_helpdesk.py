@@ -6,6 +6,17 @@ from harness import traffic, wait
 
 OTHER_TEAM = "clinic.example"
 OTHER_MESSAGES = ["delivered", "bounced", "deferred", "refused", "held"]
+FORBIDDEN = [
+    "/overview",
+    "/webhooks",
+    "/suppressions",
+    "/tls",
+    "/tls/reports",
+    "/domains",
+    "/cluster/audit",
+    "/policy/history",
+    "/policy",
+]
 
 
 @pytest.fixture
@@ -16,8 +27,8 @@ def helpdesk(console, browser):
 
 def test_searches_and_the_queue_have_only_its_own_mail(console, helpdesk):
     helpdesk.open(console.url)
-    assert helpdesk.texts(".navigation a") == ["Messages", "Queue", "Cluster"]
-    for path in ("/messages?state=refused", "/messages?state=held", "/queue", "/queue/messages"):
+    assert helpdesk.texts(".navigation a") == ["Messages", "Queue", "Events", "Cluster"]
+    for path in ("/messages?state=refused", "/messages?state=held", "/queue", "/queue/messages", "/events"):
         helpdesk.open(console.url + path)
         assert "shop.example" in helpdesk.text("tbody") and OTHER_TEAM not in helpdesk.driver.page_source, path
     helpdesk.open(f"{console.url}/queue")
@@ -35,7 +46,7 @@ def test_no_url_shows_other_mail_or_the_policy(console, helpdesk, ids):
         for path in (f"/messages/{ids[name]}", f"/messages/{ids[name]}/proof"):
             helpdesk.open(console.url + path)
             assert helpdesk.status() == 404 and OTHER_TEAM not in helpdesk.driver.page_source, path
-    for path in ("/overview", "/tls", "/tls/reports", "/domains", "/cluster/audit", "/policy/history", "/policy"):
+    for path in FORBIDDEN:
         helpdesk.open(console.url + path)
         assert helpdesk.status() == 403 and OTHER_TEAM not in helpdesk.driver.page_source, path
     helpdesk.review("console-forbidden")

@@ -75,6 +75,7 @@ def test_script_in_a_live_update(console, unprotected):
     [
         ("/queue/messages?to=hostile", ["from", "deferral"]),
         ("/queue", ["deferral"]),
+        ("/events?to=hostile", ["from", "hostile", "delivery", "bounce", "deferral"]),
         ("/tls/refusals", ["helo", "plain"]),
         ("/tls/reports", ["reporter", "host", "result"]),
         ("/domains/records?name=clinic.example", ["dns"]),
@@ -96,6 +97,9 @@ def test_script_in_a_link(console, unprotected):
         "/messages?client={0}&state={0}&since={0}&until={0}&page={0}",
         "/messages/{0}",
         "/queue/messages?destination={0}&from={0}&to={0}",
+        "/events?to={0}&from={0}&submitter={0}&id={0}&type={0}&since={0}&page={0}",
+        "/suppressions?address={0}&submitter={0}&reason={0}&page={0}",
+        "/suppressions/add?submitter={0}",
         "/tls?q={0}",
         "/policy?q={0}&kind={0}",
         "/policy/edit?key={0}",

@@ -11,6 +11,7 @@ PAGES = [
     ("message-deferred", "/messages/{deferred}", "Why it waits"),
     ("queue", "/queue", "insurer.example"),
     ("queue-messages", "/queue/messages?destination=insurer.example", "The mailbox is full"),
+    ("events", "/events?type=bounced", "No such mailbox here"),
     ("tls", "/tls", "partner.example"),
     ("tls-refusals", "/tls/refusals", "127.0.0.1"),
     ("tls-reports", "/tls/reports", "Partner Inc."),

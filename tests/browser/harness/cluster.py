@@ -91,8 +91,11 @@ class Cluster:
         """Returns the first page of `sealane message list`."""
         return self.json("message", "list", *conditions, identity=identity)["messages"]
 
-    def smtp(self, listener, helo="client.example", relay=0, tls=True):
-        """Opens a session with the listener "MX" or "SUBMISSION", and logs in at the latter."""
+    def smtp(self, listener, helo="client.example", relay=0, tls=True, login=None):
+        """Opens a session with the listener "MX" or "SUBMISSION", and logs in at the latter.
+
+        `login` is a name and a password. The default is the submitter of `make run`.
+        """
         variables = self.variables()
         host, port = variables[f"{listener}_ADDR"].split(",")[relay].split(":")
         client = smtplib.SMTP(host, int(port), local_hostname=helo, timeout=wait.TIMEOUT_SECONDS)
@@ -100,7 +103,7 @@ class Cluster:
             client.starttls(context=ssl.create_default_context(cafile=self.pki / "ca.crt"))
         client.ehlo()
         if listener == "SUBMISSION":
-            client.login(variables["SUBMITTER"], variables["PASSWORD"])
+            client.login(*(login or (variables["SUBMITTER"], variables["PASSWORD"])))
         return client
 
     def leader_and_followers(self):

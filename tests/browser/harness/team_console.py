@@ -10,12 +10,14 @@ from . import hostile, process
 ACCOUNTS = {
     "ada": {"email": "ada@clinic.example", "groups": ["staff", "mail-admins"]},
     "hal": {"email": "hal@shop.example", "groups": ["staff", "shop-support"]},
+    "nina": {"email": "nina@shop.example", "groups": ["staff", "newsletter-support"]},
     "guest": {"email": "guest@clinic.example", "groups": ["staff", hostile.long_script("group")]},
     "mallory": {"email": hostile.long_script("person"), "groups": ["mail-admins"]},
 }
 ROLES = [
     {"group": "mail-admins", "role": "admin"},
     {"group": "shop-support", "role": "helpdesk", "domains": ["shop.example"]},
+    {"group": "newsletter-support", "role": "helpdesk", "submitters": ["newsletter"]},
 ]
 
 

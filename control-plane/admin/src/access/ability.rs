@@ -30,6 +30,13 @@ pub enum Ability {
     SeePolicy,
     /// Apply a policy, or roll it back.
     ChangePolicy,
+    /// See the webhooks and their backlogs.
+    SeeWebhooks,
+    /// Have the nodes post a test event to a webhook.
+    TestWebhook,
+    SeeSuppressions,
+    /// Add addresses to a suppression list, or remove them.
+    ChangeSuppressions,
 }
 
 impl Ability {
@@ -68,6 +75,13 @@ impl Ability {
                 "/sealane.v1.Policy/GetRevision",
             ],
             Self::ChangePolicy => &["/sealane.v1.Policy/Apply", "/sealane.v1.Policy/Rollback"],
+            Self::SeeWebhooks => &["/sealane.v1.Webhooks/ListWebhooks"],
+            Self::TestWebhook => &["/sealane.v1.Webhooks/TestWebhook"],
+            Self::SeeSuppressions => &["/sealane.v1.Suppressions/ListSuppressions"],
+            Self::ChangeSuppressions => &[
+                "/sealane.v1.Suppressions/AddSuppressions",
+                "/sealane.v1.Suppressions/RemoveSuppressions",
+            ],
         }
     }
 }
@@ -76,6 +90,10 @@ impl Ability {
 pub fn may(role: Role, scope: &AccessScope, ability: Ability) -> bool {
     let is_action_allowed = match ability {
         Ability::Change(action) => check_action(role, action).is_ok(),
+        // A list belongs to a submitter, so limits that name only domains reach none.
+        Ability::SeeSuppressions | Ability::ChangeSuppressions => {
+            !scope.is_limited() || scope.submitters().next().is_some()
+        }
         _ => true,
     };
     let mut methods = ability.methods().iter();
@@ -103,12 +121,13 @@ pub fn check_action(role: Role, action: Action) -> Result<(), Status> {
 mod tests {
     use super::*;
     use Ability::{
-        Change, ChangePolicy, HoldDestination, ReadContent, SeeAudit, SeeCluster, SeeFailingRoutes,
-        SeeMessage, SeePolicy, SeeProof, SeeQueue, SeeTls,
+        Change, ChangePolicy, ChangeSuppressions, HoldDestination, ReadContent, SeeAudit,
+        SeeCluster, SeeFailingRoutes, SeeMessage, SeePolicy, SeeProof, SeeQueue, SeeSuppressions,
+        SeeTls, SeeWebhooks, TestWebhook,
     };
 
     /// Each ability, and who has it: admin, viewer and helpdesk, in capitals if only without limits.
-    const EXPECTED: [(Ability, &str); 16] = [
+    const EXPECTED: [(Ability, &str); 20] = [
         (SeeCluster, "avh"),
         (SeeQueue, "avh"),
         (SeeMessage, "avh"),
@@ -125,7 +144,19 @@ mod tests {
         (SeeAudit, "AV"),
         (SeePolicy, "AV"),
         (ChangePolicy, "A"),
+        (SeeWebhooks, "AV"),
+        (TestWebhook, "A"),
+        (SeeSuppressions, "avh"),
+        (ChangeSuppressions, "a"),
     ];
+
+    #[test]
+    fn limits_without_a_submitter_reach_no_suppression_list() {
+        let team = AccessScope::new(["shop.example"], [""; 0]).unwrap();
+        assert!(may(Role::Admin, &team, SeeMessage));
+        assert!(!may(Role::Admin, &team, SeeSuppressions));
+        assert!(!may(Role::Admin, &team, ChangeSuppressions));
+    }
 
     #[test]
     fn each_role_has_the_abilities_that_the_manual_lists() {

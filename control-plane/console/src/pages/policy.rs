@@ -58,6 +58,6 @@ fn redacted_yaml(document: &v1::Document) -> String {
     shown.map(|document| document.yaml).collect()
 }
 
-fn document_url(key: &str) -> String {
+pub(super) fn document_url(key: &str) -> String {
     url("/policy/document", &[("key", key)])
 }

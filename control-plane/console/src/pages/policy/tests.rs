@@ -8,7 +8,7 @@ use super::{
     redacted_yaml,
 };
 use sealane_admin_client::policy::{Draft, history::Diff};
-use sealane_policy::compare;
+use sealane_policy::{compare, keep_passwords};
 use sealane_wire::v1::{self, document::Kind, policy_owners::Scope};
 
 fn parse(text: &str) -> Vec<v1::Document> {
@@ -68,6 +68,43 @@ fn a_diff_says_that_a_password_changed_without_showing_it() {
         "{html}"
     );
     assert!(!html.contains("s3cret"), "{html}");
+}
+
+/// Returns a Webhook and a Submitter with an API key. Each of their secrets contains `mark`, which
+/// has eight letters and digits.
+fn webhook_and_api_key(mark: &str) -> Vec<v1::Document> {
+    let secret = mark.repeat(4);
+    parse(&format!(
+        "kind: Webhook\nname: shop\nurl: https://ann:{mark}@shop.example/events\n\
+         secret: whsec_{secret}\n---\n\
+         kind: Submitter\nname: shop\nsenders: ['*']\napiKeys: [{{ id: key1, secret: {secret} }}]\n"
+    ))
+}
+
+#[test]
+fn a_diff_says_that_the_secrets_of_a_webhook_and_an_api_key_changed_without_showing_them() {
+    let [old, new] = ["s3cretAA", "s3cretBB"].map(webhook_and_api_key);
+    let created = Changes::new(&compare(&[], &new), &[], &new).to_string();
+    assert!(created.contains("***@shop.example") && created.contains("key1"));
+    let updated = Changes::new(&compare(&old, &new), &old, &new).to_string();
+    for field in ["shop: secret", "url (password)", "apiKeys.secret"] {
+        assert!(updated.contains(&format!("{field}: changed")), "{updated}");
+    }
+    for html in [created, updated] {
+        assert!(!html.contains("s3cret"), "{html}");
+    }
+}
+
+#[test]
+fn an_edited_webhook_or_api_key_keeps_the_secrets_that_the_editor_hides() {
+    let stored = webhook_and_api_key("s3cretAA");
+    for document in &stored {
+        let shown = redacted_yaml(document);
+        assert!(!shown.contains("s3cret"), "{shown}");
+        let mut edited = parse(&with_stored_verifier(&shown, Some(document)));
+        keep_passwords(&mut edited, &stored).unwrap();
+        assert_eq!(edited.first(), Some(document));
+    }
 }
 
 #[test]

@@ -24,6 +24,8 @@ pub(super) struct Destinations {
 struct Row {
     name: String,
     label: String,
+    /// Such as "at google". Empty if the domain shares no provider's limits.
+    provider: String,
     url: String,
     waiting: Count,
     oldest: Time,
@@ -68,9 +70,15 @@ fn row(d: &v1::DestinationSummary) -> Row {
         NextAttempt::At(at_ms) => at_ms,
         NextAttempt::Now | NextAttempt::Unscheduled => 0,
     };
+    let provider = match d.provider.as_str() {
+        "" => String::new(),
+        name if name == d.destination => "provider".to_owned(),
+        name => format!("at {name}"),
+    };
     Row {
         name: d.destination.clone(),
         label: with_unicode(&d.destination),
+        provider,
         url: ui::url(LIST_PATH, &[("destination", d.destination.as_str())]),
         waiting: Count(d.waiting),
         oldest: Time::from_ms(d.oldest_at_ms).relative(),

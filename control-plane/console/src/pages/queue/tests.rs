@@ -75,6 +75,26 @@ fn withheld_totals_and_forbidden_actions_are_not_shown() {
 }
 
 #[test]
+fn a_destination_names_its_provider_and_a_provider_is_told_from_a_domain() {
+    let destination = |name: &str, provider: &str| v1::DestinationSummary {
+        destination: name.to_owned(),
+        provider: provider.to_owned(),
+        ..Default::default()
+    };
+    let summary = v1::QueueSummary {
+        destinations: vec![
+            destination("a.example", "google"),
+            destination("b.example", ""),
+            destination("yahoo", "yahoo"),
+        ],
+        ..Default::default()
+    };
+    let html = Destinations::new(&summary, Vec::new(), "t").to_string();
+    assert!(html.contains(">at google<") && html.contains(">provider<"));
+    assert_eq!(html.matches(">at ").count(), 1, "{html}");
+}
+
+#[test]
 fn a_queue_with_a_missing_shard_is_not_called_empty() {
     let mut summary = v1::QueueSummary::default();
     let is_called_empty = |summary: &v1::QueueSummary| {
