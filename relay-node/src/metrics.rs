@@ -47,6 +47,8 @@ pub enum Refusal {
     Size,
     /// There is no memory or disk space for the message at the moment.
     Resources,
+    /// The submitter has as much mail waiting as its quota allows.
+    Quota,
     /// The queue is unavailable.
     Queue,
     /// The relay has not received a policy yet.
@@ -79,6 +81,7 @@ impl Refusal {
             Refusal::Content => "content",
             Refusal::Size => "size",
             Refusal::Resources => "resources",
+            Refusal::Quota => "quota",
             Refusal::Queue => "queue",
             Refusal::Policy => "policy",
             Refusal::KeyConflict => "idempotency",

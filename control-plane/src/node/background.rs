@@ -4,6 +4,7 @@ use super::{
     tasks::Tasks,
 };
 use crate::{
+    books,
     destinations::tokens::TokenClient,
     evidence::{Cosigner, batches, outcomes, witnesses},
     members::{leadership, membership, peer_check, quorum, reclaim, report, zone},
@@ -40,6 +41,13 @@ pub(super) fn start(
         policy: common.policy.clone(),
     };
     tasks.spawn("suppression", feeder.run(stop.clone()));
+    let submitter_metrics = books::metrics::run(
+        common.groups.clone(),
+        common.policy.clone(),
+        common.metrics.clone(),
+        stop.clone(),
+    );
+    tasks.spawn("submitter metrics", submitter_metrics);
     tasks.spawn("search index", common.search.clone().run(stop.clone()));
     let MailPath {
         dispatch,

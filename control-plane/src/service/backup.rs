@@ -36,7 +36,7 @@ use tonic::{Request, Response, Status, Streaming};
 /// so history and counters are omitted. So are the evidence keys and records, so that a leaked
 /// backup can neither sign as the cluster nor decrypt unaccepted certified mail, and the policy
 /// history, which holds old keys.
-const EXCLUDED_TABLES: [Table; 20] = [
+const EXCLUDED_TABLES: [Table; 22] = [
     Table::PolicyHistory,
     Table::History,
     Table::HistoryIndex,
@@ -55,6 +55,8 @@ const EXCLUDED_TABLES: [Table; 20] = [
     Table::Reported,
     Table::WarmUp,
     Table::Traffic,
+    Table::Account,
+    Table::ClosedDay,
     Table::TlsRefusal,
     Table::Throttle,
 ];

@@ -85,6 +85,10 @@ pub enum Table {
     WebhookOrigin = 51,
     /// name → `WebhookProgress`, in shards
     WebhookProgress = 52,
+    /// holder → its `BookAccount` for the open day
+    Account = 53,
+    /// The accounts of closed days. `books/days.rs` lists the keys.
+    ClosedDay = 54,
     /// The suppression lists. `cluster/suppressions.rs` lists the keys.
     Suppression = 56,
     /// kind of event (u8), id → empty: `queue/reported.rs` has recorded this event
@@ -93,7 +97,7 @@ pub enum Table {
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 39] = [
+    pub const ALL: [Table; 41] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -131,6 +135,8 @@ impl Table {
         Table::EventConsumer,
         Table::WebhookOrigin,
         Table::WebhookProgress,
+        Table::Account,
+        Table::ClosedDay,
         Table::Suppression,
         Table::Reported,
     ];

@@ -18,6 +18,7 @@ use crate::{
     networks::with_prefix,
     password,
     protection::YamlProtection,
+    quota::YamlQuota,
     route::YamlRoute,
     senders,
     webhook::YamlWebhook,
@@ -219,6 +220,9 @@ pub(crate) struct YamlSubmitter {
     /// Whether its mail is refused for addresses that do not exist, or whose owners complained.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     suppress: bool,
+    /// The most of its mail that may wait in the queue. Further mail is deferred.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    quota: Option<Box<YamlQuota>>,
     /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<Word>,
@@ -545,6 +549,7 @@ impl Yaml {
                 forwards,
                 deduplicate,
                 suppress,
+                quota,
                 from,
                 egress,
             }) => {
@@ -578,6 +583,7 @@ impl Yaml {
                     forwards,
                     deduplicate,
                     suppress,
+                    quota: quota.map(|q| q.into_wire()).transpose()?,
                     author_check: senders::stored(from, &directory)?.into(),
                     networks: networks.iter().map(|n| with_prefix(n)).collect(),
                     certificates: shown.iter().map(|c| certificates::stored(c)).collect(),

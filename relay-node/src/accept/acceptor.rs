@@ -3,13 +3,14 @@ use super::{
     RefusalLog,
     body::Budget,
     checks::{Inspector, RecipientVerifier, RefusalPacer, ReportSlots, TrustCache},
+    quotas::{QuotaUsage, Quotas},
     submit::{Handover, Queue},
 };
 use crate::{
     auth::throttle::Throttle, config::RelayNodeConfig, delivery::CalloutClient,
     metrics::IngressMetrics, protection::Protector, resolve::Resolver,
 };
-use sealane_client::{SubmitClient, SuppressionClient, ThrottleClient};
+use sealane_client::{SubmitClient, SuppressionClient, ThrottleClient, UsageClient};
 use sealane_directory::Directories;
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
@@ -39,6 +40,7 @@ pub struct Acceptor {
     pub(super) suppressions: Option<SuppressionClient>,
     pub(super) refusal_pacer: RefusalPacer,
     pub(super) report_slots: ReportSlots,
+    pub(super) quotas: Quotas,
     /// The directories, which logins share with recipients.
     pub(crate) directories: Arc<Directories>,
     pub(crate) refusals: RefusalLog,
@@ -82,6 +84,7 @@ impl Acceptor {
             suppressions: None,
             refusal_pacer: RefusalPacer::default(),
             report_slots: ReportSlots::default(),
+            quotas: Quotas::new(None),
             directories: Arc::default(),
             refusals: RefusalLog::default(),
             inspector: Inspector::default(),
@@ -118,6 +121,12 @@ impl Acceptor {
         }
     }
 
+    /// Asks the cluster how much of their quotas submitters use.
+    pub(crate) fn enforcing_quotas(self, cluster: UsageClient) -> Self {
+        let quotas = Quotas::new(Some(cluster));
+        Self { quotas, ..self }
+    }
+
     /// Asks next hops whether recipients exist.
     pub(crate) fn calling_out(self, call_outs: CalloutClient) -> Self {
         let callouts = RecipientVerifier::new(call_outs);
@@ -146,6 +155,16 @@ impl Acceptor {
     /// Returns the policy in force, or `None` until the control plane has sent one.
     pub(crate) fn policy(&self) -> Option<Arc<PolicySnapshot>> {
         self.policy.borrow().clone()
+    }
+
+    /// Returns a submitter's quota and its use, or `None` if it has no quota. This may wait up to a
+    /// second for the control plane.
+    ///
+    /// # Cancel safety
+    /// A cancelled call changes nothing.
+    pub async fn quota_usage(&self, submitter: &str) -> Option<QuotaUsage> {
+        let quota = self.policy()?.quota(submitter)?;
+        Some(self.quotas.usage(submitter, quota).await)
     }
 
     /// Returns the throttle, which logins share with Access rules.

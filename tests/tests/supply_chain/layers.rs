@@ -20,6 +20,7 @@ const PURE: &[&str] = &[
     "sealane-sasl",
     "sealane-sigv4",
     "sealane-seven-bit",
+    "sealane-ses",
     "sealane-tls-policy",
     "sealane-content",
     "sealane-dkim",
