@@ -52,7 +52,7 @@ def endpoint(cluster, ids):
             yield running
         finally:
             # A failing webhook would be a finding on the Overview page of later tests.
-            cluster.sealane("policy", "rollback", str(revision))
+            cluster.sealane("policy", "rollback", "--yes", str(revision))
 
 
 def test_events_are_paged_newest_first_and_lead_to_their_message(console, admin, ids):
