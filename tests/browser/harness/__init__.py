@@ -1,1 +1,1 @@
-"""The servers and clients that the browser tests use. All of them stay on loopback."""
+"""The servers and clients that the browser tests and those in tests/clients use. All of them stay on loopback."""

@@ -40,6 +40,10 @@ class NextHop:
             return f"250 2.0.0 {hostile.long_script('delivery')}"
         return "250 2.0.0 Stored"
 
+    def contents(self, recipient):
+        """Returns the bytes of the mails to `recipient`, oldest first."""
+        return list(self._mailboxes[recipient])
+
     def mails(self, recipient, containing=""):
         """Returns the mails to `recipient` whose subject or plain text contains a text, oldest first."""
         parsed = [email.message_from_bytes(raw, policy=email.policy.default) for raw in self._mailboxes[recipient]]
