@@ -9,9 +9,10 @@ use crate::policy;
 
 pub(super) const NAME: &str = "cluster.env";
 
-/// Shell code that makes the `sealane` command work against this cluster. It can safely be sourced
-/// twice.
+/// Shell code that makes the `sealane` command, and programs that use the API, work against this
+/// cluster. It can safely be sourced twice.
 const COMMAND: &str = r#"export SEALANE_CONTROL SEALANE_CERT SEALANE_KEY SEALANE_CA
+export API_URL API_KEY_ID API_SECRET CA_CERT
 case ":$PATH:" in *":${SEALANE%/*}:"*) ;; *) PATH="${SEALANE%/*}:$PATH" ;; esac
 "#;
 
