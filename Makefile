@@ -8,6 +8,8 @@
 #   make test                     the whole suite; TESTS="--test cluster failover" runs a part of it
 #   make test-browser             the console and the pick-up pages in headless Chromium, which `make test` includes;
 #                                 TESTS=WORD runs a part of it, SCREENSHOTS=FOLDER saves a picture of every page
+#   make test-clients             boto3, Django's mail backends and nodemailer against the HTTP API and webhooks, which
+#                                 `make test` includes; TESTS=WORD runs a part of it
 #   make test-upgrade             upgrade a cluster from an older commit, which is built once, and roll it back;
 #                                 OLD=FOLDER takes older programs that are built already; not part of the gate
 #   make test-k8s                 the chart and the operator on a real API server, which is built once (needs Go);
@@ -57,6 +59,8 @@ TEST_PACKAGES := $(RUN_PACKAGES) postfix libsasl2-modules strace tcpdump iproute
 # The browser tests. Other builds of Node.js include npm, and conflict with Debian's package of it.
 TEST_PACKAGES += chromium chromium-driver python3-selenium python3-pytest python3-aiosmtpd python3-grpcio \
   $(if $(shell command -v npm),,npm)
+# The tests of the API's clients install them with pip.
+TEST_PACKAGES += python3-venv
 
 # containerd only where there is none: it comes in more than one package.
 NODE_PACKAGES := runc containernetworking-plugins conntrack iptables iproute2 openssl procps python3
@@ -106,11 +110,17 @@ test: packages-test
 	cargo test --workspace --locked $(strip $(TESTS))
 	$(if $(strip $(TESTS)),,$(TARGET)/debug/sealane-mutants --quick)
 	$(if $(strip $(TESTS)),,tests/browser/run $(TARGET)/debug)
+	$(if $(strip $(TESTS)),,tests/clients/run $(TARGET)/debug)
 
 .PHONY: test-browser
 test-browser: packages-test
 	cargo build --workspace --bins --tests --locked
 	tests/browser/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)") $(if $(SCREENSHOTS),--screenshots="$(SCREENSHOTS)")
+
+.PHONY: test-clients
+test-clients: packages-test
+	cargo build --workspace --bins --tests --locked
+	tests/clients/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)")
 
 # The commit from which an upgrade is tested. It has cluster version 2, and its programs stay in ~/.cache/sealane/upgrade.
 OLD_COMMIT := 7dfa09b1
