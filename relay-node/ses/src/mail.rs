@@ -141,6 +141,15 @@ fn read_header(content: &[u8]) -> Result<Header<'_>, Error> {
     }
     let header = Header::parse_within(content, HeaderLimits::DEFAULT)
         .map_err(|e| Error::new(ErrorKind::Rejected, format!("The message is refused: {e}")))?;
+    if header
+        .fields()
+        .next()
+        .is_none_or(|first| first.is_malformed())
+    {
+        let text = "The message has no header: begin Raw data with fields such as From and Subject \
+                    and an empty line, or use Simple content";
+        return Err(Error::new(ErrorKind::Rejected, text));
+    }
     match header.first(LIST_MANAGEMENT_FIELD) {
         Some(_) => Err(Error::unsupported(LIST_MANAGEMENT_FIELD)),
         None => Ok(header),

@@ -131,3 +131,13 @@ fn a_field_with_an_arn_is_not_delivered() {
     ));
     assert_eq!(content(&send(&request).unwrap()), message);
 }
+
+#[test]
+fn data_without_a_header_is_refused() {
+    for data in ["", "just text", "\nbody\n", "Dear Bob,\nNote: text\n"] {
+        let request = with(raw(data), "FromEmailAddress", json!("ann@a.example"));
+        let request = with(request, "Destination.ToAddresses", json!(["bob@b.example"]));
+        let error = send(&request).unwrap_err();
+        assert!(error.to_string().contains("has no header"), "{error}");
+    }
+}
