@@ -8,7 +8,7 @@ use sealane_message::{
 use sealane_types::Mailbox;
 
 /// Maximum bytes of an address with its display name. It then fits into one line of a header.
-const MAX_BYTES: usize = 900;
+pub(crate) const MAX_BYTES: usize = 900;
 
 /// One address of a request.
 #[derive(Debug)]
@@ -57,11 +57,16 @@ impl<'a> Address<'a> {
             out.extend_from_slice(self.text.as_bytes());
             return;
         }
-        let name = split(self.text).map(|(name, _)| unquote(name.trim()));
-        let name = name.filter(|name| !name.is_empty());
-        address::Address::new_address(name, self.mailbox.as_given()).write_header(out, column);
-        out.truncate(out.trim_ascii_end().len());
+        let (name, _) = split(self.text).unwrap_or_default();
+        write_named(out, column, name, self.mailbox.as_given());
     }
+}
+
+/// Writes `name <target>`, beginning in `column`, without a line end. Only the name is encoded.
+pub(crate) fn write_named(out: &mut Vec<u8>, column: usize, name: &str, target: &str) {
+    let name = Some(unquote(name.trim())).filter(|name| !name.is_empty());
+    address::Address::new_address(name, target).write_header(out, column);
+    out.truncate(out.trim_ascii_end().len());
 }
 
 /// Writes a field with one address on each line, or nothing if there is no address.
@@ -104,7 +109,7 @@ fn to_mailbox(mailbox: &list::Mailbox) -> Result<Mailbox, Error> {
 }
 
 /// Splits `Name <address>` into the name and the address.
-fn split(text: &str) -> Option<(&str, &str)> {
+pub(crate) fn split(text: &str) -> Option<(&str, &str)> {
     text.strip_suffix('>')?.rsplit_once('<')
 }
 

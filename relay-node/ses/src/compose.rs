@@ -10,6 +10,7 @@
 //! without checking them.
 mod attachment;
 mod fields;
+mod structured;
 mod text;
 
 use crate::{
@@ -30,6 +31,7 @@ pub(crate) fn compose(out: &mut Vec<u8>, simple: Simple) -> Result<(), Error> {
         return Err(Error::invalid("Attachments", &problem));
     }
     fields::unstructured(out, "Subject", "Subject", &simple.subject)?;
+    structured::check_unique(&simple.headers)?;
     for header in &simple.headers {
         fields::custom(out, header)?;
     }

@@ -1,4 +1,5 @@
 //! Header fields whose values come from a request.
+use super::structured::Syntax;
 use crate::{Error, Label};
 use mail_builder::headers::{Header, raw::Raw, text::Text};
 
@@ -39,7 +40,11 @@ pub(super) fn custom(out: &mut Vec<u8>, header: &Label) -> Result<(), Error> {
     {
         return Err(Error::invalid(&parameter, "cannot be set in Headers"));
     }
-    unstructured(out, &parameter, name, &header.value)
+    let value = one_line(&parameter, &header.value, MAX_VALUE_BYTES)?;
+    match Syntax::of(name) {
+        Some(syntax) => syntax.write(out, &parameter, name, value),
+        None => unstructured(out, &parameter, name, value),
+    }
 }
 
 /// Writes the field `name` with the value of `parameter`. ASCII that fits into a line is only
@@ -54,13 +59,18 @@ pub(super) fn unstructured(
     out.extend_from_slice(name.as_bytes());
     out.extend_from_slice(b": ");
     let column = name.len() + 2;
-    let fits = |word: &str| column + word.len() <= MAX_LINE_BYTES;
-    if value.is_ascii() && value.split(' ').all(fits) {
+    if needs_no_encoding(name, value) {
         Raw::new(value).write_header(out, column);
     } else {
         Text::new(value).write_header(out, column);
     }
     Ok(())
+}
+
+/// Whether `value` is ASCII that folding alone fits into the lines of the field `name`.
+pub(super) fn needs_no_encoding(name: &str, value: &str) -> bool {
+    let fits = |word: &str| name.len() + 2 + word.len() <= MAX_LINE_BYTES;
+    value.is_ascii() && value.split(' ').all(fits)
 }
 
 /// Returns `value` without surrounding white space, if it is one line of at most `max_bytes`.

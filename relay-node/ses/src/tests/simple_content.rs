@@ -195,3 +195,65 @@ fn an_incomplete_or_ambiguous_request_is_refused() {
         assert!(error.to_string().contains(expected), "{error}");
     }
 }
+
+fn with_header(name: &str, value: &str) -> Value {
+    with(simple(), HEADERS, json!([{ "Name": name, "Value": value }]))
+}
+
+#[test]
+fn only_the_phrases_of_a_structured_field_are_encoded() {
+    let list = "J\u{f6}, A <r@a.example>, \"b@, c\" <s@a.example>";
+    let mail = compose(&with_header("reply-to", list));
+    let message = MessageParser::default().parse(&mail.content).unwrap();
+    let found = message.reply_to().unwrap().iter();
+    let found: Vec<_> = found
+        .map(|to| (to.name().unwrap(), to.address().unwrap()))
+        .collect();
+    assert_eq!(
+        found,
+        [("J\u{f6}, A", "r@a.example"), ("b@, c", "s@a.example")]
+    );
+    for (name, target) in [
+        ("Sender", "<r@a.example>"),
+        ("Disposition-Notification-To", "<r@a.example>"),
+        ("List-Id", "<news.a.example>"),
+    ] {
+        let mail = compose(&with_header(name, &format!("J\u{f6} {target}")));
+        assert!(content(&mail).contains(&format!(" {target}\r\n")), "{name}");
+    }
+}
+
+#[test]
+fn a_structured_field_that_cannot_be_sent_is_refused_with_the_way_out() {
+    let long = format!("<https://a.example/{}>", "a".repeat(1200));
+    for (name, value, expected) in [
+        ("List-Unsubscribe", long.as_str(), "shorten"),
+        (
+            "List-Unsubscribe",
+            "<https://a.example/\u{fc}>",
+            "percent-encode",
+        ),
+        ("List-Id", "<\u{fc}.example>", "ASCII between"),
+        ("Reply-To", "j\u{f6}@a.example", "ReplyToAddresses"),
+        ("Date", "junk", "a date such as"),
+        ("message-id", "nobrackets", "<unique@example.org>"),
+    ] {
+        let error = send(&with_header(name, value)).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::BadRequest);
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_date_and_a_message_id_may_be_given_once() {
+    for (name, value) in [
+        ("Date", "Sun, 1 Mar 2026 14:30:00 +0100"),
+        ("Message-ID", "<1@a.example>"),
+    ] {
+        let mail = compose(&with_header(name, value));
+        assert!(content(&mail).contains(&format!("{name}: {value}\r\n")));
+        let twice = json!([{ "Name": name, "Value": value }, { "Name": name.to_lowercase(), "Value": value }]);
+        let error = send(&with(simple(), HEADERS, twice)).unwrap_err();
+        assert!(error.to_string().contains("only once"), "{error}");
+    }
+}
