@@ -4,9 +4,12 @@ use sealane_wire::v1::{self, event::Kind};
 
 /// Parses the name of a kind, such as "bounced", in any letter case.
 pub fn parse_kind(text: &str) -> Result<Kind, String> {
-    let mut kinds = Kind::OUTCOMES.into_iter();
-    let found = kinds.find(|kind| kind.word().eq_ignore_ascii_case(text.trim()));
-    found.ok_or_else(|| format!("write one of {}", Kind::OUTCOMES.map(Kind::word).join(", ")))
+    let kinds = || Kind::OUTCOMES.into_iter().chain([Kind::Unspecified]);
+    let found = kinds().find(|kind| kind.word().eq_ignore_ascii_case(text.trim()));
+    found.ok_or_else(|| {
+        let words: Vec<&str> = kinds().map(Kind::word).collect();
+        format!("write one of {}", words.join(", "))
+    })
 }
 
 /// Explains an event in one line, which is empty if its kind says it all.
@@ -38,6 +41,7 @@ mod tests {
     #[test]
     fn a_kind_is_named_in_any_letter_case() {
         assert_eq!(parse_kind(" Bounced"), Ok(Kind::Bounced));
+        assert_eq!(parse_kind("forgotten"), Ok(Kind::Unspecified));
         assert!(parse_kind("bounce").is_err_and(|why| why.contains("delayed, bounced")));
     }
 

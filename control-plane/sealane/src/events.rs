@@ -5,7 +5,7 @@ use crate::{
     message::reply_json,
     show::date,
 };
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::Args;
 use sealane_admin_client::{
     events::{detail, parse_kind},
@@ -41,7 +41,7 @@ pub(crate) struct EventsArgs {
     #[arg(long, value_name = "TIME", value_parser = period::since, conflicts_with = "after")]
     since: Option<u64>,
     /// Only these types, comma-separated: accepted, delivered, delayed, bounced, complained,
-    /// suppressed, deleted.
+    /// suppressed, deleted, forgotten.
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',', value_parser = parse_kind)]
     kinds: Vec<Kind>,
     /// Only mail from this submitter.
@@ -150,17 +150,32 @@ fn sync_output() -> io::Result<()> {
     Ok(())
 }
 
-fn load_cursor(file: &Path) -> io::Result<String> {
+/// Returns the cursor in `file`, or an empty one if there is no such file. Fails if the next cursor
+/// could not be saved, so that no event is printed in vain.
+fn load_cursor(file: &Path) -> anyhow::Result<String> {
+    let temporary = temporary_path(file);
+    let probe = File::create(&temporary).and_then(|_| fs::remove_file(&temporary));
+    probe.context("the cursor cannot be saved in this directory")?;
     match fs::read_to_string(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        text => text,
+        // `save_cursor` never leaves an empty file, so something else has lost the cursor.
+        Ok(text) if text.trim().is_empty() => bail!(
+            "the cursor file is empty: write the `cursor` of the last event that you have into it, \
+             or delete it to begin with the oldest event"
+        ),
+        text => Ok(text?),
     }
+}
+
+fn temporary_path(file: &Path) -> PathBuf {
+    let mut temporary = file.as_os_str().to_owned();
+    temporary.push(".new");
+    temporary.into()
 }
 
 /// Replaces the file atomically, so that it holds a whole cursor after any crash.
 fn save_cursor(file: &Path, cursor: &str) -> io::Result<()> {
-    let mut temporary = file.as_os_str().to_owned();
-    temporary.push(".new");
+    let temporary = temporary_path(file);
     let mut new = File::create(&temporary)?;
     writeln!(new, "{cursor}")?;
     new.sync_data()?;
@@ -238,5 +253,16 @@ mod tests {
         save_cursor(&file, "two").unwrap();
         assert_eq!(load_cursor(&file).unwrap(), "two\n");
         assert!(load_cursor(folder.path()).is_err());
+    }
+
+    #[test]
+    fn a_cursor_file_that_is_empty_or_cannot_be_saved_fails_before_the_first_event() {
+        let folder = tempfile::tempdir().unwrap();
+        let why = |file: &Path| load_cursor(file).unwrap_err().to_string();
+        assert!(why(&folder.path().join("missing/cursor")).contains("cannot be saved"));
+        let file = folder.path().join("cursor");
+        fs::write(&file, "\n").unwrap();
+        assert!(why(&file).contains("delete it"));
+        assert!(!temporary_path(&file).exists());
     }
 }
