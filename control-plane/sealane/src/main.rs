@@ -55,7 +55,7 @@ mod x509;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use sealane_admin::states;
 use sealane_wire::v1::change_node_request::Action as Change;
-use std::{io::IsTerminal, path::PathBuf, process::ExitCode};
+use std::{ffi::OsString, io::IsTerminal, path::PathBuf, process::ExitCode};
 use tokio::runtime::Builder;
 
 /// Administers a Sealane cluster.
@@ -317,11 +317,13 @@ fn main() -> ExitCode {
         return kubernetes::supervise();
     }
     let (cli, plugin, mut runtime) = if program.ends_with(kubernetes::PLUGIN) {
-        let (cli, flags) = kubernetes::parse(std::env::args_os()).unwrap_or_else(|e| e.exit());
+        let (cli, flags) =
+            kubernetes::parse(std::env::args_os()).unwrap_or_else(|e| exit_unparsed(&e));
         // A worker keeps the one connection alive while a command waits for an editor or an answer.
         (cli, Some(flags), Builder::new_multi_thread())
     } else {
-        (Cli::parse(), None, Builder::new_current_thread())
+        let cli = Cli::try_parse().unwrap_or_else(|e| exit_unparsed(&e));
+        (cli, None, Builder::new_current_thread())
     };
     let runtime = match runtime.worker_threads(1).enable_all().build() {
         Ok(r) => r,
@@ -343,13 +345,33 @@ fn main() -> ExitCode {
     }
 }
 
+/// Prints the help, the version or the mistake at which parsing has stopped, and exits.
+fn exit_unparsed(error: &clap::Error) -> ! {
+    if !error.use_stderr() {
+        error.exit();
+    }
+    // There is nowhere to report that standard error cannot be written.
+    let _ = error.print();
+    let arguments: Vec<OsString> = std::env::args_os().collect();
+    std::process::exit(UsageError::exit_code(&arguments).into())
+}
+
 /// A mistake in the command line that is found only after it has been parsed.
 #[derive(Debug)]
 struct UsageError(String);
 
 impl UsageError {
-    /// The exit code, which is the one that clap uses.
+    /// The usual exit code, which is the one that clap uses.
     const EXIT_CODE: u8 = 2;
+
+    /// Returns the exit code for a mistake in `arguments`. For `statement verify`, 2 is a verdict.
+    fn exit_code(arguments: &[OsString]) -> u8 {
+        if statement::verify::is_called_by(arguments) {
+            sealane_runtime::exit_code::CONFIG
+        } else {
+            Self::EXIT_CODE
+        }
+    }
 }
 
 impl std::fmt::Display for UsageError {
@@ -368,7 +390,9 @@ fn exit_code(error: &anyhow::Error) -> u8 {
     } else if error.is::<connect::Unreachable>() || error.is::<kubernetes::Unavailable>() {
         sealane_runtime::exit_code::UNAVAILABLE
     } else if error.is::<UsageError>() {
-        UsageError::EXIT_CODE
+        UsageError::exit_code(&std::env::args_os().collect::<Vec<_>>())
+    } else if error.is::<statement::Unbalanced>() {
+        statement::EXIT_UNBALANCED
     } else {
         1
     }

@@ -6,13 +6,28 @@ use crate::{
     connect::call_error,
     show::{date, now_ms, print, table},
 };
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use clap::{Args, Subcommand};
 use sealane_admin_client::statement::{fetch, holder_name};
 use sealane_evidence::books::{Day, DayError, Statement};
 use sealane_wire::{AccountHolder, v1::BookAccount};
 use serde_json::{Value, json};
 use std::{fs::File, io::Write as _, path::PathBuf};
+
+/// The exit code for an account that does not balance, with and without `verify`.
+pub(crate) const EXIT_UNBALANCED: u8 = 3;
+
+/// The verdict that an account does not balance.
+#[derive(Debug)]
+pub(crate) struct Unbalanced;
+
+impl std::fmt::Display for Unbalanced {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("an account does not balance, which is a fault of Sealane: please report it")
+    }
+}
+
+impl std::error::Error for Unbalanced {}
 
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -35,8 +50,8 @@ pub(crate) enum StatementCommand {
     /// Verify a statement: the file of --to, or the JSON output. Works offline.
     ///
     /// Exit status: 0 if it is as the server signed it, and balances; 1 if it was changed; 2 if its
-    /// key is not in KEYS; 3 if an account does not balance; 64 if a file cannot be read or is not a
-    /// statement.
+    /// key is not in KEYS; 3 if an account does not balance; 64 if the command line is wrong, or a
+    /// file cannot be read or is not a statement.
     ///
     /// Example: sealane statement verify statement.txt --keys KEYS
     Verify(verify::VerifyArgs),
@@ -68,11 +83,11 @@ pub(crate) async fn run(
     let statement = &signed.statement;
     let value = to_json(statement, &signed.note);
     print(output, &value, || describe(statement));
-    ensure!(
-        statement.is_balanced(),
-        "an account does not balance, which is a fault of Sealane: please report it"
-    );
-    Ok(())
+    if statement.is_balanced() {
+        Ok(())
+    } else {
+        Err(Unbalanced.into())
+    }
 }
 
 fn state_name(statement: &Statement) -> &'static str {

@@ -1,5 +1,5 @@
 //! `sealane statement verify`, which works offline.
-use super::{describe, to_json};
+use super::{EXIT_UNBALANCED, describe, to_json};
 use crate::{Output, input, show::print};
 use anyhow::{Context, bail};
 use clap::Args;
@@ -9,14 +9,16 @@ use sealane_evidence::{
     books::{Statement, VerifyError},
 };
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
 
 /// Maximum size of a file of keys, in bytes.
 const MAX_KEYS_BYTES: usize = 4 << 20;
 
 const EXIT_CHANGED: u8 = 1;
 const EXIT_UNTRUSTED_KEY: u8 = 2;
-const EXIT_UNBALANCED: u8 = 3;
 
 #[derive(Args, Debug)]
 pub(crate) struct VerifyArgs {
@@ -34,6 +36,12 @@ struct Verified {
     /// The statement as `sealane statement` prints it.
     json: Value,
     key_id: String,
+}
+
+/// Whether a command line, even one that cannot be parsed, calls this command.
+pub(crate) fn is_called_by(arguments: &[OsString]) -> bool {
+    let mut rest = arguments.iter().skip_while(|word| *word != "statement");
+    rest.any(|word| word == "verify")
 }
 
 /// Verifies a statement, prints the result and returns the process's exit status.
@@ -160,5 +168,18 @@ mod tests {
         }
         let other = SigningKey::new("mail/trace", &[2; 32]).unwrap();
         assert_eq!(exit_status(&note, &other.public().line()), 2);
+    }
+
+    #[test]
+    fn no_other_failure_has_the_exit_code_of_a_verdict() {
+        let usage = |line: &str| {
+            let arguments: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+            crate::UsageError::exit_code(&arguments)
+        };
+        assert_eq!(usage("sealane -o json statement verify file"), 64);
+        assert_eq!(usage("sealane statement --day never"), 2);
+        let unbalanced = anyhow::Error::new(crate::statement::Unbalanced);
+        assert_eq!(crate::exit_code(&unbalanced), 3);
+        assert_eq!(crate::exit_code(&anyhow::anyhow!("no books")), 1);
     }
 }
