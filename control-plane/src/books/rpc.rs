@@ -123,7 +123,8 @@ impl Books for BooksRpc {
     ) -> Result<Response<v1::SignedStatement>, Status> {
         let caller = Peer::of(request.extensions())?;
         let request = request.into_inner();
-        let only = statement::submitters(caller.scope(), request.submitters)?;
+        // A caller that may not ask is refused before the shards are read.
+        let asked = statement::submitters(caller.scope(), request.submitters, &[])?;
         let day = request.day.parse::<Day>();
         let day = day.map_err(|e| Status::invalid_argument(format!("day: {e}")))?;
         let now_ms = self.groups.clock().wall_ms();
@@ -133,6 +134,7 @@ impl Books for BooksRpc {
             return Err(Status::invalid_argument(why));
         }
         let shards = self.read_everywhere(day).await?;
+        let only = statement::submitters(caller.scope(), asked, &shards)?;
         let head = Statement {
             server: self.cluster_name.clone(),
             cluster_id: self.groups.cluster_id().to_owned(),

@@ -1,20 +1,36 @@
 //! Makes one statement of the accounts of all shards.
 use sealane_evidence::books::{Day, Statement};
+use sealane_policy::fold;
 use sealane_types::AccessScope;
 use sealane_wire::{
     AccountHolder,
     v1::{self, shard_day::State},
 };
+use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
 /// Returns the submitters to which a caller's statement is limited, in order, given those that it
-/// has `asked` for. An empty list means all mail.
-pub(super) fn submitters(scope: &AccessScope, asked: Vec<String>) -> Result<Vec<String>, Status> {
+/// has `asked` for in any letter case. An empty list means all mail.
+pub(super) fn submitters(
+    scope: &AccessScope,
+    asked: Vec<String>,
+    shards: &[v1::ShardDay],
+) -> Result<Vec<String>, Status> {
     let no_domains: [&str; 0] = [];
     let asked = AccessScope::new(no_domains, asked);
     let asked = asked.map_err(|e| Status::invalid_argument(format!("submitters: {e}")))?;
     let chosen = if asked.is_limited() { &asked } else { scope };
-    let names: Vec<String> = chosen.submitters().map(str::to_owned).collect();
+    // A role with limits never gets a submitter whose name only resembles one of its own.
+    let known: BTreeSet<String> = if scope.is_limited() {
+        scope.submitters().map(str::to_owned).collect()
+    } else {
+        let accounts = shards.iter().flat_map(|shard| &shard.accounts);
+        let holders = accounts.map(|held| AccountHolder::from_key(&held.holder));
+        holders
+            .filter_map(|holder| holder.submitter().map(str::to_owned))
+            .collect()
+    };
+    let names = respell(chosen.submitters(), &known);
     let is_own = |name: &String| scope.submitters().any(|own| own == name.as_str());
     if scope.is_limited() && (names.is_empty() || !names.iter().all(is_own)) {
         return Err(Status::permission_denied(format!(
@@ -22,6 +38,22 @@ pub(super) fn submitters(scope: &AccessScope, asked: Vec<String>) -> Result<Vec<
         )));
     }
     Ok(names)
+}
+
+/// Replaces each name by the `known` ones that differ from it only in letter case, if there are any.
+fn respell<'a>(names: impl Iterator<Item = &'a str>, known: &BTreeSet<String>) -> Vec<String> {
+    let mut spellings: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for name in known {
+        spellings.entry(fold(name)).or_default().push(name);
+    }
+    let mut respelled: BTreeSet<&str> = BTreeSet::new();
+    for name in names {
+        match spellings.get(&fold(name)) {
+            Some(found) => respelled.extend(found.iter().copied()),
+            None => respelled.extend([name]),
+        }
+    }
+    respelled.into_iter().map(str::to_owned).collect()
 }
 
 /// Completes `statement` with the sums of `shards`, or fails if one of them lacks the day.
@@ -138,10 +170,13 @@ mod tests {
         let check = |domains: &[&str], own: &[&str], asked: &[&str]| {
             let scope = AccessScope::new(domains, own).unwrap();
             let asked = asked.iter().map(ToString::to_string).collect();
-            let names = submitters(&scope, asked).map_err(|status| status.code());
+            let shards = [shard(State::Open, &["news", "Shop"])];
+            let names = submitters(&scope, asked, &shards).map_err(|status| status.code());
             names.map(|names| names.join(" "))
         };
         assert_eq!(check(&[], &[], &[]).unwrap(), "");
+        assert_eq!(check(&[], &[], &["News", "shop"]).unwrap(), "Shop news");
+        assert_eq!(check(&[], &["shop"], &["Shop"]).unwrap(), "shop");
         assert_eq!(check(&[], &[], &["b", "a", "b"]).unwrap(), "a b");
         assert_eq!(check(&["a.example"], &["a", "b"], &[]).unwrap(), "a b");
         assert_eq!(check(&[], &["a", "b"], &["b"]).unwrap(), "b");
