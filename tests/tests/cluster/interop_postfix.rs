@@ -93,12 +93,13 @@ async fn postfix_relays_in_and_receives_over_tls() -> Result<()> {
         ))
         .await?;
 
-    // Postfix to the cluster.
+    // Postfix to the cluster. It requires SMTPUTF8 for a subject that is not ASCII.
+    cluster.sink.script().offer(&["SMTPUTF8"]);
     let mut tokens = Vec::new();
-    for number in 0..5 {
+    for (number, subject) in ["a", "b", "c", "d", "Gr\u{fc}\u{df}e"].iter().enumerate() {
         let token = load::token();
         let message = format!(
-            "From: a@postfix.example\nTo: you@served.example\nSubject: {number}\nX-Ledger: {token}\n\n.\n..\nline {number}\n"
+            "From: a@postfix.example\nTo: you@served.example\nSubject: {subject}\nX-Ledger: {token}\n\n.\n..\nline {number}\n"
         );
         postfix.inject("a@postfix.example", "you@served.example", &message)?;
         tokens.push(token);

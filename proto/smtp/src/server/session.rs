@@ -602,8 +602,11 @@ impl ServerSession {
         lines.push("PIPELINING".into());
         lines.push(format!("SIZE {}", self.config.max_size));
         lines.push("8BITMIME".into());
+        // Postfix bounces mail that needs SMTPUTF8 without trying STARTTLS, unless the first reply
+        // offers it.
+        lines.push("SMTPUTF8".into());
         if self.tls.is_some() {
-            let more = ["SMTPUTF8", "DSN", "CHUNKING", "BINARYMIME", "REQUIRETLS"];
+            let more = ["DSN", "CHUNKING", "BINARYMIME", "REQUIRETLS"];
             lines.extend(more.map(String::from));
             lines.push("DELIVERBY".into());
             lines.push(format!("LIMITS RCPTMAX={}", self.config.max_recipients));

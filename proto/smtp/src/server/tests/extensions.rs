@@ -4,11 +4,23 @@ use super::*;
 const ENVELOPE: &str = "MAIL FROM:<a@b.example>\r\nRCPT TO:<c@d.example>\r\n";
 
 #[test]
-fn extensions_are_offered_inside_tls_only() {
+fn the_extensions_by_which_a_client_may_give_up_are_offered_before_tls_too() {
+    for listener in [Listener::Mx, Listener::Submission] {
+        for mut p in [Peer::new(listener), Peer::secure(listener)] {
+            let reply = p.send("EHLO x\r\n");
+            for line in ["250-SIZE ", "250-8BITMIME\r\n", "250-SMTPUTF8\r\n"] {
+                assert_eq!(reply.matches(line).count(), 1, "{reply}");
+            }
+        }
+    }
+}
+
+#[test]
+fn other_extensions_are_offered_inside_tls_only() {
     for listener in [Listener::Mx, Listener::Submission] {
         let clear = Peer::new(listener).send("EHLO x\r\n");
         let secure = Peer::secure(listener).send("EHLO x\r\n");
-        for keyword in ["SMTPUTF8", "DSN", "CHUNKING", "BINARYMIME", "REQUIRETLS"] {
+        for keyword in ["DSN", "CHUNKING", "BINARYMIME", "REQUIRETLS"] {
             let line = format!("250-{keyword}\r\n");
             assert!(
                 !clear.contains(keyword) && secure.contains(&line),
