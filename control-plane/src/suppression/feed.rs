@@ -14,7 +14,7 @@ use bytes::Bytes;
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::blocking;
 use sealane_state::events;
-use sealane_types::{GroupId, names_another_address};
+use sealane_types::GroupId;
 use sealane_wire::v1::{
     self, command::Op, command_reply::Result as Answer, event::Kind, suppression::Reason,
     suppression_op::Change,
@@ -187,7 +187,7 @@ fn entries(event: &v1::Event, policy: &PolicySnapshot) -> Vec<v1::FedSuppression
     };
     let (reason, text) = match (event.kind(), &event.reply) {
         (Kind::Complained, _) => (Reason::Complaint, event.reason.clone()),
-        (Kind::Bounced, Some(reply)) if !event.expired && reply.says_no_such_address() => {
+        (Kind::Bounced, Some(reply)) => {
             let code = (reply.code != 0).then(|| reply.code.to_string());
             let code = code.unwrap_or_default();
             (
@@ -198,7 +198,8 @@ fn entries(event: &v1::Event, policy: &PolicySnapshot) -> Vec<v1::FedSuppression
         _ => return Vec::new(),
     };
     let numbered = (0..).zip(&event.recipients);
-    let meant = numbered.filter(|(_, address)| !names_another_address(&text, address));
+    let meant = numbered
+        .filter(|(_, address)| reason == Reason::Complaint || event.says_no_such_address(address));
     let entry = |(recipient, address): (u32, &String)| {
         Some(v1::FedSuppression {
             position: Some(v1::FeedPosition {
@@ -258,6 +259,15 @@ mod tests {
             listed(&bounce("5.1.1", "<ann@b.example> unknown")),
             ["ann@b.example bounce 550 5.1.1 <ann@b.example> unknown"]
         );
+    }
+
+    #[test]
+    fn a_respelt_address_counts_unless_it_fits_two_recipients() {
+        let mut event = bounce("5.1.1", "<j??rg@b.example>: User unknown");
+        event.recipients.push("j\u{f6}rg@b.example".into());
+        assert_eq!(listed(&event).len(), 1);
+        event.recipients.push("j\u{fc}rg@b.example".into());
+        assert!(listed(&event).is_empty());
     }
 
     #[test]

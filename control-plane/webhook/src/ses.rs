@@ -4,7 +4,7 @@
 mod tests;
 
 use sealane_records::v1::{self, event::Kind};
-use sealane_types::{MessageId, names_another_address};
+use sealane_types::MessageId;
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -124,11 +124,8 @@ fn bounce(event: &v1::Event, id: &str) -> Value {
 
 /// Whether the reply says of every recipient of the event that it does not exist.
 fn has_no_such_address(event: &v1::Event) -> bool {
-    let Some(reply) = event.reply.as_ref().filter(|_| !event.expired) else {
-        return false;
-    };
-    let is_meant = |recipient: &String| !names_another_address(&reply.text, recipient);
-    reply.says_no_such_address() && event.recipients.iter().all(is_meant)
+    let is_unknown = |recipient: &String| event.says_no_such_address(recipient);
+    !event.recipients.is_empty() && event.recipients.iter().all(is_unknown)
 }
 
 fn complaint(event: &v1::Event, id: &str) -> Value {

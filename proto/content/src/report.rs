@@ -8,7 +8,7 @@ mod tests;
 
 use crate::mime::Entity;
 use sealane_message::{Event, Header, Scanner};
-use sealane_types::{EnhancedStatus, Mailbox, sanitize};
+use sealane_types::{EnhancedStatus, Mailbox, sanitize, without_recipient};
 use std::{borrow::Cow, iter};
 
 /// Maximum bytes of a body that are read. Only the header of the returned message matters, and the
@@ -116,11 +116,17 @@ impl Report {
     /// mailbox. Some servers give every failure of local delivery the status of an unknown user.
     fn note_contradiction(&mut self, explanation: &Entity<'_>) {
         let content = explanation.decoded().unwrap_or_default();
-        let content = String::from_utf8_lossy(&content).to_ascii_lowercase();
+        let content = String::from_utf8_lossy(&content);
+        // Only the report about a single recipient can count, so one pass over the text is enough.
+        let content = match self.failures.as_slice() {
+            [only] => without_recipient(&content, only.recipient.as_given()),
+            _ => content.to_ascii_lowercase(),
+        };
         let Some(words) = FULL_MAILBOX.iter().find(|words| content.contains(**words)) else {
             return;
         };
-        let remark = format!(" (the DSN also says \"{words}\")");
+        // In quotes, the words could be taken for the recipient's local part.
+        let remark = format!(" (the DSN also says: {words})");
         for failure in &mut self.failures {
             if failure.enhanced.starts_with("5.1.") {
                 failure.text.truncate(MAX_TEXT_BYTES - remark.len());

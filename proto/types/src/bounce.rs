@@ -4,6 +4,10 @@
 //! "no" costs one more bounce. Neither half of a reply is reliable alone. Servers send 5.1.1 for a
 //! full mailbox or a rate limit, and mobile carriers send a bare "550 User unknown" when the user's
 //! filter blocks the sender. The enhanced status and the text therefore have to agree.
+mod recipient;
+
+pub use recipient::{look_alike_in_replies, names_another_address, without_recipient};
+
 use crate::EnhancedStatus;
 
 /// Maximum bytes of a text that is judged. A stored reply has half as many.
@@ -85,15 +89,6 @@ pub fn says_no_such_address(code: u32, enhanced: &str, text: &str) -> bool {
     agrees && !has_any(OTHER_CAUSES)
 }
 
-/// Whether a reply names addresses, none of which is `recipient`. It is then about the sender, about
-/// another recipient of the same transaction, or about a mailbox to which the recipient forwards.
-pub fn names_another_address(text: &str, recipient: &str) -> bool {
-    let is_delimiter = |c: char| c.is_whitespace() || "<>()[],;:".contains(c);
-    let words = text.split(is_delimiter).filter(|word| word.contains('@'));
-    let mut named = words.map(|word| word.trim_matches(['.', '\'', '"']));
-    named.clone().next().is_some() && !named.any(|word| word.eq_ignore_ascii_case(recipient))
-}
-
 /// Returns the words of a reply in lower case. It leaves out addresses and URLs, whose parts could be
 /// taken for phrases.
 fn prose(text: &str) -> String {
@@ -151,19 +146,5 @@ mod tests {
         }
         let long = format!("550|5.1.1|User unknown {}", "x".repeat(MAX_TEXT_BYTES));
         assert!(!judge(&long));
-    }
-
-    #[test]
-    fn a_reply_that_names_only_other_addresses_is_not_about_the_recipient() {
-        for (text, expected) in [
-            ("User unknown", false),
-            ("<Ann@B.example>... User unknown", false),
-            ("no such user ann@b.example. Ask help@b.example", false),
-            ("<joann@b.example>: User unknown", true),
-            ("unknown user: bob@b.example", true),
-        ] {
-            let found = names_another_address(text, "ann@b.example");
-            assert_eq!(found, expected, "{text}");
-        }
     }
 }

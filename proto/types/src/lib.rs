@@ -21,7 +21,9 @@ mod tls;
 pub use access_scope::{AccessScope, ScopeError};
 pub use address::{AddressError, DomainName, Mailbox, ReversePath, displayable};
 pub use base_url::BaseUrl;
-pub use bounce::{names_another_address, says_no_such_address};
+pub use bounce::{
+    look_alike_in_replies, names_another_address, says_no_such_address, without_recipient,
+};
 pub use ids::{GroupId, IdError, MessageId, NodeId, ShardId};
 pub use message_id_field::message_id_field;
 pub use milter_address::MilterAddress;

@@ -63,6 +63,24 @@ fn a_dsn_whose_text_blames_a_full_mailbox_does_not_say_that_the_address_is_unkno
     }
 }
 
+/// Whether a failure says that its recipient does not exist.
+fn is_unknown(f: &Failure) -> bool {
+    let cause = without_recipient(&f.text, f.recipient.as_given());
+    says_no_such_address(f.code, &f.enhanced, &cause)
+}
+
+#[test]
+fn a_recipient_who_is_called_quota_is_told_from_a_full_mailbox() {
+    for (explanation, expected) in [
+        ("<quota@b.example>: unknown user: \"quota\"", true),
+        ("<quota@b.example>: over quota", false),
+    ] {
+        let dsn = report("delivery-status", &FAILED.replace("Ann@", "quota@"));
+        let found = read(&dsn.replace("Sorry.", explanation)).unwrap();
+        assert_eq!(is_unknown(&found.failures[0]), expected, "{explanation}");
+    }
+}
+
 #[test]
 fn a_feedback_report_yields_its_type() {
     let found = read(&report("feedback-report", "Feedback-Type: Abuse\n")).unwrap();
@@ -151,14 +169,15 @@ fn real_bounces_suppress_only_unknown_and_moved_addresses() {
         let found = read(&mail.replace('\n', "\r\n"));
         reports += usize::from(found.is_some());
         let mut failures = found.unwrap_or_default().failures;
-        failures.retain(|f| says_no_such_address(f.code, &f.enhanced, &f.text));
+        failures.retain(is_unknown);
         let is_of = |f: &Failure, row: &Labelled<'_>| {
             f.recipient.as_given().eq_ignore_ascii_case(row.recipient)
         };
         // A failure whose address has no label counts for every recipient of its mail.
         let has_unlabelled = failures.iter().any(|f| !rows.iter().any(|r| is_of(f, r)));
         for row in rows {
-            let by_reply = says_no_such_address(row.code, row.enhanced, row.text);
+            let cause = without_recipient(row.text, row.recipient);
+            let by_reply = says_no_such_address(row.code, row.enhanced, &cause);
             let by_dsn = has_unlabelled || failures.iter().any(|f| is_of(f, row));
             let count = counts.entry(row.reason).or_default();
             count[0] += 1;
