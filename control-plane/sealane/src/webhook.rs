@@ -1,7 +1,7 @@
 //! `sealane webhook`: the state of the webhooks, and test events.
 use crate::{
     Connection, Output,
-    connect::{Unreachable, call_error, missing_shards, report_gaps, report_unreached},
+    connect::{Unreachable, call_error, missing_shards, report_gaps},
     show::{date, now_ms, print, table},
 };
 use anyhow::ensure;
@@ -114,7 +114,7 @@ async fn test(cluster: &Cluster, name: &str, output: Output) -> anyhow::Result<(
     if replies.is_empty() {
         return Err(Unreachable::new(&unreached).into());
     }
-    report_unreached(&unreached);
+    let replies = results(replies, unreached);
     let row = |reply: &v1::TestWebhookReply| {
         let error = Some(&reply.failure).filter(|failure| !failure.is_empty());
         json!({ "node": reply.node, "delivered": error.is_none(), "error": error })
@@ -138,4 +138,16 @@ async fn test(cluster: &Cluster, name: &str, output: Output) -> anyhow::Result<(
         replies.len()
     );
     Ok(())
+}
+
+/// Returns a result for every node. One that was not reached has failed, and is named by its address.
+fn results(
+    mut replies: Vec<v1::TestWebhookReply>,
+    unreached: Vec<v1::UnreachedNode>,
+) -> Vec<v1::TestWebhookReply> {
+    replies.extend(unreached.into_iter().map(|node| v1::TestWebhookReply {
+        node: node.address,
+        failure: format!("the node was not reached: {}", node.cause),
+    }));
+    replies
 }

@@ -148,8 +148,13 @@ async fn no_event_is_lost_to_a_failing_endpoint_or_a_failover() -> Result<()> {
     ensure!(row["givenUp"] == 0 && row["expired"] == 0, "{row}");
 
     let before = endpoint.requests();
-    let test = cluster.admin_json(&["webhook", "test", "app"]).await?;
+    let mut command = cluster.layout.admin();
+    command.args(["webhook", "test", "app", "-o", "json"]);
+    let done = tokio::task::spawn_blocking(move || command.output()).await??;
+    ensure!(done.status.code() == Some(1), "a node is down: {done:?}");
+    let test: Value = serde_json::from_slice(&done.stdout)?;
     ensure!(test["nodes"][1]["delivered"] == true, "{test}");
+    ensure!(test["nodes"][2]["delivered"] == false, "{test}");
     ensure!(
         endpoint.requests() == before + 2,
         "one from each living node"
