@@ -71,6 +71,17 @@ def test_events_are_paged_newest_first_and_lead_to_their_message(console, admin,
     assert admin.driver.current_url.endswith(ids["bounced"])
 
 
+@pytest.mark.usefixtures("endpoint")
+def test_an_ordinary_address_of_an_event_stays_on_one_line(console, admin):
+    admin.open(f"{console.url}/events?to={GONE}")
+    lines = """
+    const range = document.createRange();
+    range.selectNodeContents(document.querySelector("[data-label=To] .clip"));
+    return range.getClientRects().length;
+    """
+    assert admin.driver.execute_script(lines) == 1
+
+
 def test_a_failing_webhook_shows_its_error_and_can_be_tested(console, admin, endpoint):
     admin.open(f"{console.url}/webhooks")
     wait.until("the failure", lambda: "Failing" in admin.text("tbody"))

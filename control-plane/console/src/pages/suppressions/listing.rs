@@ -60,6 +60,7 @@ impl Search {
 pub(super) struct Listing {
     rows: Vec<Row>,
     has_conditions: bool,
+    has_submitter: bool,
     summary: String,
     first_url: Option<String>,
     next_url: Option<String>,
@@ -92,6 +93,7 @@ impl Listing {
         Self {
             rows: page.entries.iter().map(row).collect(),
             has_conditions: search.has_conditions(),
+            has_submitter: !search.submitter.is_empty(),
             summary: format!("{}{place}", counted_addresses(page.entries.len() as u64)),
             first_url: (!search.page.is_empty()).then(|| search.url("")),
             next_url: (!next.is_empty()).then(|| search.url(next)),

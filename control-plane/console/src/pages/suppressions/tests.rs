@@ -56,6 +56,8 @@ fn an_empty_page_says_whether_there_may_be_more() {
     };
     assert!(html("", "").contains("No suppressed addresses"));
     assert!(html("", "submitter=shop").contains("No address matches"));
+    assert!(html("", "submitter=shop").contains("case-sensitive"));
+    assert!(!html("", "address=a@b.example").contains("case-sensitive"));
     assert!(html("", "page=THIS").contains("No further addresses"));
     let unfinished = html("NEXT", "reason=manual");
     assert!(unfinished.contains("Nothing so far") && unfinished.contains("page=NEXT"));

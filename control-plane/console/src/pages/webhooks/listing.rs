@@ -32,6 +32,7 @@ struct Row {
     backlog: Count,
     /// The age of the oldest event in the backlog, if there is one.
     oldest: Option<Age>,
+    lost: Count,
     /// How many events were lost, and how. Empty if none was.
     losses: String,
     failure: String,
@@ -74,6 +75,7 @@ fn row(status: &v1::WebhookStatus, now_ms: u64, is_complete: bool) -> Option<Row
         delivered: Count(totals.delivered),
         backlog: Count(state.backlog),
         oldest: (state.backlog > 0).then_some(Age(state.oldest_age_ms)),
+        lost: Count(totals.given_up + totals.overtaken),
         losses: losses(&totals),
         failed_at: Time::from_ms(totals.last_failure_ms).relative(),
         failure: totals.last_failure,

@@ -100,3 +100,14 @@ fn the_report_of_a_test_accounts_for_every_node() {
     let text = format!("{delivered} {failed} No result from d:1: refused.");
     assert_eq!(report("shop", &answers), (Tone::Bad, text));
 }
+
+#[test]
+fn the_number_of_lost_events_is_shown_even_if_it_is_zero() {
+    assert!(html(&overview(0, healthy())).contains("\"Lost\">0<"));
+    let totals = v1::WebhookTotals {
+        given_up: 2,
+        overtaken: 5,
+        ..healthy()
+    };
+    assert!(html(&overview(0, totals)).contains("\"Lost\">7<"));
+}
