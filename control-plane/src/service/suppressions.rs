@@ -12,7 +12,7 @@ use crate::{
 use prost::Message;
 use sealane_runtime::{blocking, grpc::Peer, identity::Role};
 use sealane_state::{TableError, history, reported, suppressions};
-use sealane_types::{GroupId, MessageId};
+use sealane_types::{GroupId, MessageId, displayable};
 use sealane_wire::{
     message_id,
     v1::{
@@ -56,6 +56,16 @@ fn check_count(count: usize) -> Result<(), Status> {
         return Err(Status::invalid_argument(why));
     }
     Ok(())
+}
+
+/// Returns a note as the `detail` of an entry. One that would be cut is refused.
+fn note(text: &str) -> Result<String, Status> {
+    let (bytes, max) = (displayable(text).len(), Suppression::MAX_DETAIL_BYTES);
+    if bytes > max {
+        let why = format!("the note has {bytes} bytes: shorten it to {max}");
+        return Err(Status::invalid_argument(why));
+    }
+    Ok(detail(text))
 }
 
 /// Returns an entry for each address, with only its submitter and its canonical address.
@@ -214,7 +224,7 @@ impl Suppressions for SuppressionsRpc {
         if r.reason() == Reason::Unspecified {
             return Err(Status::invalid_argument("reason: missing or unknown"));
         }
-        let (at_ms, note) = (self.groups.clock().wall_ms(), detail(&r.detail));
+        let (at_ms, note) = (self.groups.clock().wall_ms(), note(&r.detail)?);
         let mut entries = keys(&r.submitter, &r.addresses)?;
         for entry in &mut entries {
             (entry.reason, entry.at_ms) = (r.reason, at_ms);
@@ -318,5 +328,17 @@ impl Suppressions for SuppressionsRpc {
             Some(event) => self.record(id, event).await,
             None => Ok(Response::new(v1::EventRecorded::default())),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_is_kept_whole_or_refused() {
+        let longest = "\u{fc}".repeat(Suppression::MAX_DETAIL_BYTES / 2);
+        assert!(note(&longest).is_ok_and(|kept| kept == longest));
+        assert!(note(&format!("{longest}x")).is_err_and(|e| e.message().contains("251 bytes")));
     }
 }
