@@ -95,5 +95,5 @@ pub use size::{MAX_POLICY, MAX_REQUEST, MAX_RESPONSE_BYTES, check_size, extra_ti
 pub use snapshot::PolicySnapshot;
 pub use srs::{NotRewritten, complete_srs_secrets, has_srs};
 pub use warm_up::{day_limit, source_of};
-pub use webhook::{WebhookUrl, webhook_key, webhook_wants};
+pub use webhook::{WebhookUrl, unknown_submitters, webhook_key, webhook_wants};
 pub use yaml::{PolicyError, level_name, parse_yaml, readable, to_yaml};

@@ -24,7 +24,6 @@ fn about(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
     let mut out = match &document.kind {
         Some(Kind::Domain(d)) => domains::hints(d, policy),
         Some(Kind::Submitter(s)) => senders::hints(s, policy),
-        Some(Kind::Webhook(w)) => crate::webhook::hints(w, policy),
         _ => Vec::new(),
     };
     out.extend(directory::hints(document, policy));

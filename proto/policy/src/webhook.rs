@@ -12,7 +12,8 @@ pub use url::WebhookUrl;
 pub(crate) use yaml::YamlWebhook;
 
 use crate::{FieldError, PolicySnapshot, document::err};
-use sealane_records::v1::{self, event::Kind as EventKind};
+use sealane_records::v1::{self, document::Kind, event::Kind as EventKind};
+use std::collections::BTreeSet;
 
 /// Maximum length of a name, in bytes.
 const MAX_NAME_BYTES: usize = 64;
@@ -74,12 +75,28 @@ pub(crate) fn explain(policy: &PolicySnapshot, submitter: Option<&str>) -> Vec<S
     matching.map(|x| format!("Webhook/{}", x.name)).collect()
 }
 
-/// Returns a warning for each name in `submitters` that no Submitter has.
-pub(crate) fn hints(x: &v1::WebhookDocument, policy: &PolicySnapshot) -> Vec<String> {
-    // A file without any Submitter is probably only a part of the policy.
-    let is_unknown = |name: &&String| policy.has_submitters() && policy.senders(name).is_none();
-    let warn = |name: &String| format!("submitters: there is no Submitter {name:?}");
-    x.submitters.iter().filter(is_unknown).map(warn).collect()
+/// Returns a warning for each name in the `submitters` of a Webhook among `documents` that no
+/// Submitter has, neither there nor in `stored`.
+pub fn unknown_submitters(documents: &[v1::Document], stored: &[v1::Document]) -> Vec<String> {
+    let mut known = BTreeSet::new();
+    for document in documents.iter().chain(stored) {
+        if let Some(Kind::Submitter(submitter)) = &document.kind {
+            known.insert(submitter.name.as_str());
+        }
+    }
+    let mut warnings = Vec::new();
+    for document in documents {
+        if let Some(Kind::Webhook(x)) = &document.kind {
+            let unknown = x.submitters.iter().filter(|n| !known.contains(n.as_str()));
+            warnings.extend(unknown.map(|name| {
+                format!(
+                    "Webhook/{}: submitters: there is no Submitter {name:?}",
+                    x.name
+                )
+            }));
+        }
+    }
+    warnings
 }
 
 impl PolicySnapshot {

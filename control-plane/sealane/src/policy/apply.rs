@@ -4,7 +4,7 @@ use crate::{Connection, Output, connect::call_error};
 use anyhow::Context;
 use clap::Args;
 use sealane_admin_client::policy::{self, Draft};
-use sealane_policy::describe_change;
+use sealane_policy::{describe_change, unknown_submitters};
 use sealane_wire::v1;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
@@ -80,7 +80,12 @@ pub(super) async fn run(
         Some(file) => documents(connection, &read(file)?, file).await?,
         None => Vec::new(),
     };
-    let warnings = warnings(&documents);
+    let mut warnings = warnings(&documents);
+    // The file may be only a part of the policy.
+    if !unknown_submitters(&documents, &[]).is_empty() {
+        let stored = current(connection).await?.documents;
+        warnings.extend(unknown_submitters(&documents, &stored));
+    }
     let request = v1::PolicyApplyRequest {
         documents,
         expected_revision: args.expected_revision,

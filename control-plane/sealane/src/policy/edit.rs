@@ -22,7 +22,12 @@ pub(super) fn lint(file: &str, output: Output) -> anyhow::Result<()> {
         sealane_policy_check::check(document, &[], now_ms() / 1000)
             .map_err(|e| PolicyError::about(&text, file, n, &e))?;
     }
-    let hints = apply::warnings(&documents);
+    let mut hints = apply::warnings(&documents);
+    // A file without any Submitter is probably only a part of the policy.
+    let mut keys = documents.iter().map(sealane_policy::document_key);
+    if keys.any(|key| key.starts_with("Submitter/")) {
+        hints.extend(sealane_policy::unknown_submitters(&documents, &[]));
+    }
     if output == Output::Json {
         say!(
             "{}",

@@ -175,17 +175,19 @@ fn an_event_has_to_pass_both_filters() {
 }
 
 #[test]
-fn explain_names_the_webhooks_of_a_submitter_and_lint_a_misspelt_one() {
+fn explain_names_the_webhooks_of_a_submitter_and_a_misspelt_one_gets_a_warning() {
     let documents = parse(
         "kind: Submitter\nname: shop\nnetworks: [10.0.0.0/8]\nsenders: ['@a.example']\n---\n\
          kind: Webhook\nname: all\nurl: https://a.example\n---\n\
          kind: Webhook\nname: other\nurl: https://a.example\nsubmitters: [shob]\n",
     )
     .unwrap();
-    assert_eq!(
-        crate::hints(&documents).last().map(String::as_str),
-        Some("Webhook/other: submitters: there is no Submitter \"shob\"")
-    );
+    let warning = ["Webhook/other: submitters: there is no Submitter \"shob\""];
+    assert_eq!(crate::unknown_submitters(&documents, &[]), warning);
+    let alone =
+        parse("kind: Webhook\nname: other\nurl: https://a.example\nsubmitters: [shop, shob]\n")
+            .unwrap();
+    assert_eq!(crate::unknown_submitters(&alone, &documents), warning);
     let policy = PolicySnapshot::new(1, documents).unwrap();
     assert!(policy.reads_reports() && !PolicySnapshot::default().reads_reports());
     let question = Question {
