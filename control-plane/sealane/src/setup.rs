@@ -425,10 +425,23 @@ async fn apply_policy() -> anyhow::Result<()> {
     if status.await?.policy_revision > 0 {
         return Ok(());
     }
-    // The user's file comes first, so that a mistake in it leaves the cluster without a policy, and
-    // setup can be run again.
-    apply_file(POLICY)?;
-    apply_file(providers::POLICY)
+    // Both files make one change, so that any failure leaves the cluster without a policy, and setup
+    // can be run again.
+    let read = |file: &str| std::fs::read(file).with_context(|| file.to_owned());
+    let applying = async {
+        let request = v1::PolicyApplyRequest {
+            documents: providers::added_to(&read(POLICY)?, &read(providers::POLICY)?)?,
+            ..Default::default()
+        };
+        crate::policy::apply::send(&own, request).await
+    };
+    if let Err(error) = Box::pin(applying).await {
+        bail!(
+            "{error:#}\nCorrect {POLICY} or {}, then run this command again",
+            providers::POLICY
+        );
+    }
+    Ok(())
 }
 
 /// Runs `sealane policy apply` as a subprocess, exactly as an administrator would.
