@@ -12,7 +12,7 @@ mod withdraw;
 
 pub(crate) use issue::IssueError;
 pub(crate) use user::user_chain;
-pub(crate) use withdraw::{withdraw, withdraw_console};
+pub(crate) use withdraw::{has_console_identity, withdraw, withdraw_console};
 
 use crate::{context::Context, failure::Failure};
 use draft::Draft;

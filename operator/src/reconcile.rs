@@ -126,9 +126,10 @@ async fn reconcile_cluster(
     let (certificates, unwritten) =
         certificates::ensure(context, cluster, valid, secrets, plan.ordinals).await?;
     let another = seen.observed.is_foreign_cluster();
+    let is_idle = halted.is_some() || paused || another;
     let changed = match unwritten {
         Some(failure) => Err(failure),
-        None if halted.is_some() || paused || another => Ok(seen.observed.relays.clone()),
+        None if is_idle => Ok(seen.observed.relays.clone()),
         None => Box::pin(change(context, cluster, valid, &seen, &mut plan)).await,
     };
     let (relays, mut failed) = match changed {
@@ -144,6 +145,8 @@ async fn reconcile_cluster(
             (seen.observed.relays.clone(), Some(failure))
         }
     };
+    let console_identity = cluster.spec.console.is_some()
+        || (certificates::has_console_identity(cluster) && (is_idle || failed.is_some()));
     if let Some(why) = halted {
         plan.halt(why);
     }
@@ -183,6 +186,7 @@ async fn reconcile_cluster(
             replies: seen.replies.as_ref(),
             policy: &policy,
         },
+        console_identity,
     )
     .await;
     match failed {
@@ -207,7 +211,7 @@ async fn change(
     kinds.extend(backups::in_use(cluster).then(build::cron_job_api));
     backups::withdraw_identity(context, cluster, valid).await?;
     let applied = apply::apply(context, valid, &children, kinds).await?;
-    certificates::withdraw_console(context, valid).await?;
+    certificates::withdraw_console(context, cluster, valid).await?;
     let (set, relays) = observe::workloads(&applied)?;
     plan.after_applying(seen.observed.stateful_set.as_ref(), set.as_ref());
     act::grow(context, cluster, plan).await;
@@ -220,8 +224,10 @@ async fn update_status(
     context: &Context,
     cluster: &RelayCluster,
     seen: &StatusInput<'_>,
+    console_identity: bool,
 ) -> Result<(), Failure> {
     let mut new = status::of_cluster(cluster, seen);
+    new.console_identity = console_identity;
     backups::report(context, cluster, seen.valid.names(), &mut new).await;
     // The nodes were queried before this pass applied the policy, so their revision may be
     // outdated.

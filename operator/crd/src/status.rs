@@ -55,6 +55,10 @@ pub struct RelayClusterStatus {
     /// summarizes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
+    /// Whether the console has an identity. It stays true after spec.console is removed, until the
+    /// operator has emptied the identity's Secrets.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub console_identity: bool,
     /// The revision of the policy that is in effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy_revision: Option<u64>,

@@ -5,17 +5,23 @@
 use crate::{context::Context, events::CONTROLLER, failure::Failure};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt, api::PostParams};
-use sealane_crd::Issuer;
+use sealane_crd::{Issuer, RelayCluster};
 use sealane_plan::{ValidCluster, names};
 
-/// Withdraws the console's identity if the spec has no console. Its key is as valuable as an
+/// Whether the status records a console's identity that has not been withdrawn.
+pub(crate) fn has_console_identity(cluster: &RelayCluster) -> bool {
+    cluster.status.as_ref().is_some_and(|s| s.console_identity)
+}
+
+/// Withdraws the console's identity after it was removed from the spec. Its key is as valuable as an
 /// administrator's, so cert-manager's copy is emptied too. Call this after the Certificate has been
 /// deleted, or cert-manager would issue another.
 pub(crate) async fn withdraw_console(
     context: &Context,
+    cluster: &RelayCluster,
     valid: &ValidCluster,
 ) -> Result<(), Failure> {
-    if valid.spec().console.is_some() {
+    if valid.spec().console.is_some() || !has_console_identity(cluster) {
         return Ok(());
     }
     let n = valid.names();

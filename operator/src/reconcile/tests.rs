@@ -472,3 +472,24 @@ async fn a_cluster_without_a_volume_key_stays_unchanged_until_it_is_given_one() 
             .contains("mail-volume-key")
     );
 }
+
+#[tokio::test]
+async fn the_identity_of_a_console_is_withdrawn_only_if_there_was_one() {
+    const SECRET: &str = "/api/v1/namespaces/ns/secrets/mail-console-identity";
+    let api = FakeApi::new();
+    put(&api, &spec());
+    let secret = json!({
+        "apiVersion": "v1", "kind": "Secret", "data": {"tls.key": "a2V5"},
+        "metadata": {"name": "mail-console-identity", "labels": {(sealane_plan::names::CLUSTER_LABEL): "mail"}},
+    });
+    api.put(SECRET, secret);
+    let context = context(&api);
+    once(&api, &context).await;
+    assert!(api.get(SECRET).unwrap()["data"].is_object());
+
+    let mut cluster = api.get(CLUSTER).unwrap();
+    cluster["status"]["consoleIdentity"] = true.into();
+    api.put(CLUSTER, cluster);
+    once(&api, &context).await;
+    assert!(api.get(SECRET).unwrap()["data"].is_null());
+}

@@ -82,6 +82,7 @@ pub(crate) fn of_cluster(cluster: &RelayCluster, s: &StatusInput<'_>) -> RelayCl
         queue: s.replies.map_or(old.queue, |a| Some(queue(a))),
         // `backups::report` fills this in.
         backup: None,
+        console_identity: old.console_identity,
         policy_revision: s.replies.map(|a| a.policy_revision).or(old.policy_revision),
         step: step(s.plan),
         version: if all_run {
