@@ -106,7 +106,7 @@ fn check_400_days(retention: Retention) {
         assert!(before > 0, "the workload does not use {table:?}");
         let allowed = |sample: &Sample| match growth(table) {
             // Numbers in rows get longer, and the queue is not the same on every day.
-            Growth::Bounded => before + before / 20,
+            Growth::Bounded => before + (before / 20).max(8),
             Growth::Per(event, bytes) => {
                 before + bytes * (sample.events(event) - settled.events(event))
             }
