@@ -34,6 +34,7 @@ pub(crate) enum MessageCommand {
     /// Remove the records of the finished and refused mail from or to an address.
     ///
     /// This cannot be undone, and no proof of delivery can be made for these messages afterwards.
+    /// Its events are erased too, and it leaves all suppression lists, so that it gets mail again.
     /// The audit trail says who removed how many records, but does not name the address. Queued
     /// mail, the hashes in the trace log, backups and log files are not changed.
     Forget(forget::ForgetArgs),
