@@ -1,4 +1,5 @@
-//! Prometheus metrics of a control-plane node. Labels come from closed sets only.
+//! Prometheus metrics of a control-plane node. Labels come from closed sets, or are the names of
+//! policy documents.
 mod submitters;
 mod webhooks;
 
