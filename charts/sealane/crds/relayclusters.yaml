@@ -1644,7 +1644,7 @@ spec:
                     description: The SMTP listeners to enable. At least one is required.
                     properties:
                       https:
-                        description: "Port 443: the MTA-STS policies of the served domains, ACME challenges, and the pick-up pages of config.pickup.url. Off unless it is set."
+                        description: "Port 443: the HTTP API for Submitters with apiKeys, the MTA-STS policies of the served domains, ACME challenges, and the pick-up pages of config.pickup.url. Off unless it is set."
                         type: boolean
                       mx:
                         default: true
@@ -2080,6 +2080,11 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              consoleIdentity:
+                description: >-
+                  Whether the console has an identity. It stays true after spec.console is
+                  removed, until the operator has emptied the identity's Secrets.
+                type: boolean
               founded:
                 default: false
                 description: >-
