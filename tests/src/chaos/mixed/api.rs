@@ -106,6 +106,8 @@ pub async fn run(plan: &Plan) -> Result<()> {
     Box::pin(peers.judge(&run.cluster, first_day, &requests)).await?;
     let compared = replicas::compare(&mut run.cluster).await?;
     println!("{compared} pairs of replicas were at the same position, and had the same rows");
+    // The follower must stop before the cluster's folder is removed.
+    drop(peers);
     run.cluster.pass()
 }
 
