@@ -51,6 +51,15 @@ fn named<'a>(spans: &'a [Span], name: &str) -> Vec<&'a Span> {
     spans.iter().filter(|span| span.name == name).collect()
 }
 
+/// Counts the delivery attempts of a message. After a failover, a relay may get no connection slot
+/// in time and give its lease back, which has a span too but is no attempt.
+fn attempts(spans: &[Span], id: &str) -> usize {
+    let has = |span: &Span, key, value| span.attributes.get(key).is_some_and(|v| v == value);
+    let mut attempts = named(spans, "delivery.attempt");
+    attempts.retain(|span| has(span, "message_id", id) && !has(span, "outcome", "given back"));
+    attempts.len()
+}
+
 /// Returns whether the spans form one tree, with at least `attempts` delivery attempts and recorded
 /// results.
 fn connected(spans: &[Span], attempts: usize) -> bool {
@@ -168,14 +177,14 @@ async fn an_ended_message_is_known_by_its_message_id_with_every_attempt() -> Res
         ensure!(log.contains(&line), "no {line:?} in {log}");
     }
 
-    // The message's trace holds both of its attempts, and the attempt for its bounce.
-    let whole = |spans: &[Span]| connected(spans, 3);
+    // The message's trace holds both of its attempts, the attempt for its bounce, and the result that
+    // the new leader recorded. Each process exports its spans at a time of its own.
+    let whole = |spans: &[Span]| {
+        let records = named(spans, "queue.record");
+        let by_successor = records.iter().any(|span| span.instance != killed);
+        connected(spans, 3) && attempts(spans, id) >= 2 && by_successor
+    };
     let spans = collector.trace_with(TIMEOUT * 2, whole).await?;
-    let mut attempts = named(&spans, "delivery.attempt");
-    attempts.retain(|span| span.attributes.get("message_id").is_some_and(|of| of == id));
-    ensure!(attempts.len() == 2, "{}", tree(&spans));
-    let records = named(&spans, "queue.record");
-    let by_successor = records.iter().any(|span| span.instance != killed);
-    ensure!(by_successor, "only {killed} in\n{}", tree(&spans));
+    ensure!(attempts(&spans, id) == 2, "{}", tree(&spans));
     cluster.pass()
 }
