@@ -1,6 +1,9 @@
 //! An in-memory cache of the bodies that this relay has just accepted, so that it can deliver them
 //! without fetching them from the queue.
-use crate::budget::{BodyBudget, Reservation};
+use crate::{
+    budget::{BodyBudget, Reservation},
+    delivery::EarlySignatures,
+};
 use bytes::Bytes;
 use prometheus_client::metrics::gauge::Gauge;
 use sealane_types::MessageId;
@@ -31,6 +34,8 @@ pub(crate) struct Collected {
     /// The pieces so far, or `None` if collection was abandoned.
     pieces: Option<Vec<Bytes>>,
     reservation: Option<Reservation>,
+    /// The DKIM signatures of the whole body, if they were made at acceptance.
+    pub(crate) signatures: Option<Arc<EarlySignatures>>,
 }
 
 impl Collected {
@@ -58,9 +63,16 @@ impl Collected {
     }
 }
 
+#[derive(Debug)]
+struct CachedBody {
+    pieces: Arc<[Bytes]>,
+    reservation: Arc<Reservation>,
+    signatures: Option<Arc<EarlySignatures>>,
+}
+
 #[derive(Debug, Default)]
 struct Bodies {
-    by_id: HashMap<MessageId, (Arc<[Bytes]>, Arc<Reservation>)>,
+    by_id: HashMap<MessageId, CachedBody>,
     /// The ids in insertion order, for eviction. Some may already have been removed from `by_id`.
     order: VecDeque<(Instant, MessageId)>,
 }
@@ -114,6 +126,7 @@ impl BodyCache {
             kept: self.clone(),
             pieces: Some(Vec::new()),
             reservation: None,
+            signatures: None,
         }
     }
 
@@ -125,15 +138,25 @@ impl BodyCache {
         };
         let mut bodies = self.lock();
         bodies.order.push_back((Instant::now(), id));
-        bodies
-            .by_id
-            .insert(id, (pieces.into(), Arc::new(reservation)));
+        let cached = CachedBody {
+            pieces: pieces.into(),
+            reservation: Arc::new(reservation),
+            signatures: body.signatures.take(),
+        };
+        bodies.by_id.insert(id, cached);
     }
 
     /// Returns a cached body with its memory reservation. The memory stays reserved until the
     /// result is dropped.
     pub(crate) fn get(&self, id: MessageId) -> Option<(Arc<[Bytes]>, Arc<Reservation>)> {
-        self.lock().by_id.get(&id).cloned()
+        let bodies = self.lock();
+        let body = bodies.by_id.get(&id)?;
+        Some((body.pieces.clone(), body.reservation.clone()))
+    }
+
+    /// Returns the DKIM signatures that are cached with a body.
+    pub(crate) fn signatures(&self, id: MessageId) -> Option<Arc<EarlySignatures>> {
+        self.lock().by_id.get(&id)?.signatures.clone()
     }
 
     /// Removes a body that is no longer needed.

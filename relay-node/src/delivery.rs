@@ -73,3 +73,4 @@ pub use queue_control::QueueControl;
 pub(crate) use result::HopFailure;
 pub use result::{DeliveryResult, RecipientOutcome};
 pub use run::{DeliveryContext, run};
+pub(crate) use signing::{EarlySignatures, EarlySigner, SigningJob};

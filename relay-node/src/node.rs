@@ -6,7 +6,7 @@ use crate::{
     certified::{self, Certifier},
     config::{Certificates, RelayNodeConfig},
     crl_answers,
-    delivery::{self, CalloutClient, DeliveryContext, DeliveryMetrics},
+    delivery::{self, CalloutClient, DeliveryContext, DeliveryMetrics, EarlySigner},
     ingress::{self, Api, HttpsServer, IngressContext},
     metrics::IngressMetrics,
     pickup::{self, Pickups},
@@ -230,6 +230,7 @@ async fn serve(
         kept: kept.clone(),
         reports: inbox,
         requests: request_inbox,
+        signer: Arc::new(EarlySigner::new(policy.clone())),
     };
     let (call_outs, asked) = CalloutClient::new();
     let delivery = DeliveryContext {

@@ -1,6 +1,7 @@
 //! Transactions without a transport. The queue is a mock that only reports mail as durable.
 mod authors;
 mod certified;
+mod dkim;
 pub(crate) mod fake_queue;
 mod flow;
 mod hooks;
@@ -16,7 +17,7 @@ mod trace;
 use super::{Acceptor, Client, Handover, Transaction};
 use crate::{
     body_cache::BodyCache, config::RelayNodeConfig, crl_answers::RequestInbox,
-    metrics::IngressMetrics, tls_reports::Inbox,
+    delivery::EarlySigner, metrics::IngressMetrics, tls_reports::Inbox,
 };
 use bytes::Bytes;
 use fake_queue::{FakeQueue, StoredMessage};
@@ -141,6 +142,7 @@ impl Fixture {
             kept: BodyCache::new(1 << 20),
             reports: Inbox::new(policy.clone()).0,
             requests: RequestInbox::new(policy.clone()).0,
+            signer: Arc::new(EarlySigner::new(policy.clone())),
         };
         let metrics = IngressMetrics::register(&mut Registry::default());
         let acceptor = Acceptor::new(&config(), submit, handover, policy, metrics, never);

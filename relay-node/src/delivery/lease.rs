@@ -1,4 +1,5 @@
 //! A lease from the control plane, validated and converted from its wire form.
+use super::EarlySignatures;
 use crate::protection::RewrittenContent;
 use sealane_types::{
     DomainName, MAX_RECIPIENTS, Mailbox, MessageId, Notify, Returned, ReversePath, TraceContext,
@@ -71,6 +72,8 @@ pub struct Lease {
     pub(crate) relay_trace: Option<v1::RelayTrace>,
     /// The signed, encrypted or decrypted content that is sent instead of the queue's copy.
     pub(crate) made: Option<Arc<RewrittenContent>>,
+    /// The DKIM signatures that this relay made when it accepted the message.
+    pub(crate) early_signatures: Option<Arc<EarlySignatures>>,
     /// The routes, copies and author that Flow rules chose. `None` if they chose none.
     pub(crate) flow: Option<Arc<v1::FlowDelivery>>,
     /// The recipients of the message that get an SRS address as their sender.
@@ -145,6 +148,7 @@ impl Lease {
             own: false,
             relay_trace: None,
             made: None,
+            early_signatures: None,
             flow: None,
             srs: Vec::new(),
             srs_sender: None,
@@ -238,6 +242,7 @@ impl TryFrom<v1::Lease> for Lease {
             own: l.own,
             relay_trace: l.relay_trace,
             made: None,
+            early_signatures: None,
             flow: l.flow.map(Arc::from),
             srs: l.srs,
             srs_sender: None,

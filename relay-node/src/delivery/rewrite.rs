@@ -23,6 +23,12 @@ const MAX_LINE_BYTES: usize = 998;
 /// The rewritten message, and for each recipient number a description of what was done.
 type Rewrite = (Vec<u8>, Vec<(u32, String)>);
 
+/// Returns whether the policy may have the content signed or encrypted for the sender's domain.
+pub(super) fn may_be_rewritten(lease: &Lease, policy: &PolicySnapshot) -> bool {
+    let (sender, submitter) = (&lease.reverse_path, &lease.submitter);
+    OutboundMessage::new(policy, sender, submitter, addressees(lease)).is_some()
+}
+
 impl<C: ControlPlane> DeliveryEngine<C> {
     /// Returns a copy of the lease with signed, encrypted or decrypted content, or `None` if the
     /// queue's copy is to be sent. This runs before a connection is taken, so that none is kept

@@ -120,7 +120,7 @@ pub async fn run(context: DeliveryContext, shutdown: CancellationToken) {
             }
             () = engine.pool.woken() => spawn_quits(&engine, engine.idle_over(), &mut closing),
             work = client.lease() => match work {
-                Some(work) => start(&engine, work, &mut attempts),
+                Some(work) => start(&engine, work, &context.kept, &mut attempts),
                 None => break,
             },
         }
@@ -148,14 +148,20 @@ fn spawn_quits(
     }
 }
 
-fn start(engine: &Arc<DeliveryEngine<QueueControl>>, work: LeasedWork, attempts: &mut JoinSet<()>) {
+fn start(
+    engine: &Arc<DeliveryEngine<QueueControl>>,
+    work: LeasedWork,
+    kept: &BodyCache,
+    attempts: &mut JoinSet<()>,
+) {
     let reference = v1::LeaseRef {
         id: work.lease.id.clone(),
         epoch: work.lease.epoch,
         until_ms: 0,
     };
     match Lease::try_from(work.lease) {
-        Ok(lease) => {
+        Ok(mut lease) => {
+            lease.early_signatures = kept.signatures(lease.key.id);
             let clock = LeaseClock::new(work.received, lease.length);
             let engine = Arc::clone(engine);
             attempts.spawn(async move { Box::pin(engine.deliver(lease, clock)).await });

@@ -1,4 +1,9 @@
 //! DKIM signing of submissions and of mail that the cluster generates.
+mod allowance;
+mod early;
+
+pub(crate) use early::{EarlySignatures, EarlySigner, SigningJob};
+
 use super::{
     ControlPlane, Lease,
     converse::{Content, Ending},
@@ -58,6 +63,11 @@ impl Signing {
         content: &Content<'_, C>,
         policy: &PolicySnapshot,
     ) -> Result<Result<Bytes, UnsignedCause>, Ending> {
+        let is_as_stored = content.plan.is_none() && lease.made.is_none();
+        let early = lease.early_signatures.as_ref().filter(|_| is_as_stored);
+        if let Some(fields) = early.and_then(|early| early.reuse(self, lease, policy)) {
+            return Ok(Ok(fields));
+        }
         let is_binary = lease.binary && content.plan.is_none();
         let choose = |authors| match self.choose_signers(lease, authors, policy) {
             // Only text can be signed (RFC 6376 section 5.3).

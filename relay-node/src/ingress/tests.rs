@@ -35,6 +35,7 @@ use crate::{
         SessionLimits,
     },
     crl_answers::{RequestInbox, Requests},
+    delivery::EarlySigner,
     metrics::IngressMetrics,
     resolve::{Resolver, ResolverOptions},
     tls_reports::{Arrived, Inbox},
@@ -262,6 +263,7 @@ impl Relay {
             kept: BodyCache::new(1 << 20),
             reports: inbox,
             requests: request_inbox,
+            signer: Arc::new(EarlySigner::new(policy.clone())),
         };
         submit.led_shard(Instant::now() + TIMEOUT).await.unwrap();
         let mut changes = submit.changes();

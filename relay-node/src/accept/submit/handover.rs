@@ -3,10 +3,13 @@
 use crate::{
     body_cache::{BodyCache, Collected},
     crl_answers::RequestInbox,
+    delivery::{EarlySigner, SigningJob},
     tls_reports::Inbox,
 };
+use bytes::Bytes;
 use sealane_client::{Content, DeliverClient, Durable, Submission};
 use sealane_wire::v1;
+use std::sync::Arc;
 
 /// The shortcut from acceptance to delivery. Nothing is lost if it fails: the lease expires, and
 /// the queue has the body.
@@ -16,6 +19,7 @@ pub struct Handover {
     pub(crate) kept: BodyCache,
     pub(crate) reports: Inbox,
     pub(crate) requests: RequestInbox,
+    pub(crate) signer: Arc<EarlySigner>,
 }
 
 impl Handover {
@@ -24,6 +28,20 @@ impl Handover {
         !self.deliver.is_paused()
             && submission.entry.hold.is_empty()
             && submission.envelope.destination().is_some()
+    }
+
+    /// Returns the work of signing `content` with DKIM, if this relay expects to deliver it.
+    pub(crate) fn signing_job(
+        &self,
+        submission: &Submission,
+        content: &Bytes,
+    ) -> Option<Box<SigningJob>> {
+        if !submission.lease || submission.envelope.release_at_ms > 0 {
+            return None;
+        }
+        let submitter = &submission.entry.submitter;
+        self.signer
+            .prepare(submitter, content, || expected_lease(submission))
     }
 
     /// Handles a message that has become durable: caches its body for a while and, if this relay
@@ -44,50 +62,60 @@ impl Handover {
         let Some(grant) = durable.grant() else {
             return;
         };
-        let envelope = &submission.envelope;
-        let Some(destination) = envelope.destination() else {
+        let Some(lease) = expected_lease(submission) else {
             return;
         };
-        let recipients = envelope.recipients.iter().zip(0..);
         let lease = v1::Lease {
             id: durable.id().as_bytes().to_vec().into(),
             epoch: grant.epoch,
             lease_ms: u64::try_from(grant.length.as_millis()).unwrap_or(u64::MAX),
-            destination,
-            reverse_path: envelope.reverse_path.clone(),
-            body_type: envelope.body_type,
-            envid: envelope.envid.clone(),
-            recipients: recipients
-                .map(|(r, n)| v1::LeasedRecipient {
-                    recipient: n,
-                    mailbox: r.mailbox.clone(),
-                    attempts: 0,
-                    orcpt: r.orcpt.clone(),
-                    notify: r.notify,
-                    awaits_pickup: false,
-                })
-                .collect(),
-            size: submission.size,
-            trace: Some(submission.trace.clone().into()),
-            accepted_at_ms: submission.entry.accepted_at_ms,
-            since_ms: 0,
-            long_lines: envelope.long_lines,
-            require_tls: envelope.require_tls,
-            tls_optional: envelope.tls_optional,
-            smtputf8: envelope.smtputf8,
-            dsn_return: envelope.dsn_return,
-            binary: envelope.binary,
-            deliver_by: envelope.deliver_by,
-            priority: envelope.priority,
-            priority_in_header: envelope.priority_in_header,
-            needs_signature: envelope.needs_signature,
-            submitter: submission.entry.submitter.clone(),
-            certified: envelope.certified,
-            flow: envelope.flow.clone(),
-            srs: envelope.srs.clone(),
-            relay_trace: submission.entry.relay_trace.clone(),
-            ..Default::default()
+            ..lease
         };
         self.deliver.granted(lease, grant.node, grant.since);
     }
+}
+
+/// Returns the lease on all recipients of a message, without an epoch or a length. Returns `None` if
+/// they have different destinations.
+fn expected_lease(submission: &Submission) -> Option<v1::Lease> {
+    let envelope = &submission.envelope;
+    let destination = envelope.destination()?;
+    let recipients = envelope.recipients.iter().zip(0..);
+    Some(v1::Lease {
+        id: submission.id.as_bytes().to_vec().into(),
+        destination,
+        reverse_path: envelope.reverse_path.clone(),
+        body_type: envelope.body_type,
+        envid: envelope.envid.clone(),
+        recipients: recipients
+            .map(|(r, n)| v1::LeasedRecipient {
+                recipient: n,
+                mailbox: r.mailbox.clone(),
+                attempts: 0,
+                orcpt: r.orcpt.clone(),
+                notify: r.notify,
+                awaits_pickup: false,
+            })
+            .collect(),
+        size: submission.size,
+        trace: Some(submission.trace.clone().into()),
+        accepted_at_ms: submission.entry.accepted_at_ms,
+        since_ms: 0,
+        long_lines: envelope.long_lines,
+        require_tls: envelope.require_tls,
+        tls_optional: envelope.tls_optional,
+        smtputf8: envelope.smtputf8,
+        dsn_return: envelope.dsn_return,
+        binary: envelope.binary,
+        deliver_by: envelope.deliver_by,
+        priority: envelope.priority,
+        priority_in_header: envelope.priority_in_header,
+        needs_signature: envelope.needs_signature,
+        submitter: submission.entry.submitter.clone(),
+        certified: envelope.certified,
+        flow: envelope.flow.clone(),
+        srs: envelope.srs.clone(),
+        relay_trace: submission.entry.relay_trace.clone(),
+        ..Default::default()
+    })
 }

@@ -320,6 +320,7 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
         own: false,
         relay_trace: None,
         made: None,
+        early_signatures: None,
         flow: None,
         srs: Vec::new(),
         srs_sender: None,

@@ -6,9 +6,11 @@ use super::{
     fake_server::{FakeServer, Script, StartTls},
     valid,
 };
-use crate::delivery::{Lease, OutcomeKind, metrics::UnsignedCause};
+use crate::delivery::{EarlySigner, Lease, OutcomeKind, metrics::UnsignedCause};
 use sealane_dkim::{Algorithm, Key, Reader, Signer};
+use sealane_policy::PolicySnapshot;
 use sealane_wire::v1::{self, document::Kind};
+use std::{sync::Arc, time::Duration};
 
 const ANN: &str = "From: Ann <ann@origin.example>\r\nSubject: x\r\n\r\n";
 
@@ -119,7 +121,7 @@ async fn the_domain_that_a_flow_rule_wrote_into_from_signs_for_any_submitter() {
     for (author, is_signed) in [("ann@origin.example", true), ("ann@b.example", false)] {
         let rewritten = |lease: &mut Lease| {
             lease.submitter = "cron".into();
-            lease.flow = Some(std::sync::Arc::new(v1::FlowDelivery {
+            lease.flow = Some(Arc::new(v1::FlowDelivery {
                 author: author.into(),
                 ..Default::default()
             }));
@@ -164,6 +166,86 @@ async fn nobody_gets_a_signature_for_a_domain_that_is_not_his() {
     }
     let own = sent(ANN, |lease| lease.own = true, &["8BITMIME"]).await;
     assert!(own.starts_with("DKIM-Signature:"));
+}
+
+/// Signs a message at acceptance under this policy `revision`, and delivers it after `age` under
+/// revision 1. The early signature has the selector `early`. Returns the selector that arrives.
+async fn selector_sent(
+    revision: u64,
+    age: Duration,
+    submitter: &str,
+    secure: &'static [&'static str],
+) -> Option<String> {
+    let pem = Key::generate(Algorithm::Ed25519).unwrap().to_pem().unwrap();
+    let content: &'static [u8] = format!("{ANN}für dich\r\n").into_bytes().leak();
+    let mut message = Lease {
+        submitter: "app".into(),
+        eight_bit: true,
+        size: content.len() as u64,
+        ..lease(&[BOB])
+    };
+    let mut documents = policy(&pem);
+    if let Some(Kind::DkimKey(document)) = &mut documents[0].kind {
+        document.keys[0].selector = "early".into();
+    }
+    let set = v1::PolicySet {
+        revision,
+        documents,
+    };
+    let at_acceptance = PolicySnapshot::from_wire(&set).unwrap();
+    let signer = EarlySigner::new(tokio::sync::watch::channel(None).1);
+    let job = signer.job(message.clone(), content.into(), &at_acceptance);
+    message.early_signatures = job.unwrap().start().await.unwrap().finish().await;
+    assert!(message.early_signatures.is_some());
+    message.submitter = submitter.into();
+    tokio::time::pause();
+    tokio::time::advance(age).await;
+    tokio::time::resume();
+
+    let (authority, certificate) = valid();
+    let server = FakeServer::start(Script {
+        secure,
+        ..Script::good(StartTls::Good(certificate))
+    })
+    .await;
+    let setup = Setup {
+        body: pieces(vec![content]),
+        documents: policy(&pem),
+        ..Setup::route_to(server.address, &authority.roots)
+    };
+    let outcomes = Box::pin(setup.build().deliver(message)).await;
+    assert_eq!(outcomes[0].kind, OutcomeKind::Delivered, "{outcomes:?}");
+    let sent = server.seen(|s| String::from_utf8(s.contents[0].clone()).unwrap());
+    let (selector, _) = sent.split_once("; s=")?.1.split_once(';')?;
+    let mut reader = Reader::default();
+    reader.push(&sent.as_bytes()[sent.find("\r\nFrom:").unwrap() + 2..sent.len() - 3]);
+    let (time, _) = sent.split_once("\tt=").unwrap().1.split_once(';').unwrap();
+    let der = sealane_runtime::pem::private_key(pem.as_bytes()).unwrap();
+    let signer = Signer {
+        domain: "origin.example".into(),
+        selector: selector.into(),
+        key: Key::from_der(der.secret_der()).unwrap(),
+    };
+    let again = signer.sign(&reader.finish().unwrap(), time.parse().unwrap());
+    assert!(sent.starts_with(&again.unwrap()), "{sent}");
+    Some(selector.to_owned())
+}
+
+#[tokio::test]
+async fn an_early_signature_is_sent_only_if_delivery_would_make_an_equivalent_one() {
+    const EIGHT_BIT: &[&str] = &["8BITMIME"];
+    const SEVEN_BIT: &[&str] = &["SIZE"];
+    for (case, revision, seconds, submitter, secure, expected) in [
+        ("unchanged", 1, 0, "app", EIGHT_BIT, Some("early")),
+        ("other policy", 2, 0, "app", EIGHT_BIT, Some("s1")),
+        ("too old", 1, 301, "app", EIGHT_BIT, Some("s1")),
+        ("re-encoded", 1, 0, "app", SEVEN_BIT, Some("s1")),
+        ("not allowed", 1, 0, "eve", EIGHT_BIT, None),
+    ] {
+        let age = Duration::from_secs(seconds);
+        let sent = Box::pin(selector_sent(revision, age, submitter, secure)).await;
+        assert_eq!(sent.as_deref(), expected, "{case}");
+    }
 }
 
 const CAUSES: [UnsignedCause; 7] = [
