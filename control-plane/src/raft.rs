@@ -22,6 +22,7 @@ mod groups;
 mod instance;
 mod local_registry;
 mod log_store;
+mod metronome;
 mod network;
 mod retention;
 mod state_machine;

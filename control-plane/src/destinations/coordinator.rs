@@ -88,7 +88,7 @@ impl LocalCoordinator {
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                () = self.groups.metronome().sleep(POLL_INTERVAL) => {}
             }
             let mut last = self.coordinator.lock().expect("no panic while held");
             let is_coordinator = self.current(&mut last).is_some();

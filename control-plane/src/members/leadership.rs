@@ -49,8 +49,7 @@ pub(crate) async fn run(
     advertisements: LeaderAdvertisements,
     stop: CancellationToken,
 ) {
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    let mut ticks = groups.metronome().interval(POLL_INTERVAL);
     let mut next_balance = tokio::time::Instant::now() + BALANCE_INTERVAL;
     let mut since: BTreeMap<GroupId, (u64, tokio::time::Instant)> = BTreeMap::new();
     loop {

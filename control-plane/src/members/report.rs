@@ -20,7 +20,7 @@ const DEADLINE: Duration = Duration::from_secs(3);
 pub(crate) async fn run(groups: Arc<Groups>, proposer: Proposer, stop: CancellationToken) {
     loop {
         tokio::select! {
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
+            () = groups.metronome().sleep(POLL_INTERVAL) => {}
             () = stop.cancelled() => return,
         }
         let registry = groups.registry();

@@ -303,10 +303,8 @@ impl Dispatch {
         mut missed: watch::Receiver<Missed>,
         stop: CancellationToken,
     ) {
-        let mut ticks = tokio::time::interval(TICK);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-        let mut looks = tokio::time::interval(POLL_INTERVAL);
-        looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+        let mut ticks = self.0.groups.metronome().interval(TICK);
+        let mut looks = self.0.groups.metronome().interval(POLL_INTERVAL);
         let mut batches = Vec::new();
         let mut known = Missed::new();
         self.refresh_holds();

@@ -4,6 +4,7 @@ use super::{
     cluster_version::{self, PeerVersions},
     effect_feed::EffectFeed,
     instance::{Instance, InstanceFactory},
+    metronome::Metronome,
     network::MAX_MESSAGE,
     retention::Retention,
     state_machine::{EffectBatch, Missed, StateMachine},
@@ -210,6 +211,7 @@ pub struct Groups {
     pub(super) expelled: watch::Sender<bool>,
     /// Whether this node's volume is too full for new mail.
     pub(super) full: AtomicBool,
+    metronome: Metronome,
 }
 
 /// A handle to one Raft group on this node, for proposing commands and inspecting its state.
@@ -237,6 +239,7 @@ impl Groups {
         missed: watch::Sender<Missed>,
     ) -> anyhow::Result<Arc<Self>> {
         let factory = InstanceFactory::new(&config, effects, missed)?;
+        let metronome = Metronome::start();
         let mut groups = BTreeMap::new();
         for id in (0..=config.shards).map(GroupId) {
             let group_store = store.group(id);
@@ -254,6 +257,7 @@ impl Groups {
             registry: watch::Sender::new(Arc::new(registry)),
             expelled: watch::Sender::new(false),
             full: AtomicBool::new(false),
+            metronome,
         }))
     }
 
@@ -272,6 +276,11 @@ impl Groups {
             }
         }
         Ok(())
+    }
+
+    /// Returns the time base of the node's periodic tasks.
+    pub(crate) fn metronome(&self) -> Metronome {
+        self.metronome
     }
 
     /// Returns this node's id.

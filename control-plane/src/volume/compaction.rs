@@ -49,7 +49,7 @@ pub(crate) async fn run(
     let mut next_sweep = tokio::time::Instant::now() + SWEEP_INTERVAL;
     loop {
         tokio::select! {
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
+            () = groups.metronome().sleep(POLL_INTERVAL) => {}
             () = stop.cancelled() => return,
         }
         for group in groups.iter() {

@@ -100,7 +100,7 @@ async fn watch(groups: &Groups, store: &Store, space: Space, metrics: &Metrics) 
                 tracing::warn!(error = %e, "the ballast stays, though its space is needed");
             }
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        groups.metronome().sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -23,7 +23,7 @@ impl Dispatch {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.0.short.notified() => {}
-                () = sleep(PAUSE) => {}
+                () = self.0.groups.metronome().sleep(PAUSE) => {}
             }
             let short = self.short();
             if short.is_empty() {
