@@ -29,6 +29,7 @@ mod state_machine;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
+mod ticker;
 mod transport;
 mod types;
 mod view;

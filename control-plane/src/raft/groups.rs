@@ -8,6 +8,7 @@ use super::{
     network::MAX_MESSAGE,
     retention::Retention,
     state_machine::{EffectBatch, Missed, StateMachine},
+    ticker,
     types::{Answer, Proposal, TypeConfig},
 };
 use crate::registry::Registry;
@@ -246,7 +247,13 @@ impl Groups {
             cluster_version::check(id, &group_store)?;
             let retention = Arc::default();
             let instance = factory.start(id, &group_store, &retention).await?;
-            groups.insert(id, RaftGroup::new(id, instance, group_store, retention));
+            let group = RaftGroup::new(id, instance, group_store, retention);
+            tokio::spawn(ticker::run(
+                Arc::downgrade(&group),
+                metronome,
+                config.heartbeat,
+            ));
+            groups.insert(id, group);
         }
         let registry = Registry::read(&store.group(GroupId::META))?;
         crate::revocations::enforce(&store.group(GroupId::META), &config.identity)?;

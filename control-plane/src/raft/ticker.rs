@@ -1,0 +1,37 @@
+//! Runs openraft's ticks only while an election may become due.
+//!
+//! openraft ticks five times per heartbeat interval in every group, each at a phase of its own. A
+//! tick sends a leader's heartbeat or starts an election, so on a healthy node most do nothing.
+//! This task wakes once per heartbeat interval, together with those of the other groups:
+//!
+//! - On a leader it sends the heartbeat itself. All heartbeats to a peer thus leave together.
+//! - On a follower that hears from its leader it does nothing.
+//! - Otherwise it lets openraft tick. The ticks resume before the shortest election timeout ends,
+//!   and at their old phase, so elections begin when they would with uninterrupted ticks.
+use super::{groups::RaftGroup, metronome::Metronome};
+use std::{sync::Weak, time::Duration};
+
+/// Returns the leader's silence after which a follower needs ticks. They resume at most 1.2
+/// heartbeat intervals later, and the configuration requires an election timeout of at least three.
+fn max_silence(heartbeat: Duration) -> Duration {
+    heartbeat * 3 / 2
+}
+
+/// Sends the group's heartbeats and switches its ticks, until the group is dropped.
+pub(super) async fn run(group: Weak<RaftGroup>, metronome: Metronome, heartbeat: Duration) {
+    loop {
+        metronome.sleep(heartbeat).await;
+        let Some((raft, has_leader)) = group
+            .upgrade()
+            .map(|g| (g.raft(), g.leader_contact_within(max_silence(heartbeat))))
+        else {
+            return;
+        };
+        let is_leader = raft.is_leader();
+        raft.runtime_config().tick(!is_leader && !has_leader);
+        if is_leader {
+            // This fails only if the instance has stopped, and then no heartbeat is due.
+            let _ = raft.trigger().heartbeat().await;
+        }
+    }
+}
