@@ -8,7 +8,10 @@ use crate::delivery::{Lease, rewrite::may_be_rewritten};
 use bytes::Bytes;
 use sealane_dkim::{Reader, Signer};
 use sealane_policy::PolicySnapshot;
-use sealane_runtime::panics::{Scope, contain_sync};
+use sealane_runtime::{
+    blocking::MAX_INLINE_BYTES,
+    panics::{Scope, contain_sync},
+};
 use sealane_wire::v1;
 use std::{
     hash::{BuildHasher, RandomState},
@@ -89,11 +92,16 @@ impl EarlySigner {
             return None;
         }
         let mut reader = Reader::default();
+        // This runs on the session's thread, so a long header is left to delivery. That also bounds
+        // the authors, which are cached outside the memory budget.
+        let size = unread.len();
         let authors = loop {
             reader.push(&unread.split_to(unread.len().min(HEADER_STEP_BYTES)));
             match reader.authors() {
                 Some(authors) => break authors.ok()?,
-                None if unread.is_empty() => return None,
+                None if unread.is_empty() || size - unread.len() >= MAX_INLINE_BYTES => {
+                    return None;
+                }
                 None => {}
             }
         };

@@ -248,6 +248,24 @@ async fn an_early_signature_is_sent_only_if_delivery_would_make_an_equivalent_on
     }
 }
 
+#[tokio::test]
+async fn a_message_with_a_long_header_is_not_signed_early() {
+    let pem = Key::generate(Algorithm::Ed25519).unwrap().to_pem().unwrap();
+    let set = v1::PolicySet {
+        revision: 1,
+        documents: policy(&pem),
+    };
+    let snapshot = PolicySnapshot::from_wire(&set).unwrap();
+    let signer = EarlySigner::new(tokio::sync::watch::channel(None).1);
+    for (fields, is_signed) in [(1_000, true), (2_000, false)] {
+        let content = format!("{}{ANN}hello\r\n", "Comments: x\r\n".repeat(fields));
+        let mut message = lease(&[BOB]);
+        by_app(&mut message);
+        let job = signer.job(message, content.into(), &snapshot);
+        assert_eq!(job.is_some(), is_signed, "{fields}");
+    }
+}
+
 const CAUSES: [UnsignedCause; 7] = [
     UnsignedCause::NoFromAddress,
     UnsignedCause::SeveralFromFields,
