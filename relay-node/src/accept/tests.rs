@@ -139,7 +139,7 @@ impl Fixture {
         let stop = never.clone();
         let handover = Handover {
             deliver: DeliverClient::start("relay-1", members, submit.clone(), 1, &tasks, stop),
-            kept: BodyCache::new(1 << 20),
+            kept: BodyCache::new(2 << 20),
             reports: Inbox::new(policy.clone()).0,
             requests: RequestInbox::new(policy.clone()).0,
             signer: Arc::new(EarlySigner::new(policy.clone())),
