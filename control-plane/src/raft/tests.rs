@@ -2,7 +2,7 @@
 use super::{Group, Groups, GroupsConfig, ProposeError, types::TypeConfig};
 use bytes::Bytes;
 use futures_util::{StreamExt, future::join_all, stream::unfold};
-use openraft::RaftMetrics;
+use openraft::{RaftMetrics, ServerState};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType};
 use sealane_admin::access;
 use sealane_runtime::{
@@ -209,13 +209,8 @@ async fn add_entries(group: &Group, entries: usize) {
     });
 }
 
-/// Starts node 1 as the only voter and leader of its groups.
-async fn leader(folder: &Path, identity: &Identity) -> (Arc<Groups>, Store) {
-    let options = Options {
-        on_fatal: Arc::new(|_| ()),
-        ..Options::default()
-    };
-    let store = Store::open(&folder.join("volume"), options).unwrap();
+/// Starts the groups of node 1 from `store`, with elections off.
+async fn start_groups(store: &Store, identity: &Identity) -> Arc<Groups> {
     let (effects, _unread) = mpsc::channel(1);
     let config = GroupsConfig {
         cluster_id: "c".to_owned(),
@@ -230,9 +225,19 @@ async fn leader(folder: &Path, identity: &Identity) -> (Arc<Groups>, Store) {
         keep_bytes: 1 << 30,
         clock: Arc::new(Clock::new(LIMIT)),
     };
-    let groups = Groups::start(config, &store, effects, watch::Sender::default())
+    Groups::start(config, store, effects, watch::Sender::default())
         .await
-        .unwrap();
+        .unwrap()
+}
+
+/// Starts node 1 as the only voter and leader of its groups.
+async fn leader(folder: &Path, identity: &Identity) -> (Arc<Groups>, Store) {
+    let options = Options {
+        on_fatal: Arc::new(|_| ()),
+        ..Options::default()
+    };
+    let store = Store::open(&folder.join("volume"), options).unwrap();
+    let groups = start_groups(&store, identity).await;
     let group = groups.group(GroupId(1)).unwrap();
     group.may_elect(true);
     groups.initialize("127.0.0.1:1", "leader").await.unwrap();
@@ -292,6 +297,26 @@ async fn heartbeats_share_a_stream_and_say_what_is_committed() {
     let received =
         heartbeat.wait_for(|(in_stream, committed)| *in_stream > 1 && *committed == last);
     timeout(LIMIT, received).await.unwrap().unwrap();
+    groups.shutdown(Duration::ZERO).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ticks_resume_when_the_leader_falls_silent() {
+    let folder = tempfile::tempdir().unwrap();
+    let identity = identity(folder.path());
+    let (before, store) = leader(folder.path(), &identity).await;
+    before.shutdown(Duration::ZERO).await;
+
+    // After a restart the only voter does not lead, and elects itself at its first tick.
+    let groups = start_groups(&store, &identity).await;
+    let group = groups.group(GroupId(1)).unwrap();
+    let raft = group.inner.raft();
+    // Stop the ticks as the ticker does on a follower that hears from its leader.
+    group.inner.note_leader();
+    raft.runtime_config().tick(false);
+    group.may_elect(true);
+    let waits = raft.wait(Some(LIMIT));
+    waits.state(ServerState::Leader, "it leads").await.unwrap();
     groups.shutdown(Duration::ZERO).await;
 }
 
