@@ -194,7 +194,16 @@ async fn an_answer_on_the_page_gives_one_outcome_although_the_leader_dies() -> R
         let page = block_in_place(|| press.wait_with_output())?.stdout;
         expect(&String::from_utf8_lossy(&page), "The message is accepted")?;
     }
-    let letter = arrived(&cluster, &token).await?;
+    // The bounce for Carol quotes the token too, and may arrive first.
+    let letter = wait::until("Bob's letter", TIMEOUT, || async {
+        let mut all = cluster.sink.store().list()?.into_iter();
+        let found = all.find(|mail| {
+            let found = mail.bytes().ok().and_then(|bytes| ledger::token(&bytes));
+            mail.envelope.recipients == [to_bob] && found.as_ref() == Some(&token)
+        });
+        found.context("not there")
+    })
+    .await?;
     cluster.start(&leader)?;
 
     word_in_mail(&cluster, to_dan, |word| word == "ACCEPT").await?;
