@@ -311,7 +311,7 @@ async fn ticks_resume_when_the_leader_falls_silent() {
     let groups = start_groups(&store, &identity).await;
     let group = groups.group(GroupId(1)).unwrap();
     let raft = group.inner.raft();
-    // Stop the ticks as the ticker does on a follower that hears from its leader.
+    // Stop the ticks as the ticker does on a follower that receives heartbeats.
     group.inner.note_leader();
     raft.runtime_config().tick(false);
     group.may_elect(true);

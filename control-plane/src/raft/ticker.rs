@@ -5,7 +5,7 @@
 //! This task wakes once per heartbeat interval, together with those of the other groups:
 //!
 //! - On a leader it sends the heartbeat itself. All heartbeats to a peer thus leave together.
-//! - On a follower that hears from its leader it does nothing.
+//! - On a follower that receives heartbeats it does nothing.
 //! - Otherwise it lets openraft tick. The ticks resume before the shortest election timeout ends,
 //!   and at their old phase, so elections begin when they would with uninterrupted ticks.
 use super::{groups::RaftGroup, metronome::Metronome};
