@@ -72,8 +72,10 @@ def test_events_are_paged_newest_first_and_lead_to_their_message(console, admin,
 
 
 @pytest.mark.usefixtures("endpoint")
-def test_an_ordinary_address_of_an_event_stays_on_one_line(console, admin):
+@pytest.mark.parametrize("font", ["Liberation Sans", "DejaVu Sans"])
+def test_an_ordinary_address_of_an_event_stays_on_one_line(console, admin, font):
     admin.open(f"{console.url}/events?to={GONE}")
+    admin.driver.execute_script("document.documentElement.style.setProperty('--font', arguments[0])", font)
     lines = """
     const range = document.createRange();
     range.selectNodeContents(document.querySelector("[data-label=To] .clip"));
