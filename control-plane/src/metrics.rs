@@ -1,5 +1,6 @@
 //! Prometheus metrics of a control-plane node. Labels come from closed sets, or are the names of
 //! policy documents.
+pub(crate) mod replicas;
 mod submitters;
 mod webhooks;
 
@@ -60,11 +61,13 @@ pub(crate) struct Metrics {
     queue_depth: Family<ShardLabel, Gauge>,
     queue_oldest_seconds: Family<ShardLabel, Gauge>,
     leads: Family<ShardLabel, Gauge>,
+    replicas: replicas::ReplicaMetrics,
     relays: Gauge,
     coordinator: Gauge,
     quota_requests: Counter,
     quota_destinations: Gauge,
     clock_wrong: Gauge,
+    clock_unconfirmed: Gauge,
     expiring: Gauge,
     disk_full: Gauge,
     scrubbed: Counter,
@@ -93,11 +96,13 @@ impl Metrics {
             queue_depth: Family::default(),
             queue_oldest_seconds: Family::default(),
             leads: Family::default(),
+            replicas: replicas::ReplicaMetrics::new(registry),
             relays: Gauge::default(),
             coordinator: Gauge::default(),
             quota_requests: Counter::default(),
             quota_destinations: Gauge::default(),
             clock_wrong: Gauge::default(),
+            clock_unconfirmed: Gauge::default(),
             expiring: Gauge::default(),
             disk_full: Gauge::default(),
             scrubbed: Counter::default(),
@@ -194,6 +199,11 @@ impl Metrics {
             "clock_wrong_milliseconds",
             "How far this machine's clock is from what most nodes' clocks show; 0: it is gone by",
             m.clock_wrong.clone(),
+        );
+        r.register(
+            "clock_unconfirmed",
+            "1 while the clock has jumped and this node goes by its old time",
+            m.clock_unconfirmed.clone(),
         );
         r.register(
             "disk_full",
@@ -300,6 +310,10 @@ impl Metrics {
     /// clock is trusted.
     pub(crate) fn clock(&self, skew_ms: i64) {
         self.clock_wrong.set(skew_ms);
+    }
+
+    pub(crate) fn clock_unconfirmed(&self, is_unconfirmed: bool) {
+        self.clock_unconfirmed.set(i64::from(is_unconfirmed));
     }
     /// Sets the number of certificates, revocation lists and keys in the policy that have expired
     /// or will soon.

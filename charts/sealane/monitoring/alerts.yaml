@@ -71,6 +71,13 @@ groups:
         annotations:
           summary: "{{ $value }} queue shards of {{ $labels.namespace }}/{{ $labels.sealane_io_cluster }} have no leader"
           description: "Their mail waits until a majority of their copies is back. `sealane cluster status` names them."
+      - alert: SealaneReplicasNotInSync
+        expr: sum by (namespace, sealane_io_cluster) (sealane_replicas_out_of_sync) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} replicas of {{ $labels.namespace }}/{{ $labels.sealane_io_cluster }} are not in sync"
+          description: "Their leaders do not count them, so the next failure may stop mail. `sealane doctor` names the node and the cause."
       - alert: SealaneQueueOld
         expr: max by (namespace, sealane_io_cluster) (sealane_queue_oldest_age_seconds) > QUEUE_OLDEST_SECONDS
         for: 15m
@@ -133,7 +140,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the clock of {{ $labels.namespace }}/{{ $labels.pod }} is off by {{ $value }} ms"
-          description: "It goes by the clocks of the others. If most are wrong together, nobody can know."
+          description: "The node goes by the clocks of the others or, after a jump, by its old time. Run `sealane doctor`."
       - alert: SealaneWatchdogFound
         expr: sum by (namespace, sealane_io_cluster, kind) (increase(sealane_watchdog_findings_total[1h])) > 0
         labels: { severity: warning }

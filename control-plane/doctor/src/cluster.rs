@@ -1,13 +1,13 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
-    Finding, Severity, certified, fail, held, next_hops, ok, revoked, routes, suppression,
-    timestamps, warn, webhooks, zones,
+    Finding, certified, clock_jumps, fail, held, next_hops, ok, replicas, revoked, routes,
+    suppression, timestamps, warn, webhooks, zones,
 };
 use sealane_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability};
 use sealane_admin_client::{
     nodes::{describe, list as list_nodes},
     policy::{current_within, expiring},
-    status::{ClusterView, gather, group_name as name, placed},
+    status::{ClusterView, gather, group_name},
 };
 use sealane_runtime::world::now_ms;
 use sealane_wire::v1::{self, node_info::Kind};
@@ -46,12 +46,13 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         }
     };
     // Ask concurrently, because a node that hangs costs each of these a timeout.
-    let (nodes, reports, (held, held_mail_gaps), routes, timestamps, policy) = tokio::join!(
+    let (nodes, reports, (held, held_mail_gaps), routes, timestamps, jump, policy) = tokio::join!(
         Box::pin(list_nodes(cluster)),
         Box::pin(cluster.peer_reports()),
         Box::pin(held::check(cluster)),
         Box::pin(routes::check(cluster, &view.groups)),
         Box::pin(timestamps::check(cluster)),
+        Box::pin(clock_jumps::check(cluster)),
         Box::pin(current_within(cluster, NODE_TIMEOUT))
     );
     let zones = nodes.as_ref().ok().and_then(zones::check);
@@ -67,6 +68,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     all.extend(held);
     all.extend(routes);
     all.extend(timestamps);
+    all.extend(jump);
     let policy = policy.ok();
     if let Some(policy) = &policy {
         let renew = |what: String| warn("policy", what, "renew it: sealane policy apply");
@@ -93,25 +95,6 @@ fn relays(nodes: &[v1::NodeInfo]) -> Finding {
     }
 }
 
-/// Returns a warning if any group has a voter among the `unreachable` nodes.
-fn missing_replicas(groups: &[v1::GroupStatus], unreachable: &[u64]) -> Option<Finding> {
-    let reachable = |g: &v1::GroupStatus| {
-        let voters = g.voters.iter();
-        voters.filter(|id| !unreachable.contains(id)).count()
-    };
-    let degraded = groups.iter().filter(|g| reachable(g) < g.voters.len());
-    let weakest = degraded.clone().min_by_key(|g| reachable(g))?;
-    let text = format!(
-        "{} of {} groups have replicas on unreachable nodes; {} has {} of its {} left",
-        degraded.count(),
-        groups.len(),
-        name(weakest),
-        reachable(weakest),
-        weakest.voters.len()
-    );
-    Some(warn("copies", text, "bring the unreachable nodes back"))
-}
-
 fn evaluate(
     view: &ClusterView,
     nodes: &[v1::NodeInfo],
@@ -131,7 +114,8 @@ fn evaluate(
                 )
             } else {
                 format!(
-                    "{REVIVE}; if most machines are lost, run control-plane salvage on one that is left, and \
+                    "{REVIVE}; if most machines are lost for good, run control-plane force-new-cluster on \
+                     one that is left. If its volume is damaged, run control-plane salvage there, and \
                      restore its backup into a new cluster"
                 )
             };
@@ -151,12 +135,7 @@ fn evaluate(
             help,
         ));
     }
-    let named = |groups: Vec<&v1::GroupStatus>| {
-        let names: Vec<String> = groups.into_iter().map(name).collect();
-        names.join(", ")
-    };
     let stuck: Vec<_> = view.groups.iter().filter(|g| !g.quorum).collect();
-    let moving: Vec<_> = view.groups.iter().filter(|g| !placed(g)).collect();
     if stuck.is_empty() {
         let text = format!("all {} groups have a majority", view.groups.len());
         all.push(ok("quorum", text));
@@ -170,39 +149,11 @@ fn evaluate(
         } else {
             "start the nodes that are down: mail in these groups is not delivered until they have a quorum"
         };
-        all.push(fail("quorum", format!("none for {}", named(stuck)), help));
+        let names: Vec<String> = stuck.into_iter().map(group_name).collect();
+        let text = format!("none for {}", names.join(", "));
+        all.push(fail("quorum", text, help));
     }
-    let replicas = match &view.head {
-        head if !head.shortage.is_empty() => {
-            let help = "more machines: sealane node invite";
-            if head.wanted_replicas <= head.replicas {
-                fail(
-                    "copies",
-                    format!("{}: no mail is taken", head.shortage),
-                    help,
-                )
-            } else {
-                warn("copies", &head.shortage, help)
-            }
-        }
-        _ if !moving.is_empty() => {
-            let text = format!("replicas of {} are moving", named(moving));
-            warn("copies", text, "wait: sealane cluster status")
-        }
-        head if head.replicas == 1 => ok(
-            "copies",
-            "1 replica: queued mail is lost if its disk fails. Add machines with sealane node invite",
-        ),
-        head => ok(
-            "copies",
-            format!("{} replicas of each group", head.replicas),
-        ),
-    };
-    let degraded = missing_replicas(&view.groups, &unreachable);
-    if replicas.severity != Severity::Ok || degraded.is_none() {
-        all.push(replicas);
-    }
-    all.extend(degraded);
+    all.extend(replicas::check(view, nodes, &unreachable));
     if view.head.policy_revision == 0 {
         let help = "relay nodes accept no mail: sealane policy apply -f policy.yaml";
         all.push(fail("policy", "there is none", help));
@@ -233,8 +184,9 @@ fn evaluate(
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
-mod tests {
+pub(crate) mod tests {
     use super::*;
+    use crate::Severity;
 
     fn node(id: u64) -> v1::NodeInfo {
         v1::NodeInfo {
@@ -271,7 +223,7 @@ mod tests {
         }
     }
 
-    fn healthy() -> ClusterView {
+    pub(crate) fn healthy() -> ClusterView {
         ClusterView {
             head: v1::ClusterStatusReply {
                 replicas: 1,

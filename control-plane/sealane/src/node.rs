@@ -8,13 +8,19 @@ use crate::{
     states::NodeState,
 };
 use sealane_admin::{PeerReports, Reachability};
-use sealane_admin_client::nodes::{self, describe};
+use sealane_admin_client::{
+    nodes::{self, describe},
+    replicas::obstacles,
+    status::gather,
+};
 use sealane_wire::v1::{self, admin_client::AdminClient, change_node_request::Action};
 use serde_json::{Value, json};
-use std::{io::IsTerminal, time::Duration};
+use std::{convert::Infallible, io::IsTerminal, time::Duration};
 
 /// The polling interval while waiting for a membership change.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval at which a membership change that is still running is checked for obstacles.
+const OBSTACLE_INTERVAL: Duration = Duration::from_secs(5);
 
 fn kind(n: &v1::NodeInfo) -> &'static str {
     match n.kind() {
@@ -168,7 +174,10 @@ pub(crate) async fn change(
     let reply = if wait.no_wait {
         fetch_nodes(connection).await?
     } else {
-        settled(connection, holder).await?
+        tokio::select! {
+            reply = Box::pin(settled(connection, holder)) => reply?,
+            never = Box::pin(report_obstacles(connection, holder)) => match never {},
+        }
     };
     let about = reply.nodes.iter().find(|n| n.node_id == holder);
     let value = json!({ "node": holder, "settled": reply.settled,
@@ -207,6 +216,24 @@ async fn settled(connection: &Connection, holder: u64) -> anyhow::Result<v1::Lis
             }
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Prints why the change of the node `holder` waits, whenever there is a new reason.
+async fn report_obstacles(connection: &Connection, holder: u64) -> Infallible {
+    let mut reported = Vec::new();
+    loop {
+        tokio::time::sleep(OBSTACLE_INTERVAL).await;
+        if let Ok(cluster) = connection.cluster().await
+            && let Ok(view) = gather(&cluster).await
+            && let Ok(list) = fetch_nodes(connection).await
+        {
+            let found = obstacles(&view.groups, &list.nodes, holder);
+            for line in found.iter().filter(|line| !reported.contains(*line)) {
+                eprintln!("waiting: {line}");
+            }
+            reported = found;
+        }
     }
 }
 

@@ -1,8 +1,10 @@
 //! `sealane cluster status`, and output formatting for all commands.
 use crate::{Connection, Output};
 use comfy_table::{Table, presets::NOTHING};
+use sealane_admin_client::replicas::{describe_redundancy, state_name};
 use sealane_admin_client::status::{ClusterView, gather, group_name, placed};
 pub(crate) use sealane_admin_client::text::{age, date, last_reply};
+use sealane_wire::{Redundancy, v1};
 use serde_json::{Value, json};
 use std::io::Write as _;
 
@@ -40,6 +42,23 @@ pub(crate) fn print(output: Output, json: &Value, table: impl FnOnce() -> String
     }
 }
 
+/// Lists each replica as `node:lag`, with its state unless it is in sync.
+fn lags(group: &v1::GroupStatus) -> String {
+    if group.replicas.is_empty() {
+        return "-".into();
+    }
+    let describe = |replica: &v1::ReplicaStatus| {
+        let node = replica.node_id;
+        let lag = replica.lag.map_or_else(|| "?".into(), |n| n.to_string());
+        match group.out_of_sync(node) {
+            Some(_) => format!("{node}:{lag}({})", state_name(replica.state())),
+            None => format!("{node}:{lag}"),
+        }
+    };
+    let each: Vec<String> = group.replicas.iter().map(describe).collect();
+    each.join(",")
+}
+
 pub(crate) async fn cluster_status(connection: &Connection, output: Output) -> anyhow::Result<()> {
     let ClusterView {
         head,
@@ -51,20 +70,25 @@ pub(crate) async fn cluster_status(connection: &Connection, output: Output) -> a
         eprintln!("not reached: {}", c.trim_start());
     }
     let has_totals = !connection.is_limited();
+    let redundancy = Redundancy::of(&groups);
     let value = json!({
         "clusterId": head.cluster_id, "clusterName": head.cluster_name, "policyRevision": head.policy_revision,
         "replicas": head.replicas, "wantedReplicas": head.wanted_replicas, "shortage": head.shortage,
+        "toleratedFailures": redundancy.tolerated_failures(),
         "groups": groups.iter().map(|g| json!({
             "group": g.group, "leader": g.leader, "term": g.term, "lastLogIndex": g.last_log_index,
             "appliedIndex": g.applied_index, "purgedIndex": g.purged_index, "voters": g.voters, "learners": g.learners,
             "waiting": has_totals.then_some(g.waiting), "oldestAgeMs": has_totals.then_some(g.oldest_age_ms), "quorum": g.quorum,
-            "wanted": g.wanted, "placed": placed(g),
+            "wanted": g.wanted, "placed": placed(g), "toleratedFailures": g.redundancy().tolerated_failures(),
+            "replicas": g.replicas.iter().map(|r| json!({
+                "node": r.node_id, "state": state_name(r.state()), "lag": r.lag,
+            })).collect::<Vec<_>>(),
         })).collect::<Vec<_>>(),
     });
     print(output, &value, || {
         let mut t = table(&[
             "GROUP", "LEADER", "TERM", "QUORUM", "VOTERS", "WANTED", "LEARNERS", "LOG", "APPLIED",
-            "WAITING", "OLDEST",
+            "WAITING", "OLDEST", "LAG",
         ]);
         for g in &groups {
             let list = |l: &[u64]| l.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
@@ -96,6 +120,7 @@ pub(crate) async fn cluster_status(connection: &Connection, output: Output) -> a
                 } else {
                     age(g.oldest_age_ms)
                 },
+                lags(g),
             ]);
         }
         let replicas = match head.shortage.as_str() {
@@ -104,9 +129,36 @@ pub(crate) async fn cluster_status(connection: &Connection, output: Output) -> a
             shortage => shortage.to_owned(),
         };
         format!(
-            "cluster {} · {replicas} · policy revision {}\n{t}",
-            head.cluster_id, head.policy_revision
+            "cluster {} · {replicas} · policy revision {} · {}\n{t}",
+            head.cluster_id,
+            head.policy_revision,
+            describe_redundancy(redundancy)
         )
     });
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use v1::replica_status::State;
+
+    #[test]
+    fn a_replica_shows_its_lag_and_any_state_but_in_sync() {
+        let mut group = v1::GroupStatus::default();
+        assert_eq!(lags(&group), "-");
+        for (node_id, state, lag) in [
+            (1, State::InSync, Some(0)),
+            (2, State::Lagging, Some(1529)),
+            (3, State::Silent, None),
+        ] {
+            let state = state.into();
+            group.replicas.push(v1::ReplicaStatus {
+                node_id,
+                state,
+                lag,
+            });
+        }
+        assert_eq!(lags(&group), "1:0,2:1529(lagging),3:?(silent)");
+    }
 }

@@ -77,6 +77,7 @@ impl AdminRpc {
             voters: v.voters.into_iter().collect(),
             learners: v.learners.into_iter().collect(),
             quorum: v.quorum,
+            replicas: v.replicas,
             wanted: wanted.unwrap_or_default(),
             held,
             ..Default::default()

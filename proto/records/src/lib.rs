@@ -204,6 +204,7 @@ mod convert;
 mod events;
 mod flow;
 mod pickup;
+mod redundancy;
 mod revocations;
 mod route;
 mod search;
@@ -214,6 +215,7 @@ mod visibility;
 pub use books::AccountHolder;
 pub use convert::{FieldError, domain_of, message_id};
 pub use pickup::{PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
+pub use redundancy::Redundancy;
 
 /// The encoded `FileDescriptorSet` of package `sealane.v1`, services included.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -1,11 +1,14 @@
-//! Checks what `node list`, `doctor` and the logs show when nodes are dead or next hops fail.
+//! Checks what `node list`, `doctor` and the logs show when nodes are dead, a disk hangs or next
+//! hops fail.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use sealane_tests::cluster::Cluster;
-use sealane_tests::load::{self, ListenerKind};
+use sealane_tests::cluster::{Cluster, http_get};
+use sealane_tests::ledger::Ledger;
+use sealane_tests::load::{self, ListenerKind, Load};
 use sealane_tests::policy::{self, PASSWORD, SERVED, SUBMITTER};
 use sealane_tests::sink::{Action, Rule, Stage};
 use sealane_tests::{ports, wait};
@@ -128,6 +131,66 @@ async fn dead_nodes_are_shown_and_a_lost_quorum_is_one_error() -> Result<()> {
     listed_as_unreachable(&cluster, &[]).await?;
     ensure!(count_lines(&cluster, &["quorum lost"]) == 1);
     ensure!(count_lines(&cluster, &["node unreachable"]) == 2);
+    cluster.pass()
+}
+
+/// Checks that `cluster status` and the metrics count `missing` replicas of shard 1 as not in sync.
+async fn counted_as_out_of_sync(cluster: &Cluster, missing: usize) -> Result<()> {
+    let tolerated = 1 - missing;
+    let status = cluster.admin_json(&["cluster", "status"]).await?;
+    ensure!(status["toleratedFailures"] == tolerated, "{status}");
+    let replicas = status["groups"][1]["replicas"].as_array();
+    let replicas = replicas.context("replicas")?.iter();
+    let in_sync = replicas.filter(|r| r["state"] == "in-sync" && r["lag"].is_u64());
+    ensure!(in_sync.count() == 3 - missing, "{status}");
+    let mut metrics = String::new();
+    for node in &cluster.layout.control_planes {
+        metrics += &http_get(node.metrics, "/metrics").await?;
+    }
+    for (name, value) in [
+        ("sealane_replicas_out_of_sync", missing),
+        ("sealane_tolerated_failures", tolerated),
+    ] {
+        let series = format!("{name}{{group=\"1\"}} ");
+        let values = metrics.lines().filter_map(|l| l.strip_prefix(&series));
+        let values: Vec<&str> = values.collect();
+        ensure!(values == [value.to_string()], "{name}: {values:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_a_node_whose_syncs_hang() -> Result<()> {
+    /// A sync that has begun cannot be shortened, so the recovery may take this long.
+    const SYNC_MS: u64 = 12_000;
+    let builder = Cluster::builder().settings(|s| s.shards = 1);
+    let cluster = builder.relays(1).disks().start().await?;
+    let (_, follower) = cluster.leader_and_follower(1).await?;
+    let mail = Load::new(cluster.targets(ListenerKind::Mx), 1).pause(Duration::from_millis(200));
+    let mail = load::start(mail, &Arc::new(Ledger::default()));
+
+    cluster.slow_syncs(std::slice::from_ref(&follower), SYNC_MS)?;
+    wait::until("a warning about the node", TIMEOUT, || async {
+        counted_as_out_of_sync(&cluster, 1).await?;
+        let doctor = Diagnosis::of(&cluster).await?;
+        doctor.shows("node", &["warn: ", &follower, "not in sync", "its disk"])?;
+        doctor.shows("copies", &["warn: ", "2 of its 3"])?;
+        ensure!(doctor.about("node").len() == 1, "{doctor:?}");
+        ensure!(doctor.about("copies").len() == 1, "{doctor:?}");
+        ensure!(doctor.exit_code == Some(0), "{doctor:?}");
+        Ok(())
+    })
+    .await?;
+
+    cluster.slow_syncs(&[follower], 0)?;
+    wait::until("all replicas in sync", TIMEOUT, || async {
+        counted_as_out_of_sync(&cluster, 0).await?;
+        let doctor = Diagnosis::of(&cluster).await?;
+        ensure!(doctor.about("node").is_empty(), "{doctor:?}");
+        doctor.shows("copies", &["ok: 3 replicas", "1 node may fail now"])
+    })
+    .await?;
+    mail.stop().await;
     cluster.pass()
 }
 

@@ -2,8 +2,14 @@
 use crate::ui::{Age, Count, Gaps, Time, Tone};
 use askama::Template;
 use sealane_admin::states::NodeState;
-use sealane_admin_client::status::placed;
-use sealane_wire::v1::{self, node_info::Kind, zone_spread::State as Spread};
+use sealane_admin_client::{
+    replicas::{OutOfSync, node_name, state_name},
+    status::placed,
+};
+use sealane_wire::{
+    Redundancy,
+    v1::{self, node_info::Kind, zone_spread::State as Spread},
+};
 
 /// What the nodes have said about themselves and each other.
 #[derive(Default)]
@@ -119,8 +125,7 @@ impl Replies {
     }
 
     fn name(&self, id: u64) -> String {
-        let node = self.member(id);
-        node.map_or_else(|| format!("node {id}"), |node| node.name.clone())
+        node_name(&self.list.nodes, id)
     }
 
     fn outage(&self, id: u64) -> Option<&v1::UnreachableNode> {
@@ -142,11 +147,11 @@ impl Replies {
                 advice,
             });
         };
-        let stuck = self.status.groups.iter().filter(|group| !group.quorum);
+        let stuck = self.status.groups.iter().filter(|group| !can_commit(group));
         let stuck: Vec<_> = stuck.map(group_name).collect();
         if !stuck.is_empty() {
             let advice = "These groups accept and deliver nothing until a majority of their \
-                replicas reach each other. Start the nodes that are down.";
+                replicas are in sync. Start the nodes that are down.";
             add(
                 Tone::Bad,
                 format!("No quorum: {}", stuck.join(", ")),
@@ -158,6 +163,12 @@ impl Replies {
             let advice = "Start it, or repair its network. \"sealane doctor\" says what to do if \
                 its machine is lost.";
             add(Tone::Warning, title, advice);
+        }
+        for (id, replicas) in OutOfSync::by_node(&self.status.groups) {
+            if !self.is_down(id) {
+                let advice = format!("What to do: {}.", replicas.advice());
+                add(Tone::Warning, replicas.describe(&self.name(id)), &advice);
+            }
         }
         for address in &self.full {
             let advice = "It accepts no new mail. Enlarge the volume.";
@@ -197,7 +208,7 @@ impl Replies {
         let good_or = |is_good: bool, tone| if is_good { Tone::Good } else { tone };
         let (members, relays) = (self.members().count(), self.relays().count());
         let up = self.members().filter(|n| !self.is_down(n.node_id)).count();
-        let with_quorum = groups.iter().filter(|group| group.quorum).count();
+        let with_quorum = groups.iter().filter(|group| can_commit(group)).count();
         let mut stats = vec![
             Stat {
                 tone: good_or(up == members, Tone::Warning),
@@ -211,6 +222,7 @@ impl Replies {
                 value: format!("{with_quorum} of {}", groups.len()),
                 hint: "groups have a majority",
             },
+            self.redundancy(),
             Stat {
                 tone: good_or(relays > 0, Tone::Bad),
                 label: "Relay nodes",
@@ -225,6 +237,27 @@ impl Replies {
             hint: "messages in all shards",
         }));
         stats
+    }
+
+    fn redundancy(&self) -> Stat {
+        let redundancy = Redundancy::of(&self.status.groups);
+        let tone = match redundancy {
+            Redundancy::NoMajority => Tone::Bad,
+            Redundancy::Tolerates(0) if self.status.replicas > 1 => Tone::Warning,
+            Redundancy::Tolerates(0) | Redundancy::Unknown => Tone::Neutral,
+            Redundancy::Tolerates(_) => Tone::Good,
+        };
+        let (value, hint) = match redundancy.tolerated_failures() {
+            None => ("–".to_owned(), "not reported by every leader"),
+            Some(1) => ("1".to_owned(), "node may fail now"),
+            Some(nodes) => (nodes.to_string(), "nodes may fail now"),
+        };
+        Stat {
+            tone,
+            label: "Redundancy",
+            value,
+            hint,
+        }
     }
 
     fn node(&self, node: &v1::NodeInfo) -> Node {
@@ -268,9 +301,10 @@ impl Replies {
     }
 
     fn group(&self, group: &v1::GroupStatus) -> Group {
-        let (tone, state) = if !group.quorum {
+        let is_missing = |id: &u64| self.is_down(*id) || group.out_of_sync(*id).is_some();
+        let (tone, state) = if !can_commit(group) {
             (Tone::Bad, "no quorum")
-        } else if group.voters.iter().any(|id| self.is_down(*id)) {
+        } else if group.voters.iter().any(is_missing) {
             (Tone::Warning, "degraded")
         } else if placed(group) {
             (Tone::Good, "healthy")
@@ -279,11 +313,13 @@ impl Replies {
         };
         let replica = |id: &u64| {
             let (tone, note) = if self.is_down(*id) {
-                (Tone::Bad, " (down)")
-            } else if group.voters.contains(id) {
-                (Tone::Neutral, "")
+                (Tone::Bad, " (down)".to_owned())
+            } else if !group.voters.contains(id) {
+                (Tone::Info, " (learner)".to_owned())
+            } else if let Some(replica) = group.out_of_sync(*id) {
+                (Tone::Warning, format!(" ({})", state_name(replica.state())))
             } else {
-                (Tone::Info, " (learner)")
+                (Tone::Neutral, String::new())
             };
             let name = format!("{}{note}", self.name(*id));
             Replica { name, tone }
@@ -302,6 +338,10 @@ impl Replies {
             oldest: or_dash((group.waiting > 0).then(|| Age(group.oldest_age_ms).to_string())),
         }
     }
+}
+
+fn can_commit(group: &v1::GroupStatus) -> bool {
+    group.quorum && group.redundancy() != Redundancy::NoMajority
 }
 
 fn group_name(group: &v1::GroupStatus) -> String {

@@ -50,6 +50,41 @@ fn a_shard_is_healthy_then_degraded_then_without_quorum_and_the_page_names_the_c
 }
 
 #[test]
+fn a_replica_that_is_not_in_sync_does_not_count_and_its_node_is_named_once() {
+    use v1::replica_status::State::{InSync, NoSpace, Silent};
+    let full = "n2 is not in sync in shard 1: its volume is full";
+    let both = format!("No quorum: Shard 1; n3 is unreachable; {full}");
+    for (down, states, expected) in [
+        (&[][..], [InSync; 3], ["healthy", "1", "n2", ""]),
+        (
+            &[],
+            [InSync, NoSpace, InSync],
+            ["degraded", "0", "n2 (no-space)", full],
+        ),
+        (
+            &[3],
+            [InSync, NoSpace, Silent],
+            ["no quorum", "0", "n2 (no-space)", &both],
+        ),
+    ] {
+        let mut replies = replies(down);
+        for (state, node_id) in states.into_iter().zip(1..) {
+            replies.status.groups[0].replicas.push(v1::ReplicaStatus {
+                node_id,
+                state: state.into(),
+                lag: None,
+            });
+        }
+        let page = ClusterStatus::new(&replies, true);
+        let titles: Vec<_> = page.findings.iter().map(|f| f.title.as_str()).collect();
+        let (shard, titles) = (&page.groups[0], titles.join("; "));
+        let may_fail = &page.stats[2].value;
+        let found: [&str; 4] = [shard.state, may_fail, &shard.replicas[1].name, &titles];
+        assert_eq!(found, expected);
+    }
+}
+
+#[test]
 fn a_node_that_only_the_console_cannot_reach_is_a_gap_and_no_outage() {
     let mut replies = replies(&[3]);
     replies.unreachable.clear();
