@@ -5,6 +5,7 @@
 //! value means that the object does not exist. The only exception is [`Observed::cluster`].
 use crate::Names;
 use sealane_crd::OnScaleDown;
+use sealane_types::ClusterIncarnation;
 
 /// The state of one RelayCluster in one reconciliation pass.
 #[derive(Debug, Clone, PartialEq)]
@@ -30,12 +31,14 @@ pub struct Observed {
 }
 
 impl Observed {
-    /// Whether the control plane that answers has a different id than `status.clusterId`. The
-    /// operator then changes nothing in it.
+    /// Whether the control plane that answers has a different id than `status.clusterId`, and is no
+    /// later incarnation of that cluster. The operator then changes nothing in it.
     pub fn is_foreign_cluster(&self) -> bool {
         let known = self.cluster_id.as_ref();
         let found = self.cluster.as_ref().map(|c| &c.id);
-        known.is_some() && found.is_some() && known != found
+        known.zip(found).is_some_and(|(known, found)| {
+            known != found && !ClusterIncarnation::of(found).supersedes(known)
+        })
     }
 }
 
@@ -205,8 +208,10 @@ pub struct GroupFacts {
     pub voters: Vec<u64>,
     /// The node ids of the voters that the placement assigns.
     pub wanted: Vec<u64>,
-    /// Whether the leader itself reports that a quorum is answering.
+    /// Whether the leader itself reports that a quorum is answering and in sync.
     pub quorum: bool,
+    /// The node ids of the voters that are not in sync. A leader of an older release reports none.
+    pub out_of_sync: Vec<u64>,
 }
 
 /// The relay nodes' Deployment.

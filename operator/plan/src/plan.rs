@@ -162,7 +162,7 @@ pub struct Problem {
 /// The health of the Raft groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Quorum {
-    /// Every group has a leader with a quorum, and all its voters are ready.
+    /// Every group has a leader with a quorum, and all its voters are ready and in sync.
     Healthy,
     /// Every group has a quorum, but not all voters are ready: mail flows, and the next failure may
     /// stop some of it.
@@ -284,10 +284,10 @@ pub fn plan(o: &Observed) -> Plan {
         quorum: view.quorum(),
         problems: view.problems(next.problem),
         bootstrapped: o.bootstrapped || o.cluster.is_some(),
-        cluster_id: o
-            .cluster_id
-            .clone()
-            .or_else(|| o.cluster.as_ref().map(|c| c.id.clone())),
+        cluster_id: match &o.cluster {
+            Some(found) if !o.is_foreign_cluster() => Some(found.id.clone()),
+            _ => o.cluster_id.clone(),
+        },
         control_replicas,
         ordinals: control_replicas.max(replicas_now).max(o.wanted.replicas),
         storage,

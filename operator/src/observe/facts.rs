@@ -18,7 +18,10 @@ use sealane_plan::{
         VolumeFacts,
     },
 };
-use sealane_wire::v1::{self, node_info::Kind};
+use sealane_wire::{
+    Redundancy,
+    v1::{self, node_info::Kind},
+};
 use std::collections::BTreeMap;
 
 /// Label that the StatefulSet controller gives its pods.
@@ -201,7 +204,8 @@ pub(super) fn cluster(replies: &ClusterReplies) -> ClusterFacts {
         leader: Some(g.status.leader).filter(|l| *l != 0),
         voters: g.status.voters.clone(),
         wanted: g.status.wanted.clone(),
-        quorum: g.by_leader && g.status.quorum,
+        quorum: g.by_leader && g.status.quorum && g.status.redundancy() != Redundancy::NoMajority,
+        out_of_sync: g.status.voters_out_of_sync().collect(),
     });
     ClusterFacts {
         id: replies.cluster_id.clone(),
@@ -398,6 +402,30 @@ mod tests {
         };
         assert!(group(true));
         assert!(!group(false));
+    }
+
+    #[test]
+    fn a_quorum_needs_a_majority_in_sync() {
+        use v1::replica_status::State::{self, InSync, Lagging};
+        let facts = |states: [State; 3]| {
+            let replica = |(state, node_id): (State, u64)| v1::ReplicaStatus {
+                node_id,
+                state: state.into(),
+                lag: None,
+            };
+            let status = v1::GroupStatus {
+                quorum: true,
+                voters: vec![1, 2, 3],
+                replicas: states.into_iter().zip(1..).map(replica).collect(),
+                ..Default::default()
+            };
+            let (mut replies, by_leader) = (ClusterReplies::default(), true);
+            replies.groups.insert(0, GroupReply { status, by_leader });
+            let group = cluster(&replies).groups.remove(0);
+            (group.quorum, group.out_of_sync)
+        };
+        assert_eq!(facts([InSync, InSync, Lagging]), (true, vec![3]));
+        assert_eq!(facts([InSync, Lagging, Lagging]), (false, vec![2, 3]));
     }
 
     #[test]

@@ -249,12 +249,14 @@ fn removal_in_progress(v: &View<'_>, _: &StatefulSetFacts) -> Option<Decision> {
         return Some(Decision::step(PlanStep::AddMember { name: v.name(n) }));
     }
     let (n, m) = leaving().last()?;
+    let obstacles = v.not_ready(Some(n)).map(|pods| format!("; {pods}"));
     Some(Decision::wait(
         reason::STEPPING,
         format!(
-            "{} is being removed: {} of its shards still have a copy there",
+            "{} is being removed: {} of its shards still have a copy there{}",
             v.name(n),
-            m.shards
+            m.shards,
+            obstacles.unwrap_or_default()
         ),
     ))
 }
@@ -325,10 +327,11 @@ fn unwanted<'a>(v: &View<'a>) -> Option<(u32, &'a MemberFacts)> {
         .last()
 }
 
-/// Restarts an unready pod that has an old template, provided that all others are ready and keep
-/// every quorum without it.
+/// Restarts a pod that has an old template and is unready or not in sync, provided that all others
+/// are ready and keep every quorum without it.
 fn restart_unready_pod(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
-    let unready = v.pods.values().find(|p| !p.ready && is_outdated(p, set))?;
+    let mut outdated = v.pods.values().filter(|p| is_outdated(p, set));
+    let unready = outdated.find(|p| !v.is_ready(p.ordinal))?;
     let id = v.member(unready.ordinal).map(|m| m.id);
     let alone =
         v.not_ready(Some(unready.ordinal)).is_none() && !v.restart_would_lose_data(unready.ordinal);
@@ -489,7 +492,7 @@ fn restart(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
         let m = v.member(p.ordinal);
         let holds = m.is_some_and(|m| m.state != MemberState::Spare);
         (
-            p.ready,
+            v.is_ready(p.ordinal),
             holds,
             m.map_or(0, |m| m.leads),
             u32::MAX - p.ordinal,

@@ -123,10 +123,19 @@ impl<'a> View<'a> {
             || self.set().is_some_and(|s| s.replicas == 1)
     }
 
+    /// Whether the pod is ready, and no leader reports its member as not in sync. The pod's
+    /// readiness alone follows the leaders late, and not at all in an older release.
     pub(super) fn is_ready(&self, ordinal: u32) -> bool {
-        self.pods
-            .get(&ordinal)
-            .is_some_and(|p| p.ready && !p.terminating)
+        let (pod, member) = (self.pods.get(&ordinal), self.member(ordinal));
+        pod.is_some_and(|p| p.ready && !p.terminating)
+            && member.is_none_or(|m| self.out_of_sync(m.id).is_none())
+    }
+
+    /// Names the groups in which the member with this id is a voter that is not in sync.
+    fn out_of_sync(&self, id: u64) -> Option<String> {
+        let groups = self.groups().iter().filter(|g| g.out_of_sync.contains(&id));
+        let groups: Vec<String> = groups.map(|g| g.group.to_string()).collect();
+        (!groups.is_empty()).then(|| format!("not in sync in groups {}", groups.join(", ")))
     }
 
     /// Whether the member with this id is ready, which implies that all its replicas are up to
@@ -200,10 +209,11 @@ impl<'a> View<'a> {
     /// Describes an unready pod, with the reason if it is known.
     fn describe(&self, ordinal: u32) -> String {
         let name = self.name(ordinal);
+        let out_of_sync = || self.out_of_sync(self.member(ordinal)?.id);
         match self.pods.get(&ordinal) {
             None => format!("{name} is not there yet"),
             Some(p) if p.terminating => format!("{name} is ending"),
-            Some(p) => match &p.problem {
+            Some(p) => match p.problem.clone().or_else(out_of_sync) {
                 Some(why) => format!("{name} is not ready: {why}"),
                 None => format!("{name} is not ready"),
             },
@@ -263,7 +273,11 @@ impl<'a> View<'a> {
         if down.is_empty() {
             return Quorum::Healthy;
         }
-        let names: Vec<String> = down.iter().map(|id| self.name_of(*id)).collect();
+        let describe = |id: &u64| match self.out_of_sync(*id) {
+            Some(why) => format!("{} ({why})", self.name_of(*id)),
+            None => self.name_of(*id),
+        };
+        let names: Vec<String> = down.iter().map(describe).collect();
         Quorum::Reduced(format!(
             "every group has a quorum, but these voters are not ready: {}",
             names.join(", ")

@@ -69,6 +69,11 @@ pub(crate) const CONTROL: &[Field] = &[
         "eraseWithin",
         FieldType::DurationOrOff(10_000, 365 * 24 * 3_600_000),
     ),
+    (
+        "",
+        "acceptClockJumpAfter",
+        FieldType::Duration(0, UNBOUNDED),
+    ),
     ("encryption", "keyFile", FieldType::File),
     ("encryption", "keyCommand", FieldType::Command),
     (

@@ -67,9 +67,10 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn group(group: u32)(leader in option::weighted(0.95, 1..10u64), voters in proptest::collection::btree_set(1..10u64, 1..6), quorum in prop::bool::weighted(0.95)) -> GroupFacts {
+    fn group(group: u32)(leader in option::weighted(0.95, 1..10u64), voters in proptest::collection::btree_set(1..10u64, 1..6), quorum in prop::bool::weighted(0.95), lagging in option::weighted(0.1, 1..10u64)) -> GroupFacts {
         let voters: Vec<u64> = voters.into_iter().collect();
-        GroupFacts { group, leader, wanted: voters.clone(), voters, quorum }
+        let out_of_sync = lagging.into_iter().filter(|id| voters.contains(id)).collect();
+        GroupFacts { group, leader, wanted: voters.clone(), voters, quorum, out_of_sync }
     }
 }
 
@@ -249,7 +250,7 @@ fn ready_voters(o: &Observed, g: &GroupFacts, without: Option<u64>) -> usize {
     };
     g.voters
         .iter()
-        .filter(|id| Some(**id) != without)
+        .filter(|id| Some(**id) != without && !g.out_of_sync.contains(id))
         .filter(is_ready)
         .count()
 }

@@ -59,6 +59,7 @@ pub(super) fn steady(nodes: u32) -> Observed {
                     voters: voters.clone(),
                     wanted: voters.clone(),
                     quorum: true,
+                    out_of_sync: Vec::new(),
                 })
                 .collect(),
             replication_factor: 3,
@@ -518,6 +519,17 @@ fn a_control_plane_that_somebody_stopped_is_started_again() {
 }
 
 #[test]
+fn a_later_incarnation_is_adopted_and_an_earlier_one_is_not() {
+    for (known, found, is_foreign) in [("c", "c~2.1", false), ("c~2.1", "c", true)] {
+        let mut o = steady(3);
+        o.cluster_id = Some(known.to_owned());
+        o.cluster.as_mut().unwrap().id = found.to_owned();
+        assert_eq!(o.is_foreign_cluster(), is_foreign);
+        assert_eq!(plan(&o).cluster_id.as_deref(), Some("c~2.1"));
+    }
+}
+
+#[test]
 fn another_cluster_is_left_alone() {
     let mut o = steady(3);
     o.wanted.replicas = 5;
@@ -740,4 +752,48 @@ fn a_template_that_this_pass_changed_is_not_settled() {
     let mut paused = plan(&paused);
     paused.after_applying(before, Some(&changed));
     assert_eq!(paused.waiting.unwrap().reason, reason::PAUSED);
+}
+
+/// Returns a cluster of ready pods, in which mail-control-2 is not in sync in group 1.
+fn lagging(nodes: u32) -> Observed {
+    let mut o = steady(nodes);
+    o.cluster.as_mut().unwrap().groups[1].out_of_sync = vec![3];
+    o
+}
+
+const LAGGING: &str = "mail-control-2 is not ready: not in sync in groups 1";
+
+#[test]
+fn a_ready_pod_that_is_not_in_sync_reduces_the_quorum() {
+    let message = "every group has a quorum, but these voters are not ready: mail-control-2 (not \
+        in sync in groups 1)";
+    assert_eq!(plan(&lagging(3)).quorum, Quorum::Reduced(message.into()));
+}
+
+#[test]
+fn a_rolling_restart_begins_with_the_member_that_is_not_in_sync_and_then_waits_for_it() {
+    let mut o = lagging(3);
+    set(&mut o).update_revision = Some("r2".to_owned());
+    assert_eq!(step(&o), restarts(2));
+    o.pods[2].revision = Some("r2".to_owned());
+    waits(&o, LAGGING);
+    o.cluster.as_mut().unwrap().groups[1].out_of_sync.clear();
+    assert_eq!(step(&o), restarts(1));
+}
+
+#[test]
+fn a_member_that_is_not_in_sync_is_not_restarted_while_another_group_needs_it() {
+    let mut o = lagging(3);
+    o.cluster.as_mut().unwrap().groups[2].out_of_sync = vec![2];
+    set(&mut o).update_revision = Some("r2".to_owned());
+    waits(&o, "no quorum of ready voters");
+}
+
+#[test]
+fn a_scale_down_waits_for_a_member_that_is_not_in_sync() {
+    let mut o = lagging(4);
+    o.wanted.replicas = 3;
+    waits(&o, LAGGING);
+    member(&mut o, 3).state = MemberState::Leaving;
+    waits(&o, LAGGING);
 }

@@ -102,6 +102,7 @@ impl Model {
                     voters: g.voters.iter().copied().collect(),
                     wanted: self.placement(g).into_iter().collect(),
                     quorum: self.has_quorum(g),
+                    out_of_sync: Vec::new(),
                 })
                 .collect(),
             replication_factor: self.copies,
