@@ -118,7 +118,7 @@ impl Protector {
         rule: &ProtectionRule,
     ) -> Result<Arc<Keys>, ProtectionFailure> {
         let domain = &rule.document().name;
-        let keys = self.cache.of(policy.revision(), rule.document());
+        let keys = self.cache.of(policy.cache_key(), rule.document());
         keys.map_err(|e| Self::unusable(domain, &e))
     }
 

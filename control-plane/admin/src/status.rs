@@ -2,9 +2,11 @@
 use crate::{
     Answers, CallError, Cluster, NODE_TIMEOUT, NodeChannel,
     cluster::{unreached_node, within},
+    incarnation::SUPERSEDED,
 };
 use futures_util::future::join_all;
 use sealane_runtime::world;
+use sealane_types::ClusterIncarnation;
 use sealane_wire::v1::{self, admin_client::AdminClient};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,15 +32,27 @@ pub(crate) struct SurveyedNode {
 }
 
 impl Cluster {
-    /// Asks all nodes for their status, and waits up to `timeout` for them.
+    /// Asks all nodes for their status, and waits up to `timeout` for them. A node whose
+    /// incarnation of the cluster another one supersedes counts as unreached.
     pub async fn survey(&self, timeout: Duration) -> Survey {
         let mut calls = Vec::new();
         for (address, channel) in &self.nodes {
             calls.push(ask(address.clone(), channel.clone(), timeout));
         }
         let mut survey = Survey::default();
-        for outcome in join_all(calls).await {
+        let outcomes = join_all(calls).await;
+        let answered = outcomes.iter().flatten();
+        let ids: Vec<String> = answered.map(|n| n.status.cluster_id.clone()).collect();
+        let is_superseded = |id: &str| {
+            ids.iter()
+                .any(|other| ClusterIncarnation::of(other).supersedes(id))
+        };
+        for outcome in outcomes {
             match outcome {
+                Ok(node) if is_superseded(&node.status.cluster_id) => {
+                    let why = Status::unavailable(SUPERSEDED);
+                    survey.unreached.push(unreached_node(&node.address, &why));
+                }
                 Ok(node) => survey.add(node),
                 Err(unreached) => survey.unreached.push(unreached),
             }

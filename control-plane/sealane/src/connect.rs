@@ -1,7 +1,7 @@
 //! Connects to the control plane, trying its nodes in turn and reporting one error if none answers.
 use crate::{Connection, node::fetch_nodes, states::NodeState};
 use anyhow::{Context, bail};
-use sealane_admin::{CallError, Cluster, NodeChannel};
+use sealane_admin::{CallError, Cluster, NodeChannel, access};
 pub(crate) use sealane_admin_client::unreached::{Unreachable, cause, causes};
 use sealane_runtime::{
     grpc,
@@ -50,9 +50,29 @@ impl Connection {
 
     /// Returns only the configured nodes, for the calls that any node answers.
     pub(crate) fn entries(&self) -> anyhow::Result<Cluster> {
-        let configured = self.channels()?.into_iter();
-        let nodes = configured.map(|(address, channel)| (address, channel.into()));
-        Ok(Cluster::new(nodes.collect()))
+        let nodes = cluster_of(self.channels()?);
+        if !self.may_see_status()? {
+            return Ok(nodes);
+        }
+        Ok(self.incarnations.guard(&nodes))
+    }
+
+    /// Returns whether the nodes would tell this identity their cluster id. They log each refusal.
+    fn may_see_status(&self) -> anyhow::Result<bool> {
+        let (identity, path) = (self.identity()?, "/sealane.v1.Admin/ClusterStatus");
+        let allowed = access::TABLE.check(path, identity.workload().role, &identity.scope());
+        Ok(allowed.is_ok())
+    }
+
+    /// Like [`Self::channels`], without the nodes that a `force-new-cluster` has left behind.
+    async fn current_channels(&self) -> anyhow::Result<Vec<(String, Channel)>> {
+        let mut channels = self.channels()?;
+        if self.may_see_status()? {
+            let nodes = cluster_of(channels.clone());
+            let superseded = Box::pin(self.incarnations.superseded(&nodes)).await;
+            channels.retain(|(address, _)| !superseded.contains(address));
+        }
+        Ok(channels)
     }
 
     /// Returns a channel to a member of the cluster, whether or not this machine can reach the
@@ -84,7 +104,7 @@ impl Connection {
     /// Returns channels to the configured addresses and to all other members of the cluster,
     /// because not every node holds every shard.
     pub(crate) async fn all_nodes(&self) -> anyhow::Result<Vec<(String, NodeChannel)>> {
-        let configured = self.channels()?.into_iter();
+        let configured = self.current_channels().await?.into_iter();
         let mut all: Vec<_> = configured.map(|(a, channel)| (a, channel.into())).collect();
         for node in self.members().await? {
             if !all.iter().any(|(a, _)| *a == node.address) {
@@ -119,9 +139,14 @@ impl Connection {
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         let deadline = REQUEST_TIMEOUT + sealane_policy::extra_timeout(bytes);
-        let reply = sealane_admin::first_within(deadline, self.channels()?, call);
+        let reply = sealane_admin::first_within(deadline, self.current_channels().await?, call);
         reply.await.map_err(call_error)
     }
+}
+
+fn cluster_of(channels: Vec<(String, Channel)>) -> Cluster {
+    let nodes = channels.into_iter();
+    Cluster::new(nodes.map(|(a, channel)| (a, channel.into())).collect())
 }
 
 /// Converts the error of a call that any node could have answered, so that it decides the exit

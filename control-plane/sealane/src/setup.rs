@@ -415,7 +415,7 @@ async fn apply_policy() -> anyhow::Result<()> {
         cert: Some(format!("{PKI}/admin.crt").into()),
         key: Some(format!("{PKI}/admin.key").into()),
         ca: Some(CA.into()),
-        tunnel: None,
+        ..Connection::default()
     };
     let status = own.first(|c| async move {
         AdminClient::new(c)

@@ -33,6 +33,7 @@ use std::{
 #[derive(Debug, Clone, Default)]
 pub struct PolicySnapshot {
     revision: u64,
+    generation: u16,
     domains: ServedDomains,
     submitters: BTreeMap<String, v1::SubmitterDocument>,
     /// The allowed sender addresses, by submitter name.
@@ -186,6 +187,23 @@ impl PolicySnapshot {
     /// Returns the revision number.
     pub fn revision(&self) -> u64 {
         self.revision
+    }
+
+    /// Sets how often the holder has changed over to another incarnation of the cluster, which may
+    /// use the same revision numbers for other policies.
+    #[must_use]
+    pub fn in_generation(self, generation: u16) -> Self {
+        Self { generation, ..self }
+    }
+
+    /// Returns what [`Self::in_generation`] has set, or 0.
+    pub fn generation(&self) -> u16 {
+        self.generation
+    }
+
+    /// Returns the revision, made unique across generations, for caches of what is derived from it.
+    pub fn cache_key(&self) -> u64 {
+        (u64::from(self.generation) << 48) | self.revision
     }
 
     /// Whether mail for this domain is accepted on the MX listener.

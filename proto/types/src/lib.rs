@@ -9,6 +9,7 @@ mod address;
 mod base_url;
 mod bounce;
 mod ids;
+mod incarnation;
 mod message_id_field;
 mod milter_address;
 mod mta_sts;
@@ -25,6 +26,7 @@ pub use bounce::{
     look_alike_in_replies, names_another_address, says_no_such_address, without_recipient,
 };
 pub use ids::{GroupId, IdError, MessageId, NodeId, ShardId};
+pub use incarnation::ClusterIncarnation;
 pub use message_id_field::message_id_field;
 pub use milter_address::MilterAddress;
 pub use mta_sts::matches_mx_patterns;

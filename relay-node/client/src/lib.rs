@@ -22,7 +22,8 @@
 //! - [`PickupClient`] keeps the links and codes of pick-up, and reads the messages that wait for it.
 //!
 //! All share one [`Members`], which holds the control plane's addresses: the configured ones, and
-//! those that its nodes report.
+//! those that its nodes report. It keeps them all away from the nodes of an earlier incarnation of
+//! the cluster.
 //!
 //! Invariants: a message is reported as durable only after its shard's state machine confirms it. A
 //! transient refusal means that this submission will never be delivered. Every other outcome is
@@ -33,6 +34,7 @@ mod acme;
 mod any_node;
 mod backoff;
 mod deliver;
+mod incarnation;
 mod leaders;
 mod members;
 mod pickup;
@@ -52,7 +54,7 @@ mod usage;
 
 pub use acme::AcmeClient;
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
-pub use members::{Dial, InstanceInterceptor, Members, NodeChannel, mtls};
+pub use members::{Dial, Members, NodeChannel, NodeInterceptor, mtls};
 pub use pickup::{PickupClient, PickupError};
 pub use policy_watch::PolicyWatch;
 pub use refusals::RefusalClient;

@@ -1,4 +1,5 @@
 //! The addresses of the control plane.
+use crate::incarnation::Followed;
 use anyhow::Context;
 use sealane_runtime::{
     grpc,
@@ -26,16 +27,28 @@ pub fn mtls(identity: Identity) -> Dial {
 }
 
 /// A gRPC channel that adds the relay's instance name to every call.
-pub type NodeChannel = InterceptedService<Channel, InstanceInterceptor>;
+pub type NodeChannel = InterceptedService<Channel, NodeInterceptor>;
 
-/// An interceptor that sends the relay's instance name, if it has one. The name distinguishes
-/// relays that share a certificate.
+/// An interceptor that sends the relay's instance name, and fails calls to a superseded node.
 #[derive(Debug, Clone, Default)]
-pub struct InstanceInterceptor(Option<MetadataValue<Ascii>>);
+pub struct NodeInterceptor {
+    /// The name that distinguishes relays which share a certificate.
+    instance: Option<MetadataValue<Ascii>>,
+    /// The node's address, and what must admit it.
+    guard: Option<(Arc<str>, watch::Receiver<Followed>)>,
+}
 
-impl Interceptor for InstanceInterceptor {
+const NOT_ADMITTED: &str =
+    "the node is not known to belong to the newest incarnation of the cluster";
+
+impl Interceptor for NodeInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(name) = &self.0 {
+        if let Some((address, followed)) = &self.guard
+            && !followed.borrow().admits(address)
+        {
+            return Err(Status::unavailable(NOT_ADMITTED));
+        }
+        if let Some(name) = &self.instance {
             request.metadata_mut().insert(INSTANCE_KEY, name.clone());
         }
         Ok(request)
@@ -49,8 +62,10 @@ pub struct Members {
     all: watch::Sender<Arc<[String]>>,
     /// Cluster id and registry revision of the most recently adopted address list.
     latest: Arc<Mutex<(String, u64)>>,
+    /// Its subscribers are notified only when the generation changes.
+    followed: watch::Sender<Followed>,
     dial: Dial,
-    caller: InstanceInterceptor,
+    caller: NodeInterceptor,
 }
 
 impl fmt::Debug for Members {
@@ -70,8 +85,9 @@ impl Members {
             all: watch::Sender::new(seeds.clone()),
             seeds,
             latest: Arc::default(),
+            followed: watch::Sender::new(Followed::default()),
             dial,
-            caller: InstanceInterceptor::default(),
+            caller: NodeInterceptor::default(),
         }
     }
     /// Sets the instance name that is sent with every call. Relays may share a certificate, but
@@ -81,11 +97,20 @@ impl Members {
         let value = name
             .parse::<MetadataValue<Ascii>>()
             .with_context(|| format!("{name:?}"))?;
-        self.caller = InstanceInterceptor(Some(value));
+        self.caller.instance = Some(value);
         Ok(self)
     }
     /// Creates a channel to the node at `address`.
     pub fn dial(&self, address: &str) -> anyhow::Result<NodeChannel> {
+        let interceptor = NodeInterceptor {
+            guard: Some((address.into(), self.followed.subscribe())),
+            ..self.caller.clone()
+        };
+        Ok(InterceptedService::new((self.dial)(address)?, interceptor))
+    }
+    /// Like [`Self::dial`], for a node of any incarnation. The caller must pass the node's hello to
+    /// [`Self::learn`] before it relies on the node.
+    pub(crate) fn dial_unchecked(&self, address: &str) -> anyhow::Result<NodeChannel> {
         let channel = (self.dial)(address)?;
         Ok(InterceptedService::new(channel, self.caller.clone()))
     }
@@ -97,9 +122,49 @@ impl Members {
     pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<[String]>> {
         self.all.subscribe()
     }
+    /// Returns how often the relay has changed over to another incarnation of the cluster.
+    pub(crate) fn generation(&self) -> u16 {
+        self.followed.borrow().generation
+    }
+    /// Completes when [`Self::generation`] is no longer `generation`.
+    pub(crate) async fn until_after(&self, generation: u16) {
+        let mut followed = self.followed.subscribe();
+        // This cannot fail, because `self` holds the sender.
+        let _ = followed.wait_for(|now| now.generation != generation).await;
+    }
+    /// Runs `stream`, and drops it if another node reveals that the one at `address` is superseded.
+    pub(crate) async fn while_admitted<T>(
+        &self,
+        address: &str,
+        stream: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
+        let mut followed = self.followed.subscribe();
+        let superseded = async {
+            while followed.changed().await.is_ok() && followed.borrow().admits(address) {}
+        };
+        tokio::select! {
+            biased;
+            () = superseded => anyhow::bail!(NOT_ADMITTED),
+            ended = stream => ended,
+        }
+    }
+    /// Records the hello of the node at `address`. Fails if its incarnation is superseded.
+    pub(crate) fn learn(&self, address: &str, hello: &v1::ServerHello) -> anyhow::Result<()> {
+        let has_changed = self.followed.send_if_modified(|followed| {
+            let before = followed.generation;
+            followed.note(address, &hello.cluster_id);
+            followed.generation != before
+        });
+        if has_changed {
+            tracing::info!(cluster = %hello.cluster_id, "following this incarnation of the cluster, and no earlier one");
+        }
+        anyhow::ensure!(self.followed.borrow().admits(address), NOT_ADMITTED);
+        self.learn_addresses(hello);
+        Ok(())
+    }
     /// Adopts the address list from a node's hello: new nodes are added, and removed nodes are
     /// dropped unless they are configured. An older list from a lagging node is ignored.
-    pub(crate) fn learn(&self, hello: &v1::ServerHello) {
+    fn learn_addresses(&self, hello: &v1::ServerHello) {
         let reported = &hello.control_addresses;
         {
             let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
@@ -152,19 +217,41 @@ mod tests {
         assert!(members.called("a b").is_err());
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_successors_hello_ends_the_streams_to_superseded_nodes_only() {
+        let members = Members::new(Vec::new(), Arc::new(|_| anyhow::bail!("no")));
+        let greet = |address, cluster_id: &str| {
+            let mut hello = hello(1, &[address]);
+            hello.cluster_id = cluster_id.into();
+            members.learn(address, &hello)
+        };
+        let stream = async |address, cluster_id| {
+            greet(address, cluster_id)?;
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            anyhow::Ok(())
+        };
+        let (old, new) = tokio::join!(
+            members.while_admitted("old:1", stream("old:1", "c")),
+            members.while_admitted("new:1", stream("new:1", "c~2.1"))
+        );
+        assert!(old.is_err() && new.is_ok());
+        assert!(greet("old:1", "c").is_err());
+        assert_eq!(*members.addresses(), ["new:1"]);
+    }
+
     #[test]
     fn growth_and_shrinkage_are_followed_and_a_lagging_node_is_not() {
         let members = Members::new(vec!["a:1".into()], Arc::new(|_| anyhow::bail!("no")));
-        members.learn(&hello(5, &["a:1", "b:1", "c:1"]));
+        members.learn_addresses(&hello(5, &["a:1", "b:1", "c:1"]));
         assert_eq!(*members.addresses(), ["a:1", "b:1", "c:1"]);
-        members.learn(&hello(9, &["b:1", "c:1", "d:1"]));
+        members.learn_addresses(&hello(9, &["b:1", "c:1", "d:1"]));
         let now = ["a:1", "b:1", "c:1", "d:1"];
         assert_eq!(*members.addresses(), now, "the configured one stays");
-        members.learn(&hello(7, &["a:1", "b:1"]));
+        members.learn_addresses(&hello(7, &["a:1", "b:1"]));
         assert_eq!(*members.addresses(), now);
-        members.learn(&hello(11, &["c:1", "d:1"]));
+        members.learn_addresses(&hello(11, &["c:1", "d:1"]));
         assert_eq!(*members.addresses(), ["a:1", "c:1", "d:1"]);
-        members.learn(&hello(12, &[]));
+        members.learn_addresses(&hello(12, &[]));
         assert_eq!(members.addresses().len(), 3, "nobody is not a list");
     }
 }

@@ -43,7 +43,13 @@ async fn follow(name: String, members: Members, tx: watch::Sender<Option<Arc<Pol
             return;
         };
         turn = turn.wrapping_add(1);
-        match watch_one(&name, &members, address, &tx, &mut backoff).await {
+        let generation = members.generation();
+        let ended = tokio::select! {
+            biased;
+            () = members.until_after(generation) => Ok(()),
+            ended = watch_one(&name, &members, address, generation, &tx, &mut backoff) => ended,
+        };
+        match ended {
             Ok(()) => {
                 tracing::info!(%address, "policy stream ended; the last policy stays in force")
             }
@@ -59,6 +65,7 @@ async fn watch_one(
     name: &str,
     members: &Members,
     address: &str,
+    generation: u16,
     tx: &watch::Sender<Option<Arc<PolicySnapshot>>>,
     backoff: &mut Backoff,
 ) -> anyhow::Result<()> {
@@ -87,8 +94,14 @@ async fn watch_one(
         let Some(set) = pieces.add(piece) else {
             continue;
         };
-        // Ignore old revisions from a lagging node, and revision 0, which means no policy yet.
-        let known = tx.borrow().as_ref().map_or(0, |now| now.revision());
+        // Ignore old revisions from a lagging node, and revision 0, which means no policy yet. The
+        // revisions of another incarnation do not compare: its survivor may have lacked the last.
+        let comparable = |now: &&Arc<PolicySnapshot>| now.generation() == generation;
+        let known = tx
+            .borrow()
+            .as_ref()
+            .filter(comparable)
+            .map_or(0, |now| now.revision());
         if set.revision <= known {
             if known == 0 {
                 tracing::info!(%address, "nobody applied a policy yet: not ready, no mail is taken");
@@ -100,7 +113,7 @@ async fn watch_one(
         match blocking::in_place(|| PolicySnapshot::new(revision, set.documents)) {
             Ok(snapshot) => {
                 tracing::info!(revision = snapshot.revision(), "policy in force");
-                tx.send_replace(Some(Arc::new(snapshot)));
+                tx.send_replace(Some(Arc::new(snapshot.in_generation(generation))));
                 confirm(&mut client, name, revision).await;
             }
             Err(e) => {

@@ -38,6 +38,7 @@ async fn follow(members: Members, tx: watch::Sender<Option<Arc<SigningKey>>>) {
             return;
         };
         turn = turn.wrapping_add(1);
+        let generation = members.generation();
         let pause = match ask(&members, address).await {
             Ok(key) => {
                 let id = key.public().id();
@@ -53,7 +54,8 @@ async fn follow(members: Members, tx: watch::Sender<Option<Arc<SigningKey>>>) {
                 backoff.pause()
             }
         };
-        tokio::time::sleep(pause).await;
+        // A new incarnation of the cluster has a new key.
+        let _ = tokio::time::timeout(pause, members.until_after(generation)).await;
     }
 }
 

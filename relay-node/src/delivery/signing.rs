@@ -144,7 +144,7 @@ impl Signing {
         if !lease.own && !domains.iter().all(allowed) {
             return Err(UnsignedCause::SenderNotAllowed);
         }
-        Ok(Some(self.signers(policy.revision(), document)))
+        Ok(Some(self.signers(policy.cache_key(), document)))
     }
 }
 

@@ -23,8 +23,8 @@ pub(super) enum CursorError {
     #[error("this is not a cursor: copy the whole value from an earlier reply")]
     Malformed,
     #[error(
-        "it belongs to another cluster. A cluster that was restored from a backup is a new one, \
-         so begin again without a cursor"
+        "it belongs to another cluster. A cluster that was restored from a backup, or continued \
+         by force-new-cluster, is a new one, so begin again without a cursor"
     )]
     OtherCluster,
 }

@@ -60,7 +60,8 @@ impl Supervisor {
     async fn follow(self, address: String) -> String {
         let mut backoff = Backoff::connect();
         loop {
-            let pause = match self.run_stream(&address, &mut backoff).await {
+            let stream = Box::pin(self.run_stream(&address, &mut backoff));
+            let pause = match self.members.while_admitted(&address, stream).await {
                 Ok(true) => backoff.pause(),
                 Ok(false) => REDUNDANT_RETRY_DELAY,
                 Err(e) => {
@@ -79,7 +80,7 @@ impl Supervisor {
     /// open.
     async fn run_stream(&self, address: &str, backoff: &mut Backoff) -> anyhow::Result<bool> {
         use deliver_event::Frame;
-        let mut client = QueueClient::new(self.members.dial(address)?);
+        let mut client = QueueClient::new(self.members.dial_unchecked(address)?);
         let (frames, queued) = mpsc::channel(FRAME_CAPACITY);
         let hello = deliver_request::Frame::Hello(v1::DeliverHello {
             relay: self.relay.clone(),
@@ -108,7 +109,7 @@ impl Supervisor {
         else {
             anyhow::bail!("no hello");
         };
-        self.members.learn(&hello);
+        self.members.learn(address, &hello)?;
         let node = NodeId(hello.node_id);
         let Some(generation) = self.table.join(Link {
             node,

@@ -89,7 +89,8 @@ impl Runner {
     async fn run(self) -> String {
         let mut backoff = Backoff::connect();
         loop {
-            let pause = match self.run_stream(&mut backoff).await {
+            let stream = Box::pin(self.run_stream(&mut backoff));
+            let pause = match self.members.while_admitted(&self.address, stream).await {
                 Ok(End::Redundant) => REDUNDANT_RETRY_DELAY,
                 Ok(End::Closed) => backoff.pause(),
                 Err(e) => {
@@ -118,7 +119,7 @@ impl Runner {
 
     async fn run_stream(&self, backoff: &mut Backoff) -> anyhow::Result<End> {
         use submit_reply::Frame;
-        let line = self.members.dial(&self.address)?;
+        let line = self.members.dial_unchecked(&self.address)?;
         let (frames, queued) = mpsc::channel(FRAME_CAPACITY);
         let mut client = QueueClient::new(carrying(line, batched(queued)));
         let hello = submit_request::Frame::Hello(v1::SubmitHello {
@@ -140,7 +141,7 @@ impl Runner {
         else {
             anyhow::bail!("no hello");
         };
-        self.members.learn(&hello);
+        self.members.learn(&self.address, &hello)?;
         self.record_hello(&hello, asked);
         let link = Link {
             node: NodeId(hello.node_id),
@@ -163,7 +164,7 @@ impl Runner {
             match replies.message().await {
                 Ok(Some(v1::SubmitReply { frame: Some(frame) })) => match frame {
                     Frame::Hello(hello) => {
-                        self.members.learn(&hello);
+                        self.members.learn(&self.address, &hello)?;
                         self.record_hello(&hello, self.submitter.clock.steady_ms());
                     }
                     Frame::Leading(leading) => self.submitter.leaders.advertise(&link, &leading),

@@ -148,7 +148,7 @@ impl Job {
             if !self.demands.contains(&rule.name) {
                 continue;
             }
-            let trust = self.cache.of(self.policy.revision(), rule);
+            let trust = self.cache.of(self.policy.cache_key(), rule);
             let mut findings = sealane_content::check(&sent, &trust, now);
             if rule.mime_only {
                 findings.iter_mut().for_each(verdict::refuse_inline);

@@ -116,7 +116,7 @@ impl EarlySigner {
                 unread,
                 authors,
                 signers,
-                revision: policy.revision(),
+                revision: policy.cache_key(),
                 allowance: allowance.clone(),
                 threads: self.threads.clone(),
             })
@@ -200,7 +200,7 @@ impl EarlySignatures {
         lease: &Lease,
         policy: &PolicySnapshot,
     ) -> Option<Bytes> {
-        if self.revision != policy.revision() || self.signed_at.elapsed() > MAX_AGE {
+        if self.revision != policy.cache_key() || self.signed_at.elapsed() > MAX_AGE {
             return None;
         }
         // The lease that the queue granted decides who may sign, not the one that was expected.

@@ -45,7 +45,9 @@ pub(in crate::accept::checks) async fn demanded_signature(
     }
     let cache = &cx.acceptor.trust;
     let _permit = cache.permit().await;
-    let trusts = rules.values().map(|rule| cache.of(policy.revision(), rule));
+    let trusts = rules
+        .values()
+        .map(|rule| cache.of(policy.cache_key(), rule));
     let trusts: Vec<_> = blocking::in_place(|| trusts.collect());
     let (content, now) = (staged.clone(), world::now_ms() / 1000);
     let verified = blocking::run(move || {
