@@ -1,8 +1,8 @@
-//! `control-plane --config FILE [--name NAME] [--zone ZONE] [salvage --to FILE]`
+//! `control-plane --config FILE [--name NAME] [--zone ZONE] [salvage --to FILE | force-new-cluster]`
 #![forbid(unsafe_code)]
 
 use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
-use control_plane::{config::ControlPlaneConfig, node, salvage};
+use control_plane::{config::ControlPlaneConfig, node, salvage, survivor};
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
 /// Sealane's control plane: keeps the replicated mail queue, policy and membership.
@@ -34,6 +34,15 @@ enum Command {
     /// Example: control-plane salvage --config /etc/sealane/control-plane.yaml --to
     /// /backups/salvaged.sealane
     Salvage(salvage::Arguments),
+    /// Make this node a cluster of one, after most nodes are lost for good.
+    ///
+    /// It keeps the queue, policy, history, proofs and audit trail of this node's volume, which must
+    /// be intact. All nodes must be stopped, and the others can never return. Without --yes, the
+    /// command only reports what may be lost. See docs/lone-survivor.md.
+    ///
+    /// Example: control-plane force-new-cluster --config /etc/sealane/control-plane.yaml --hold
+    /// recovered --yes
+    ForceNewCluster(survivor::Arguments),
 }
 
 fn main() -> ExitCode {
@@ -56,10 +65,15 @@ fn main() -> ExitCode {
         c.override_zone(zone.as_deref())
     };
     sealane_runtime::process::run("control-plane", &config, adjust, |config| async move {
-        let Some(Command::Salvage(arguments)) = command else {
-            return Box::pin(node::run(config)).await;
-        };
-        let report = salvage::run(&config, &arguments).await?;
-        Ok(write!(std::io::stdout(), "{report}")?)
+        match command {
+            None => Box::pin(node::run(config)).await,
+            Some(Command::Salvage(arguments)) => {
+                let report = salvage::run(&config, &arguments).await?;
+                Ok(write!(std::io::stdout(), "{report}")?)
+            }
+            Some(Command::ForceNewCluster(arguments)) => {
+                Box::pin(survivor::run(&config, arguments, std::io::stdout())).await
+            }
+        }
     })
 }

@@ -16,7 +16,7 @@ use sealane_state::{
     evidence::{self, checkpoints},
     history,
 };
-use sealane_types::{GroupId, MessageId};
+use sealane_types::{ClusterIncarnation, GroupId, MessageId};
 use sealane_wire::v1::{
     self, command::Op, command_reply::Result as Answer, evidence_server::Evidence,
 };
@@ -70,7 +70,7 @@ impl EvidenceRpc {
 
     fn new_key(&self) -> v1::MakeTraceKeyOp {
         v1::MakeTraceKeyOp {
-            name: format!("{}/trace", self.cluster_name),
+            name: ClusterIncarnation::of(self.groups.cluster_id()).trace_log(&self.cluster_name),
             seed: Bytes::copy_from_slice(&rand::random::<[u8; 32]>()),
             ..Default::default()
         }
@@ -149,10 +149,14 @@ impl EvidenceRpc {
         let entry = m.entry.clone().unwrap_or_default();
         reply.ended_at_ms = m.ended_at_ms;
         let id_text = id.to_string();
+        let now = self.groups.clock().confirmed_ms()? / 1000;
+        let (server, gaps) = (&self.cluster_name, self.groups.clock().gaps());
+        let delivery =
+            |field: &str| statement::delivery(&id_text, server, field, recipient, &m, gaps.jumps());
         if !view.is_complete() {
             // The record names every recipient, and the field has hashes of the content.
             if let Some(key) = signer::newest(&meta).map_err(unreadable)? {
-                let text = statement::delivery(&id_text, &self.cluster_name, "", recipient, &m);
+                let text = delivery("");
                 reply.delivery = note::sign(&text, &key);
                 reply.key = key.public().line();
                 if request.page {
@@ -161,7 +165,7 @@ impl EvidenceRpc {
                         statement: &text,
                         outcomes: &[],
                         receipts: &[],
-                        now: self.groups.clock().wall_ms() / 1000,
+                        now,
                     };
                     reply.page = sealane_proof::write(&contents, &key);
                 }
@@ -176,8 +180,7 @@ impl EvidenceRpc {
             reply.field = field.unwrap_or_default();
         }
         if let Some(key) = signer::newest(&meta).map_err(unreadable)? {
-            let text =
-                statement::delivery(&id_text, &self.cluster_name, &reply.field, recipient, &m);
+            let text = delivery(&reply.field);
             reply.delivery = note::sign(&text, &key);
             reply.key = key.public().line();
             reply.cosigners = checkpoints::cosigners(&meta).map_err(unreadable)?;
@@ -190,7 +193,7 @@ impl EvidenceRpc {
                     statement: &text,
                     outcomes: &found.outcomes,
                     receipts: &found.receipts,
-                    now: self.groups.clock().wall_ms() / 1000,
+                    now,
                 };
                 reply.page = sealane_proof::write(&contents, &key);
                 reply.timestamps = u32::try_from(found.outcomes.len()).unwrap_or(u32::MAX);

@@ -36,7 +36,7 @@ pub(super) fn checkpoint(
     key: &SigningKey,
 ) -> Result<String, TableError> {
     let head = Head {
-        origin: key.public().name().to_owned(),
+        origin: evidence::log_name(meta, key.public().name(), size)?,
         size,
         root: Tree::new(|level, n| evidence::node(meta, level, n)).root(size)?,
     };
@@ -51,7 +51,14 @@ pub(super) fn published(
 ) -> Result<String, TableError> {
     let mut signed = head.text.clone();
     signed.push('\n');
-    for key in all(meta)?.iter().take(SIGNERS) {
+    // The key of an earlier incarnation signs only checkpoints of its own log.
+    let keys = all(meta)?;
+    let names = [
+        head.text.lines().next(),
+        keys.first().map(|key| key.public().name()),
+    ];
+    let may_sign = |key: &&SigningKey| names.contains(&Some(key.public().name()));
+    for key in keys.iter().filter(may_sign).take(SIGNERS) {
         let note = note::sign(&head.text, key);
         signed.push_str(&note[head.text.len() + 1..]);
     }

@@ -12,11 +12,12 @@ use super::{cluster_client, proposer::Proposer};
 use crate::{config::ControlPlaneConfig, raft::Groups, registry::Registry};
 use anyhow::Context;
 use bytes::Bytes;
+use futures_util::future::join_all;
 use rand::RngCore;
 use sealane_admin::access;
 use sealane_runtime::{grpc, identity::Identity, world::Listener};
 use sealane_store::{NodeIdentity, Store};
-use sealane_types::GroupId;
+use sealane_types::{ClusterIncarnation, GroupId};
 use sealane_wire::v1::{
     self,
     cluster_server::{Cluster as ClusterService, ClusterServer},
@@ -51,8 +52,7 @@ pub(crate) async fn identity(
     store: &Store,
 ) -> anyhow::Result<Membership> {
     if let Some(identity) = store.identity()? {
-        let registry = Registry::read(&store.group(GroupId::META))?;
-        belongs_to(&config.name, identity.node_id, &registry)
+        check_volume(store, &config.name, identity.node_id)
             .with_context(|| format!("dataDir: {}", config.data_dir.display()))?;
         let is_bootstrap_node = identity.node_id == BOOTSTRAP_NODE_ID;
         return Ok(Membership {
@@ -91,10 +91,20 @@ pub(crate) async fn identity(
     Ok(identity)
 }
 
+/// Refuses an intact volume on which the node `name` must not run.
+pub(crate) fn check_volume(store: &Store, name: &str, node_id: u64) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        !store.is_in_succession()?,
+        "control-plane force-new-cluster was interrupted on this volume: run it again"
+    );
+    store.check_not_superseded()?;
+    belongs_to(name, node_id, &Registry::read(&store.group(GroupId::META))?)
+}
+
 /// Refuses a volume that belongs to a node with another name, as happens when volumes are swapped
 /// or copied. A volume whose registry does not list its own node yet is accepted, because it has
 /// only just joined.
-fn belongs_to(name: &str, node_id: u64, registry: &Registry) -> anyhow::Result<()> {
+pub(crate) fn belongs_to(name: &str, node_id: u64, registry: &Registry) -> anyhow::Result<()> {
     let owner = registry
         .nodes
         .get(&node_id)
@@ -123,9 +133,15 @@ async fn bootstrap_or_join(
         // The nodes that belong to no cluster. Count them by volume incarnation, because a peer
         // address may lead back to this node.
         let mut non_members = BTreeSet::from([Bytes::copy_from_slice(&incarnation)]);
-        for address in &config.cluster.peers {
-            match ask(config, tls, address, &incarnation).await {
+        let peers = &config.cluster.peers;
+        let mut replies = join_all(peers.iter().map(|address| identify(address, tls))).await;
+        reject_superseded(&mut replies);
+        for (address, reply) in peers.iter().zip(replies) {
+            let clock = reply.as_ref().ok().and_then(|who| who.clock.clone());
+            let answer = async { ask(config, tls, address, reply?, &incarnation).await };
+            match answer.await {
                 Ok(Answer::Joined(identity)) => {
+                    super::clock_jumps::inherit(store, clock)?;
                     store.set_identity(&identity)?;
                     tracing::info!(node_id = identity.node_id, cluster = %identity.cluster_id, "joined the cluster");
                     return Ok(Membership {
@@ -227,14 +243,32 @@ enum Answer {
     },
 }
 
+async fn identify(address: &str, tls: &Identity) -> anyhow::Result<v1::IdentifyReply> {
+    let mut client = cluster_client(address, tls).context("address")?;
+    within(client.identify(v1::IdentifyRequest::default())).await
+}
+
+/// Turns the replies of nodes whose cluster has a later incarnation among the peers into errors.
+fn reject_superseded(replies: &mut [anyhow::Result<v1::IdentifyReply>]) {
+    let answered = replies.iter().flatten();
+    let ids: Vec<String> = answered.map(|who| who.cluster_id.clone()).collect();
+    for reply in replies {
+        let Ok(who) = reply else { continue };
+        let mut all = ids.iter().map(|id| ClusterIncarnation::of(id));
+        if let Some(successor) = all.find(|other| other.supersedes(&who.cluster_id)) {
+            *reply = Err(anyhow::anyhow!("its cluster was superseded by {successor}"));
+        }
+    }
+}
+
+/// Tries to join through the peer that has identified itself as `who`.
 async fn ask(
     config: &ControlPlaneConfig,
     tls: &Identity,
     address: &str,
+    who: v1::IdentifyReply,
     incarnation: &[u8; 16],
 ) -> anyhow::Result<Answer> {
-    let mut client = cluster_client(address, tls).context("address")?;
-    let who = within(client.identify(v1::IdentifyRequest::default())).await?;
     if !who.member {
         return Ok(Answer::NoMember {
             incarnation: who.incarnation,
@@ -247,6 +281,7 @@ async fn ask(
         incarnation: incarnation.to_vec().into(),
         zone: config.zone.as_str().to_owned(),
     };
+    let mut client = cluster_client(address, tls).context("address")?;
     let reply = within(client.join(request))
         .await
         .map_err(|e| NotYet(format!("{e:#}")))?;
@@ -305,6 +340,18 @@ mod tests {
     use super::*;
     use crate::registry::tests::registry;
     use sealane_wire::v1::node_record::State;
+
+    #[test]
+    fn a_node_does_not_join_through_a_superseded_peer() {
+        let mut replies = ["c", "", "c~2.1", "c"].map(|id| {
+            Ok(v1::IdentifyReply {
+                cluster_id: id.into(),
+                ..Default::default()
+            })
+        });
+        reject_superseded(&mut replies);
+        assert_eq!(replies.map(|r| r.is_ok()), [false, true, true, false]);
+    }
 
     #[test]
     fn a_volume_belongs_to_the_name_under_which_its_node_joined() {

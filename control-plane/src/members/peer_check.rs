@@ -42,6 +42,8 @@ const STARTUP_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct PeerCheck {
     /// Whether a peer reported that this node has been removed.
     pub(crate) removed: bool,
+    /// The id of the incarnation that has removed it by superseding its cluster.
+    pub(crate) successor: Option<String>,
     /// For each peer that answered, the log positions that this node had acknowledged to it as
     /// durable.
     durable: BTreeMap<u64, Vec<(GroupId, LogPosition)>>,
@@ -93,6 +95,36 @@ pub(crate) async fn before_start(
         config.data_dir.display()
     );
     Ok(peer_check)
+}
+
+/// Fails if a node of this cluster, or of a later incarnation, answers at one of the `addresses`.
+pub(crate) async fn check_alone(
+    addresses: BTreeSet<String>,
+    tls: &Identity,
+    node: &NodeIdentity,
+) -> anyhow::Result<()> {
+    let clock = Arc::new(Clock::new(CLOCK_SAMPLE_LIFETIME));
+    let (cluster_id, me) = (&node.cluster_id, node.node_id);
+    let asked = ask(addresses, tls, cluster_id, me, &clock, DUPLICATE_TIMEOUT).await;
+    if let Some(successor) = asked.successor {
+        anyhow::bail!("another node already continues this cluster as {successor}");
+    }
+    let running: Vec<u64> = asked.durable.into_keys().collect();
+    anyhow::ensure!(
+        running.is_empty(),
+        "the nodes {running:?} of this cluster are still running. If they are a majority together with \
+         this one, start it and replace the lost nodes, which loses nothing. Otherwise stop them first"
+    );
+    Ok(())
+}
+
+/// Marks the volume of a node whose cluster has the later incarnation `successor`. Such nodes could
+/// otherwise form their old majority again while the successor is down.
+pub(crate) fn retire(store: &Store, successor: &str) {
+    tracing::error!(successor, "{}", StoreError::Superseded);
+    if let Err(e) = blocking::in_place(|| store.mark_superseded(successor)) {
+        tracing::error!(error = %e, "the volume could not be marked as superseded: do not start this node again");
+    }
 }
 
 /// Where the results of each round are recorded.
@@ -152,6 +184,9 @@ pub(crate) async fn run(
             PEER_TIMEOUT,
         )
         .await;
+        if let Some(successor) = &asked.successor {
+            retire(&store, successor);
+        }
         if asked.removed {
             groups.expel();
         }
@@ -168,7 +203,7 @@ pub(crate) async fn run(
         reachability.record(&known, &members, &answered, clock.now());
         let wrong = clock.skew_ms();
         metrics.clock(wrong);
-        if wrong != 0 {
+        if wrong != 0 && clock.confirmed_ms().is_ok() {
             tracing::warn!(
                 wrong_by_ms = wrong,
                 "this machine's clock differs from that of most nodes and is being ignored: correct the system time"
@@ -238,6 +273,11 @@ async fn ask(
             }
             if reply.node_id != node_id && reply.now_ms > 0 {
                 clock.record_reading(reply.node_id, reply.now_ms, (asked, clock.steady_ms()));
+                let of_older_node = v1::ClockState {
+                    now_ms: reply.now_ms,
+                    ..Default::default()
+                };
+                clock.follow_peer(reply.clock.as_ref().unwrap_or(&of_older_node));
             }
             Some(reply)
         });
@@ -247,6 +287,9 @@ async fn ask(
         while let Some(answer) = questions.join_next().await {
             let Ok(Some(reply)) = answer else { continue };
             peer_check.removed |= reply.removed;
+            if !reply.successor.is_empty() {
+                peer_check.successor = Some(reply.successor);
+            }
             let durable = reply.durable.iter().filter_map(|one| {
                 let last = codec::log_id_from_wire(one.last.as_ref()?);
                 Some((GroupId(one.group), codec::position(&last)))
@@ -264,8 +307,8 @@ pub(crate) fn log_removed(config: &ControlPlaneConfig, node_id: u64) {
         node_id,
         data_dir = %config.data_dir.display(),
         "this node is no member of the cluster any more and does nothing: its id is never valid again. \
-         The cluster needs nothing of this volume. To use this machine again stop the process, empty \
-         dataDir and start it: it joins as a new node"
+         Unless it was superseded, the cluster needs nothing of this volume. To use this machine again \
+         stop the process, empty dataDir and start it: it joins as a new node"
     );
 }
 

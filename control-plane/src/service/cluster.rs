@@ -2,22 +2,24 @@
 //! group's leader.
 use crate::{
     members::{
-        cluster_client,
+        cluster_client, peer_check,
         proposer::{Proposer, VERSION_HEADER},
     },
     raft::{Group, Groups, ProposeError, codec},
 };
 use prost::Message;
 use sealane_runtime::blocking;
-use sealane_types::GroupId;
+use sealane_store::Store;
+use sealane_types::{ClusterIncarnation, GroupId};
 use sealane_wire::v1::{self, cluster_server::Cluster as ClusterService};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status, metadata::MetadataValue};
 
 /// The implementation of the `Cluster` service.
 #[derive(Debug, Clone)]
 pub(crate) struct ClusterRpc {
     pub(crate) proposer: Proposer,
+    pub(crate) store: Arc<Store>,
 }
 
 /// Timeout for checking whether an existing node is still running.
@@ -109,6 +111,21 @@ impl ClusterService for ClusterRpc {
     ) -> Result<Response<v1::IdentifyReply>, Status> {
         let groups = &self.proposer.groups;
         let asked = request.into_inner();
+        if ClusterIncarnation::of(groups.cluster_id()).supersedes(&asked.cluster_id) {
+            // Answer under the caller's cluster id, so that a version without incarnations stops too.
+            return Ok(Response::new(v1::IdentifyReply {
+                cluster_id: asked.cluster_id,
+                node_id: groups.node_id(),
+                member: true,
+                removed: true,
+                successor: groups.cluster_id().to_owned(),
+                ..v1::IdentifyReply::default()
+            }));
+        }
+        if ClusterIncarnation::of(&asked.cluster_id).supersedes(groups.cluster_id()) {
+            peer_check::retire(&self.store, &asked.cluster_id);
+            groups.expel();
+        }
         let ours = asked.cluster_id == groups.cluster_id();
         Ok(Response::new(v1::IdentifyReply {
             cluster_id: groups.cluster_id().to_owned(),
@@ -121,6 +138,7 @@ impl ClusterService for ClusterRpc {
                 Vec::new()
             },
             now_ms: sealane_runtime::world::now_ms(),
+            clock: Some(groups.clock().state()),
             ..v1::IdentifyReply::default()
         }))
     }

@@ -16,6 +16,7 @@ pub mod checkpoints;
 mod inclusion;
 pub(crate) mod keys;
 mod log;
+pub(crate) mod log_names;
 pub(crate) mod logged_batches;
 pub mod outcomes;
 pub mod pickup;
@@ -25,6 +26,7 @@ pub use batches::{InBatch, find, first_kept, is_open, log_command, next_batch};
 pub use inclusion::inclusion;
 pub use keys::keys;
 pub use log::{entry, node, size};
+pub use log_names::log_name;
 pub use logged_batches::{forgotten_before, has_pending, logged};
 
 use crate::tables::{ReadTables, Table, TableError};

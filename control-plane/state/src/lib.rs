@@ -14,6 +14,7 @@
 //!
 //! ```text
 //!  apply               decodes an entry, advances the clock, dispatches the command
+//!  incarnation         the offline changes that make a lone survivor a cluster
 //!  restore             restoring policy and mail from a backup
 //!  evidence/           signed traces: keys and log in group 0, batches in shards
 //!  queue/    cluster/  shards: messages, leases, results │ group 0: policy, nodes, placement
@@ -37,6 +38,7 @@ mod cluster;
 pub mod cluster_version;
 pub mod events;
 pub mod evidence;
+pub mod incarnation;
 pub mod queries;
 mod queue;
 mod records;

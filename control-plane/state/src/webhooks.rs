@@ -197,3 +197,15 @@ fn move_consumer<T: WriteTables>(
     };
     events::move_consumer(s, &op)
 }
+
+/// Deletes a shard's progress with the webhooks that were created after policy revision `known`, the
+/// last that a lone survivor has. It would stop an earlier webhook of the same name for good.
+pub fn forget_unknown_progress(t: &mut impl WriteTables, known: u64) -> Result<(), TableError> {
+    for (name, row) in t.scan(Table::WebhookProgress, b"", b"", usize::MAX)? {
+        if decode::<v1::WebhookProgress>(Table::WebhookProgress, row)?.revision > known {
+            t.delete(Table::WebhookProgress, &name);
+            t.delete(Table::EventConsumer, &[PREFIX.as_bytes(), &name].concat());
+        }
+    }
+    Ok(())
+}

@@ -53,6 +53,12 @@ pub enum StoreError {
         /// The newest format version that this release reads.
         known: u8,
     },
+    /// The cluster has begun a new incarnation without this volume.
+    #[error(
+        "the cluster was continued without this node by force-new-cluster (see the file SUPERSEDED). \
+         control-plane salvage can still read its mail. Empty the volume to let it join as a new node"
+    )]
+    Superseded,
     /// The volume is encrypted, and no key is configured.
     #[error(
         "the volume is encrypted, and no key is configured: set encryption.keyFile or \

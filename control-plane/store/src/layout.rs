@@ -55,6 +55,10 @@ pub(crate) enum MetaField {
     Cosigner = 18,
     /// The extent of the WAL that is still needed. Absent if the volume has no WAL.
     Wal = 19,
+    /// What this node knew about the time when it last ran.
+    Clock = 24,
+    /// Present while the volume is between two incarnations of its cluster.
+    Succession = 20,
 }
 
 pub(crate) fn meta_key(group: GroupId, field: MetaField) -> [u8; 5] {

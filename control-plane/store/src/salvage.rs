@@ -12,6 +12,7 @@ mod catch_up;
 mod finding;
 mod read_only;
 
+pub(crate) use catch_up::apply_log;
 pub use finding::Finding;
 
 use crate::{
@@ -27,7 +28,7 @@ use crate::{
     markers::{check_damaged, check_format},
     rocks::{Replayed, Scratch},
     snapshot,
-    store::Store,
+    store::{NodeIdentity, Store},
     syncer::Drive,
 };
 use finding::cause;
@@ -100,6 +101,23 @@ impl Salvage {
         let replayed = scratch.replay(&database, |event| recovery.observe(event));
         replayed.map_err(unreadable)?;
         recovery.finish()
+    }
+
+    /// Like [`Self::open`], but reads and verifies all data, and refuses every volume that a node
+    /// would refuse. Also returns the node's identity.
+    pub fn open_intact(
+        dir: &Path,
+        mut options: Options,
+    ) -> Result<(Self, NodeIdentity), StoreError> {
+        let salvage = Self::open(dir, options.clone())?;
+        // The findings do not decide, because they include the torn tail of a power loss.
+        Store::examine(&Arc::new(Directory(dir.to_owned())), &mut options)?;
+        salvage.store.check_not_superseded()?;
+        let mut scrub = salvage.store.scrub();
+        while scrub.next_step()?.is_some() {}
+        let missing = || StoreError::ReadFailed("the volume has no identity".into());
+        let identity = salvage.store.identity()?.ok_or_else(missing)?;
+        Ok((salvage, identity))
     }
 
     /// Returns the recovered state of a group. Reading a damaged record fails, but other records
@@ -189,7 +207,7 @@ impl Recovery {
             let group = store.group(id);
             prepare(&group)?;
             let done = self.applied.entry(id).or_default();
-            catch_up::apply_log(&group, done, &mut self.findings);
+            apply_log(&group, done, &mut self.findings);
             group.log_state()
         });
         match caught_up {

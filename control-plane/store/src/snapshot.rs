@@ -206,6 +206,7 @@ impl GroupStore {
             count: 0,
             applied,
             kept: 0,
+            has_bodies: false,
             digest: Sha256::new(),
         })
     }
@@ -439,15 +440,22 @@ pub struct SnapshotStage {
     applied: u64,
     /// See [`InstallSource::kept`].
     kept: u64,
+    has_bodies: bool,
     digest: Sha256,
 }
 
 impl SnapshotStage {
+    /// Returns whether any body has been received, beyond those that the replica keeps.
+    pub fn has_bodies(&self) -> bool {
+        self.has_bodies
+    }
+
     /// Verifies an exported batch against its checksum, and appends it to the file.
     pub fn write(&mut self, records: &[SnapshotRecord], crc: u32) -> Result<(), StoreError> {
         if checksum(records) != crc {
             return Err(damaged("batch checksum does not match"));
         }
+        self.has_bodies |= records.iter().any(|r| r.table == BODY_TABLE);
         for referenced in records.iter().filter(|r| r.table == kept::TABLE) {
             self.kept = self.kept.max(referenced.log_index()?);
         }

@@ -1,5 +1,6 @@
 //! Opening and closing a volume, and the records that belong to the node rather than to a group.
 mod encrypting;
+mod succession;
 
 pub use encrypting::Conversion;
 
@@ -30,7 +31,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// The identity of the node that owns a volume. It is written once and never changes.
+/// The identity of the node that owns a volume. Only a new incarnation of the cluster changes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeIdentity {
     /// The cluster's id, which is unique to each bootstrap.
@@ -43,6 +44,27 @@ pub struct NodeIdentity {
     pub shards: u32,
     /// The replication factor: the number of voters per group.
     pub replicas: u32,
+}
+
+impl NodeIdentity {
+    fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        out.extend_from_slice(&self.node_id.to_be_bytes());
+        out.extend_from_slice(&self.shards.to_be_bytes());
+        out.extend_from_slice(&self.replicas.to_be_bytes());
+        put_bytes(&mut out, self.cluster_id.as_bytes());
+        put_bytes(&mut out, self.cluster_name.as_bytes());
+        out
+    }
+}
+
+/// A volume that has been accepted, and is not recovered yet.
+pub(crate) struct Examined {
+    format: u8,
+    keyring: Option<Arc<Keyring>>,
+    hwm: Arc<Mutex<HighWaterMark>>,
+    /// Whether no database has been opened on it before.
+    is_new: bool,
 }
 
 /// The database of one node.
@@ -59,17 +81,12 @@ impl Store {
     pub fn open(dir: &Path, mut options: Options) -> Result<Self, StoreError> {
         std::fs::create_dir_all(dir)?;
         let files = Arc::new(Directory(dir.to_owned()));
-        let database = files.names()?.iter().any(|n| n == DB_NAME);
-        let format = check_format(files.as_ref())?;
-        check_damaged(dir)?;
-        let keyring = Keyring::unlock(files.clone(), format, options.keys.take())?;
-        let hwm = HighWaterMark::open(files.as_ref(), options.clock, database)?;
-        let known = hwm.manifest;
-        let hwm = Arc::new(Mutex::new(hwm));
-        if let Some(known) = known {
-            known.check(files.as_ref())?;
-            Self::judge(&files, &hwm, keyring.clone(), &options)?;
-        }
+        let Examined {
+            format,
+            keyring,
+            hwm,
+            is_new,
+        } = Self::examine(&files, &mut options)?;
 
         // The volume is accepted, and may be changed from here on.
         let ballast = Ballast::before_start(dir, options.ballast)?;
@@ -77,7 +94,7 @@ impl Store {
         if format != ENCRYPTED {
             set_format(files.as_ref(), WITH_WAL)?;
         }
-        let (rocks, cut) = Rocks::open(&dir.join(DB_NAME), &options, known.is_none())?;
+        let (rocks, cut) = Rocks::open(&dir.join(DB_NAME), &options, is_new)?;
         if let Some(why) = cut {
             tracing::warn!(
                 damage = %why,
@@ -93,6 +110,31 @@ impl Store {
         store.rocks = Mutex::new(Some(rocks));
         store.recover()?;
         Ok(store)
+    }
+
+    /// Makes all checks that precede recovery, and takes the keys out of `options`. It changes no file
+    /// of an existing volume.
+    pub(crate) fn examine(
+        files: &Arc<Directory>,
+        options: &mut Options,
+    ) -> Result<Examined, StoreError> {
+        let database = files.names()?.iter().any(|n| n == DB_NAME);
+        let format = check_format(files.as_ref())?;
+        check_damaged(files.path())?;
+        let keyring = Keyring::unlock(files.clone(), format, options.keys.take())?;
+        let hwm = HighWaterMark::open(files.as_ref(), options.clock, database)?;
+        let known = hwm.manifest;
+        let hwm = Arc::new(Mutex::new(hwm));
+        if let Some(known) = known {
+            known.check(files.as_ref())?;
+            Self::judge(files, &hwm, keyring.clone(), options)?;
+        }
+        Ok(Examined {
+            format,
+            keyring,
+            hwm,
+            is_new: known.is_none(),
+        })
     }
 
     /// Refuses a volume that [`Self::recover`] would refuse, before recovery changes any file.
@@ -283,13 +325,7 @@ impl Store {
                 Err(StoreError::Io("the volume has an identity already".into()))
             };
         }
-        let mut out = Vec::new();
-        out.extend_from_slice(&i.node_id.to_be_bytes());
-        out.extend_from_slice(&i.shards.to_be_bytes());
-        out.extend_from_slice(&i.replicas.to_be_bytes());
-        put_bytes(&mut out, i.cluster_id.as_bytes());
-        put_bytes(&mut out, i.cluster_name.as_bytes());
-        self.put_meta(MetaField::Identity, &out)
+        self.put_meta(MetaField::Identity, &i.encode())
     }
 
     /// Returns the 16 bytes that uniquely identify this volume. If it has none yet, stores and
@@ -318,6 +354,17 @@ impl Store {
     /// Stores and syncs the record that [`Self::cosigner`] returns.
     pub fn set_cosigner(&self, record: &[u8]) -> Result<(), StoreError> {
         self.put_meta(MetaField::Cosigner, record)
+    }
+
+    /// Returns what this node knew about the time when it last ran. The record is not replicated.
+    pub fn clock(&self) -> Result<Option<bytes::Bytes>, StoreError> {
+        self.core
+            .get(META, &meta_key(GroupId::META, MetaField::Clock))
+    }
+
+    /// Stores and syncs the record that [`Self::clock`] returns.
+    pub fn set_clock(&self, record: &[u8]) -> Result<(), StoreError> {
+        self.put_meta(MetaField::Clock, record)
     }
 
     fn put_meta(&self, field: MetaField, payload: &[u8]) -> Result<(), StoreError> {

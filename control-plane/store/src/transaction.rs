@@ -1,6 +1,6 @@
 //! The state machine's tables in the store.
 use crate::{
-    engine::Range,
+    engine::{Batch, Range},
     error::StoreError,
     group::GroupStore,
     layout::{BODY, BODY_GC, Key, MetaField, SM, frame, index_key, sm_key, unframe},
@@ -140,6 +140,11 @@ impl ApplyTxn {
 
     /// Writes everything in one batch, unsynced.
     pub fn commit(self) -> Result<(), StoreError> {
+        self.commit_with(|_| ())
+    }
+
+    /// Like [`Self::commit`], with the changes that `more` adds to the same batch.
+    pub(crate) fn commit_with(self, more: impl Fn(&mut dyn Batch)) -> Result<(), StoreError> {
         let group = &self.reader.group;
         let core = &group.core;
         let _guard = group.shared.bodies.lock().expect("no panic while held");
@@ -168,6 +173,7 @@ impl ApplyTxn {
                     batch.put_transient(BODY_GC, &key, b"");
                 }
             }
+            more(batch);
             Ok(())
         })?;
         if let Some(Row { value, .. }) = self.overlay.get(&(Table::Clock, Key::new())) {

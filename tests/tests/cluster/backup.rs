@@ -6,6 +6,7 @@ mod fixture;
 mod format_1;
 mod format_2;
 mod salvage;
+mod survivor;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -17,6 +17,7 @@ mod change;
 mod join;
 mod replication_factor;
 mod report;
+mod survivor;
 mod zone;
 
 pub(crate) use bootstrap::init_cluster;
@@ -24,4 +25,5 @@ pub(crate) use change::change;
 pub(crate) use join::allocate;
 pub(crate) use replication_factor::set_replication_factor;
 pub(crate) use report::{forget_replica, report};
+pub(crate) use survivor::keep_only;
 pub(crate) use zone::set_zone;

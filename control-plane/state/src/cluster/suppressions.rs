@@ -35,6 +35,10 @@ fn entry_key(submitter: &str, address: &str) -> Vec<u8> {
     [submitter.as_bytes(), &[0], address.as_bytes()].concat()
 }
 
+fn position_key(shard: u32) -> Vec<u8> {
+    [POSITIONS, shard.to_be_bytes().as_slice()].concat()
+}
+
 fn count_key(submitter: &str) -> Vec<u8> {
     [COUNTS, submitter.as_bytes()].concat()
 }
@@ -142,7 +146,7 @@ fn feed<T: WriteTables>(
     if o.entries.len() > Suppression::MAX_BATCH {
         return Ok(refused("suppression.feed.entries", "too many"));
     }
-    let key = [POSITIONS, o.shard.to_be_bytes().as_slice()].concat();
+    let key = position_key(o.shard);
     let mut last: v1::FeedPosition = get(s.tables, TABLE, &key)?.unwrap_or_default();
     let mut done = v1::SuppressionsChanged::default();
     for fed in &o.entries {
@@ -155,6 +159,23 @@ fn feed<T: WriteTables>(
     }
     put(s.tables, TABLE, &key, &last);
     Ok(Answer::Suppressions(done))
+}
+
+/// Makes the shard's events after number `sequence` count as not fed.
+pub(crate) fn rewind(
+    t: &mut impl WriteTables,
+    shard: u32,
+    sequence: u64,
+) -> Result<(), TableError> {
+    let key = position_key(shard);
+    if get::<v1::FeedPosition>(t, TABLE, &key)?.is_some_and(|fed| fed.sequence > sequence) {
+        let position = v1::FeedPosition {
+            sequence,
+            recipient: u32::MAX,
+        };
+        put(t, TABLE, &key, &position);
+    }
+    Ok(())
 }
 
 fn is_valid_key(submitter: &str, address: &str) -> bool {

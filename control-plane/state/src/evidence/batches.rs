@@ -54,7 +54,8 @@ pub(super) fn add_outcomes<T: WriteTables>(s: &mut ApplyContext<'_, T>, root: &H
     s.tables.put(TABLE, &key(RECORD, &[&index]), root);
 }
 
-fn first_open(t: &impl ReadTables) -> Result<u64, TableError> {
+/// Returns the first log index whose record is not yet in a batch.
+pub(crate) fn first_open(t: &impl ReadTables) -> Result<u64, TableError> {
     counter(t, TABLE, b"")
 }
 

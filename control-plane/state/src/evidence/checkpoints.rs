@@ -8,7 +8,7 @@
 //! | 1, "name+1a2b3c4d" | public key of a control-plane node, as a line of a key file |
 //! | 2 | `CheckpointCursor` |
 //!
-//! `timestamps.rs` lists the other keys of the table.
+//! `timestamps.rs` and `log_names.rs` list the other keys of the table.
 //!
 //! The first checkpoint that covers an entry is the best evidence of when the entry existed, so it
 //! is kept for as long as a shard can prove a record of that entry. Of older checkpoints, one a day
@@ -38,6 +38,10 @@ pub const MAX_COSIGNATURES: usize = 14;
 /// Maximum number of keys that a query reads.
 const ALL: usize = 10_000;
 
+pub(super) fn row_key(size: u64) -> Vec<u8> {
+    key(HEAD, &[&size.to_be_bytes()])
+}
+
 /// Returns the log sizes of the last checkpoint and of the one before it; 0 means that there is
 /// none.
 fn last_two(t: &impl ReadTables) -> Result<(u64, u64), TableError> {
@@ -56,7 +60,16 @@ pub fn checkpoint(
     t: &impl ReadTables,
     size: u64,
 ) -> Result<Option<v1::CheckpointRecord>, TableError> {
-    get(t, TABLE, &key(HEAD, &[&size.to_be_bytes()]))
+    get(t, TABLE, &row_key(size))
+}
+
+/// Returns the first checkpoint over more than `size` entries.
+pub(super) fn next(
+    t: &impl ReadTables,
+    size: u64,
+) -> Result<Option<v1::CheckpointRecord>, TableError> {
+    let mut rows = t.scan(TABLE, &row_key(size.saturating_add(1)), &[NODE_KEY], 1)?;
+    rows.pop().map(|(_, row)| decode(TABLE, row)).transpose()
 }
 
 /// Returns the most recently published checkpoint.
@@ -90,7 +103,7 @@ pub fn covering(
     t: &impl ReadTables,
     entry: u64,
 ) -> Result<Option<v1::CheckpointRecord>, TableError> {
-    let from = key(HEAD, &[&entry.saturating_add(1).to_be_bytes()]);
+    let from = row_key(entry.saturating_add(1));
     let rows = t.scan(TABLE, &from, &[NODE_KEY], 2)?.into_iter();
     let mut heads = rows.map(|(_, row)| decode::<v1::CheckpointRecord>(TABLE, row));
     let Some(first) = heads.next().transpose()? else {
@@ -129,7 +142,7 @@ pub(crate) fn publish<T: WriteTables>(
             signatures: Vec::new(),
         };
         let sizes = [size.to_be_bytes(), last.to_be_bytes()].concat();
-        put(s.tables, TABLE, &key(HEAD, &[&size.to_be_bytes()]), &record);
+        put(s.tables, TABLE, &row_key(size), &record);
         s.tables.put(TABLE, b"", &sizes);
     }
     Ok(counted(is_new))
@@ -160,7 +173,7 @@ fn thin_out(t: &mut impl WriteTables, before: u64) -> Result<(), TableError> {
     if before <= from {
         return Ok(());
     }
-    let [from, to] = [from, before].map(|size| key(HEAD, &[&size.to_be_bytes()]));
+    let [from, to] = [from, before].map(row_key);
     for (row_key, row) in t.scan(TABLE, &from, &to, MAX_THINNED)? {
         let day = decode::<v1::CheckpointRecord>(TABLE, row)?.at_ms / DAY;
         if day == cursor.kept_day {
@@ -197,7 +210,7 @@ pub(crate) fn cosign<T: WriteTables>(
         return Ok(counted(false));
     }
     head.signatures.push(o.signature);
-    put(s.tables, TABLE, &key(HEAD, &[&o.size.to_be_bytes()]), &head);
+    put(s.tables, TABLE, &row_key(o.size), &head);
     if !o.node_key.is_empty() {
         let key = key(NODE_KEY, &[name.as_bytes()]);
         s.tables.put(TABLE, &key, o.node_key.as_bytes());

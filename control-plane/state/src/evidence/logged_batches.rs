@@ -51,6 +51,15 @@ pub fn logged(t: &impl ReadTables, shard: u32) -> Result<u64, TableError> {
     counter(t, TABLE, &key(LOGGED, &[&shard.to_be_bytes()]))
 }
 
+/// Makes the shard's batches after `last` count as not received.
+pub(crate) fn rewind(t: &mut impl WriteTables, shard: u32, last: u64) -> Result<(), TableError> {
+    if logged(t, shard)? > last {
+        let row = key(LOGGED, &[&shard.to_be_bytes()]);
+        t.put(TABLE, &row, &last.to_be_bytes());
+    }
+    Ok(())
+}
+
 /// Returns the batch before which all of a shard's batches are forgotten.
 pub fn forgotten_before(t: &impl ReadTables, shard: u32) -> Result<u64, TableError> {
     counter(t, TABLE, &key(FORGOTTEN, &[&shard.to_be_bytes()]))

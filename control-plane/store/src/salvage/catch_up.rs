@@ -13,7 +13,7 @@ use crate::{
 
 /// Applies the group's entries that come after both its applied position and `done`, and advances
 /// `done`. Entries that are missing or cannot be applied are skipped.
-pub(super) fn apply_log(
+pub(crate) fn apply_log(
     group: &GroupStore,
     done: &mut Option<LogPosition>,
     findings: &mut Vec<Finding>,

@@ -20,15 +20,20 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of the message whose body gets damaged. It dwarfs what precedes it in the WAL.
 const DAMAGED_BYTES: usize = MIB;
 
-/// Runs `control-plane` with the configuration of [`NODE`] until it exits.
-fn control_plane(cluster: &Cluster, arguments: &[&str]) -> Result<Output> {
+/// Runs `control-plane` with the configuration of `node` until it exits.
+pub(super) fn control_plane(cluster: &Cluster, node: &str, arguments: &[&str]) -> Result<Output> {
     let mut command = Command::new(tools::binary("control-plane")?);
     command.args(arguments).arg("--config");
-    Ok(command.arg(cluster.layout.config(NODE)).output()?)
+    Ok(command.arg(cluster.layout.config(node)).output()?)
 }
 
-fn fails(cluster: &Cluster, arguments: &[&str], expected: &str) -> Result<()> {
-    let output = control_plane(cluster, arguments)?;
+pub(super) fn fails(
+    cluster: &Cluster,
+    node: &str,
+    arguments: &[&str],
+    expected: &str,
+) -> Result<()> {
+    let output = control_plane(cluster, node, arguments)?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.code() == Some(1), "{arguments:?}: {stderr}");
     ensure!(stderr.contains(expected), "{arguments:?}: {stderr}");
@@ -36,7 +41,7 @@ fn fails(cluster: &Cluster, arguments: &[&str], expected: &str) -> Result<()> {
 }
 
 /// Returns the content of every file below `folder`.
-fn files(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
+pub(super) fn files(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut all = BTreeMap::new();
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
@@ -75,7 +80,7 @@ async fn the_intact_mail_of_a_refused_volume_is_salvaged_restored_and_delivered(
     offer(&source, &intact, &["deferred-before"], 2000).await?;
     offer(&source, &damaged, &["deferred-damaged"], DAMAGED_BYTES).await?;
     offer(&source, &intact, &["deferred-large"], 3 * MIB).await?;
-    fails(&source, &salvage, "another process holds the lock")?;
+    fails(&source, NODE, &salvage, "another process holds the lock")?;
     offer(&source, &intact, &["deferred-last"], 2000).await?;
     source.kill(NODE)?;
     source.kill("relay-node-1")?;
@@ -86,11 +91,11 @@ async fn the_intact_mail_of_a_refused_volume_is_salvaged_restored_and_delivered(
     bytes[DAMAGED_BYTES * 3 / 4] ^= 0x10;
     fs::write(wal, bytes)?;
     let before = files(&volume)?;
-    fails(&source, &[], "the volume is damaged")?;
+    fails(&source, NODE, &[], "the volume is damaged")?;
     let inside = volume.join("backup");
-    fails(&source, &["salvage", "--to", text(&inside)], "inside")?;
+    fails(&source, NODE, &["salvage", "--to", text(&inside)], "inside")?;
 
-    let output = control_plane(&source, &salvage)?;
+    let output = control_plane(&source, NODE, &salvage)?;
     let report = String::from_utf8_lossy(&output.stdout);
     ensure!(output.status.success(), "{output:?}");
     println!("{report}");
@@ -100,7 +105,7 @@ async fn the_intact_mail_of_a_refused_volume_is_salvaged_restored_and_delivered(
         matches!(lost[..], [only] if only.contains("to <deferred-damaged@")),
         "{report}"
     );
-    fails(&source, &salvage, "exists")?;
+    fails(&source, NODE, &salvage, "exists")?;
     ensure!(files(&volume)? == before, "the volume was changed");
     ensure!(fs::read(&backup)?.starts_with(b"age-encryption.org/"));
     source.pass()?;
