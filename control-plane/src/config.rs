@@ -81,6 +81,10 @@ pub struct ControlPlaneConfig {
     /// Setting it also erases removed secrets from the policy history, as encryption does.
     #[serde(default)]
     pub erase_within: Option<ConfigSpan>,
+    /// How long the time after a clock jump or a long downtime must last before it is accepted
+    /// without an administrator. Default 30m.
+    #[serde(default = "default_accept_clock_jump_after")]
+    pub accept_clock_jump_after: ConfigSpan,
     /// Retention of the history of finished messages.
     #[serde(default)]
     pub history: HistoryConfig,
@@ -216,6 +220,10 @@ fn check_name(field: &str, name: &str) -> Result<(), ConfigError> {
         return Err(ConfigError::field(field, reason));
     }
     Ok(())
+}
+
+fn default_accept_clock_jump_after() -> ConfigSpan {
+    ConfigSpan(Duration::from_secs(30 * 60))
 }
 
 impl ControlPlaneConfig {

@@ -5,11 +5,12 @@
 //! readiness ([`readiness`]). Each leader moves its group towards the desired placement
 //! ([`membership`], [`leadership`]) and [`report`]s the result to group 0. Replicas that were moved
 //! away are deleted ([`reclaim`]). [`proposer`] sends a command to the leader of any group.
-//! A node keeps the registry informed of its [`zone`].
+//! A node keeps the registry informed of its [`zone`], and watches for [`clock_jumps`].
 //! Operators learn of silent peers from [`reachability`], and of a lost majority from [`quorum`].
 //!
 //! It may import `raft` and no other folder of this crate.
 pub(crate) mod bootstrap;
+pub(crate) mod clock_jumps;
 pub(crate) mod leadership;
 pub(crate) mod membership;
 pub(crate) mod peer_check;

@@ -5,6 +5,7 @@
 pub(crate) mod acme;
 pub(crate) mod admin;
 pub(crate) mod backup;
+pub(crate) mod clock;
 pub(crate) mod cluster;
 mod content;
 mod dkim_keys;

@@ -26,6 +26,7 @@ const PROTOS: &[&str] = &[
     "pki",
     "acme",
     "events",
+    "clock",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

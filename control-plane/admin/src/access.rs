@@ -146,6 +146,8 @@ const ROLES: &[(&str, &[Role])] = &[
     ),
     ("/sealane.v1.ClusterAdmin/ForgetAddress", &[Admin]),
     ("/sealane.v1.Admin/WantCopies", &[Admin, Operator]),
+    ("/sealane.v1.Clock/GetClock", &[Admin, Viewer]),
+    ("/sealane.v1.Clock/ConfirmTime", &[Admin]),
     ("/sealane.v1.Encryption/GetEncryption", &[Admin]),
     ("/sealane.v1.Encryption/RotateEncryption", &[Admin]),
     ("/sealane.v1.Evidence/SigningKey", &[Relay]),

@@ -17,6 +17,7 @@ mod backup_summary;
 mod certificate;
 mod certified;
 mod completion;
+mod confirm_time;
 mod connect;
 mod console;
 mod content;
@@ -110,6 +111,8 @@ struct Connection {
     /// The connection of `kubectl sealane`, which takes the place of the addresses and files.
     #[arg(skip)]
     tunnel: Option<kubernetes::Tunnel>,
+    #[arg(skip)]
+    incarnations: sealane_admin::IncarnationCheck,
 }
 
 /// The values of `--output`.
@@ -261,6 +264,11 @@ enum ClusterCommand {
         /// The number of replicas: 3, 5 or 7. It cannot be lowered again.
         copies: u32,
     },
+    /// Confirm that the nodes' clocks are right, after a jump or a long downtime.
+    ///
+    /// Until then, or for 30 minutes by default, the nodes go by their old time. Their clocks must be
+    /// within an hour of this machine's.
+    ConfirmTime,
 }
 
 #[derive(Subcommand, Debug)]
@@ -453,6 +461,9 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         }
         Command::Suppression(c) => Box::pin(suppression::run(c, &cli.connection, output)).await,
         Command::Encryption(c) => encryption::run(c, &cli.connection, output).await,
+        Command::Cluster(ClusterCommand::ConfirmTime) => {
+            confirm_time::run(&cli.connection, output).await
+        }
         Command::Cluster(ClusterCommand::Status) => {
             show::cluster_status(&cli.connection, output).await
         }

@@ -127,7 +127,7 @@ impl Books for BooksRpc {
         let asked = statement::submitters(caller.scope(), request.submitters, &[])?;
         let day = request.day.parse::<Day>();
         let day = day.map_err(|e| Status::invalid_argument(format!("day: {e}")))?;
-        let now_ms = self.groups.clock().wall_ms();
+        let now_ms = self.groups.clock().confirmed_ms()?;
         let today = Day::of(now_ms);
         if day > today {
             let why = format!("day: {day} has not begun, since it is {today} in UTC");

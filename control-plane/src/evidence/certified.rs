@@ -125,6 +125,8 @@ pub(crate) async fn withdraw(
 }
 
 async fn commit(proposer: &Proposer, op: Op) -> Result<v1::CertifiedRecord, Status> {
+    // Each step enters the evidence log with its time.
+    proposer.groups.clock().confirmed_ms()?;
     let committed = proposer.propose(GroupId::META, op).await?;
     match committed.reply.result {
         Some(Answer::Certified(record)) => Ok(*record),

@@ -127,6 +127,7 @@ impl Cosigner {
         if is_full || published.signatures.iter().any(|line| named(line) == id) {
             return Ok(Ok(None));
         }
+        let seconds = self.groups.clock().confirmed_ms()? / 1000;
         let head = Head::parse(&published.text).context("the head of the log cannot be read")?;
         let seen = <[u8; 32]>::try_from(&own.root[..]).ok();
         let seen = seen.map(|root| VerifiedHead {
@@ -140,7 +141,6 @@ impl Cosigner {
         };
         (own.size, own.root) = (seen.size, seen.root.to_vec().into());
         self.store.set_cosigner(&own.encode_to_vec())?;
-        let seconds = self.groups.clock().wall_ms() / 1000;
         Ok(Ok(Some(v1::CosignOp {
             size: head.size,
             signature: cosign(&published.text, &key, seconds),

@@ -7,7 +7,10 @@ use crate::{
     books,
     destinations::tokens::TokenClient,
     evidence::{Cosigner, batches, outcomes, witnesses},
-    members::{leadership, membership, peer_check, quorum, reclaim, report, zone},
+    members::{
+        clock_jumps::ClockWatch, leadership, membership, peer_check, quorum, reclaim, report, zone,
+    },
+    metrics::replicas,
     policy_view::expiry,
     suppression::feed::Feeder,
     volume::{compaction, conversion, disk, erasure, policy_secrets, scrub},
@@ -121,8 +124,17 @@ fn keep_members(
         stop(),
     );
     tasks.spawn("peer check", peer_check);
+    let clock_watch = ClockWatch {
+        proposer: proposer(),
+        store: common.store.clone(),
+        metrics: common.metrics.clone(),
+        accept_after: common.config.accept_clock_jump_after.0,
+    };
+    tasks.spawn("clock", clock_watch.run(stop()));
     let election_max = common.config.raft.election_max.0;
     tasks.spawn("quorum", quorum::run(groups(), election_max, stop()));
+    let replica_metrics = replicas::run(groups(), common.metrics.clone(), stop());
+    tasks.spawn("replica metrics", replica_metrics);
 }
 
 fn keep_volume(tasks: &Tasks, common: &NodeHandles, stop: &CancellationToken) {

@@ -12,7 +12,7 @@ use crate::{
     },
     raft::{self, RaftTransport},
     service::{
-        acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, cluster::ClusterRpc,
+        acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, clock::ClockRpc, cluster::ClusterRpc,
         encryption::EncryptionRpc, events::EventLogRpc, history::HistoryRpc,
         large_request::LargeRequestRouter, pickup::PickupRpc, pki::PkiRpc, policy::PolicyRpc,
         queue::QueueRpc, search::SearchRpc, suppressions::SuppressionsRpc, throttle::ThrottleRpc,
@@ -24,7 +24,7 @@ use sealane_runtime::{grpc, world::Listener};
 use sealane_wire::v1::books_server::BooksServer;
 use sealane_wire::v1::{
     acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer,
-    certified_server::CertifiedServer, cluster_server::ClusterServer,
+    certified_server::CertifiedServer, clock_server::ClockServer, cluster_server::ClusterServer,
     encryption_server::EncryptionServer, event_log_server::EventLogServer,
     evidence_server::EvidenceServer, history_server::HistoryServer, pickup_server::PickupServer,
     pki_server::PkiServer, policy_server::PolicyServer, queue_server::QueueServer,
@@ -98,6 +98,7 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
     let (config, proposer) = (&common.config, &common.proposer);
     let (groups, policy) = (&common.groups, &common.policy);
     let cluster = ClusterServer::new(ClusterRpc {
+        store: common.store.clone(),
         proposer: proposer.clone(),
     });
     let admin = AdminServer::new(AdminRpc {
@@ -154,6 +155,9 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         .add_service(WebhooksServer::new(WebhooksRpc {
             groups: groups.clone(),
             node: config.name.clone(),
+        }))
+        .add_service(ClockServer::new(ClockRpc {
+            proposer: proposer.clone(),
         }))
         .add_service(AcmeServer::new(AcmeRpc {
             proposer: proposer.clone(),

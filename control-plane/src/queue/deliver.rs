@@ -11,7 +11,7 @@ use super::{
     dispatch::{Dispatch, Events, StreamEnd},
     hello,
 };
-use crate::raft::Groups;
+use crate::raft::{Group, Groups};
 use bytes::Bytes;
 use sealane_wire::{
     message_id,
@@ -132,7 +132,8 @@ impl DeliverStreams {
                 until_ms: self.groups.clock().wall_ms().saturating_add(lease_ms),
                 leases: leases.clone(),
             });
-            let Ok(committed) = group.propose(op, Bytes::new()).await else {
+            let as_of = self.renewal_time(&group, &leases);
+            let Ok(committed) = group.propose_as_of(as_of, op, Bytes::new()).await else {
                 continue;
             };
             let Some(Answer::Counted(counted)) = committed.reply.result else {
@@ -154,6 +155,24 @@ impl DeliverStreams {
             }));
         }
         acks
+    }
+
+    /// Returns the timestamp for renewing `leases`. The state machine renews none after its message's
+    /// stored expiry, so the command is dated before each expiry that a clock jump has postponed.
+    fn renewal_time(&self, group: &Group, leases: &[v1::LeaseRef]) -> u64 {
+        let (now, gaps) = (self.groups.clock().wall_ms(), self.groups.clock().gaps());
+        if gaps.jumps().is_empty() {
+            return now;
+        }
+        let reader = group.store().reader();
+        let before_expiry = |lease: &v1::LeaseRef| {
+            let id = message_id("renew.id", &lease.id).ok()?;
+            let record = sealane_state::queries::message(&reader, id).ok()??.record;
+            (gaps.expiry(&record) > now).then(|| record.expires_at_ms.saturating_sub(1))
+        };
+        sealane_runtime::blocking::in_place(|| {
+            leases.iter().filter_map(before_expiry).fold(now, u64::min)
+        })
     }
 
     async fn give_back(&self, give_back: v1::Return) {

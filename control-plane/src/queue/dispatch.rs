@@ -42,7 +42,7 @@ use incarnations::Incarnations;
 use index::{Index, Relay, RelayInfo, TimeContext};
 use rand::Rng;
 use rules::Holds;
-use sealane_runtime::clock::Now;
+use sealane_runtime::clock::{Gaps, Now};
 use sealane_scheduler::{Limits as _, Outcome, retry_at};
 use sealane_state::{Effect, queries};
 use sealane_types::{GroupId, MessageId};
@@ -103,16 +103,17 @@ struct Shared {
 /// message's expiry time, or the end of the shorter TLS lifetime if its last attempt failed on TLS.
 /// A held recipient always has the full lifetime.
 pub(crate) fn expires_at(
+    gaps: &Gaps,
     m: &v1::MessageRecord,
     r: &v1::RecipientRecord,
     tls_lifetime_ms: impl FnOnce() -> u64,
 ) -> u64 {
     let last = r.last_reply.as_ref().map(v1::Reply::effective_origin);
     if last != Some(Origin::Tls) || r.state() == State::Held {
-        return m.expires_at_ms;
+        return gaps.expiry(m);
     }
-    let short = m.begins_at_ms().saturating_add(tls_lifetime_ms());
-    m.expires_at_ms.min(short)
+    let short = gaps.after(m.begins_at_ms(), tls_lifetime_ms());
+    gaps.expiry(m).min(short)
 }
 
 /// Returns the term for which a shard should be indexed, or `None` to drop its index.
@@ -163,6 +164,10 @@ impl Dispatch {
         self.0.groups.clock().now()
     }
 
+    fn gaps(&self) -> Gaps {
+        self.0.groups.clock().gaps()
+    }
+
     /// Returns the time of the monotonic clock that the index uses, in milliseconds.
     fn steady_ms(&self) -> u64 {
         self.0.groups.clock().steady_ms()
@@ -182,6 +187,7 @@ impl Dispatch {
         };
         read(&TimeContext {
             now: self.now(),
+            gaps: self.gaps(),
             lease_ms: self.lease_ms(),
             longest: &longest,
             tls_lifetime: &|destination| policy.retry(destination).tls_lifetime_ms,

@@ -3,7 +3,7 @@ use crate::raft::Groups;
 use sealane_wire::v1;
 
 /// Builds the frame that a relay receives when a stream opens, and again when the node registry
-/// changes.
+/// changes or a clock jump is settled.
 pub(super) fn hello(groups: &Groups) -> v1::ServerHello {
     let registry = groups.registry();
     v1::ServerHello {
@@ -12,7 +12,8 @@ pub(super) fn hello(groups: &Groups) -> v1::ServerHello {
         shards: groups.shards(),
         control_addresses: registry.addresses(),
         registry_revision: registry.revision,
-        now_ms: groups.clock().wall_ms(),
+        // Relays put this time into message ids, by which idempotency keys expire.
+        now_ms: groups.clock().latest_ms(),
         takes_last_chunks: true,
         takes_idempotency_keys: true,
         keeps_subjects: false,

@@ -120,6 +120,7 @@ impl SubmitStreams {
             let reply = |frame| Ok(v1::SubmitReply { frame: Some(frame) });
             let mut nodes = self.groups.follow_registry();
             let mut announced = nodes.borrow_and_update().revision;
+            let mut doubt_ends = self.groups.clock().doubt_ends();
             let first = self.hello();
             if tx.send(reply(Reply::Hello(first))).await.is_err() {
                 return;
@@ -143,6 +144,9 @@ impl SubmitStreams {
                         if std::mem::replace(&mut announced, revision) == revision { continue; }
                         let again = self.hello();
                         if tx.send(reply(Reply::Hello(again))).await.is_err() { break; }
+                    }
+                    Ok(()) = doubt_ends.changed() => {
+                        if tx.send(reply(Reply::Hello(self.hello()))).await.is_err() { break; }
                     }
                     frame = frames.message() => {
                         let Ok(Some(v1::SubmitRequest { frame: Some(frame) })) = frame else { break };

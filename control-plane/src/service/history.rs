@@ -2,7 +2,7 @@
 use crate::{caller_view::CallerView, raft::Groups};
 use sealane_runtime::blocking;
 use sealane_search::View;
-use sealane_state::{Deliveries, history, refusals, traffic};
+use sealane_state::{Deliveries, history, queries, refusals, traffic};
 use sealane_types::{GroupId, MessageId, ShardId};
 use sealane_wire::v1::{self, history_server::History as HistoryService};
 use std::sync::Arc;
@@ -86,7 +86,14 @@ impl HistoryRpc {
             reply.shards.push(shard.0);
             let found: Vec<_> = found.into_iter().filter_map(|m| view.history(m)).collect();
             reply.more |= more && !(found.is_empty() && view.scope.is_limited());
-            for m in found {
+            for mut m in found {
+                // A clock jump may have postponed the stored expiry.
+                if m.expires_at_ms > 0
+                    && let Ok(id) = MessageId::from_slice(&m.id)
+                    && let Some(queued) = queries::message(&reader, id).map_err(storage)?
+                {
+                    m.expires_at_ms = self.groups.clock().gaps().expiry(&queued.record);
+                }
                 bytes += prost::Message::encoded_len(&m);
                 if bytes > MAX_REPLY_BYTES && !reply.messages.is_empty() {
                     reply.more = true;

@@ -82,7 +82,10 @@ impl Pickup for PickupRpc {
                 "step: register, notified or visit",
             ));
         }
-        let (meta, now) = (self.led(GroupId::META)?, self.groups.clock().wall_ms());
+        let (meta, now) = (
+            self.led(GroupId::META)?,
+            self.groups.clock().confirmed_ms()?,
+        );
         let unchanged = blocking::in_place(|| pickup::preview(&meta.store().reader(), &op, now));
         let reply = match unchanged.map_err(unreadable)? {
             Some(reply) => reply,

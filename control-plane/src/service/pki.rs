@@ -93,7 +93,7 @@ impl PkiService for PkiRpc {
         let (caller, request) = parts(request)?;
         let survey = Survey::take(&self.proposer).await?;
         let revocation = v1::Revocation {
-            at_ms: self.proposer.groups.clock().wall_ms(),
+            at_ms: self.proposer.groups.clock().latest_ms(),
             actor: caller.workload.to_string(),
             reason: sealane_types::sanitize(request.reason.as_bytes(), MAX_REASON_BYTES),
             ..guards::revocation(&request, &self.revocations().current(), &survey.seen)?

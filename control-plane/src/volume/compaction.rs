@@ -64,7 +64,7 @@ pub(crate) async fn run(
                 .filter(|g| g.is_leader() && g.id() != GroupId::META)
             {
                 let mut op = cut_offs(
-                    groups.clock().wall_ms(),
+                    |age_ms| groups.clock().cut_off_ms(age_ms),
                     &history,
                     &trace,
                     groups.shards(),
@@ -109,10 +109,7 @@ fn ms(span: Duration) -> u64 {
 /// Deletes old certified deliveries if this node leads group 0. Proposes nothing if none is old
 /// enough.
 async fn forget_certified(groups: &Groups, trace: &TraceConfig) {
-    let before_ms = groups
-        .clock()
-        .wall_ms()
-        .saturating_sub(ms(trace.certified()));
+    let before_ms = groups.clock().cut_off_ms(ms(trace.certified()));
     let meta = groups.meta();
     let is_any = || certified::is_any_old(&meta.store().reader(), before_ms);
     if !meta.is_leader() || !blocking::in_place(is_any).unwrap_or(false) {
@@ -129,7 +126,7 @@ async fn forget_certified(groups: &Groups, trace: &TraceConfig) {
 
 /// Deletes old pick-up links if this node leads group 0. Proposes nothing if none is old enough.
 async fn forget_pickups(groups: &Groups) {
-    let before_ms = groups.clock().wall_ms().saturating_sub(PICKUP_MS);
+    let before_ms = groups.clock().cut_off_ms(PICKUP_MS);
     let meta = groups.meta();
     let is_any = || pickup::is_any_old(&meta.store().reader(), before_ms);
     if !meta.is_leader() || !blocking::in_place(is_any).unwrap_or(false) {
@@ -144,9 +141,9 @@ async fn forget_pickups(groups: &Groups) {
     }
 }
 
-/// Builds a shard's sweep command, with the cut-off times and limits that apply at `now`.
+/// Builds a shard's sweep command. `cut_off` returns the cut-off time for an age in milliseconds.
 fn cut_offs(
-    now: u64,
+    cut_off: impl Fn(u64) -> u64,
     history: &HistoryConfig,
     trace: &TraceConfig,
     shards: u32,
@@ -154,14 +151,12 @@ fn cut_offs(
 ) -> v1::SweepOp {
     let messages = history.messages / u64::from(shards.max(1));
     v1::SweepOp {
-        dedupe_before_ms: now.saturating_sub(DEDUPE_WINDOW_MS),
-        upload_before_ms: now.saturating_sub(UPLOAD_MS),
+        dedupe_before_ms: cut_off(DEDUPE_WINDOW_MS),
+        upload_before_ms: cut_off(UPLOAD_MS),
         limit: SWEEP_LIMIT,
-        history_before_ms: now.saturating_sub(ms(history.keep.0)),
+        history_before_ms: cut_off(ms(history.keep.0)),
         history_messages: (if full { messages / FULL } else { messages }).max(1),
-        trace_before_ms: trace
-            .retention
-            .map_or(0, |span| now.saturating_sub(ms(span.0)).max(1)),
+        trace_before_ms: trace.retention.map_or(0, |span| cut_off(ms(span.0)).max(1)),
         last_logged_batch: None,
     }
 }
@@ -193,8 +188,9 @@ mod tests {
             ..HistoryConfig::default()
         };
         let week = 7 * 24 * 3_600_000;
+        let cut_off = |age_ms| u64::saturating_sub(week + 5, age_ms);
         for (full, messages) in [(false, 10_000), (true, 1_000)] {
-            let op = cut_offs(week + 5, &history, &TraceConfig::default(), 8, full);
+            let op = cut_offs(cut_off, &history, &TraceConfig::default(), 8, full);
             assert_eq!((op.history_before_ms, op.history_messages), (5, messages));
             assert_eq!(op.trace_before_ms, 0, "as the history");
         }
@@ -203,7 +199,7 @@ mod tests {
                 retention: Some(ConfigSpan(Duration::from_millis(retention))),
                 ..TraceConfig::default()
             };
-            let op = cut_offs(week + 5, &history, &trace, 8, true);
+            let op = cut_offs(cut_off, &history, &trace, 8, true);
             assert_eq!(op.trace_before_ms, before);
         }
     }

@@ -11,8 +11,15 @@ const MAX_ATTEMPTS_BYTES: usize = 2 << 20;
 /// recipient. `field` is the value of the message's trace field, or empty.
 ///
 /// If `only` is not empty, the statement names only that recipient, so that it does not reveal Bcc
-/// recipients.
-pub fn delivery(id: &str, server: &str, field: &str, only: &str, m: &v1::MessageHistory) -> String {
+/// recipients. `jumps` are the accepted jumps ahead of the cluster's clock.
+pub fn delivery(
+    id: &str,
+    server: &str,
+    field: &str,
+    only: &str,
+    m: &v1::MessageHistory,
+    jumps: &[v1::ClockJump],
+) -> String {
     let entry = m.entry.clone().unwrap_or_default();
     let envelope = m.envelope.clone().unwrap_or_default();
     let is_meant = |r: &v1::Recipient| only.is_empty() || r.mailbox.eq_ignore_ascii_case(only);
@@ -35,6 +42,9 @@ pub fn delivery(id: &str, server: &str, field: &str, only: &str, m: &v1::Message
     s.line("accepted-by", &entry.relay);
     s.line("accepted-over", &record::tls(entry.tls.as_ref(), " "));
     s.line("relay-trace", field);
+    for jump in jumps {
+        s.clock(m, jump);
+    }
     s.checks(&entry);
     let room = MAX_ATTEMPTS_BYTES / meant.len().max(1);
     for (n, recipient) in meant {
@@ -82,6 +92,19 @@ impl Statement {
     fn line(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
             let _ = writeln!(self.text, "{name}: {}", plain(value, &[]));
+        }
+    }
+
+    /// Writes a caveat if the message has a time from the period in which `jump` was unconfirmed.
+    fn clock(&mut self, m: &v1::MessageHistory, jump: &v1::ClockJump) {
+        let last_attempts = m.recipients.iter().map(|part| part.last_attempt_ms);
+        let mut times = last_attempts.chain(m.steps.iter().map(|step| step.at_ms));
+        if times.any(|at| (jump.noticed_ms..jump.to_ms).contains(&at)) {
+            let (from, to) = (date(jump.noticed_ms), date(jump.to_ms));
+            let text = format!(
+                "was behind from {from}: an attempt dated since then may have been as late as {to}"
+            );
+            self.line("clock", &text);
         }
     }
 
@@ -181,7 +204,8 @@ fn state_name(m: &v1::MessageHistory, state: State) -> &'static str {
     }
 }
 
-pub(crate) fn date(ms: u64) -> String {
+/// Formats Unix milliseconds as RFC 3339, in UTC. 0 gives an empty text.
+pub fn date(ms: u64) -> String {
     let at = i64::try_from(ms).ok().filter(|ms| *ms > 0);
     let at = at.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     at.map(|at| at.to_string()).unwrap_or_default()
@@ -235,13 +259,13 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(
-            delivery("0abc", "mail.example", "", "", &m),
+            delivery("0abc", "mail.example", "", "", &m, &[]),
             "sealane-delivery/v1\nserver: mail.example\nid: 0abc\nfrom: <ann@a.example>\nsize: 7\n\
              to: bob@b.example\nstate: delivered\nat: 2023-11-14T22:13:20Z\n\
              taken-by: mx.b.example [192.0.2.1]:25\nover: TLSv1.3\nverification: webpki\ntls-decision: D15\n\
              reply: 250 2.0.0 ok?state: forged\nto: eve@e.example\nstate: failed\n"
         );
-        let only = delivery("0abc", "mail.example", "", "Eve@e.example", &m);
+        let only = delivery("0abc", "mail.example", "", "Eve@e.example", &m, &[]);
         assert!(only.ends_with("size: 7\nto: eve@e.example\nstate: failed\n"));
     }
 
@@ -254,7 +278,7 @@ mod tests {
             remote: "unix:/run/lmtp".into(),
             ..Default::default()
         });
-        let text = delivery("0abc", "mail.example", "", "", &m);
+        let text = delivery("0abc", "mail.example", "", "", &m, &[]);
         let expected = "\ntaken-by: unix:/run/lmtp\nover: unix-socket\nreply: 250\n";
         assert!(text.contains(expected), "{text}");
     }
@@ -331,7 +355,7 @@ mod tests {
         let end = "state: delivered\nattempts: 2\n";
         let tried = "attempt-at: 2023-11-14T22:13:20Z\nattempt-reply:";
         assert_eq!(
-            delivery("", "", "", "", &m),
+            delivery("", "", "", "", &m, &[]),
             format!(
                 "{head} (for eve)\ncontent: eve smime encrypted signed=pass ann@a.example\n\
                  access-rule: strangers/eve\n\
@@ -340,7 +364,7 @@ mod tests {
             )
         );
         assert_eq!(
-            delivery("", "", "", "bob@b.example", &m),
+            delivery("", "", "", "bob@b.example", &m, &[]),
             format!("{head}\nto: bob@b.example\n{end}{tried} 452\n")
         );
     }
@@ -350,14 +374,37 @@ mod tests {
         let mailboxes: Vec<String> = (0..1000).map(|n| format!("{n}@b.example")).collect();
         let mut m = delivered(&mailboxes.iter().map(String::as_str).collect::<Vec<_>>());
         m.steps = vec![attempt((0..1000).collect(), 451, &"x".repeat(500)); 64];
-        let all = delivery("", "", "", "", &m);
+        let all = delivery("", "", "", "", &m, &[]);
         assert!(all.len() < 2 * MAX_ATTEMPTS_BYTES, "{}", all.len());
         assert!(
             all.split("\nto: ")
                 .skip(1)
                 .all(|r| r.contains("attempt-at"))
         );
-        let one = delivery("", "", "", "7@b.example", &m);
+        let one = delivery("", "", "", "7@b.example", &m, &[]);
         assert_eq!(one.matches("attempt-at").count(), 64);
+    }
+
+    #[test]
+    fn a_time_from_an_unconfirmed_clock_is_stated_with_a_caveat() {
+        let jump = v1::ClockJump {
+            noticed_ms: 2000,
+            from_ms: 4000,
+            to_ms: 9000,
+        };
+        let caveat = "clock: was behind from 1970-01-01T00:00:02Z: an attempt dated since then may have been \
+                      as late as 1970-01-01T00:00:09Z\n";
+        for (last_attempt_ms, expected) in [(1000, false), (3000, true), (9000, false)] {
+            let part = v1::MessageHistoryPart {
+                last_attempt_ms,
+                ..Default::default()
+            };
+            let m = v1::MessageHistory {
+                recipients: vec![part],
+                ..Default::default()
+            };
+            let text = delivery("", "", "", "", &m, &[jump]);
+            assert_eq!(text.contains(caveat), expected, "{text}");
+        }
     }
 }

@@ -5,13 +5,25 @@
 //! send their readings to each other and to relays, and each process clamps its own to within five
 //! seconds of the median. Of two middle values the earlier is used, because it is better to bounce
 //! mail late than early.
+//!
+//! The median does not help a cluster of one node, or one whose clocks jump together. A control-plane
+//! node therefore has a [guarded](Clock::guarded) clock, which follows a large jump only once it is
+//! accepted. The skipped time is then one of the [`Gaps`].
+mod gaps;
+mod jump_guard;
+
+pub use gaps::Gaps;
+pub use jump_guard::agree;
+
 use crate::world;
+use jump_guard::JumpGuard;
+use sealane_records::v1;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 /// How far our wall clock may be from the median before it is corrected, in milliseconds.
 const TOLERANCE_MS: i64 = 5_000;
@@ -33,6 +45,23 @@ impl Now {
         let left = wall_ms.saturating_sub(self.wall_ms);
         self.steady_ms.saturating_add(left)
     }
+
+    /// Returns what the wall clock shows at a later time of the steady clock, unless it is set.
+    fn wall_at(&self, steady_ms: u64) -> u64 {
+        let elapsed = steady_ms.saturating_sub(self.steady_ms);
+        self.wall_ms.saturating_add(elapsed)
+    }
+}
+
+/// The time is not known, because the clock has jumped and the jump is not accepted yet.
+#[derive(Debug, thiserror::Error)]
+#[error("the clock has jumped, and the new time is not confirmed yet: see sealane doctor")]
+pub struct Unconfirmed;
+
+impl From<Unconfirmed> for tonic::Status {
+    fn from(error: Unconfirmed) -> Self {
+        Self::unavailable(error.to_string())
+    }
 }
 
 /// The clocks of this process.
@@ -41,6 +70,9 @@ pub struct Clock {
     zero: Instant,
     max_age_ms: u64,
     offsets: Mutex<Offsets>,
+    /// Locked before `offsets`.
+    guard: Option<Mutex<JumpGuard>>,
+    doubt_ends: watch::Sender<()>,
 }
 
 impl Clock {
@@ -50,7 +82,18 @@ impl Clock {
             zero: Instant::now(),
             max_age_ms: u64::try_from(max_age.as_millis()).unwrap_or(u64::MAX),
             offsets: Mutex::default(),
+            guard: None,
+            doubt_ends: watch::Sender::new(()),
         }
+    }
+
+    /// Like [`Self::new`], with a guard against jumps. `saved` is the last [`Self::state`] of the
+    /// previous run. Without one, the present time is believed.
+    pub fn guarded(max_age: Duration, saved: Option<&v1::ClockState>) -> Self {
+        let mut clock = Self::new(max_age);
+        let guard = saved.map(|saved| JumpGuard::resume(saved, clock.reading()));
+        clock.guard = Some(Mutex::new(guard.unwrap_or_default()));
+        clock
     }
 
     /// Milliseconds since this process began.
@@ -58,22 +101,67 @@ impl Clock {
         u64::try_from(self.zero.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Reads both clocks. The wall clock is corrected towards the cluster's median.
+    /// Reads both clocks. The wall clock is corrected towards the cluster's median, and does not
+    /// follow an unconfirmed jump.
     pub fn now(&self) -> Now {
-        let steady_ms = self.steady_ms();
-        let own = ahead(world::now_ms(), steady_ms);
-        let corrected = self.lock().corrected(own, self.oldest(steady_ms));
-        Now {
-            wall_ms: u64::try_from(corrected)
-                .unwrap_or(0)
-                .saturating_add(steady_ms),
-            steady_ms,
-        }
+        self.with_guard(|guard, reading| Now {
+            wall_ms: guard.observe(reading),
+            ..reading
+        })
     }
 
     /// The wall clock's part of [`Self::now`].
     pub fn wall_ms(&self) -> u64 {
         self.now().wall_ms
+    }
+
+    /// Like [`Self::wall_ms`], for a time that is to be signed or promised to somebody.
+    pub fn confirmed_ms(&self) -> Result<u64, Unconfirmed> {
+        let state = self.state();
+        (state.unconfirmed).map_or(Ok(state.now_ms), |_| Err(Unconfirmed))
+    }
+
+    /// Returns the later of [`Self::wall_ms`] and an unconfirmed time, for uses in which only a time
+    /// that is too early does harm.
+    pub fn latest_ms(&self) -> u64 {
+        self.with_guard(|guard, reading| guard.observe(reading).max(reading.wall_ms))
+    }
+
+    /// Returns the skipped periods. Read the time first, so that none before it can be missing.
+    pub fn gaps(&self) -> Gaps {
+        self.with_guard(|guard, _| guard.gaps().clone())
+    }
+
+    /// Returns the time before which everything is older than `age_ms` now. Gaps do not count.
+    pub fn cut_off_ms(&self, age_ms: u64) -> u64 {
+        let now_ms = self.wall_ms();
+        self.gaps().before(now_ms, age_ms)
+    }
+
+    /// Returns the time, any unconfirmed jump, and the gaps.
+    pub fn state(&self) -> v1::ClockState {
+        self.with_guard(JumpGuard::state)
+    }
+
+    /// Returns how long the unconfirmed time has lasted, if there is one.
+    pub fn unconfirmed_for(&self) -> Option<Duration> {
+        let lasted_ms = self.with_guard(JumpGuard::unconfirmed_for_ms);
+        lasted_ms.map(Duration::from_millis)
+    }
+
+    /// Follows the unconfirmed jump, if it leads to about `confirmed_ms`.
+    pub fn accept(&self, confirmed_ms: u64) {
+        self.with_guard(|guard, reading| guard.accept(confirmed_ms, reading));
+    }
+
+    /// Takes the [`Self::state`] of another node into account.
+    pub fn follow_peer(&self, peer: &v1::ClockState) {
+        self.with_guard(|guard, reading| guard.follow_peer(peer, reading));
+    }
+
+    /// Returns a channel that changes whenever an unconfirmed jump is accepted or undone.
+    pub fn doubt_ends(&self) -> watch::Receiver<()> {
+        self.doubt_ends.subscribe()
     }
 
     /// Returns how many milliseconds the system clock is ahead of the corrected time; 0 if they
@@ -99,6 +187,34 @@ impl Clock {
             let offset = ahead(wall_ms, asked.saturating_add(took / 2));
             self.lock().0.insert(node, (offset, answered));
         }
+    }
+
+    /// Reads both clocks. The wall clock is corrected towards the cluster's median.
+    fn reading(&self) -> Now {
+        let steady_ms = self.steady_ms();
+        let own = ahead(world::now_ms(), steady_ms);
+        let corrected = self.lock().corrected(own, self.oldest(steady_ms));
+        Now {
+            wall_ms: u64::try_from(corrected)
+                .unwrap_or(0)
+                .saturating_add(steady_ms),
+            steady_ms,
+        }
+    }
+
+    /// Calls `step` with the guard and a reading. An unguarded clock uses a new guard each time,
+    /// which believes any reading.
+    fn with_guard<T>(&self, step: impl FnOnce(&mut JumpGuard, Now) -> T) -> T {
+        let Some(guard) = &self.guard else {
+            return step(&mut JumpGuard::default(), self.reading());
+        };
+        let mut guard = guard.lock().unwrap_or_else(PoisonError::into_inner);
+        let was_in_doubt = guard.is_in_doubt();
+        let result = step(&mut guard, self.reading());
+        if was_in_doubt && !guard.is_in_doubt() {
+            self.doubt_ends.send_replace(());
+        }
+        result
     }
 
     fn oldest(&self, steady_ms: u64) -> u64 {

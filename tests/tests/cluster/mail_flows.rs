@@ -5,6 +5,7 @@ mod access;
 mod api_keys;
 mod certified;
 mod clients;
+mod clock_jumps;
 mod content;
 mod dane;
 mod events;

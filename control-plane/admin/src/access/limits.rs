@@ -77,6 +77,8 @@ pub(super) const LIMITS: &[(&str, Limited)] = &[
     ("/sealane.v1.Backup/Export", Denied),
     ("/sealane.v1.Backup/RestoreCluster", Denied),
     ("/sealane.v1.Backup/RestoreShard", Denied),
+    ("/sealane.v1.Clock/GetClock", Denied),
+    ("/sealane.v1.Clock/ConfirmTime", Denied),
     ("/sealane.v1.Encryption/GetEncryption", Denied),
     ("/sealane.v1.Encryption/RotateEncryption", Denied),
     ("/sealane.v1.Evidence/RotateTraceKey", Denied),

@@ -11,6 +11,7 @@ const MESSAGE: Labels = &[
     ("accepted", "Taken from the sender"),
     ("message-id", "Message-ID"),
     ("size", "Size in bytes"),
+    ("clock", "The server's clock"),
 ];
 const OUTCOME: Labels = &[("to", "Recipient"), ("state", "Outcome")];
 const ATTEMPTS: Labels = &[

@@ -94,7 +94,7 @@ pub(super) fn statement(message: &str, states: &[State]) -> String {
         recipients: parts.collect(),
         ..Default::default()
     };
-    sealane_evidence::statement::delivery(&id, "mail.example", &trace, "", &history)
+    sealane_evidence::statement::delivery(&id, "mail.example", &trace, "", &history, &[])
 }
 
 /// Returns the proof that the first recipient has personally accepted or refused the message.

@@ -68,9 +68,10 @@ impl ResultRecorder {
     pub(super) async fn expire_insecure(&self, group: &Group, message: &StoredMessage) -> bool {
         let policy = self.policy.current().parsed;
         let now = self.groups.clock().wall_ms();
+        let gaps = self.groups.clock().gaps();
         let over = results(message, |_, given, r| {
             let lifetime = || policy.retry(&given.domain()).tls_lifetime_ms;
-            r.state() == State::Waiting && expires_at(&message.record, r, lifetime) <= now
+            r.state() == State::Waiting && expires_at(&gaps, &message.record, r, lifetime) <= now
         });
         if over.is_empty() {
             return false;

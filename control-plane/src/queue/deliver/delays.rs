@@ -7,6 +7,7 @@ use super::ResultRecorder;
 use crate::raft::{Committed, Group};
 use sealane_dsn::Disposition;
 use sealane_policy::PolicySnapshot;
+use sealane_runtime::clock::Gaps;
 use sealane_state::{
     MIN_DELAY_DSN_AGE_MS, TableError, evidence,
     queries::{self, StoredMessage},
@@ -36,7 +37,12 @@ struct DelayedRecipient {
 
 /// Returns the recipients of a message that qualify for a delay DSN at `now_ms`, whether or not one
 /// was already sent.
-fn late(m: &StoredMessage, policy: &PolicySnapshot, now_ms: u64) -> Vec<DelayedRecipient> {
+fn late(
+    m: &StoredMessage,
+    policy: &PolicySnapshot,
+    now_ms: u64,
+    gaps: &Gaps,
+) -> Vec<DelayedRecipient> {
     let Some(envelope) = &m.record.envelope else {
         return Vec::new();
     };
@@ -47,7 +53,7 @@ fn late(m: &StoredMessage, policy: &PolicySnapshot, now_ms: u64) -> Vec<DelayedR
     // With DELIVERBY in notify mode, the sender chose the time of the delay DSN (RFC 2852 section
     // 4.1.3).
     let wanted = envelope.deliver_by.as_ref().filter(|by| by.notify);
-    let age = now_ms.saturating_sub(accepted);
+    let has_age = |age_ms| now_ms >= gaps.after(accepted, age_ms);
     let all = envelope.recipients.iter().zip(&m.recipients).zip(0u32..);
     all.filter_map(|((given, stored), number)| {
         let waits = matches!(stored.state(), State::Waiting | State::Leased | State::Held);
@@ -65,15 +71,12 @@ fn late(m: &StoredMessage, policy: &PolicySnapshot, now_ms: u64) -> Vec<DelayedR
             ),
             None => (notice.after_ms, retry.lifetime_ms),
         };
-        let until_ms = m
-            .record
-            .expires_at_ms
-            .min(accepted.saturating_add(lifetime));
+        let until_ms = gaps.expiry(&m.record).min(gaps.after(accepted, lifetime));
         // A message whose pick-up link is open is not delayed: it stays queued until the link ends.
         let is_offered = last.is_some_and(|reply| reply.is_pickup() && reply.enhanced == "4.7.0");
         let late = match wanted {
-            Some(by) => now_ms >= by.at_ms && age >= MIN_DELAY_DSN_AGE_MS,
-            None => !is_offered && after > 0 && age >= after.max(MIN_DELAY_DSN_AGE_MS),
+            Some(by) => now_ms >= by.at_ms && has_age(MIN_DELAY_DSN_AGE_MS),
+            None => !is_offered && after > 0 && has_age(after.max(MIN_DELAY_DSN_AGE_MS)),
         };
         // A recipient that is about to expire gets a bounce instead.
         let due = late && until_ms > now_ms;
@@ -169,9 +172,10 @@ impl ResultRecorder {
             page.extend(queries::message(&reader, floor)?);
         }
         let policy = self.policy.current().parsed;
+        let gaps = self.groups.clock().gaps();
         let mut found = Vec::new();
         for message in page {
-            let mut late = late(&message, &policy, now);
+            let mut late = late(&message, &policy, now, &gaps);
             if !late.is_empty() {
                 let notified = queries::delay_notified(&reader, message.id)?;
                 late.retain(|l| !notified.contains(&l.number));
@@ -307,7 +311,12 @@ mod tests {
                 protection: sealane_wire::PICKUP_PROTECTION.into(),
                 ..Default::default()
             });
-            let found = late(&message, &PolicySnapshot::default(), 5 * HOUR);
+            let found = late(
+                &message,
+                &PolicySnapshot::default(),
+                5 * HOUR,
+                &Gaps::default(),
+            );
             assert_eq!(found.len(), expected, "{status}");
         }
     }
@@ -337,6 +346,7 @@ mod tests {
                 &message(Notify::UNSPECIFIED, origin, ""),
                 policy,
                 minutes * HOUR / 60,
+                &Gaps::default(),
             );
             let got = found.first().map(|l| l.until_ms / HOUR);
             assert_eq!(got, until, "{origin:?} after {minutes} minutes");
@@ -362,7 +372,12 @@ mod tests {
                 notify,
                 trace: false,
             });
-            let found = late(&m, &PolicySnapshot::default(), minutes * HOUR / 60);
+            let found = late(
+                &m,
+                &PolicySnapshot::default(),
+                minutes * HOUR / 60,
+                &Gaps::default(),
+            );
             assert_eq!(
                 !found.is_empty(),
                 notified,
@@ -374,7 +389,7 @@ mod tests {
     #[test]
     fn delay_dsns_follow_notify() {
         let policy = PolicySnapshot::default();
-        let notified = |m: &StoredMessage| !late(m, &policy, 5 * HOUR).is_empty();
+        let notified = |m: &StoredMessage| !late(m, &policy, 5 * HOUR, &Gaps::default()).is_empty();
         for (notify, expected) in [
             (Notify::UNSPECIFIED, true),
             (Notify::parse("DELAY").unwrap(), true),
@@ -409,7 +424,11 @@ mod tests {
             ("D4", "far.example, by TLSA records (DANE)"),
         ] {
             let m = message(Notify::UNSPECIFIED, Some(Origin::Tls), row);
-            assert_eq!(late(&m, &policy, 2 * HOUR)[0].rule, expected, "{row}");
+            assert_eq!(
+                late(&m, &policy, 2 * HOUR, &Gaps::default())[0].rule,
+                expected,
+                "{row}"
+            );
         }
     }
 }

@@ -142,7 +142,7 @@ impl ResultRecorder {
     /// its lifetime is over.
     fn results(&self, message: &StoredMessage, report: &v1::Report) -> Vec<v1::RecipientResult> {
         let now = self.groups.clock().wall_ms();
-        let age = now.saturating_sub(message.record.begins_at_ms());
+        let gaps = self.groups.clock().gaps();
         let may_expire = self.groups.may_expire();
         let envelope = message.record.envelope.as_ref();
         let policy = self.policy.current().parsed;
@@ -168,15 +168,15 @@ impl ResultRecorder {
                 } else {
                     schedule.lifetime_ms
                 };
-                if may_expire && age >= lifetime {
+                let end = gaps.after(message.record.begins_at_ms(), lifetime);
+                if may_expire && now >= end {
                     result.outcome = Outcome::Failed.into();
                     result.expired = true;
                 } else {
                     result.retry_at_ms =
                         retry_at(&schedule.delays_ms, stored.attempts, now, jitter);
                     if result.reply.as_ref().is_some_and(v1::Reply::is_pickup) {
-                        let left = message.record.expires_at_ms.saturating_sub(now);
-                        let left = left.min(lifetime.saturating_sub(age));
+                        let left = gaps.expiry(&message.record).min(end).saturating_sub(now);
                         result.retry_at_ms = pickup_retry_at(result.retry_at_ms, now, left);
                     }
                 }
@@ -315,7 +315,8 @@ impl Expire for ResultRecorder {
         };
         // Check the wall clock again. The index only counted down on the monotonic clock from when
         // it read the message.
-        let over = message.record.expires_at_ms <= self.groups.clock().wall_ms();
+        let clock = self.groups.clock();
+        let over = clock.wall_ms() >= clock.gaps().expiry(&message.record);
         if !self.groups.may_expire() {
             return false;
         }

@@ -13,7 +13,7 @@ use super::{
 use crate::raft::EffectBatch;
 use bytes::Bytes;
 use sealane_mutants::mutant;
-use sealane_runtime::clock::Now;
+use sealane_runtime::clock::{Gaps, Now};
 use sealane_scheduler::{BloomFilter, Candidates, Limits, NewItem, Scheduler, WaitState, WorkItem};
 use sealane_state::{Effect, queries::StoredMessage};
 use sealane_types::{GroupId, MessageId, ShardId};
@@ -48,6 +48,7 @@ pub(super) struct Relay {
 /// deadlines.
 pub(super) struct TimeContext<'a> {
     pub(super) now: Now,
+    pub(super) gaps: Gaps,
     /// The duration of a lease in milliseconds, which is the same on all nodes.
     pub(super) lease_ms: u64,
     /// Returns the longest retry delay for a destination after a given number of attempts, in
@@ -492,7 +493,7 @@ impl Index {
             // memory.
             prefer: entry.filter(|_| first).map_or("", |e| e.relay.as_str()),
             due_ms: at.now.steady_ms,
-            expires_ms: at.now.steady_at(m.record.expires_at_ms),
+            expires_ms: at.now.steady_at(at.gaps.expiry(&m.record)),
             held: false,
             priority: i8::try_from(priority).unwrap_or(0),
             bloom_filter: BloomFilter::default()
@@ -518,7 +519,8 @@ impl Index {
                             *latest = (r.last_attempt_ms, reply);
                         }
                     }
-                    let expires = expires_at(&m.record, r, || (at.tls_lifetime)(&destination));
+                    let expires =
+                        expires_at(&at.gaps, &m.record, r, || (at.tls_lifetime)(&destination));
                     let expires_ms = at.now.steady_at(expires);
                     let item = waiting.entry(destination).or_insert(NewItem {
                         due_ms,

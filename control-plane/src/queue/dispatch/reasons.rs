@@ -67,7 +67,7 @@ impl Explainer<'_> {
         let Some(r) = m.recipients.get(n) else {
             return ((Reason::Unspecified, String::new()), 0);
         };
-        let expires = expires_at(&m.record, r, || {
+        let expires = expires_at(&self.dispatch.gaps(), &m.record, r, || {
             self.rules.policy.retry(&domain).tls_lifetime_ms
         });
         let why = match r.state() {

@@ -6,7 +6,7 @@
 use super::{Dispatch, Expire};
 use crate::metrics::WATCHDOG_KINDS;
 use bytes::Bytes;
-use sealane_runtime::clock::Now;
+use sealane_runtime::clock::{Gaps, Now};
 use sealane_state::queries::{self, StoredMessage};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1::{self, command::Op, recipient_record::State};
@@ -107,12 +107,12 @@ impl Leases {
     }
 }
 
-fn examine(m: &StoredMessage, indexed: bool, now_ms: u64) -> Option<Finding> {
+fn examine(m: &StoredMessage, indexed: bool, now_ms: u64, gaps: &Gaps) -> Option<Finding> {
     let late = |at: u64| at.saturating_add(LATE_MS) < now_ms;
     let waits = |r: &v1::RecipientRecord| matches!(r.state(), State::Waiting | State::Held);
     let leased = m.recipients.iter().any(|r| r.state() == State::Leased);
     let waiting = m.recipients.iter().any(waits);
-    if waiting && late(m.record.expires_at_ms) {
+    if waiting && late(gaps.expiry(&m.record)) {
         return Some(Finding::Expired);
     }
     ((waiting || leased) && !indexed).then_some(Finding::Unindexed)
@@ -184,13 +184,14 @@ impl Dispatch {
             again.extend(queries::message(&reader, id)?);
         }
         let Now { wall_ms, steady_ms } = self.now();
+        let gaps = self.gaps();
         let lease_ms = self.lease_ms();
         let mut found = Vec::new();
         for m in page.iter().chain(&again) {
             let indexed = self.index().knows(m.id);
             let over = walk.leases.over(m, steady_ms, lease_ms);
             let over = over.map(Finding::LeaseOver);
-            match over.or_else(|| examine(m, indexed, wall_ms)) {
+            match over.or_else(|| examine(m, indexed, wall_ms, &gaps)) {
                 Some(Finding::Unindexed) if !suspects.contains(&m.id) => {
                     walk.suspects.insert(m.id);
                 }
@@ -276,7 +277,10 @@ mod tests {
             (State::Leased, 0, before + 1, None),
             (State::Delivered, 0, before + 1, None),
         ] {
-            assert_eq!(examine(&message(state, until), true, now), expected);
+            assert_eq!(
+                examine(&message(state, until), true, now, &Gaps::default()),
+                expected
+            );
         }
     }
 
@@ -308,10 +312,19 @@ mod tests {
     #[test]
     fn a_waiting_message_that_the_index_does_not_know_is_found() {
         let m = message(State::Waiting, 0);
-        assert_eq!(examine(&m, false, 5), Some(Finding::Unindexed));
+        assert_eq!(
+            examine(&m, false, 5, &Gaps::default()),
+            Some(Finding::Unindexed)
+        );
         let leased = message(State::Leased, 10);
-        assert_eq!(examine(&leased, false, 5), Some(Finding::Unindexed));
-        assert_eq!(examine(&leased, true, 5), None);
-        assert_eq!(examine(&message(State::Delivered, 0), false, 5), None);
+        assert_eq!(
+            examine(&leased, false, 5, &Gaps::default()),
+            Some(Finding::Unindexed)
+        );
+        assert_eq!(examine(&leased, true, 5, &Gaps::default()), None);
+        assert_eq!(
+            examine(&message(State::Delivered, 0), false, 5, &Gaps::default()),
+            None
+        );
     }
 }

@@ -5,7 +5,6 @@ use sealane_policy::document_key;
 use sealane_runtime::{
     blocking,
     identity::{Role, WorkloadId},
-    world,
 };
 use sealane_state::policy_owners;
 use sealane_types::GroupId;
@@ -14,6 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
 impl PolicyRpc {
+    fn now_ms(&self) -> u64 {
+        self.proposer.groups.clock().wall_ms()
+    }
+
     fn stored_owners(&self) -> Result<v1::PolicyOwners, Status> {
         let group = self.proposer.groups.group(GroupId::META);
         let group = group.ok_or_else(|| Status::unavailable("group 0 is not running"))?;
@@ -24,14 +27,14 @@ impl PolicyRpc {
     /// Returns the owners, with the scope that is protected now.
     pub(super) fn current_owners(&self) -> Result<v1::PolicyOwners, Status> {
         let mut record = self.stored_owners()?;
-        record.set_scope(policy_owners::scope_at(&record, world::now_ms()));
+        record.set_scope(policy_owners::scope_at(&record, self.now_ms()));
         Ok(record)
     }
 
     /// Stores or renews the owners, and returns their revision.
     pub(super) async fn record_owners(&self, wanted: v1::PolicyOwners) -> Result<u64, Status> {
         let stored = self.stored_owners()?;
-        let Some(op) = policy_owners::command(&stored, wanted, world::now_ms()) else {
+        let Some(op) = policy_owners::command(&stored, wanted, self.now_ms()) else {
             return Ok(stored.revision);
         };
         let op = Op::SetPolicyOwners(op);
@@ -71,7 +74,7 @@ impl PolicyRpc {
                     written.insert(key);
                 }
             }
-            policy_owners::check(&record, world::now_ms(), &written, &removed)
+            policy_owners::check(&record, self.now_ms(), &written, &removed)
         })
         .map_err(|objection| Status::failed_precondition(objection.to_string()))
     }

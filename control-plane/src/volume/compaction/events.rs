@@ -15,8 +15,8 @@ const MAX_HELD_MS: u64 = 7 * 24 * 3600 * 1000;
 
 /// Sweeps the shards that this node leads and that have any events.
 pub(super) async fn sweep_shards(groups: &Groups, config: &EventsConfig, history: &HistoryConfig) {
-    let (now, shards) = (groups.clock().wall_ms(), groups.shards());
-    let op = cut_offs(now, config, history, shards, groups.is_full());
+    let cut_off = |age_ms| groups.clock().cut_off_ms(age_ms);
+    let op = cut_offs(cut_off, config, history, groups.shards(), groups.is_full());
     for group in groups.iter() {
         if !group.is_leader() || !has_events(&group) {
             continue;
@@ -33,19 +33,19 @@ fn has_events(group: &Group) -> bool {
     matches!(range, Ok(Some(range)) if range.last > range.expired)
 }
 
-/// Builds a shard's command, with the cut-off times and the limit that apply at `now`.
+/// Builds a shard's command. `cut_off` returns the cut-off time for an age in milliseconds.
 fn cut_offs(
-    now: u64,
+    cut_off: impl Fn(u64) -> u64,
     config: &EventsConfig,
     history: &HistoryConfig,
     shards: u32,
     full: bool,
 ) -> v1::SweepEventsOp {
-    let before_ms = now.saturating_sub(ms(config.max_age(history)));
+    let age_ms = ms(config.max_age(history));
     let count = config.max_count(history) / u64::from(shards.max(1));
     v1::SweepEventsOp {
-        before_ms,
-        held_before_ms: before_ms.saturating_sub(MAX_HELD_MS),
+        before_ms: cut_off(age_ms),
+        held_before_ms: cut_off(age_ms.saturating_add(MAX_HELD_MS)),
         max_events: (if full { count / FULL } else { count }).max(1),
         limit: SWEEP_LIMIT,
     }
@@ -74,7 +74,7 @@ mod tests {
             (own, false, 3_600_000, 10_000),
             (own, true, 3_600_000, 1000),
         ] {
-            let op = cut_offs(NOW, &config, &private, 8, full);
+            let op = cut_offs(|age_ms| NOW - age_ms, &config, &private, 8, full);
             assert_eq!((NOW - op.before_ms, op.max_events), (age_ms, count));
             assert_eq!(op.before_ms - op.held_before_ms, MAX_HELD_MS);
         }

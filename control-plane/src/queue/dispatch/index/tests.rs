@@ -49,6 +49,7 @@ fn built() -> Index {
 fn at(wall_ms: u64, steady_ms: u64) -> TimeContext<'static> {
     TimeContext {
         now: Now { wall_ms, steady_ms },
+        gaps: Gaps::default(),
         lease_ms: 5_000,
         longest: &|_, attempts| u64::from(attempts > 0) * 60_000,
         tls_lifetime: &|_| HOUR,
