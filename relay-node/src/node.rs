@@ -46,9 +46,9 @@ const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a node until SIGTERM or SIGINT, then drains it.
 pub async fn run(config: RelayNodeConfig) -> anyhow::Result<()> {
+    let stop = shutdown::token();
     let identity = Identity::load(&config.identity).context("identity")?;
     let guard = telemetry::init("relay-node", &config.name, &config.telemetry)?;
-    let stop = shutdown::token();
     let result = Box::pin(serve(&config, identity, stop)).await;
     // This blocks for at most two seconds, which is harmless because nothing else is running any
     // more.
