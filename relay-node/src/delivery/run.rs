@@ -212,6 +212,13 @@ async fn drain(
         );
         attempts.shutdown().await;
     }
+    let leases = client.unacknowledged();
+    if leases > 0 {
+        tracing::warn!(
+            leases,
+            "drain timeout: delivery results are not recorded, so this mail may be delivered again"
+        );
+    }
 }
 
 fn log_panic(ended: Result<(), tokio::task::JoinError>) {
