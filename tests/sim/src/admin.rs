@@ -1,6 +1,9 @@
-//! The simulated operator, who applies a policy with short retry delays, and releases mail that was
-//! held because relays died.
-use crate::node;
+//! The simulated operator, who applies a policy with short retry delays, probes the cluster, and
+//! releases mail that was held because relays died.
+use crate::{
+    node, probes,
+    relay::{Outside, now_ms},
+};
 use sealane_runtime::{grpc, identity::Identity};
 use sealane_wire::{
     RELAY_DEATH_HOLD,
@@ -17,36 +20,87 @@ use std::{
 /// The interval between searches for held mail, and the timeout of each search.
 const SEARCH: Duration = Duration::from_secs(5);
 
+/// The timeout of a call about the policy or the status.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before such a call is repeated.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
 /// Applies the policy, retrying until it succeeds.
 pub(crate) async fn run(identity: Identity, nodes: usize) {
-    let mut turn = 0usize;
-    loop {
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        turn += 1;
-        let Ok(channel) = grpc::channel(&node::address(turn % nodes.max(1)), &identity) else {
-            continue;
-        };
-        let request = v1::PolicyApplyRequest {
-            documents: vec![v1::Document {
-                kind: Some(v1::document::Kind::Destination(v1::DestinationDocument {
-                    name: "*".into(),
-                    retry: Some(v1::RetrySchedule {
-                        delays_ms: vec![1000, 3000, 5000],
-                        lifetime_ms: 5 * 24 * 3600 * 1000,
-                        tls_lifetime_ms: 24 * 3600 * 1000,
-                    }),
-                    ..Default::default()
-                })),
-            }],
-            ..Default::default()
-        };
-        let mut client = PolicyClient::new(channel);
-        let applied = tokio::time::timeout(Duration::from_secs(5), client.apply(request)).await;
-        if let Ok(Ok(_)) = applied {
-            crate::note!("the policy is in force");
-            return;
+    for n in (0..nodes).cycle() {
+        tokio::time::sleep(RETRY_DELAY).await;
+        if apply_destination(n, &identity, "*").await.is_ok() {
+            return crate::note!("the policy is in force");
         }
     }
+}
+
+async fn apply_destination(n: usize, identity: &Identity, name: &str) -> anyhow::Result<()> {
+    let request = v1::PolicyApplyRequest {
+        documents: vec![v1::Document {
+            kind: Some(v1::document::Kind::Destination(v1::DestinationDocument {
+                name: name.into(),
+                retry: Some(v1::RetrySchedule {
+                    delays_ms: vec![1000, 3000, 5000],
+                    lifetime_ms: 5 * 24 * 3600 * 1000,
+                    tls_lifetime_ms: 24 * 3600 * 1000,
+                }),
+                ..Default::default()
+            })),
+        }],
+        ..Default::default()
+    };
+    let mut client = PolicyClient::new(grpc::channel(&node::address(n), identity)?);
+    tokio::time::timeout(CALL_TIMEOUT, client.apply(request)).await??;
+    Ok(())
+}
+
+/// Carries out the operator's part of [`probes::Probes`].
+pub(crate) async fn probe(identity: &Identity, nodes: usize, shards: u32, outside: &Outside) {
+    loop {
+        tokio::time::sleep(probes::POLL_INTERVAL).await;
+        let through = outside.probes().policy_through;
+        if let Some(n) = through {
+            // The name is new, so that group 0 must commit.
+            let name = format!("probe-{}.example", now_ms());
+            match apply_destination(n, identity, &name).await {
+                Ok(()) => outside.probes().policy_through = None,
+                Err(_) => tokio::time::sleep(RETRY_DELAY).await,
+            }
+        } else if outside.probes().not_in_sync.is_some() {
+            let objection = check_in_sync(identity, nodes, shards).await.err();
+            outside.probes().not_in_sync = objection.map(|e| format!("{e:#}"));
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+/// Checks that each group has a leader which reports all its replicas as in sync.
+async fn check_in_sync(identity: &Identity, nodes: usize, shards: u32) -> anyhow::Result<()> {
+    let mut leaderless: Vec<u32> = (0..=shards).collect();
+    for n in 0..nodes {
+        let mut client = AdminClient::new(grpc::channel(&node::address(n), identity)?);
+        let call = client.cluster_status(v1::ClusterStatusRequest {});
+        let status = tokio::time::timeout(CALL_TIMEOUT, call).await??;
+        for v1::GroupStatus {
+            group, replicas, ..
+        } in status.into_inner().groups
+        {
+            for replica in replicas {
+                let is_in_sync = replica.state() == v1::replica_status::State::InSync;
+                anyhow::ensure!(
+                    is_in_sync,
+                    "the leader of group {group} reports {replica:?}"
+                );
+                leaderless.retain(|other| *other != group);
+            }
+        }
+    }
+    anyhow::ensure!(
+        leaderless.is_empty(),
+        "groups {leaderless:?} have no leader"
+    );
+    Ok(())
 }
 
 /// Releases the mail that is held after relay deaths, asking the nodes in turn whenever the clients

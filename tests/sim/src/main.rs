@@ -1,8 +1,8 @@
 //! Deterministic simulation of a Sealane cluster: `make sim SEEDS=200`, `make sim SEED=7`.
 //!
 //! ```text
-//!  seed ─► plan ─► bootstrap ─► storm (mail and faults) ─► settle ─► durability scan ─► report
-//!                    │            │
+//!  seed ─► plan ─► bootstrap, age ─► storm ─► settle ─► kill each node ─► durability scan
+//!                    │                 │
 //!                    whole nodes of the product, whole clients of the relays
 //!                    over turmoil's network, a simulated disk, simulated clocks
 //! ```
@@ -29,6 +29,7 @@ mod many;
 mod node;
 mod pki;
 mod plan;
+mod probes;
 mod relay;
 mod report;
 mod run;

@@ -33,6 +33,8 @@ pub(crate) enum FaultKind {
     /// All nodes are partitioned from each other for longer than the timeout of a proposal. See
     /// [`Plan::split`].
     Split,
+    /// A shard's leader stays dead while its successor purges the log. See [`Plan::outage`].
+    Outage,
 }
 
 /// The kinds of fault that may be scheduled at any time.
@@ -124,6 +126,9 @@ pub(crate) struct Plan {
 const SKEW_MS: i64 = 900;
 /// The duration of a split, which exceeds the control plane's timeout for a commit (25 s).
 const SPLIT: Duration = Duration::from_secs(27);
+/// The duration of an outage. It exceeds an election plus the 10 s for which a leader keeps its log
+/// for a replica that makes no progress.
+const OUTAGE: Duration = Duration::from_secs(15);
 /// The maximum skew in two of five seeds, and with `--wild-clocks`: one hour. In those runs a
 /// single clock is occasionally off by `YEARS_MS`.
 pub(crate) const WILD_MS: i64 = 3_600_000;
@@ -202,7 +207,25 @@ impl Plan {
             plan.skew_ms = WILD_MS;
         }
         plan.cuts_installs = r.random_bool(0.5);
+        if r.random_bool(0.25) {
+            plan.outage(r.random());
+        }
         plan
+    }
+
+    /// Begins the storm with a long outage of a leader, during which the other faults go on.
+    fn outage(&mut self, variant: u32) {
+        let outage = Fault {
+            at: Duration::ZERO,
+            length: OUTAGE,
+            kind: FaultKind::Outage,
+            whom: 0,
+            other: 0,
+            variant,
+        };
+        self.faults.insert(0, outage);
+        self.storm = self.storm.max(OUTAGE);
+        self.keep_entries = 16;
     }
 
     /// Ends the storm with a partition of all nodes, and makes clients wait it out. Leaders then

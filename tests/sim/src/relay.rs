@@ -4,6 +4,7 @@ use crate::{
     ledger::{Answer, HeldLease, Ledger},
     node, note,
     plan::Plan,
+    probes::{self, Probes},
     sink::{Sink, Verdict},
     witness::Witness,
     zombie,
@@ -15,7 +16,7 @@ use sealane_client::{
     DeliverClient, LeasedWork, Members, Renewal, Submission, SubmitClient, SubmitError, mtls,
 };
 use sealane_runtime::identity::Identity;
-use sealane_types::{CHUNK_SIZE, MessageId, TraceContext};
+use sealane_types::{CHUNK_SIZE, MessageId, ShardId, TraceContext};
 use sealane_wire::v1;
 use sha2::{Digest, Sha256};
 use std::{
@@ -50,6 +51,8 @@ pub(crate) struct Outside {
     pub(crate) sink: Arc<Mutex<Sink>>,
     /// The observer of all disk writes.
     pub(crate) witness: Witness,
+    /// The open requests to the clients.
+    pub(crate) probes: Arc<Mutex<Probes>>,
     /// Whether clients are submitting mail.
     pub(crate) busy: Arc<std::sync::atomic::AtomicBool>,
 }
@@ -58,6 +61,10 @@ impl Outside {
     /// Locks the ledger.
     pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
         self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+    /// Locks the open requests.
+    pub(crate) fn probes(&self) -> MutexGuard<'_, Probes> {
+        self.probes.lock().unwrap_or_else(PoisonError::into_inner)
     }
     fn sink(&self) -> MutexGuard<'_, Sink> {
         self.sink.lock().unwrap_or_else(PoisonError::into_inner)
@@ -84,6 +91,16 @@ pub(crate) struct Relay {
 /// The name of the nth relay.
 pub(crate) fn name(n: usize) -> String {
     format!("relay-{}", n + 1)
+}
+
+/// A message that a client is about to send.
+struct Draft {
+    shard: ShardId,
+    /// The domain of each recipient.
+    destinations: Vec<&'static str>,
+    /// The size of the body, in bytes.
+    size: usize,
+    timeout: Duration,
 }
 
 struct Process {
@@ -127,6 +144,11 @@ impl Relay {
         for _ in 0..clients {
             spawn_local(process.clone().client());
         }
+        if process.relay.n == 0 {
+            for shard in (1..=process.relay.plan.shards).filter_map(ShardId::new) {
+                spawn_local(process.clone().probe(shard));
+            }
+        }
         while let Some(work) = process.deliver.lease().await {
             process.clone().hold(&work);
             spawn_local(process.clone().attempt(work));
@@ -157,8 +179,31 @@ impl Process {
                 .outside()
                 .busy
                 .load(std::sync::atomic::Ordering::Relaxed)
+                && let Some(shard) = self.submit.choose_shard()
             {
-                self.transaction().await;
+                self.transaction(self.random_draft(shard)).await;
+            }
+        }
+    }
+
+    /// Sends the messages that [`Probes`] requests for one shard.
+    async fn probe(self: Rc<Self>, shard: ShardId) {
+        loop {
+            sleep(probes::POLL_INTERVAL).await;
+            let is_requested = self.outside().probes().messages.get(&shard.get()) > Some(&0);
+            if !is_requested || self.submit.leader(shard).is_none() {
+                continue;
+            }
+            let draft = Draft {
+                shard,
+                destinations: vec!["good.example"],
+                size: 60,
+                timeout: self.relay.plan.timeout,
+            };
+            if self.transaction(draft).await == Answer::Accepted
+                && let Some(left) = self.outside().probes().messages.get_mut(&shard.get())
+            {
+                *left -= 1;
             }
         }
     }
@@ -173,34 +218,39 @@ impl Process {
         self.relay.plan.timeout
     }
 
-    /// One message, as an SMTP client sees it.
-    async fn transaction(&self) {
-        let deadline = Instant::now() + self.timeout();
-        let Some(shard) = self.submit.choose_shard() else {
-            return;
-        };
-        let id = self.submit.new_id(shard);
-        let raw = *id.as_bytes();
-        let serial = self.serial.get();
-        self.serial.set(serial + 1);
-        let count = self.pick(1, 3);
-        let mailboxes: Vec<String> = (0..count)
-            .map(|k| {
-                let destination = Sink::destination(self.pick(0, 99));
-                format!("u{}-{}-{serial}-{k}@{destination}", self.relay.n, self.life)
-            })
-            .collect();
+    fn random_draft(&self, shard: ShardId) -> Draft {
         let every = u64::from(self.relay.plan.large_every);
         let large = every > 0 && self.pick(1, every) == 1;
         let size = if large {
             // Usually all chunks travel with the envelope. Every fourth message is larger, so that
             // chunks are uploaded first.
-            CHUNK_SIZE * (1 + usize::from(serial.is_multiple_of(4))) + 200_000
+            CHUNK_SIZE * (1 + usize::from(self.serial.get().is_multiple_of(4))) + 200_000
         } else {
             usize::try_from(self.pick(60, self.relay.plan.body as u64)).unwrap_or(60)
         };
+        let recipients = 0..self.pick(1, 3);
+        Draft {
+            shard,
+            destinations: recipients
+                .map(|_| Sink::destination(self.pick(0, 99)))
+                .collect(),
+            size,
+            timeout: self.timeout(),
+        }
+    }
+
+    /// Sends one message, and returns the reply that an SMTP client would get.
+    async fn transaction(&self, draft: Draft) -> Answer {
+        let deadline = Instant::now() + draft.timeout;
+        let id = self.submit.new_id(draft.shard);
+        let raw = *id.as_bytes();
+        let serial = self.serial.get();
+        self.serial.set(serial + 1);
+        let mailboxes: Vec<String> = (draft.destinations.iter().enumerate())
+            .map(|(k, domain)| format!("u{}-{}-{serial}-{k}@{domain}", self.relay.n, self.life))
+            .collect();
         let mut body = format!("Subject: {serial}\r\nMessage-ID: <{id}@sim>\r\n\r\n").into_bytes();
-        body.resize(body.len() + size, b'x');
+        body.resize(body.len() + draft.size, b'x');
         let digest: [u8; 32] = Sha256::digest(&body).into();
         self.outside()
             .ledger()
@@ -208,10 +258,10 @@ impl Process {
         let total = body.len() as u64;
         let Ok(content) = self.submit.upload(id, body.into(), deadline).await else {
             // Only chunks were sent, so nothing was proposed that could be delivered.
-            return self
-                .outside()
+            self.outside()
                 .ledger()
                 .answer(raw, Answer::Refused, "upload");
+            return Answer::Refused;
         };
         let submission = Submission {
             id,
@@ -299,6 +349,7 @@ impl Process {
             };
             self.deliver.granted(lease, grant.node, grant.since);
         }
+        answer
     }
 
     // ---- mail out

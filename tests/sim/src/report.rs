@@ -32,7 +32,8 @@ const NEEDED: [&str; 5] = [
 ];
 
 /// The further counters that must not be zero after `VERY_MANY` runs.
-const NEEDED_OF_VERY_MANY: [&str; 9] = [
+const NEEDED_OF_VERY_MANY: [&str; 10] = [
+    "long outages of a leader",
     "relay kills",
     "links held",
     "storage aborts",
@@ -116,7 +117,7 @@ impl Report {
     /// Returns whether the run proves nothing, because no fault took effect or no mail was
     /// acknowledged.
     pub(crate) fn is_idle(&self) -> bool {
-        self.faults() == 0 || self.number("acknowledged") == 0
+        self.faults() == 0 || self.number("acknowledged in the storm") == 0
     }
 
     /// Adds the numbers of another run.

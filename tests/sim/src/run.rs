@@ -1,5 +1,7 @@
-//! Runs one simulation: bootstraps the cluster, injects faults under load, heals them, waits for
-//! all mail to finish, and checks the disks.
+//! Runs one simulation: bootstraps and ages the cluster, injects faults under load, heals them,
+//! waits for all mail to finish, kills each node in turn, and checks the disks.
+mod redundancy;
+
 use crate::{
     audit::Audit,
     disk::{Death, Disk},
@@ -61,8 +63,8 @@ pub(crate) struct Simulation<'a> {
     pub(crate) report: Report,
     /// Whether a lost volume was replaced, and the cluster has not fully recovered yet.
     pub(crate) replaced: bool,
-    /// Elections that were won before the storm.
-    bootstrap_elections: u64,
+    /// Elections that were won before the storm, or while each node was killed in turn.
+    planned_elections: u64,
     /// The unsynced bytes lost in power failures, excluding the one of the final durability scan.
     discarded: Option<u64>,
 }
@@ -82,6 +84,9 @@ pub(crate) fn run(plan: Plan) -> anyhow::Result<Report> {
     note!("{plan:?}");
     let mut s = Simulation::new(plan.clone(), &pki)?;
     s.bootstrap().context("bootstrap")?;
+    s.age()?;
+    s.outside.busy.store(true, Ordering::Relaxed);
+    let accepted_before = s.outside.ledger().counts().accepted;
     let began = s.sim.elapsed();
     let mut storm = Storm::new(plan.clone());
     storm.begin(&s);
@@ -91,8 +96,13 @@ pub(crate) fn run(plan: Plan) -> anyhow::Result<Report> {
         s.step()?;
     }
     storm.end(&mut s);
+    let accepted = s.outside.ledger().counts().accepted - accepted_before;
+    s.report.count("acknowledged in the storm", accepted);
     s.settle()?;
     s.converge()?;
+    if s.sound() {
+        s.kill_each_node()?;
+    }
     if s.sound() {
         s.scan()?;
     }
@@ -133,6 +143,7 @@ impl Simulation<'_> {
         let outside = Outside {
             ledger: Arc::new(Mutex::new(Ledger::default())),
             sink: Arc::default(),
+            probes: Arc::default(),
             witness: witness.clone(),
             busy: Arc::new(AtomicBool::new(false)),
         };
@@ -159,13 +170,16 @@ impl Simulation<'_> {
             });
         }
         let (admin, _) = pki.issue(Role::Admin, "admin")?;
-        let nodes = plan.nodes;
-        let busy = outside.busy.clone();
+        let (nodes, shards) = (plan.nodes, plan.shards);
+        let shared = outside.clone();
         sim.host("admin", move || {
-            let (admin, busy) = (admin.clone(), busy.clone());
+            let (admin, outside) = (admin.clone(), shared.clone());
             async move {
                 crate::admin::run(admin.clone(), nodes).await;
-                crate::admin::release_held(admin, nodes, &busy).await;
+                tokio::join!(
+                    crate::admin::release_held(admin.clone(), nodes, &outside.busy),
+                    crate::admin::probe(&admin, nodes, shards, &outside),
+                );
                 Ok(())
             }
         });
@@ -181,7 +195,7 @@ impl Simulation<'_> {
             restarts: BTreeMap::new(),
             report: Report::default(),
             replaced: false,
-            bootstrap_elections: 0,
+            planned_elections: 0,
             discarded: None,
         })
     }
@@ -301,17 +315,17 @@ impl Simulation<'_> {
         }
         note!("the cluster is whole");
         self.witness.steady(true);
-        self.bootstrap_elections = self.witness.counts().1;
-        self.outside.busy.store(true, Ordering::Relaxed);
+        self.planned_elections = self.witness.counts().1;
         Ok(())
     }
 
-    /// Runs without faults until all accepted mail is delivered or bounced, except that for the
-    /// black hole.
+    /// Runs without faults until every replica is in sync, and all accepted mail is delivered or
+    /// bounced, except that for the black hole.
     fn settle(&mut self) -> anyhow::Result<()> {
         note!("faults are over");
         self.outside.busy.store(false, Ordering::Relaxed);
         let healed = self.sim.elapsed();
+        self.regain_redundancy()?;
         let settled = self.until(RECOVERY_TIMEOUT, |s| {
             let open: Vec<_> = s.outside.ledger().open();
             open.iter().all(|(_, m)| m.ends_with("@hole.example"))
@@ -365,7 +379,9 @@ impl Simulation<'_> {
         for n in 0..self.hosts.len() {
             self.up(n);
         }
-        let waiting = self.outside.ledger().open();
+        let mut waiting = self.outside.ledger().open();
+        // The latest probes may be only in the logs so far. They must still arrive below.
+        waiting.retain(|(_, mailbox)| mailbox.ends_with("@hole.example"));
         self.report
             .count("recipients that waited at the scan", waiting.len() as u64);
         // Scan each volume only once, however many messages are queued.
@@ -415,7 +431,7 @@ impl Simulation<'_> {
         report.count("simulated milliseconds", ms(self.sim.elapsed()));
         report.mail(&self.outside.ledger().counts());
         let (commits, elections) = self.witness.counts();
-        report.count("elections", elections - self.bootstrap_elections);
+        report.count("elections", elections - self.planned_elections);
         // Exclude the power failure of the final scan, which is not a fault.
         let discarded = self.discarded.unwrap_or_else(|| self.lost_bytes());
         report.count("bytes of unsynced data discarded", discarded);

@@ -1,5 +1,7 @@
 //! Observes every disk write of every node, to check that whatever a node treats as committed is
 //! durable on a majority of the disks.
+mod replicas;
+
 use crate::{
     disk::Disk,
     image::{Change, Image, get},

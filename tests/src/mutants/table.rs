@@ -82,9 +82,9 @@ const BUSY_LOOP: &str = "a task goes round without time passing";
 
 /// All mutants. M1 to M15 are the classic mistakes of a durable relay, and M16 to M20 concern
 /// unknown outcomes and leases. M21 to M26 reintroduce bugs that the simulation found
-/// (`tests/sim/regressions.seeds`). M27 to M29 concern signatures and encryption, and the rest
-/// idempotency keys and events.
-pub(super) const MUTANTS: [Mutant; 32] = [
+/// (`tests/sim/regressions.seeds`). M27 to M29 concern signatures and encryption, M30 to M32
+/// idempotency keys and events, and M33 the return of redundancy.
+pub(super) const MUTANTS: [Mutant; 33] = [
     Mutant {
         name: "M1",
         breaks: "250 is said before the entry is committed",
@@ -343,5 +343,10 @@ pub(super) const MUTANTS: [Mutant; 32] = [
             ),
             simulation("I11: "),
         ],
+    },
+    Mutant {
+        name: "M33",
+        breaks: "a replica that returns after a purge never counts again",
+        caught_by: &[simulation("I12: ")],
     },
 ];

@@ -1,0 +1,30 @@
+//! Requests from the simulation's driver to its clients.
+use std::{collections::BTreeMap, time::Duration};
+
+/// The interval at which a client looks for requests.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The open requests. A client retries each one until it succeeds, and then removes it.
+#[derive(Debug, Default)]
+pub(crate) struct Probes {
+    /// For each shard, the number of messages that the first relay has yet to get accepted there.
+    pub(crate) messages: BTreeMap<u32, u32>,
+    /// The host through which the operator is to commit a change to group 0.
+    pub(crate) policy_through: Option<usize>,
+    /// While this is set, the operator asks the leaders whether all replicas are in sync. It holds
+    /// the latest objection.
+    pub(crate) not_in_sync: Option<String>,
+}
+
+impl Probes {
+    /// Fails with a description of the first open request.
+    pub(crate) fn check_done(&self) -> Result<(), String> {
+        if let Some((shard, _)) = self.messages.iter().find(|(_, left)| **left > 0) {
+            return Err(format!("shard {shard} accepts no mail"));
+        }
+        if self.policy_through.is_some() {
+            return Err("group 0 accepts no policy".into());
+        }
+        self.not_in_sync.clone().map_or(Ok(()), Err)
+    }
+}
