@@ -19,15 +19,17 @@
 #                                 BINARIES=target/debug without Docker; not part of the gate
 #   make bench                    measure the whole system; CASES="base 64k" runs some, PEER=postfix runs
 #                                 Postfix on the same work and prints the ratio, ARGS=--list names the cases,
-#                                 ARGS=--profile draws flame graphs, ARGS=--markdown prints the table of the manual
-#   make sim SEEDS=200            simulate clusters under faults, every seed twice; SEED=7 replays one with its events
+#                                 ARGS=--profile draws flame graphs, ARGS=--markdown prints the table of the manual,
+#                                 ENCRYPTION=1 encrypts the volumes
+#   make sim SEEDS=200            simulate clusters under faults, then kill each node in turn; every seed runs twice;
+#                                 SEED=7 replays one with its events
 #   make chaos                    faults on real processes under load, as root; MINUTES=10, SEED=n, BACKLOG=20000
 #                                 messages that wait meanwhile; PLAN=mixed, powerloss, damage, space, certified, or
 #                                 api: clients that retry by HTTPS, with webhooks, events and statements;
 #                                 ROUNDS=20 power losses of each kind; REPLICAS=5 copies in the mixed plan; LIE=1: disks
 #                                 lie about syncs, mail is lost, and the run has to fail; ARGS="--only NAME" for one
 #                                 fault, damage or case of its PLAN
-#                                 ENCRYPTION=1 encrypts the volumes, in `make bench` too
+#                                 ENCRYPTION=0 leaves the volumes unencrypted
 #   make fuzz                     coverage-guided fuzzers, MINUTES=10 each; FUZZERS="content reencode" runs some of
 #                                 smtp, header, content, reencode and records
 #   make mutants                  break the product on purpose, one rule at a time, and show which test notices;
@@ -60,6 +62,8 @@ TEST_PACKAGES := $(RUN_PACKAGES) postfix libsasl2-modules strace tcpdump iproute
 # The browser tests. Other builds of Node.js include npm, and conflict with Debian's package of it.
 TEST_PACKAGES += chromium chromium-driver python3-selenium python3-pytest python3-aiosmtpd python3-grpcio \
   $(if $(shell command -v npm),,npm)
+# Their checks of the layout depend on the widths of these fonts.
+TEST_PACKAGES += fonts-liberation fonts-dejavu-core
 # The tests of the API's clients install them with pip.
 TEST_PACKAGES += python3-venv
 

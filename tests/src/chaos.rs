@@ -7,6 +7,7 @@ pub mod certified;
 pub mod damage;
 pub mod mixed;
 pub mod power;
+mod redundancy;
 pub mod replicas;
 pub mod space;
 mod stats;

@@ -17,7 +17,7 @@ use crate::layout::Layout;
 use crate::links::Links;
 use crate::load::{ListenerKind, Target};
 use crate::powerloss::Disk;
-use crate::process::{Lifetime, Running};
+use crate::process::{self, Lifetime, Running};
 use crate::sink::Sink;
 use crate::{awake, policy, wait};
 
@@ -30,9 +30,9 @@ mod status;
 
 pub use builder::Builder;
 pub use namespaces::{Loss, Namespaces};
-use status::leader_and_follower;
 pub use status::{http_get, http_ok, number};
 pub(crate) use status::{in_place, settled};
+use status::{in_sync, leader_and_follower};
 
 /// The number of clusters that one test binary runs concurrently. Two keep the CPUs busy, because a
 /// cluster often only waits.
@@ -137,7 +137,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Sends SIGTERM to a process and waits for it to exit.
+    /// Sends SIGTERM to a process as soon as it can catch that signal, and waits for it to exit.
     ///
     /// # Errors
     /// When it does not end within `limit`, or ends with a failure.
@@ -146,9 +146,13 @@ impl Cluster {
             .processes
             .remove(name)
             .with_context(|| format!("{name} does not run"))?;
-        running.signal(Signal::SIGTERM);
-        let began = Instant::now();
+        let (began, mut is_signalled) = (Instant::now(), false);
         loop {
+            // The programs install the handler for SIGINT once that for SIGTERM is complete.
+            if !is_signalled && process::catches(running.pid(), Signal::SIGINT) {
+                running.signal(Signal::SIGTERM);
+                is_signalled = true;
+            }
             if let Some(status) = running.try_wait()? {
                 ensure!(
                     status.success(),
@@ -221,6 +225,17 @@ impl Cluster {
         .await;
         self.all_alive()?;
         outcome
+    }
+
+    /// Waits until the leader of every group reports all its voters as in sync.
+    ///
+    /// # Errors
+    /// When that takes longer than `limit`. The error names a replica that is not in sync.
+    pub async fn wait_in_sync(&self, limit: Duration) -> Result<()> {
+        wait::until("I12: every replica in sync", limit, || async {
+            in_sync(&self.admin_json(&["cluster", "status"]).await?)
+        })
+        .await
     }
 
     /// Applies policy documents.

@@ -120,6 +120,8 @@ pub struct Settings {
     pub encryption: bool,
     /// The section `history` of control-plane nodes, as a YAML mapping. `None`: the defaults.
     pub history: Option<String>,
+    /// `raft.keepEntries` of control-plane nodes. `None`: the default.
+    pub keep_entries: Option<u64>,
 }
 
 impl Default for Settings {
@@ -144,6 +146,7 @@ impl Default for Settings {
             sender_domains: false,
             encryption: false,
             history: None,
+            keep_entries: None,
         }
     }
 }
@@ -387,7 +390,10 @@ impl Layout {
         format!(
             "name: {name}\nlisten: \"{listen}\"\nadvertise: \"{advertise}\"\ndataDir: {data}\nhostname: {cluster}.example\n\
              lease: {lease}\nmetricsListen: \"{metrics}\"\ncluster:\n  bootstrap: {bootstrap}\n  peers: [{peers}]\n  \
-             shards: {shards}\n  replicas: {replicas}\n{identity}{encryption}{history}{telemetry}{more}",
+             shards: {shards}\n  replicas: {replicas}\n{identity}{encryption}{history}{raft}{telemetry}{more}",
+            raft = (self.settings.keep_entries)
+                .map(|entries| format!("raft: {{ keepEntries: {entries} }}\n"))
+                .unwrap_or_default(),
             history = (self.settings.history.as_ref())
                 .map(|section| format!("history: {section}\n"))
                 .unwrap_or_default(),

@@ -7,7 +7,7 @@ mod arrival;
 mod judge;
 mod verdict;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -242,6 +242,24 @@ impl Ledger {
         delays
     }
 
+    /// Returns the shards through which a message has arrived that got its queue id after the
+    /// wall-clock time `since_ms`.
+    ///
+    /// # Errors
+    /// When a file of the sink cannot be read.
+    pub fn shards_since(&self, sink: &Store, since_ms: u64) -> Result<BTreeSet<u32>> {
+        self.read_files(sink)?;
+        let records = self.lock();
+        let ids = records.files.values().filter_map(|arrival| match arrival {
+            Arrival::Checked {
+                queue_id, at_ms, ..
+            } if *at_ms > since_ms => shard_and_time(queue_id),
+            _ => None,
+        });
+        let new = ids.filter(|(_, created_ms)| *created_ms > since_ms);
+        Ok(new.map(|(shard, _)| shard).collect())
+    }
+
     /// Checks the sink repeatedly, until all accepted mail has arrived or there has been no
     /// progress for `limit`. Returns the last verdict.
     ///
@@ -288,6 +306,15 @@ impl Ledger {
         pending.into_iter().for_each(|event| records.enter(event));
         records
     }
+}
+
+/// Decodes the start of a queue id in Crockford's base32: 8 bits for the shard, and 48 for the time
+/// of its creation in milliseconds.
+fn shard_and_time(queue_id: &str) -> Option<(u32, u64)> {
+    const DIGITS: &str = "0123456789abcdefghjkmnpqrstvwxyz";
+    let append = |bits: u64, digit: char| Some((bits << 5) | DIGITS.find(digit)? as u64);
+    let bits = queue_id.get(..12)?.chars().try_fold(0, append)? >> 4;
+    Some((u32::try_from(bits >> 48).ok()?, bits % (1 << 48)))
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

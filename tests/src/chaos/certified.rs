@@ -15,6 +15,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 use serde_json::Value;
 
+use super::redundancy::IN_SYNC_TIMEOUT;
 use super::stats::waiting;
 use super::{SYNC_DELAY_MS, replicas};
 use crate::cluster::{Cluster, http_get};
@@ -72,7 +73,12 @@ impl Fault {
 pub async fn run(plan: &Plan) -> Result<()> {
     println!("SEED={} {plan:?}", plan.seed);
     let faults = super::chosen(Fault::ALL, |fault| format!("{fault:?}"), &plan.only)?;
-    let mut cluster = Cluster::builder().delays("[1s]").disks().start().await?;
+    let mut cluster = Cluster::builder()
+        .delays("[1s]")
+        .short_logs()
+        .disks()
+        .start()
+        .await?;
     let people = Arc::new(People::new(&cluster)?);
     cluster.apply_policy(&people.policy(&cluster)).await?;
     let (began, mut rng) = (Instant::now(), StdRng::seed_from_u64(plan.seed));
@@ -93,6 +99,7 @@ pub async fn run(plan: &Plan) -> Result<()> {
     for name in cluster.layout.names() {
         cluster.ready(&name, RECOVERY_TIMEOUT).await?;
     }
+    cluster.wait_in_sync(IN_SYNC_TIMEOUT).await?;
     traffic.end_of_offers().await;
     let drained = wait::until(
         "every certified message at its end",

@@ -15,6 +15,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use self::volume_files::{VolumeFile, files, largest, last_record, manifest, synced_positions};
+use super::redundancy::IN_SYNC_TIMEOUT;
 use super::stats::{RunStats, terms};
 use crate::cluster::{Cluster, number};
 use crate::ledger::{Ledger, TOKEN_HEADER};
@@ -68,7 +69,7 @@ pub enum Damage {
 }
 
 /// The line that a node logs when it has accepted its volume, before it votes or answers requests.
-const STARTED_LOG_LINE: &str = "starting node_id=";
+pub(super) const STARTED_LOG_LINE: &str = "starting node_id=";
 
 /// When the node must refuse its damaged volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -162,6 +163,7 @@ pub async fn run(damages: &[Damage]) -> Result<RunStats> {
     }
     cluster.sink.script().clear();
     stats.verdict = ledger.settle(cluster.sink.store(), STEP_TIMEOUT).await?;
+    cluster.wait_in_sync(IN_SYNC_TIMEOUT).await?;
     stats.close(&cluster, terms_before, STEP_TIMEOUT).await?;
     stats.seconds = began.elapsed().as_secs_f32();
     stats.allowed_duplicates = stats.verdict.unknown + 100 * damages.len();

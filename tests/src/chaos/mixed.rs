@@ -23,6 +23,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 use serde_json::Value;
 
+use super::redundancy::{self, IN_SYNC_TIMEOUT};
 use super::stats::{RunStats, is_storm, waiting};
 use super::traffic::Traffic;
 use crate::cluster::{Cluster, in_place, number};
@@ -249,6 +250,7 @@ pub async fn run(plan: &Plan) -> Result<RunStats> {
             settings.clocks = clocks;
             settings.replicas = plan.replicas;
         })
+        .short_logs()
         .disks()
         .links()
         .namespaces()
@@ -323,7 +325,7 @@ impl Run {
     /// Queues the backlog, injects the faults, and checks that the backlog is still queued.
     async fn with_backlog(&mut self, faults: &[Fault], plan: &Plan) -> Result<()> {
         self.fill(plan.backlog).await?;
-        self.all(faults, plan.time).await?;
+        Box::pin(self.all(faults, plan.time, &plan.only)).await?;
         self.still_waits(plan.backlog).await
     }
 
@@ -369,8 +371,9 @@ impl Run {
         Ok(())
     }
 
-    async fn all(&mut self, faults: &[Fault], time: Duration) -> Result<()> {
-        let began = Instant::now();
+    /// Ages the cluster, injects faults for `time`, and stops each node in turn. A run of `only`
+    /// some faults omits the first and the last step.
+    async fn all(&mut self, faults: &[Fault], time: Duration, only: &[String]) -> Result<()> {
         self.recovered().await.context("before the first fault")?;
         let quiet = self.ledger.judge(self.cluster.sink.store())?;
         ensure!(
@@ -378,6 +381,19 @@ impl Run {
             "{} delivered twice before the first fault",
             quiet.duplicates
         );
+        if !only.is_empty() {
+            return self.inject(faults, time).await;
+        }
+        let nodes = self.members().await?.active;
+        redundancy::age(&mut self.cluster, &nodes, &self.ledger).await?;
+        self.stats.may_repeat += 1;
+        self.inject(faults, time).await?;
+        let nodes = self.members().await?.active;
+        redundancy::stop_each_node(&mut self.cluster, &nodes, &self.ledger).await
+    }
+
+    async fn inject(&mut self, faults: &[Fault], time: Duration) -> Result<()> {
+        let began = Instant::now();
         // Every fault comes once before any comes twice.
         let mut next: Vec<Fault> = Vec::new();
         // On a busy machine, the checks before the first fault can take all of a short run's time.
@@ -573,13 +589,14 @@ impl Run {
         tokio::time::sleep(Duration::from_millis(time)).await;
     }
 
-    /// Waits until every process is ready, every group has all its replicas, and mail is accepted.
+    /// Waits until every process is ready, every replica is in sync, and mail is accepted.
     /// Losing a second volume before the first is fully replaced would lose a majority.
     async fn recovered(&mut self) -> Result<()> {
         for name in self.cluster.layout.names() {
             self.cluster.ready(&name, RECOVERY_TIMEOUT).await?;
         }
         self.settled().await?;
+        self.cluster.wait_in_sync(IN_SYNC_TIMEOUT).await?;
         let now = Instant::now();
         wait::until("mail accepted", RECOVERY_TIMEOUT, || async {
             let accepted = self.ledger.accepted_since(now);

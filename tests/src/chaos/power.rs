@@ -8,6 +8,7 @@ use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
 use super::SYNC_DELAY_MS;
+use super::redundancy::{self, IN_SYNC_TIMEOUT};
 use super::stats::RunStats;
 use super::traffic::Traffic;
 use crate::cluster::Cluster;
@@ -23,6 +24,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The number of rounds in which at least one power loss must discard data.
 const MAX_ROUNDS_WITHOUT_DISCARD: usize = 10;
+
+/// The number of rounds from which a run also ages the cluster, and stops each node at the end.
+const FULL_RUN_ROUNDS: usize = 10;
 
 /// The parameters of a run.
 #[derive(Debug, Clone)]
@@ -43,9 +47,14 @@ pub struct Plan {
 pub async fn run(plan: &Plan) -> Result<RunStats> {
     println!("SEED={} {plan:?}", plan.seed);
     let mut rng = StdRng::seed_from_u64(plan.seed);
-    let mut cluster = Cluster::builder().disks().start().await?;
+    let mut cluster = Cluster::builder().short_logs().disks().start().await?;
     let traffic = Traffic::start(&cluster).await?;
     let mut stats = RunStats::default();
+    let nodes = cluster.disk_names();
+    let is_full_run = plan.rounds >= FULL_RUN_ROUNDS && !plan.lie;
+    if is_full_run {
+        redundancy::age(&mut cluster, &nodes, &traffic.ledger).await?;
+    }
     for &together in &plan.together {
         let before = (cluster.disk_statistics()?.discarded_wal, stats.at_stake);
         for round in 0..plan.rounds {
@@ -98,6 +107,11 @@ pub async fn run(plan: &Plan) -> Result<RunStats> {
     }
     for name in cluster.layout.names() {
         cluster.ready(&name, RECOVERY_TIMEOUT).await?;
+    }
+    if is_full_run {
+        redundancy::stop_each_node(&mut cluster, &nodes, &traffic.ledger).await?;
+    } else if !plan.lie {
+        cluster.wait_in_sync(IN_SYNC_TIMEOUT).await?;
     }
     let limit = if plan.lie {
         DRAIN_TIMEOUT / 6

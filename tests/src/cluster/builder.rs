@@ -14,7 +14,8 @@ use crate::powerloss::Disk;
 use crate::sink::{Sink, SinkConfig};
 use crate::{ports, tools};
 
-/// The environment variable that, if it is 1, makes clusters encrypt their volumes by default.
+/// The environment variable that turns the encryption of volumes on (1) or off (0). Without it,
+/// only the clusters of the chaos tests are encrypted, which are those with [`Builder::disks`].
 const ENCRYPTION: &str = "SEALANE_TEST_ENCRYPTION";
 
 /// The configuration of a test cluster.
@@ -110,10 +111,18 @@ impl Builder {
         self
     }
 
-    /// Each control-plane node keeps its volume on a [`Disk`] of its own.
+    /// Each control-plane node keeps an encrypted volume on a [`Disk`] of its own.
     #[must_use]
     pub fn disks(mut self) -> Self {
         self.disks = true;
+        self.settings.encryption = !std::env::var(ENCRYPTION).is_ok_and(|value| value == "0");
+        self
+    }
+
+    /// Keeps so few log entries that a node needs snapshots after a short absence.
+    #[must_use]
+    pub fn short_logs(mut self) -> Self {
+        self.settings.keep_entries = Some(100);
         self
     }
 

@@ -72,6 +72,20 @@ pub(crate) fn in_place(nodes: &Value) -> Result<()> {
     Ok(())
 }
 
+/// Checks that `sealane cluster status` shows every voter of every group as in sync.
+pub(super) fn in_sync(status: &Value) -> Result<()> {
+    for group in groups(status)? {
+        let list = |key| group[key].as_array().into_iter().flatten();
+        ensure!(group["quorum"] == true, "no quorum: {group}");
+        for voter in list("voters") {
+            let replica = list("replicas").find(|replica| replica["node"] == *voter);
+            let is_in_sync = replica.is_some_and(|replica| replica["state"] == "in-sync");
+            ensure!(is_in_sync, "node {voter} is not in sync: {group}");
+        }
+    }
+    Ok(())
+}
+
 fn groups(status: &Value) -> Result<&Vec<Value>> {
     status
         .get("groups")

@@ -36,7 +36,11 @@ async fn random_faults_lose_nothing() -> Result<()> {
         .unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
     println!("SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut cluster = Cluster::builder().start().await?;
+    let mut cluster = Cluster::builder()
+        .short_logs()
+        .settings(|settings| settings.encryption = true)
+        .start()
+        .await?;
     let ledger = Arc::new(Ledger::default());
     let small = load::start(Load::new(cluster.all_targets(), 12), &ledger);
     let large = load::start(
@@ -88,7 +92,7 @@ async fn random_faults_lose_nothing() -> Result<()> {
     for name in &names {
         cluster.ready(name, Duration::from_secs(60)).await?;
     }
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    cluster.wait_in_sync(Duration::from_secs(60)).await?;
     small.stop().await;
     large.stop().await;
     let settled = ledger.settle(cluster.sink.store(), Duration::from_secs(120));

@@ -81,7 +81,7 @@ pub struct Plan {
 pub async fn run(plan: &Plan) -> Result<()> {
     println!("SEED={} {plan:?}", plan.seed);
     let faults = chosen(FAULTS, |fault| format!("{fault:?}"), &plan.only)?;
-    let builder = Cluster::builder().alone().api().delays(DELAYS);
+    let builder = Cluster::builder().alone().api().delays(DELAYS).short_logs();
     let cluster = builder.disks().links().namespaces().start().await?;
     let (first_day, peers) = (observe::today(), Peers::start(&cluster).await?);
     let ledger = Arc::new(Ledger::pruning());
@@ -92,7 +92,7 @@ pub async fn run(plan: &Plan) -> Result<()> {
     let _operator = AbortOnDropHandle::new(deletions);
     let mut run = Run::new(cluster, ledger, plan.seed).await?;
 
-    Box::pin(run.all(&faults, plan.time)).await?;
+    Box::pin(run.all(&faults, plan.time, &plan.only)).await?;
 
     peers.endpoint.answer_with(|_| Answer::Accept);
     let stopped = async { tokio::join!(clients.stop(), smtp.stop()).0 };

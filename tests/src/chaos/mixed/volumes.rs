@@ -144,20 +144,24 @@ impl Run {
             self.cluster.start(name)?;
         }
         for (name, from) in names.iter().zip(&from) {
-            self.cluster
-                .ready(name, RECOVERY_TIMEOUT)
-                .await
-                .context("ready on a full disk")?;
+            // It need not be ready, because a full follower may be out of sync until it has room.
+            wait::until("a start on a full disk", RECOVERY_TIMEOUT, || async {
+                let new = self.cluster.log_since(name, *from);
+                ensure!(new.contains(damage::STARTED_LOG_LINE), "{new}");
+                Ok(())
+            })
+            .await?;
             let new = self.cluster.log_since(name, *from);
             ensure!(new.contains("the ballast is deleted"), "{name} had space");
         }
         self.pause(1000..3000).await;
+        self.cluster.all_alive()?;
         self.make_space(&names)?;
         for name in &names {
             self.cluster.has_ballast(name, RECOVERY_TIMEOUT).await?;
         }
         Ok(format!(
-            "{}, {refused} writes found no space; ended, started and ready again while full",
+            "{}, {refused} writes found no space; ended, and started again while full",
             names.join(", ")
         ))
     }
