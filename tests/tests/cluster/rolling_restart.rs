@@ -10,7 +10,14 @@ use sealane_tests::load::{self, Load};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_loses_nothing_and_repeats_nothing() -> Result<()> {
-    let mut cluster = Cluster::builder().start().await?;
+    // A leader drops delivery results while its quorum is late, but keeps timing their leases for up
+    // to 12 s, and a relay resends them only every 3 s. A shorter lease or drain would turn such a
+    // stall of a busy machine into duplicates.
+    let builder = Cluster::builder().settings(|settings| {
+        settings.lease = "20s".to_owned();
+        settings.drain = "20s".to_owned();
+    });
+    let mut cluster = builder.start().await?;
     let ledger = Arc::new(Ledger::default());
     let load = load::start(
         Load::new(cluster.all_targets(), 10).pause(Duration::from_millis(50)),
@@ -22,6 +29,9 @@ async fn a_rolling_restart_loses_nothing_and_repeats_nothing() -> Result<()> {
         let began = Instant::now();
         cluster.terminate(&name, Duration::from_secs(30)).await?;
         let ended = began.elapsed();
+        // A process must also exit cleanly while it is still starting.
+        cluster.start(&name)?;
+        cluster.terminate(&name, Duration::from_secs(30)).await?;
         cluster.start(&name)?;
         cluster.ready(&name, Duration::from_secs(30)).await?;
         restarts += 1;
