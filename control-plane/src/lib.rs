@@ -34,5 +34,6 @@ pub mod salvage;
 mod search;
 mod service;
 mod suppression;
+pub mod survivor;
 mod volume;
 mod webhooks;

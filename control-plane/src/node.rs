@@ -10,7 +10,7 @@ mod tasks;
 use crate::{
     config::ControlPlaneConfig,
     evidence::Files,
-    members::{bootstrap, peer_check, proposer::Proposer, readiness},
+    members::{bootstrap, clock_jumps, peer_check, proposer::Proposer, readiness},
     metrics::Metrics,
     policy_view::PolicyView,
     raft::{CheckedPeers, Groups, GroupsConfig, Missed},
@@ -57,9 +57,9 @@ const SLOW_OPEN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs a node until SIGTERM or SIGINT.
 pub async fn run(config: ControlPlaneConfig) -> anyhow::Result<()> {
+    let stop = shutdown::token();
     let identity = Identity::load(&config.identity).context("identity")?;
     let guard = telemetry::init("control-plane", &config.name, &config.telemetry)?;
-    let stop = shutdown::token();
     let renewing = tokio::spawn(identity.clone().keep());
     let result = Box::pin(serve(&config, identity, stop)).await;
     renewing.abort();
@@ -151,7 +151,7 @@ pub async fn serve_on(
         () = stop.cancelled() => return Ok(()),
     };
     let node = membership.identity;
-    let clock = Arc::new(Clock::new(peer_check::CLOCK_SAMPLE_LIFETIME));
+    let clock = Arc::new(clock_jumps::resume(&store)?);
     let Some(checked_peers) = check_with_peers(config, &identity, &store, &node, &clock).await?
     else {
         peer_check::log_removed(config, node.node_id);
@@ -262,6 +262,9 @@ async fn check_with_peers(
     // The answers can stop this node for good, so a revoked peer must not be believed.
     crate::revocations::enforce(&store.group(sealane_types::GroupId::META), identity)?;
     let peer_check = peer_check::before_start(config, identity, node, clock).await?;
+    if let Some(successor) = &peer_check.successor {
+        peer_check::retire(store, successor);
+    }
     if peer_check.removed {
         return Ok(None);
     }

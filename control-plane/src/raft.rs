@@ -24,6 +24,8 @@ mod local_registry;
 mod log_store;
 mod metronome;
 mod network;
+mod purge;
+mod replica_sync;
 mod retention;
 mod state_machine;
 #[cfg(test)]
@@ -35,6 +37,7 @@ mod types;
 mod view;
 
 pub(crate) use checked_peers::CheckedPeers;
+pub(crate) use disk_space::FreeSpace;
 pub use groups::{Committed, Group, Groups, GroupsConfig, ProposeError};
 pub(crate) use network::MAX_MESSAGE;
 pub use state_machine::{EffectBatch, Missed};

@@ -125,9 +125,8 @@ fn next(me: u64, wanted: &Wanted, zones: &Zones, view: &GroupView) -> Task {
     };
     let missing = || wanted.voters.difference(&view.voters).copied();
     let learner = |n: &u64| view.learners.contains(n);
-    // Do not promote a learner that has stopped responding.
     let answers = |n: &u64| view.responsive.contains(n);
-    let is_ready = |n: &u64| learner(n) && caught_up(n) && answers(n);
+    let is_ready = |n: &u64| learner(n) && caught_up(n) && view.is_available(*n);
     let ready: Vec<u64> = missing().filter(is_ready).collect();
     if !ready.is_empty() {
         let candidates = promotion::Candidates {
@@ -162,7 +161,7 @@ fn next(me: u64, wanted: &Wanted, zones: &Zones, view: &GroupView) -> Task {
             .voters
             .difference(&wanted.voters)
             .copied()
-            .find(|n| *n != me)
+            .find(|n| *n != me && keeps_majority_without(*n, view))
     {
         return Task::Take(MembershipStep::RemoveVoter(node));
     }
@@ -177,6 +176,12 @@ fn next(me: u64, wanted: &Wanted, zones: &Zones, view: &GroupView) -> Task {
         Some(node) => Task::Take(MembershipStep::RemoveLearner(*node)),
         None => Task::Nothing,
     }
+}
+
+/// Returns whether the voters other than `node` have a majority in sync.
+fn keeps_majority_without(node: u64, view: &GroupView) -> bool {
+    let others = || view.voters.iter().filter(|n| **n != node);
+    others().filter(|n| !view.is_out_of_sync(**n)).count() * 2 > others().count()
 }
 
 /// Performs a membership step, and returns whether it succeeded.
@@ -233,6 +238,7 @@ mod zone_tests;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sealane_wire::v1::{self, replica_status::State};
     use std::collections::BTreeSet;
 
     fn view(voters: &[u64], learners: &[u64], matched: &[(u64, u64)]) -> GroupView {
@@ -331,6 +337,46 @@ mod tests {
             next(1, &want, &now),
             Task::Nothing,
             "nobody waits for the dead"
+        );
+    }
+
+    /// Returns the view of a group in which all members answer, but some are not in sync.
+    fn with_lagging(voters: &[u64], learners: &[u64], lagging: &[u64]) -> GroupView {
+        let matched: Vec<_> = voters.iter().chain(learners).map(|n| (*n, 990)).collect();
+        let replica = |node: &u64| v1::ReplicaStatus {
+            node_id: *node,
+            state: State::Lagging.into(),
+            lag: Some(10),
+        };
+        GroupView {
+            replicas: lagging.iter().map(replica).collect(),
+            ..view(voters, learners, &matched)
+        }
+    }
+
+    #[test]
+    fn no_step_costs_a_group_its_majority_in_sync() {
+        let step = |want: &[u64], view| next(1, &wanted(want, &[]), &view);
+        let five = [1, 2, 3, 4, 5];
+        assert_eq!(
+            step(&[1, 2, 3], with_lagging(&five, &[], &[2, 3])),
+            Task::Nothing
+        );
+        assert_eq!(
+            step(&[1, 2, 3], with_lagging(&five, &[], &[2, 5])),
+            Task::Take(MembershipStep::RemoveVoter(5))
+        );
+        assert_eq!(
+            step(&[1, 2, 4], with_lagging(&[1, 2, 3], &[4], &[2, 4])),
+            Task::Nothing
+        );
+        assert_eq!(
+            step(&[1, 4, 5], with_lagging(&[1, 2, 3], &[4], &[3])),
+            promote(4, Some(3))
+        );
+        assert_eq!(
+            step(&[2, 3, 4], with_lagging(&[1, 2, 3], &[4], &[2])),
+            Task::HandOver(vec![3])
         );
     }
 

@@ -36,8 +36,9 @@ impl CaughtUpGroups {
 /// Returns whether the node is ready.
 ///
 /// The metadata group, and every shard in which this node votes, must have a leader that is in
-/// contact with this node, and enough voters; and the local replica must have caught up. A shard
-/// that is still being moved to this node only needs enough live replicas elsewhere.
+/// contact with this node, and enough voters; and the local replica must be in sync, and have
+/// applied nearly all entries. A shard that is still being moved to this node only needs enough live
+/// replicas elsewhere.
 fn is_ready(groups: &Groups, current: &mut CaughtUpGroups) -> bool {
     let (me, registry) = (groups.node_id(), groups.registry());
     let full =
@@ -52,6 +53,7 @@ fn is_ready(groups: &Groups, current: &mut CaughtUpGroups) -> bool {
         let left_out = registry.left_out(g.id(), me, v.membership);
         if member && (meta || v.voters.contains(&me)) && !left_out {
             return current.note(g.id(), v.behind)
+                && !g.is_out_of_sync(&v)
                 && v.leader.is_some()
                 && (v.leader_contact || v.leader == Some(me))
                 && full(v.voters.len())

@@ -2,10 +2,12 @@
 use super::{
     batcher::{self, ProposalBatcher},
     cluster_version::{self, PeerVersions},
+    disk_space::Volumes,
     effect_feed::EffectFeed,
     instance::{Instance, InstanceFactory},
     metronome::Metronome,
     network::MAX_MESSAGE,
+    replica_sync::ReplicaSync,
     retention::Retention,
     state_machine::{EffectBatch, Missed, StateMachine},
     ticker,
@@ -26,17 +28,12 @@ use sealane_types::GroupId;
 use sealane_wire::v1;
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc, Mutex, PoisonError, RwLock, Weak,
-        atomic::{AtomicBool, AtomicU32},
-    },
+    sync::{Arc, Mutex, PoisonError, RwLock, Weak, atomic::AtomicU32},
     time::Duration,
 };
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, info_span};
 
-/// Minimum number of entries worth a purge, unless they are large or the volume is full.
-const PURGE_AT_LEAST: u64 = 32;
 /// Maximum size of a shard's log entry in bytes, which every release can receive.
 const MAX_ENTRY: usize = (8 << 20) - (64 << 10);
 /// Maximum size of an entry of the metadata group, in bytes. It leaves ample room for the framing
@@ -132,7 +129,8 @@ pub(super) struct RaftGroup {
     batcher: ProposalBatcher,
     instance: RwLock<Instance>,
     pub(super) store: GroupStore,
-    retention: Arc<Retention>,
+    pub(super) retention: Arc<Retention>,
+    pub(super) sync: Arc<ReplicaSync>,
     /// When this node last accepted an append or heartbeat from a leader.
     leader_contact: Mutex<Option<tokio::time::Instant>>,
     /// The highest cluster version that the group's log is known to need; see [`cluster_version`].
@@ -145,6 +143,7 @@ impl RaftGroup {
         instance: Instance,
         store: GroupStore,
         retention: Arc<Retention>,
+        sync: Arc<ReplicaSync>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|group: &Weak<Self>| {
             let group = group.clone();
@@ -165,6 +164,7 @@ impl RaftGroup {
                 instance: RwLock::new(instance),
                 store,
                 retention,
+                sync,
                 leader_contact: Mutex::default(),
                 version: AtomicU32::default(),
             }
@@ -210,8 +210,6 @@ pub struct Groups {
     pub(super) registry: watch::Sender<Arc<Registry>>,
     /// Whether a peer has reported that this node was removed from the cluster.
     pub(super) expelled: watch::Sender<bool>,
-    /// Whether this node's volume is too full for new mail.
-    pub(super) full: AtomicBool,
     metronome: Metronome,
 }
 
@@ -223,8 +221,9 @@ pub struct Group {
     pub(super) node_id: u64,
     pub(super) election_max: Duration,
     pub(super) peer_versions: Arc<PeerVersions>,
-    keep_entries: u64,
-    keep_bytes: u64,
+    pub(super) volumes: Arc<Volumes>,
+    pub(super) keep_entries: u64,
+    pub(super) keep_bytes: u64,
     clock: Arc<Clock>,
 }
 
@@ -245,27 +244,32 @@ impl Groups {
         for id in (0..=config.shards).map(GroupId) {
             let group_store = store.group(id);
             cluster_version::check(id, &group_store)?;
-            let retention = Arc::default();
-            let instance = factory.start(id, &group_store, &retention).await?;
-            let group = RaftGroup::new(id, instance, group_store, retention);
-            tokio::spawn(ticker::run(
-                Arc::downgrade(&group),
-                metronome,
-                config.heartbeat,
-            ));
-            groups.insert(id, group);
+            let (retention, sync) = (Arc::default(), Arc::default());
+            let instance = factory.start(id, &group_store, &retention, &sync).await?;
+            groups.insert(
+                id,
+                RaftGroup::new(id, instance, group_store, retention, sync),
+            );
         }
         let registry = Registry::read(&store.group(GroupId::META))?;
         crate::revocations::enforce(&store.group(GroupId::META), &config.identity)?;
-        Ok(Arc::new(Self {
+        let all = Arc::new(Self {
             factory,
             config,
             groups,
             registry: watch::Sender::new(Arc::new(registry)),
             expelled: watch::Sender::new(false),
-            full: AtomicBool::new(false),
             metronome,
-        }))
+        });
+        for id in all.groups.keys() {
+            tokio::spawn(ticker::run(
+                Arc::downgrade(&all),
+                *id,
+                metronome,
+                all.config.heartbeat,
+            ));
+        }
+        Ok(all)
     }
 
     /// Makes this node the first and only voter of every group that was never initialized.
@@ -348,6 +352,7 @@ impl Groups {
             node_id: self.config.node_id,
             election_max: self.config.election_max,
             peer_versions: self.factory.peer_versions(),
+            volumes: self.factory.volumes().clone(),
             keep_entries: self.config.keep_entries,
             keep_bytes: self.config.keep_bytes,
             clock: self.config.clock.clone(),
@@ -382,7 +387,7 @@ impl Groups {
         }
         let new = self
             .factory
-            .start(id, &group.store, &group.retention)
+            .start(id, &group.store, &group.retention, &group.sync)
             .await?;
         *group
             .instance
@@ -447,8 +452,19 @@ impl Group {
         op: v1::command::Op,
         body: Bytes,
     ) -> Result<Committed, ProposeError> {
+        self.propose_as_of(self.clock.wall_ms(), op, body).await
+    }
+
+    /// Like `propose`, for a command that is to be judged at the time `now_ms`, which may be past.
+    pub(crate) async fn propose_as_of(
+        &self,
+        now_ms: u64,
+        op: v1::command::Op,
+        body: Bytes,
+    ) -> Result<Committed, ProposeError> {
         let header = v1::Command {
             op: Some(op),
+            now_ms,
             ..self.stamp()
         }
         .encode_to_vec();
@@ -553,61 +569,6 @@ impl Group {
             tracing::debug!(group = %self.id(), to, error = %e, "leadership transfer not started");
         }
     }
-
-    /// Lets [`Self::compact`] purge the entries up to `index`, however few they are. A member that
-    /// lacks them and does not catch up gets a snapshot.
-    pub(crate) fn expire(&self, index: u64) {
-        self.inner.retention.expire(index);
-    }
-
-    /// Purges the applied entries that every member has, and those beyond the limits kept for
-    /// lagging members. If the volume is `full`, it also purges entries that a member would need
-    /// after a snapshot. This is cheap, because a snapshot here is only a log position.
-    ///
-    /// Purging early pays off: a body that is deleted while it is only in the WAL is never written
-    /// again.
-    pub async fn compact(&self, full: bool, now: tokio::time::Instant) {
-        let v = self.view();
-        let retention = &self.inner.retention;
-        if v.leader == Some(self.node_id) {
-            let others = v
-                .voters
-                .iter()
-                .chain(&v.learners)
-                .filter(|n| **n != self.node_id);
-            let least = others.map(|n| v.matched.get(n).copied().unwrap_or(0)).min();
-            let settled = least.unwrap_or(v.applied);
-            retention.settle(settled);
-        }
-        let by_count = v.applied.saturating_sub(self.keep_entries);
-        let by_size = self.inner.store.oldest_within(self.keep_bytes);
-        let beyond = by_count.max(by_size).max(retention.expired());
-        retention.exceed(beyond.min(v.applied));
-        let mut others = v.matched.clone();
-        others.remove(&self.node_id);
-        for member in retention.leave_behind(&others, v.applied, now) {
-            tracing::info!(group = %self.id(), member, "lags more than the log is kept for: it gets a snapshot");
-        }
-        let limit = retention.limit(&others);
-        let needed = if full { u64::MAX } else { limit };
-        let old = retention.settled().max(beyond);
-        let upto = old.min(v.applied).min(needed);
-        let urgent =
-            full || v.purged < retention.expired() || self.inner.store.is_long(v.purged, upto);
-        let worth = if urgent { 1 } else { PURGE_AT_LEAST };
-        if upto.saturating_sub(v.purged) < worth {
-            return;
-        }
-        let raft = self.inner.raft();
-        let trigger = raft.trigger();
-        let asked = async {
-            trigger.snapshot().await?;
-            trigger.purge_log(upto).await
-        };
-        if let Err(e) = asked.await {
-            tracing::warn!(group = %self.id(), error = %e, "log not compacted");
-        }
-    }
 }
 
 #[cfg(test)]
@@ -673,6 +634,7 @@ mod tests {
                 body: longest.body,
             }],
             leader_commit: Some(at),
+            replica_state: v1::replica_status::State::NoSpace.into(),
         };
         assert!(message.encoded_len() <= MAX_MESSAGE);
     }

@@ -2,10 +2,12 @@
 //! replaced when a replica is emptied.
 use super::{
     cluster_version::PeerVersions,
+    disk_space::Volumes,
     effect_feed::EffectFeed,
     groups::GroupsConfig,
     log_store::LogStore,
     network::{Connections, NetworkFactory},
+    replica_sync::ReplicaSync,
     retention::Retention,
     state_machine::{EffectBatch, Missed, StateMachine},
     types::TypeConfig,
@@ -15,7 +17,6 @@ use sealane_runtime::blocking;
 use sealane_store::GroupStore;
 use sealane_types::GroupId;
 use std::{
-    collections::BTreeSet,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -54,12 +55,10 @@ impl InstanceFactory {
             heartbeat_interval: millis(config.heartbeat),
             election_timeout_min: millis(config.election_min),
             election_timeout_max: millis(config.election_max),
-            install_snapshot_timeout: 600_000,
             snapshot_policy: SnapshotPolicy::Never,
             // Disable automatic purging; `Group::compact` triggers it explicitly.
             max_in_snapshot_log_to_keep: u64::MAX / 2,
             max_payload_entries: 256,
-            replication_lag_threshold: config.keep_entries,
             enable_pre_vote: Some(true),
             enable_leader_restore: Some(false),
             allow_log_reversion: None,
@@ -80,9 +79,9 @@ impl InstanceFactory {
         })
     }
 
-    /// Returns the peers that have reported their volumes as too full for new mail.
-    pub(super) fn full_peers(&self) -> BTreeSet<u64> {
-        self.connections.full_peers()
+    /// Returns the record of which volumes are full.
+    pub(super) fn volumes(&self) -> &Arc<Volumes> {
+        &self.connections.volumes
     }
 
     /// Returns the record of the cluster versions that the peers support.
@@ -96,6 +95,7 @@ impl InstanceFactory {
         id: GroupId,
         store: &GroupStore,
         retention: &Arc<Retention>,
+        sync: &Arc<ReplicaSync>,
     ) -> anyhow::Result<Instance> {
         let retired = Arc::new(Mutex::new(false));
         let machine = StateMachine::new(
@@ -115,6 +115,7 @@ impl InstanceFactory {
                 id,
                 store.clone(),
                 retention.clone(),
+                sync.clone(),
             ),
             LogStore::new(store.clone()),
             machine,

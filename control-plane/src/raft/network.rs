@@ -4,16 +4,19 @@
 //! that a large body never delays them, and one for snapshots.
 mod commits;
 mod heartbeat;
+mod log_stream;
+mod revocable;
 mod snapshot;
 
 use super::{
     cluster_version::PeerVersions,
     codec,
+    disk_space::Volumes,
+    replica_sync::ReplicaSync,
     retention::Retention,
     state_machine::SnapshotData,
     types::{Entry, Peer, TypeConfig, Vote},
 };
-use commits::Commits;
 use futures_util::{Stream, StreamExt, stream};
 use heartbeat::Heartbeats;
 use openraft::{
@@ -36,29 +39,27 @@ use sealane_wire::{
     spliced::carrying,
     v1::{self, raft_client::RaftClient},
 };
-use std::{
-    collections::{BTreeSet, HashMap},
-    fmt::Display,
-    future::{Future, ready},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, fmt::Display, future::Future, sync::Arc, time::Duration};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::Channel;
 
 /// Maximum size of a gRPC message between nodes, in bytes. An entry of the metadata group may
 /// contain a whole policy.
 pub(crate) const MAX_MESSAGE: usize = sealane_policy::MAX_REQUEST + (1 << 20);
-/// Timeout for a peer's reply to an append, after which the stream is reopened. It is extended by
-/// the same amount for every [`BYTES_PER_DEADLINE`] bytes of the largest request.
+/// Timeout for a peer's reply to an append, after which the stream is reopened.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
-const BYTES_PER_DEADLINE: usize = 8 << 20;
+/// Additional back-off after a peer has refused entries for lack of space. Each attempt sends them
+/// again.
+const NO_SPACE_BACKOFF: Duration = Duration::from_secs(1);
 /// Initial back-off after a stream could not be opened. It is doubled at most [`DOUBLINGS`] times.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
 const DOUBLINGS: u32 = 4;
 /// Minimum timeout for a vote, a single append or a leadership transfer, even if openraft asks for
 /// less.
 const SHORT_DEADLINE: Duration = Duration::from_secs(2);
+
+/// A peer's reply to an append, or the reason why there is none.
+type AppendOutcome = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Lane {
@@ -77,8 +78,7 @@ pub(super) struct Connections {
     /// One permit per peer address, so that only one shard's snapshot is sent there at a time. Data
     /// of further snapshots would fill the connection's window and starve the active one.
     copying: std::sync::Mutex<HashMap<String, Arc<Semaphore>>>,
-    /// The ids of the peers whose volumes are too full for new mail; see [`super::disk_space`].
-    full: std::sync::Mutex<BTreeSet<u64>>,
+    pub(super) volumes: Arc<Volumes>,
     pub(super) peer_versions: Arc<PeerVersions>,
 }
 
@@ -90,23 +90,9 @@ impl Connections {
             identity,
             channels: Default::default(),
             copying: Default::default(),
-            full: Default::default(),
+            volumes: Default::default(),
             peer_versions: Default::default(),
         })
-    }
-
-    /// Records whether a peer's volume is full, which it reports in every append reply.
-    fn note_disk_full(&self, peer: u64, full: bool) {
-        let mut all = self.full.lock().expect("no panic while held");
-        if full && all.insert(peer) {
-            tracing::warn!(peer, "a peer takes no new mail: its volume is nearly full");
-        } else if !full && all.remove(&peer) {
-            tracing::info!(peer, "a peer has room for new mail again");
-        }
-    }
-
-    pub(super) fn full_peers(&self) -> BTreeSet<u64> {
-        self.full.lock().expect("no panic while held").clone()
     }
 
     /// Takes the permit for sending a shard's snapshot to `address`. Returns `None` if another
@@ -148,6 +134,7 @@ pub(super) struct NetworkFactory {
     group: GroupId,
     store: GroupStore,
     retention: Arc<Retention>,
+    sync: Arc<ReplicaSync>,
 }
 
 impl NetworkFactory {
@@ -156,12 +143,14 @@ impl NetworkFactory {
         group: GroupId,
         store: GroupStore,
         retention: Arc<Retention>,
+        sync: Arc<ReplicaSync>,
     ) -> Self {
         Self {
             connections,
             group,
             store,
             retention,
+            sync,
         }
     }
 
@@ -173,6 +162,7 @@ impl NetworkFactory {
             connections: self.connections.clone(),
             store: self.store.clone(),
             retention: self.retention.clone(),
+            sync: self.sync.clone(),
             address: node.address.clone(),
             lane,
             refused: 0,
@@ -207,6 +197,7 @@ pub(super) struct Network {
     connections: Arc<Connections>,
     store: GroupStore,
     retention: Arc<Retention>,
+    sync: Arc<ReplicaSync>,
     address: String,
     lane: Lane,
     /// The number of consecutive failures to open an append stream.
@@ -231,7 +222,11 @@ fn status_error(s: tonic::Status) -> RPCError<TypeConfig> {
     }
 }
 
-fn append_request(to: &v1::RaftAddress, r: &AppendEntriesRequest<TypeConfig>) -> v1::AppendRequest {
+fn append_request(
+    to: &v1::RaftAddress,
+    sync: &ReplicaSync,
+    r: &AppendEntriesRequest<TypeConfig>,
+) -> v1::AppendRequest {
     v1::AppendRequest {
         address: Some(to.clone()),
         vote: Some(codec::wire_vote(&r.vote)),
@@ -242,6 +237,7 @@ fn append_request(to: &v1::RaftAddress, r: &AppendEntriesRequest<TypeConfig>) ->
             .map(|e: &Entry| codec::wire_entry(e))
             .collect(),
         leader_commit: r.leader_commit.as_ref().map(codec::wire_log_id),
+        replica_state: sync.state_of(to.to).into(),
     }
 }
 
@@ -251,9 +247,7 @@ fn bytes(request: &v1::AppendRequest) -> usize {
     entries.map(|e| e.header.len() + e.body.len()).sum()
 }
 
-fn append_result(
-    r: v1::AppendReply,
-) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
+fn append_result(r: v1::AppendReply) -> AppendOutcome {
     use v1::append_reply::Kind;
     let matched = r.matched.as_ref().map(codec::log_id_from_wire);
     match Kind::try_from(r.kind) {
@@ -288,9 +282,12 @@ impl Network {
     /// Opens an append stream, and backs off after a failure. openraft retries at once, because its
     /// own back-off lives in the request stream, which is not polled until the peer accepts the
     /// call. A dead peer refuses within microseconds, so this would otherwise spin.
+    ///
+    /// The peer accepts the call once it has read the first request. `timeout` ends that wait.
     async fn open<S>(
         &mut self,
         requests: S,
+        timeout: impl Future<Output = ()>,
     ) -> Result<tonic::Streaming<v1::AppendReply>, RPCError<TypeConfig>>
     where
         S: Stream<Item = v1::AppendRequest> + Send + 'static,
@@ -300,13 +297,23 @@ impl Network {
         let mut client = RaftClient::new(carrying(channel, requests));
         let allowed = self.may_have_log();
         let call = async { client.append(allowed.map(|()| stream::empty())?).await };
-        let error = match tokio::time::timeout(ANSWER_DEADLINE, call).await {
-            Ok(Ok(r)) => {
+        let answer = tokio::select! {
+            biased;
+            answer = call => Some(answer),
+            () = timeout => None,
+        };
+        let error = match answer {
+            Some(Ok(r)) => {
                 self.refused = 0;
                 return Ok(r.into_inner());
             }
-            Ok(Err(s)) => status_error(s),
-            Err(_) => rpc_error("no stream within the deadline"),
+            Some(Err(s)) => {
+                if s.code() == tonic::Code::ResourceExhausted {
+                    tokio::time::sleep(NO_SPACE_BACKOFF).await;
+                }
+                status_error(s)
+            }
+            None => rpc_error("no stream within the deadline"),
         };
         if !mutant!(SpinsOnRefusedStream) {
             tokio::time::sleep(INITIAL_BACKOFF * (1 << self.refused.min(DOUBLINGS))).await;
@@ -316,21 +323,16 @@ impl Network {
     }
 
     /// Converts an append reply, and records the peer's disk state, cluster version and applied
-    /// index. Fails if the log must no longer be streamed to this peer.
-    fn answered(
-        &self,
-        reply: v1::AppendReply,
-    ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
+    /// index. openraft gets every reply as it is, or it could not tell what the peer needs.
+    fn answered(&self, reply: v1::AppendReply) -> AppendOutcome {
         let peer = self.to.to;
-        self.connections.note_disk_full(peer, reply.full);
+        self.connections.volumes.note_peer(peer, reply.full);
         self.connections.peer_versions.note(peer, reply.level);
         self.retention.note_applied(peer, reply.applied);
         let result = append_result(reply)?;
-        if result.is_ok() {
-            if self.retention.is_left_behind(peer) {
-                return Err(rpc_error("it lags more than the log is kept for"));
-            }
-            self.may_have_log().map_err(status_error)?;
+        if mutant!(IgnoresReturnedReplica) && result.is_ok() && self.retention.is_left_behind(peer)
+        {
+            return Err(rpc_error("it lags more than the log is kept for"));
         }
         Ok(result)
     }
@@ -373,7 +375,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let request = append_request(&self.to, &rpc);
+        let request = append_request(&self.to, &self.sync, &rpc);
         let mut client = self.client()?;
         let call = async {
             let mut replies = client.append(stream::iter([request])).await?.into_inner();
@@ -390,13 +392,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
-            RPCError<TypeConfig>,
-        >,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendOutcome>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -408,43 +404,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
                 });
                 return Ok(Box::pin(answers) as BoxStream<'s, _>);
             }
-            let to = self.to.clone();
-            // Only shards delay commit notifications. Group 0 does not, so that a policy takes
-            // effect at once.
-            let mut commits = (to.group != GroupId::META.0).then(Commits::default);
-            // Count the requests sent, so that the reply timeout runs only while one is
-            // outstanding.
-            let (sent, owed) = tokio::sync::watch::channel(Sent::default());
-            let requests = input.filter_map(move |r| {
-                let request = append_request(&to, &r);
-                let request = match &mut commits {
-                    Some(commits) => commits.thin(request),
-                    None => Some(request),
-                };
-                ready(request.inspect(|request| sent.send_modify(|sent| sent.add(request))))
-            });
-            let replies = self.open(requests).await?;
-            let stream = stream::unfold(Some((self, replies, owed, 0u64)), |state| async move {
-                let (network, mut replies, mut owed, answered) = state?;
-                let answer = tokio::select! {
-                    biased;
-                    m = replies.message() => m,
-                    () = overdue(&mut owed, answered) => {
-                        return Some((Err(rpc_error("peer owes an answer beyond the deadline")), None));
-                    }
-                };
-                match answer {
-                    Ok(Some(reply)) => {
-                        let result = network.answered(reply);
-                        let go_on = matches!(result, Ok(Ok(_)));
-                        let next = (network, replies, owed, answered + 1);
-                        Some((result, go_on.then_some(next)))
-                    }
-                    Ok(None) => None,
-                    Err(s) => Some((Err(status_error(s)), None)),
-                }
-            });
-            Ok(Box::pin(stream) as BoxStream<'s, _>)
+            self.stream_log(Box::pin(input)).await
         })
     }
 
@@ -481,6 +441,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        self.ask_applied(vote).await;
         if let Err(older) = self.may_have_log() {
             return Err(StreamingError::Unreachable(Unreachable::from_string(older)));
         }
@@ -528,65 +489,5 @@ impl RaftNetworkV2<TypeConfig> for Network {
             expected: *req.from_leader(),
             actual,
         }))
-    }
-}
-
-/// Statistics on the requests sent on one append stream.
-#[derive(Debug, Default, Clone, Copy)]
-struct Sent {
-    requests: u64,
-    /// The size of the entries in the largest request, in bytes.
-    longest: usize,
-}
-
-impl Sent {
-    fn add(&mut self, request: &v1::AppendRequest) {
-        self.requests += 1;
-        self.longest = self.longest.max(bytes(request));
-    }
-
-    fn deadline(&self) -> Duration {
-        let more = u32::try_from(self.longest / BYTES_PER_DEADLINE).unwrap_or(u32::MAX);
-        ANSWER_DEADLINE.saturating_mul(more.saturating_add(1))
-    }
-}
-
-/// Resolves when a request has gone unanswered for its deadline.
-async fn overdue(sent: &mut tokio::sync::watch::Receiver<Sent>, answered: u64) {
-    loop {
-        let now = *sent.borrow_and_update();
-        if now.requests > answered {
-            tokio::time::sleep(now.deadline()).await;
-            return;
-        }
-        if sent.changed().await.is_err() {
-            // The request stream ended: the reply stream ends by itself or by keepalive.
-            tokio::time::sleep(ANSWER_DEADLINE).await;
-            return;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_whole_policy_has_longer_than_mail_until_its_answer_is_due() {
-        let request = |bytes: usize| v1::AppendRequest {
-            entries: vec![v1::LogEntry {
-                header: vec![0; bytes].into(),
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        let mut sent = Sent::default();
-        sent.add(&request(BYTES_PER_DEADLINE - 1));
-        assert_eq!(sent.deadline(), ANSWER_DEADLINE);
-        sent.add(&request(MAX_MESSAGE));
-        assert_eq!(sent.deadline(), ANSWER_DEADLINE * 9);
-        // The large request may still be in transit, so the long timeout stays.
-        sent.add(&request(0));
-        assert_eq!(sent.deadline(), ANSWER_DEADLINE * 9);
     }
 }

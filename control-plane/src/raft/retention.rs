@@ -1,6 +1,6 @@
 //! Decides which entries of a group's log may be purged, for [`super::Group::compact`].
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -10,7 +10,7 @@ use std::{
 use tokio::time::Instant;
 
 /// How long a member may lag beyond the retention limits without catching up before it is left
-/// behind and sent a snapshot.
+/// behind, which means that the log is purged without regard to it.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the members of a group still need of its log.
@@ -21,6 +21,8 @@ pub(super) struct Retention {
     beyond: AtomicU64,
     /// The last log index that is too old to be kept, because deleted data must leave the volume.
     expired: AtomicU64,
+    /// The last log index that openraft has been asked to purge.
+    purging: AtomicU64,
     /// For each member that is being sent a snapshot, the last log index that the snapshot covers.
     snapshots: Mutex<BTreeMap<u64, u64>>,
     /// For each member, the applied index that it last reported.
@@ -56,6 +58,16 @@ impl Retention {
         self.settled.store(0, Ordering::Relaxed);
         self.beyond.store(0, Ordering::Relaxed);
         self.expired.store(0, Ordering::Relaxed);
+        self.purging.store(0, Ordering::Relaxed);
+    }
+
+    /// Records that openraft has been asked to purge the entries up to `index`.
+    pub(super) fn note_purge(&self, index: u64) {
+        self.purging.fetch_max(index, Ordering::Relaxed);
+    }
+
+    pub(super) fn purging(&self) -> u64 {
+        self.purging.load(Ordering::Relaxed)
     }
 
     /// Records that the entries up to `index` are too old to be kept.
@@ -79,11 +91,8 @@ impl Retention {
     /// Updates the lagging members from `matched`, each member's last known log index, and returns
     /// those that are newly left behind.
     ///
-    /// openraft does not purge entries that a replication stream may still send (`try_purge_log` in
-    /// its `ReplicationHandler`), and a stream lives as long as replies arrive. A slow but
-    /// responsive member would thus let the log fill the volume. A member that is catching up is
-    /// not left behind: after a long snapshot it must replay what happened meanwhile, and another
-    /// snapshot would take just as long.
+    /// A member that is catching up is not left behind: after a long snapshot it must replay what
+    /// happened meanwhile, and another snapshot would take just as long.
     pub(super) fn leave_behind(
         &self,
         matched: &BTreeMap<u64, u64>,
@@ -116,8 +125,7 @@ impl Retention {
         left
     }
 
-    /// Returns whether replication to this member should be cut off, so that the log can be purged
-    /// and a snapshot sent.
+    /// Returns whether the log is purged without regard to this member.
     pub(super) fn is_left_behind(&self, member: u64) -> bool {
         self.late().get(&member).is_some_and(|l| l.left_behind)
     }
@@ -133,6 +141,11 @@ impl Retention {
         let mut snapshots = self.snapshots();
         snapshots.retain(|to, last| matched.get(to).is_some_and(|at| at < last));
         snapshots
+    }
+
+    /// Returns the members that are being sent a snapshot.
+    pub(super) fn snapshot_receivers(&self) -> BTreeSet<u64> {
+        self.snapshots().keys().copied().collect()
     }
 
     fn applied(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {

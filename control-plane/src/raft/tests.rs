@@ -283,6 +283,21 @@ async fn a_member_that_is_slow_but_answers_does_not_keep_the_log_from_being_purg
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_acknowledgements_of_a_member_that_was_left_behind_still_count() {
+    let folder = tempfile::tempdir().unwrap();
+    let identity = identity(folder.path());
+    let (groups, _store) = leader(folder.path(), &identity).await;
+    let group = groups.group(GroupId(1)).unwrap();
+    let (member, _taken) = Slow::new();
+    let address = serve(member, identity).await;
+    group.inner.retention.snapshot_failed(2, Instant::now());
+    group.add_learner(2, &address, "returned").await.unwrap();
+    answered(&group).await;
+    assert!(group.inner.retention.is_left_behind(2));
+    groups.shutdown(Duration::ZERO).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn heartbeats_share_a_stream_and_say_what_is_committed() {
     let folder = tempfile::tempdir().unwrap();
     let identity = identity(folder.path());

@@ -8,8 +8,10 @@
 //! - On a follower that receives heartbeats it does nothing.
 //! - Otherwise it lets openraft tick. The ticks resume before the shortest election timeout ends,
 //!   and at their old phase, so elections begin when they would with uninterrupted ticks.
-use super::{groups::RaftGroup, metronome::Metronome};
+use super::{groups::Groups, metronome::Metronome};
+use sealane_types::GroupId;
 use std::{sync::Weak, time::Duration};
+use tokio::time::Instant;
 
 /// Returns the leader's silence after which a follower needs ticks. They resume at most 1.2
 /// heartbeat intervals later, and the configuration requires an election timeout of at least three.
@@ -17,16 +19,22 @@ fn max_silence(heartbeat: Duration) -> Duration {
     heartbeat * 3 / 2
 }
 
-/// Sends the group's heartbeats and switches its ticks, until the group is dropped.
-pub(super) async fn run(group: Weak<RaftGroup>, metronome: Metronome, heartbeat: Duration) {
+/// Records the state of a group's replicas, sends its heartbeats and switches its ticks, until the
+/// groups are dropped.
+pub(super) async fn run(
+    groups: Weak<Groups>,
+    id: GroupId,
+    metronome: Metronome,
+    heartbeat: Duration,
+) {
     loop {
         metronome.sleep(heartbeat).await;
-        let Some((raft, has_leader)) = group
-            .upgrade()
-            .map(|g| (g.raft(), g.leader_contact_within(max_silence(heartbeat))))
-        else {
+        let Some(group) = groups.upgrade().and_then(|groups| groups.group(id)) else {
             return;
         };
+        group.inner.sync.record(group.view(), Instant::now());
+        let raft = group.inner.raft();
+        let has_leader = group.inner.leader_contact_within(max_silence(heartbeat));
         let is_leader = raft.is_leader();
         raft.runtime_config().tick(!is_leader && !has_leader);
         if is_leader {

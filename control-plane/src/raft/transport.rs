@@ -17,7 +17,7 @@ use sealane_wire::v1::{
     raft_server::{Raft as RaftService, RaftServer},
 };
 use std::{pin::Pin, sync::Arc, time::Duration};
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::Instant};
 use tonic::{Request, Response, Status, Streaming};
 
 /// How long a shard's snapshot waits for its turn, and the pause before one is refused for lack of
@@ -223,9 +223,26 @@ impl RaftService for RaftTransport {
         let address = first.address.clone();
         let groups = self.groups.clone();
         let from = address.as_ref().map_or(0, |a| a.from);
+        let admit = {
+            let (groups, sync, metrics) = (groups.clone(), group.sync.clone(), raft.metrics());
+            move |frame: &v1::AppendRequest| {
+                // Entries may have been under way for long, and a deposed leader may still send.
+                if frame.entries.is_empty()
+                    && frame
+                        .vote
+                        .is_some_and(|v| v.term >= metrics.borrow_watched().current_term)
+                {
+                    sync.note_report(frame.replica_state(), Instant::now());
+                }
+                groups.free_space().admits(frame)
+            }
+        };
+        if !admit(&first) {
+            return Err(Status::resource_exhausted("no space for more mail"));
+        }
         let first = append_request(first).map_err(bad)?;
         let rest = frames
-            .take_while(|f| std::future::ready(f.is_ok()))
+            .take_while(move |f| std::future::ready(f.as_ref().is_ok_and(&admit)))
             .filter_map(move |f| {
                 let request = f
                     .ok()
@@ -330,8 +347,10 @@ impl RaftService for RaftTransport {
         let mut stage: SnapshotStage = blocking::in_place(|| group.store.stage_snapshot())
             .map_err(|e| Status::internal(e.to_string()))?;
         // Relax the reserve on a nearly full volume, because the snapshot replaces the current data
-        // and may be what frees space.
-        let reserve = self.reserve.min(left(&stage)? / 2);
+        // and may be what frees space. New mail must leave a fixed part, or the snapshots of a growing
+        // queue would use up the reserve by halves.
+        let relaxed = self.reserve.min(left(&stage)? / 2);
+        let with_mail = relaxed.max(self.reserve / 4);
         let staged = loop {
             match frames.message().await?.and_then(|f| f.frame) {
                 Some(Frame::Records(batch)) => {
@@ -358,6 +377,11 @@ impl RaftService for RaftTransport {
                     .map_err(|e| Status::internal(e.to_string()))?
                     .map_err(Status::data_loss)?;
                     let left = left(&stage)?;
+                    let reserve = if stage.has_bodies() {
+                        with_mail
+                    } else {
+                        relaxed
+                    };
                     spare(left, reserve).await?;
                 }
                 Some(Frame::End(end)) => {

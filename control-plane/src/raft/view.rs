@@ -2,10 +2,12 @@
 use super::{
     codec,
     groups::Group,
+    replica_sync::Observations,
     types::{LogId, TypeConfig},
 };
 use openraft::{Instant, RaftMetrics, ServerState, async_runtime::WatchReceiver};
 use sealane_store::LogPosition;
+use sealane_wire::v1::{self, replica_status::State};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -16,6 +18,8 @@ use std::{
 const RECENT_LEADER_TIMEOUTS: u32 = 10;
 /// Number of maximum election timeouts of silence after which a follower considers its leader gone.
 const LOST_LEADER_TIMEOUTS: u32 = 4;
+/// Number of maximum election timeouts of silence after which a replica is no longer in sync.
+const SILENT_REPLICA_TIMEOUTS: u32 = 2;
 
 /// What this node knows of a group right now.
 #[derive(Debug, Clone, Default)]
@@ -48,22 +52,36 @@ pub struct GroupView {
     pub membership: Option<u64>,
     /// Whether the membership entry has been applied here, and so is committed.
     pub committed: bool,
-    /// On the leader: the last log index that each member has acknowledged.
+    /// On the leader: the last log index that each member has acknowledged to it, if any.
     pub matched: BTreeMap<u64, u64>,
     /// On the leader: the peers that answered a heartbeat recently. `matched` also includes peers
     /// that have since died.
     pub responsive: BTreeSet<u64>,
+    /// On the leader: the replicas of all voters and learners, including its own.
+    pub replicas: Vec<v1::ReplicaStatus>,
 }
 
 impl GroupView {
+    /// Returns whether this node leads, and finds that the replica of `node` is not in sync.
+    pub(crate) fn is_out_of_sync(&self, node: u64) -> bool {
+        let mut replicas = self.replicas.iter();
+        replicas.any(|r| r.node_id == node && r.state() != State::InSync)
+    }
+
+    /// Returns whether the leader can give `node` a new role: its replica is in sync, and it has
+    /// answered within the last election timeout.
+    pub(crate) fn is_available(&self, node: u64) -> bool {
+        self.responsive.contains(&node) && !self.is_out_of_sync(node)
+    }
+
     /// Returns the voters to which `leader` may transfer leadership.
     ///
-    /// Normally only responsive voters qualify, because a leader stops sending heartbeats during a
+    /// Normally only available voters qualify, because a leader stops sending heartbeats during a
     /// transfer, and a failed one leaves the group leaderless until an election. Without a quorum
     /// any voter qualifies: there is nothing to lose, and their replies may merely arrive too late.
     pub(crate) fn successors_of(&self, leader: u64) -> impl Iterator<Item = u64> {
         let others = self.voters.iter().copied().filter(move |n| *n != leader);
-        others.filter(move |n| !self.quorum || self.responsive.contains(n))
+        others.filter(move |n| !self.quorum || self.is_available(*n))
     }
 }
 
@@ -74,7 +92,14 @@ impl Group {
         let m = m.borrow_watched();
         let membership = m.membership_config.membership();
         let index = |l: &Option<LogId>| l.map_or(0, |l| l.index);
-        GroupView {
+        let answered_within = |silence: Duration| -> BTreeSet<u64> {
+            let answers = m.heartbeat.iter().flatten();
+            answers
+                .filter(|(_, at)| at.is_some_and(|at| at.elapsed() < silence))
+                .map(|(node, _)| *node)
+                .collect()
+        };
+        let mut view = GroupView {
             leader: m.current_leader,
             term: m.current_term,
             leader_contact: self
@@ -100,16 +125,32 @@ impl Group {
                 .replication
                 .iter()
                 .flatten()
-                .map(|(node, at)| (*node, at.as_ref().map_or(0, |l| l.index)))
+                .filter_map(|(node, at)| Some((*node, at.as_ref()?.index)))
                 .collect(),
-            responsive: m
-                .heartbeat
-                .iter()
-                .flatten()
-                .filter(|(_, at)| at.is_some_and(|at| at.elapsed() < self.election_max))
-                .map(|(node, _)| *node)
-                .collect(),
+            responsive: answered_within(self.election_max),
+            replicas: Vec::new(),
+        };
+        if m.state == ServerState::Leader {
+            let mut answering = answered_within(self.election_max * SILENT_REPLICA_TIMEOUTS);
+            answering.insert(self.node_id);
+            let observed = Observations {
+                due: self.inner.sync.due(),
+                answering,
+                copying: self.inner.retention.snapshot_receivers(),
+                spared: self.spared_members(&view),
+            };
+            view.replicas = observed.replicas(&view);
         }
+        view
+    }
+
+    /// Returns whether the group's leader finds that this node's replica is not in sync.
+    pub(crate) fn is_out_of_sync(&self, view: &GroupView) -> bool {
+        if view.leader == Some(self.node_id) {
+            return view.is_out_of_sync(self.node_id);
+        }
+        let max_age = self.election_max * LOST_LEADER_TIMEOUTS;
+        (self.inner.sync).is_reported_out_of_sync(max_age, tokio::time::Instant::now())
     }
 
     /// Returns, on a leader, the position up to which each other member's log is both durable and

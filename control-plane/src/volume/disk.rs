@@ -1,9 +1,13 @@
 //! Watches the volume's free space. New mail is refused before the volume fills up, and the space
 //! of deleted mail is reclaimed.
-use crate::{metrics::Metrics, raft::Groups};
+use crate::{
+    metrics::Metrics,
+    raft::{FreeSpace, Groups},
+};
 use sealane_runtime::blocking;
+use sealane_state::queries;
 use sealane_store::{Store, StoreError};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -15,6 +19,8 @@ const TIDY_INTERVAL: Duration = Duration::from_secs(2);
 /// limits them to a tenth of the time.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(30);
 const IDLE_PER_BUSY: u32 = 9;
+/// Interval between checks whether a snapshot could free space on a full follower.
+const RELIEF_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Bytes that stay free during a reclaim if no ballast is configured.
 const LEFT: u64 = 128 << 20;
@@ -74,6 +80,7 @@ pub(crate) async fn run(
     tokio::select! {
         () = watch(&groups, &store, space, &metrics) => {}
         () = tidy(&groups, &store, space) => {}
+        () = relieve_followers(&groups) => {}
         () = stop.cancelled() => {}
     }
 }
@@ -84,6 +91,11 @@ async fn watch(groups: &Groups, store: &Store, space: Space, metrics: &Metrics) 
         if let Ok(free) = blocking::in_place(|| store.free_bytes()) {
             let was = groups.is_full();
             let full = space.is_full(was, free, store.missing_ballast());
+            groups.set_free_space(match full {
+                false => FreeSpace::Enough,
+                true if space.room(full, free) > 0 => FreeSpace::Reserve,
+                true => FreeSpace::Exhausted,
+            });
             if full != was {
                 tracing::warn!(
                     free,
@@ -91,7 +103,6 @@ async fn watch(groups: &Groups, store: &Store, space: Space, metrics: &Metrics) 
                     full,
                     "free space on the volume crossed the reserve"
                 );
-                groups.set_full(full);
                 metrics.disk_full(full);
             }
             // Delete the ballast only after the volume is marked as full, so that new mail cannot
@@ -101,6 +112,25 @@ async fn watch(groups: &Groups, store: &Store, space: Space, metrics: &Metrics) 
             }
         }
         groups.metronome().sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Lets the full followers of this node's shards delete the mail that has been delivered since they
+/// stopped taking entries. Only a snapshot tells them, so the log is purged unless the queue grows.
+async fn relieve_followers(groups: &Groups) {
+    let mut lengths = BTreeMap::new();
+    loop {
+        groups.metronome().sleep(RELIEF_INTERVAL).await;
+        for group in groups.iter() {
+            let view = group.view();
+            if !group.has_stalled_follower(&view) {
+                lengths.remove(&group.id());
+            } else if let Ok(now) = blocking::in_place(|| queries::count(&group.store().reader()))
+                && lengths.insert(group.id(), now) >= Some(now)
+            {
+                group.expire(view.applied);
+            }
+        }
     }
 }
 

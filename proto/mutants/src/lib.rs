@@ -86,6 +86,8 @@ pub enum Mutant {
     LeavesNamedMessageAbortable = 31,
     /// A delivery result is recorded without its event.
     OmitsResultEvent = 32,
+    /// A leader ignores the acknowledgements of a member for which it no longer keeps the log.
+    IgnoresReturnedReplica = 33,
 }
 
 /// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.

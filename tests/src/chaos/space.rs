@@ -105,6 +105,7 @@ pub async fn run(cases: &[(DiskFault, AffectedNodes)]) -> Result<RunStats> {
         for name in cluster.layout.names() {
             cluster.ready(&name, STEP_TIMEOUT).await?;
         }
+        cluster.wait_in_sync(STEP_TIMEOUT).await?;
         stats.took_effect(&format!("{fault:?} {affected:?}"));
     }
     stats.verdict = ledger.settle(cluster.sink.store(), STEP_TIMEOUT).await?;
@@ -327,16 +328,27 @@ async fn exhausted(
     let noticed = cluster.out_of_space(names, STEP_TIMEOUT).await?;
     let refused = cluster.disk_statistics()?.no_space - before;
     ensure!(refused + noticed > 0, "the disk was never asked for space");
+    let everywhere = names.len() == cluster.disk_names().len();
     // With the disk still full, the node must start, refuse new mail, and deliver its queue.
     let since = Instant::now();
     for name in names {
         cluster.start(name)?;
     }
     for (name, from) in names.iter().zip(from) {
-        cluster
-            .ready(name, STEP_TIMEOUT)
-            .await
-            .context("while full")?;
+        // A full minority is not in sync, and so not ready.
+        if everywhere {
+            cluster
+                .ready(name, STEP_TIMEOUT)
+                .await
+                .context("while full")?;
+        } else {
+            wait::until("the node answers while full", STEP_TIMEOUT, || async {
+                let status = cluster.admin_json(&["cluster", "status"]).await?;
+                ensure!(status.to_string().contains("no-space"), "{status}");
+                Ok(())
+            })
+            .await?;
+        }
         ensure!(
             cluster
                 .log_since(name, from)
@@ -346,7 +358,7 @@ async fn exhausted(
     }
     let ready = since.elapsed();
     cluster.sink.script().clear();
-    if names.len() == cluster.disk_names().len() {
+    if everywhere {
         // No mail is being accepted, so everything queued was accepted before the fault.
         let verdict = ledger.settle(cluster.sink.store(), STEP_TIMEOUT).await?;
         ensure!(verdict.lost.is_empty(), "deliveries stopped: {verdict}");
@@ -369,7 +381,7 @@ async fn exhausted(
     let verdict = ledger.settle(cluster.sink.store(), STEP_TIMEOUT).await?;
     ensure!(verdict.lost.is_empty(), "deliveries stopped: {verdict}");
     Ok(format!(
-        "{refused} writes found no space and the nodes ended; on the full disk they were ready again after {:.1} s and \
+        "{refused} writes found no space and the nodes ended; on the full disk they were back after {:.1} s and \
          delivered what waited; 30 accepted {:.1} s after there was space",
         ready.as_secs_f32(),
         spacious.elapsed().as_secs_f32()

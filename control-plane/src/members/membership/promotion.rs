@@ -26,7 +26,7 @@ pub(super) struct Promotion {
 /// The state of a group from which its leader chooses a [`Promotion`].
 pub(super) struct Candidates<'a> {
     pub(super) leader: u64,
-    /// The wanted voters that are learners, have caught up, and respond.
+    /// The wanted voters that are learners, have caught up, and are available.
     pub(super) ready: &'a [u64],
     pub(super) wanted: &'a BTreeSet<u64>,
     pub(super) zones: &'a Zones,
@@ -35,7 +35,7 @@ pub(super) struct Candidates<'a> {
 
 impl Candidates<'_> {
     /// Returns the promotion of one learner in place of an unwanted voter other than the leader.
-    /// It prefers to replace an unresponsive voter, and then one in a crowded zone.
+    /// It prefers to replace a voter that is silent or not in sync, and then one in a crowded zone.
     pub(super) fn replacement(&self) -> Option<Promotion> {
         let all = self.ready.iter().flat_map(|node| {
             self.replaceable().map(|old| Promotion {
@@ -44,9 +44,9 @@ impl Candidates<'_> {
             })
         });
         all.filter(|p| self.keeps_spread(p)).min_by_key(|p| {
-            let responds = |old| self.view.responsive.contains(&old);
+            let available = |old| self.view.is_available(old);
             let crowding = self.zones.max_per_zone(&self.voters_after(p));
-            (p.instead_of.is_some_and(responds), crowding)
+            (p.instead_of.is_some_and(available), crowding)
         })
     }
 

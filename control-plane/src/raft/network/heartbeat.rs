@@ -1,13 +1,10 @@
 //! Sends all heartbeats to one peer over a single stream. openraft would open a new stream for
 //! each, which costs several times as much as the heartbeat itself.
-use super::{Network, append_request, rpc_error, status_error};
+use super::{ANSWER_DEADLINE, AppendOutcome, Network, append_request, rpc_error, status_error};
 use crate::raft::types::TypeConfig;
-use openraft::{
-    errors::RPCError,
-    raft::{AppendEntriesRequest, StreamAppendResult},
-};
+use openraft::raft::AppendEntriesRequest;
 use sealane_wire::v1;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
 
 /// An open append stream with no outstanding request, kept for the next heartbeat.
@@ -25,8 +22,8 @@ impl Network {
     pub(super) async fn heartbeat(
         &mut self,
         request: &AppendEntriesRequest<TypeConfig>,
-    ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
-        let request = append_request(&self.to, request);
+    ) -> AppendOutcome {
+        let request = append_request(&self.to, &self.sync, request);
         let mut stream = match self.heartbeats.take() {
             Some(open) if open.requests.try_send(request.clone()).is_ok() => open,
             _ => {
@@ -34,7 +31,9 @@ impl Network {
                 // one.
                 let (requests, queued) = mpsc::channel(1);
                 requests.try_send(request).map_err(rpc_error)?;
-                let replies = self.open(ReceiverStream::new(queued)).await?;
+                let replies = self
+                    .open(ReceiverStream::new(queued), sleep(ANSWER_DEADLINE))
+                    .await?;
                 Heartbeats { requests, replies }
             }
         };

@@ -1,22 +1,44 @@
 //! Sends a snapshot of a group to a member that lags too far to catch up from the log.
-use super::{Network, status_error};
+use super::{Network, SHORT_DEADLINE, revocable::revocable, status_error};
 use crate::raft::{
     codec,
     state_machine::SnapshotData,
     types::{TypeConfig, Vote},
 };
+use futures_util::StreamExt;
 use openraft::{
     OptionalSend,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
-    raft::SnapshotResponse,
+    raft::{AppendEntriesRequest, SnapshotResponse},
     type_config::alias::SnapshotOf,
 };
 use sealane_runtime::blocking::{self, Gone, ItemSink};
 use sealane_store::{Export, GroupStore, StoreError};
 use sealane_wire::v1;
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::Notify, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
+/// How long a receiver may take for one frame, or for the installation after the last one. The log
+/// is not purged meanwhile, so a receiver whose disk hangs must not be awaited for ever.
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
+
 impl Network {
+    /// Asks the member for its applied index, unless that is known. Heartbeats usually bring it, but
+    /// openraft sends none after it has begun a leadership transfer, even if that never completes.
+    pub(super) async fn ask_applied(&mut self, vote: Vote) {
+        if self.retention.applied_by(self.to.to).is_none() {
+            let request = AppendEntriesRequest {
+                vote,
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: None,
+            };
+            // After a failure the index stays unknown, which `send_snapshot` reports.
+            let _ = timeout(SHORT_DEADLINE, self.heartbeat(&request)).await;
+        }
+    }
+
     pub(super) async fn send_snapshot(
         &self,
         vote: Vote,
@@ -44,11 +66,18 @@ impl Network {
             .client(&self.address, self.lane)
             .map_err(StreamingError::Unreachable)?;
         let (rx, reader) = blocking::produce(4, move |out| send_records(&source, has, header, out));
+        let (frames, revoker) = revocable(ReceiverStream::new(rx));
+        let progress = Arc::new(Notify::new());
+        let taken = progress.clone();
+        let frames = frames.inspect(move |_| taken.notify_one());
+        let stalled = async { while timeout(STALL_TIMEOUT, progress.notified()).await.is_ok() {} };
         let result = tokio::select! {
             biased;
-            r = client.snapshot(ReceiverStream::new(rx)) => r,
+            r = client.snapshot(frames) => r,
+            () = stalled => Err(tonic::Status::unavailable("the receiver has stalled")),
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
+        drop(revoker);
         match reader.await {
             Ok(Ok(()) | Err(ExportError::ReceiverGone(Gone))) => {}
             Ok(Err(e)) => {
