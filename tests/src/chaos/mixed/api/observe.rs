@@ -99,7 +99,10 @@ pub(super) async fn statements(cluster: &Cluster, first_day: Date) -> Result<Vec
 
 async fn statement(cluster: &Cluster, day: String) -> Result<Statement> {
     let layout = &cluster.layout;
-    let (file, keys) = (layout.root.join("statement"), layout.root.join("keys"));
+    let (file, keys) = (
+        layout.root.join("statement"),
+        layout.root.join("trace-keys"),
+    );
     let shown = cluster.admin_json(&["statement", "--day", &day]).await?;
     fs::write(&file, shown.to_string())?;
     let mut list_keys = Command::from(layout.admin());
