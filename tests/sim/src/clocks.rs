@@ -12,7 +12,7 @@ use tracing::{
     field::{Field, Visit},
     span::{Attributes, Id},
 };
-use tracing_subscriber::{Layer, layer::Context, registry::LookupSpan};
+use tracing_subscriber::{Layer, filter::filter_fn, layer::Context, registry::LookupSpan};
 
 static CLOCKS: Mutex<Clocks> = Mutex::new(Clocks {
     current: String::new(),
@@ -38,9 +38,13 @@ pub(crate) fn skewed(now: Duration) -> Duration {
     }
 }
 
-/// The tracing layer that tracks which host is running.
-#[derive(Debug)]
-pub(crate) struct CurrentHost;
+/// Returns the tracing layer that tracks which host is running. Without its filter, every span and
+/// event of the product would be enabled.
+pub(crate) fn current_host<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
+    CurrentHost.with_filter(filter_fn(|metadata| metadata.name() == "node"))
+}
+
+struct CurrentHost;
 
 struct Name(String);
 
@@ -58,9 +62,6 @@ impl Visit for Named {
 
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for CurrentHost {
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
-        if attributes.metadata().name() != "node" {
-            return;
-        }
         let mut named = Named::default();
         attributes.record(&mut named);
         if let (Some(name), Some(span)) = (named.0, context.span(id)) {

@@ -56,7 +56,7 @@ pub(crate) fn enter() -> anyhow::Result<()> {
         .without_time()
         .with_ansi(false);
     let subscriber = tracing_subscriber::registry()
-        .with(clocks::CurrentHost)
+        .with(clocks::current_host())
         .with(tracing_subscriber::Layer::with_filter(
             log_layer,
             tracing_subscriber::EnvFilter::new(filter),
