@@ -3,7 +3,7 @@ use crate::raft::Groups;
 use sealane_wire::v1;
 
 /// Builds the frame that a relay receives when a stream opens, and again when the node registry
-/// changes or a clock jump is settled.
+/// changes or a clock jump is noticed or settled.
 pub(super) fn hello(groups: &Groups) -> v1::ServerHello {
     let registry = groups.registry();
     v1::ServerHello {

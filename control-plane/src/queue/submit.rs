@@ -120,7 +120,7 @@ impl SubmitStreams {
             let reply = |frame| Ok(v1::SubmitReply { frame: Some(frame) });
             let mut nodes = self.groups.follow_registry();
             let mut announced = nodes.borrow_and_update().revision;
-            let mut doubt_ends = self.groups.clock().doubt_ends();
+            let mut doubt_changes = self.groups.clock().doubt_changes();
             let first = self.hello();
             if tx.send(reply(Reply::Hello(first))).await.is_err() {
                 return;
@@ -145,7 +145,7 @@ impl SubmitStreams {
                         let again = self.hello();
                         if tx.send(reply(Reply::Hello(again))).await.is_err() { break; }
                     }
-                    Ok(()) = doubt_ends.changed() => {
+                    Ok(()) = doubt_changes.changed() => {
                         if tx.send(reply(Reply::Hello(self.hello()))).await.is_err() { break; }
                     }
                     frame = frames.message() => {

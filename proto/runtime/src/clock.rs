@@ -72,7 +72,7 @@ pub struct Clock {
     offsets: Mutex<Offsets>,
     /// Locked before `offsets`.
     guard: Option<Mutex<JumpGuard>>,
-    doubt_ends: watch::Sender<()>,
+    doubt_changes: watch::Sender<()>,
 }
 
 impl Clock {
@@ -83,7 +83,7 @@ impl Clock {
             max_age_ms: u64::try_from(max_age.as_millis()).unwrap_or(u64::MAX),
             offsets: Mutex::default(),
             guard: None,
-            doubt_ends: watch::Sender::new(()),
+            doubt_changes: watch::Sender::new(()),
         }
     }
 
@@ -159,9 +159,9 @@ impl Clock {
         self.with_guard(|guard, reading| guard.follow_peer(peer, reading));
     }
 
-    /// Returns a channel that changes whenever an unconfirmed jump is accepted or undone.
-    pub fn doubt_ends(&self) -> watch::Receiver<()> {
-        self.doubt_ends.subscribe()
+    /// Returns a channel that changes whenever a jump is noticed, accepted or undone.
+    pub fn doubt_changes(&self) -> watch::Receiver<()> {
+        self.doubt_changes.subscribe()
     }
 
     /// Returns how many milliseconds the system clock is ahead of the corrected time; 0 if they
@@ -211,8 +211,8 @@ impl Clock {
         let mut guard = guard.lock().unwrap_or_else(PoisonError::into_inner);
         let was_in_doubt = guard.is_in_doubt();
         let result = step(&mut guard, self.reading());
-        if was_in_doubt && !guard.is_in_doubt() {
-            self.doubt_ends.send_replace(());
+        if was_in_doubt != guard.is_in_doubt() {
+            self.doubt_changes.send_replace(());
         }
         result
     }
