@@ -2,7 +2,7 @@
 //! on messages are implemented in `messages` and `content`.
 mod replication_factor;
 
-use super::content::Pieces;
+use super::{caller::actor, content::Pieces};
 use crate::{
     caller_view::CallerView,
     members::{proposer::Proposer, reachability::Reachability},
@@ -11,7 +11,7 @@ use crate::{
     raft::{Group, Groups},
     registry::Registry,
 };
-use sealane_runtime::{blocking, grpc::Peer, identity::WorkloadId};
+use sealane_runtime::{blocking, grpc::Peer};
 use sealane_state::queries;
 use sealane_types::{AccessScope, GroupId};
 use sealane_wire::v1::{
@@ -339,10 +339,4 @@ fn shown(mut detail: String) -> String {
         detail.push('…');
     }
     detail
-}
-
-/// Returns the caller's identity for the audit log. For a console, it names the person too.
-fn actor<T>(request: &Request<T>) -> String {
-    let caller = request.extensions().get::<WorkloadId>();
-    caller.map(ToString::to_string).unwrap_or_default()
 }

@@ -4,13 +4,12 @@
 //! An export contains message bodies and password verifiers, so it requires the role admin or
 //! backup, and is audited before the first byte is sent. Private keys are either encrypted or left
 //! out.
-use super::restore;
+use super::{caller::actor, restore};
 use crate::{
     members::proposer::Proposer,
     raft::{Group, Groups, ProposeError, codec},
 };
 use sealane_backup::{BackupCipher, without_acme_keys, without_private_keys};
-use sealane_runtime::identity::WorkloadId;
 use sealane_state::{Table, acme};
 use sealane_store::{Export, SnapshotRecord, StoreError};
 use sealane_types::GroupId;
@@ -81,12 +80,6 @@ pub(crate) struct BackupRpc {
 }
 
 type Out<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
-
-/// Returns the caller's identity from its client certificate, for the audit log.
-fn actor<T>(request: &Request<T>) -> String {
-    let workload = request.extensions().get::<WorkloadId>();
-    workload.map(ToString::to_string).unwrap_or_default()
-}
 
 pub(super) fn refusal(r: &v1::Refused) -> Status {
     Status::failed_precondition(format!("{}: {}", r.field, r.reason))

@@ -1,7 +1,8 @@
 //! The `Clock` service: the time that this node goes by, and the confirmation of a jump.
+use super::caller::actor;
 use crate::members::{clock_jumps, proposer::Proposer};
 use sealane_evidence::statement::date;
-use sealane_runtime::{clock::agree, identity::WorkloadId};
+use sealane_runtime::clock::agree;
 use sealane_wire::v1::{self, clock_server::Clock};
 use tonic::{Request, Response, Status};
 
@@ -30,9 +31,7 @@ impl Clock for ClockRpc {
                     date(jump.to_ms)
                 )));
             }
-            let caller = request.extensions().get::<WorkloadId>();
-            let actor = caller.map(ToString::to_string).unwrap_or_default();
-            clock_jumps::accept(&self.proposer, jump, actor).await?;
+            clock_jumps::accept(&self.proposer, jump, actor(&request)).await?;
         }
         Ok(Response::new(v1::ConfirmTimeReply { accepted }))
     }

@@ -1,6 +1,7 @@
 //! The `Encryption` service: the state of this node's volume, and the rotation of its wrapping key.
+use super::caller::actor;
 use crate::{config::EncryptionConfig, members::proposer::Proposer};
-use sealane_runtime::{blocking, identity::WorkloadId};
+use sealane_runtime::blocking;
 use sealane_store::Store;
 use sealane_types::GroupId;
 use sealane_wire::v1::{
@@ -86,9 +87,7 @@ impl Encryption for EncryptionRpc {
             let fingerprint = keys.fingerprint();
             // Audit first, so that no key changes without a record.
             let detail = format!("{}: from key {previous} to key {fingerprint}", self.node);
-            let caller = request.extensions().get::<WorkloadId>();
-            let actor = caller.map(ToString::to_string).unwrap_or_default();
-            self.audit(actor, detail).await?;
+            self.audit(actor(&request), detail).await?;
             let rewrapped = blocking::in_place(|| self.store.rewrap(&keys));
             rewrapped.map_err(|e| Status::internal(e.to_string()))?;
             tracing::info!(%previous, %fingerprint, "the data key is wrapped with a new key");

@@ -3,7 +3,7 @@
 mod history;
 mod owners;
 
-use super::dkim_keys;
+use super::{caller::actor, dkim_keys};
 use crate::{
     members::proposer::Proposer,
     policy_view::{PolicyRevision, PolicyView},
@@ -167,11 +167,6 @@ impl PolicyService for PolicyRpc {
         let reply = self.change(self.rollback_to(&r)?, actor, &reason).await?;
         Ok(Response::new(reply))
     }
-}
-
-fn actor<T>(request: &Request<T>) -> String {
-    let caller = request.extensions().get::<WorkloadId>();
-    caller.map(ToString::to_string).unwrap_or_default()
 }
 
 /// Returns whether the caller may read stored passwords, which is so for the roles that may change
