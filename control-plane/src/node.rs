@@ -154,7 +154,7 @@ pub async fn serve_on(
     let clock = Arc::new(clock_jumps::resume(&store)?);
     let Some(checked_peers) = check_with_peers(config, &identity, &store, &node, &clock).await?
     else {
-        peer_check::log_removed(config, node.node_id);
+        peer_check::log_removed(config, &store, node.node_id);
         stop.cancelled().await;
         last.cancel();
         join(tasks).await;
@@ -206,7 +206,7 @@ pub async fn serve_on(
 
     tokio::select! {
         () = stop.cancelled() => tracing::info!("shutting down: handing leadership over"),
-        () = groups.until_removed() => peer_check::log_removed(config, node.node_id),
+        () = groups.until_removed() => peer_check::log_removed(config, &store, node.node_id),
     }
     work.cancel();
     closing.store(true, Ordering::Relaxed);

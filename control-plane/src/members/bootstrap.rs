@@ -254,8 +254,7 @@ fn reject_superseded(replies: &mut [anyhow::Result<v1::IdentifyReply>]) {
     let ids: Vec<String> = answered.map(|who| who.cluster_id.clone()).collect();
     for reply in replies {
         let Ok(who) = reply else { continue };
-        let mut all = ids.iter().map(|id| ClusterIncarnation::of(id));
-        if let Some(successor) = all.find(|other| other.supersedes(&who.cluster_id)) {
+        if let Some(successor) = ClusterIncarnation::superseding(&who.cluster_id, &ids) {
             *reply = Err(anyhow::anyhow!("its cluster was superseded by {successor}"));
         }
     }

@@ -302,13 +302,17 @@ async fn ask(
 }
 
 /// Logs that this node has been removed, and how to reuse the machine.
-pub(crate) fn log_removed(config: &ControlPlaneConfig, node_id: u64) {
+pub(crate) fn log_removed(config: &ControlPlaneConfig, store: &Store, node_id: u64) {
+    // Such a volume may hold mail that exists nowhere else, and `retire` has said so.
+    if blocking::in_place(|| store.check_not_superseded()).is_err() {
+        return;
+    }
     tracing::error!(
         node_id,
         data_dir = %config.data_dir.display(),
         "this node is no member of the cluster any more and does nothing: its id is never valid again. \
-         Unless it was superseded, the cluster needs nothing of this volume. To use this machine again \
-         stop the process, empty dataDir and start it: it joins as a new node"
+         The cluster needs nothing of this volume. To use this machine again stop the process, empty \
+         dataDir and start it: it joins as a new node"
     );
 }
 

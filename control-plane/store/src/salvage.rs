@@ -83,7 +83,10 @@ impl Salvage {
             drive: Drive::Pump(Arc::new(|| ())),
             ..options
         };
-        let unreadable = |e| StoreError::ReadFailed(cause(&e));
+        let unreadable = |e| match e {
+            StoreError::Io(why) | StoreError::ReadFailed(why) => StoreError::ReadFailed(why),
+            other => StoreError::ReadFailed(cause(&other)),
+        };
         let (scratch, cut) = Scratch::open(&database, &options).map_err(unreadable)?;
         let hwm = HighWaterMark::open(files.as_ref(), options.clock, false)?;
         let mut recovery = Recovery {

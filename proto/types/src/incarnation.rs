@@ -59,6 +59,12 @@ impl<'a> ClusterIncarnation<'a> {
             && (self.number, self.began_ms) > (other.number, other.began_ms)
     }
 
+    /// Returns one of the cluster ids `others` that [supersedes](Self::supersedes) `cluster_id`.
+    pub fn superseding(cluster_id: &str, others: &'a [String]) -> Option<Self> {
+        let mut others = others.iter().map(|id| Self::of(id));
+        others.find(|other| other.supersedes(cluster_id))
+    }
+
     /// Returns the name of this incarnation's trace log, and of the keys that sign it.
     pub fn trace_log(self, cluster_name: &str) -> String {
         if self.is_first() {
