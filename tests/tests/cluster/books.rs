@@ -100,7 +100,7 @@ async fn fill_the_quota(cluster: &Cluster) -> Result<()> {
 fn verify_offline(cluster: &Cluster) -> Result<()> {
     let (file, keys) = (
         cluster.layout.root.join("statement"),
-        cluster.layout.root.join("keys"),
+        cluster.layout.root.join("trace-keys"),
     );
     let fetch = ["statement", "--day", "today", "--submitter", SHOP, "--to"];
     tools::run(cluster.layout.admin().args(fetch).arg(&file))?;
