@@ -14,6 +14,7 @@ pub fn state_name(state: State) -> &'static str {
         State::Snapshot => "snapshot",
         State::Silent => "silent",
         State::NoSpace => "no-space",
+        State::Pending => "pending",
         State::Unspecified => "unknown",
     }
 }
@@ -23,7 +24,7 @@ pub fn describe_redundancy(redundancy: Redundancy) -> String {
     match redundancy {
         Redundancy::NoMajority => "no node may fail now: a group has no majority in sync".into(),
         Redundancy::Unknown => "it is unknown how many nodes may fail: a leader was not reached, \
-            or runs an older release"
+            has just been elected, or runs an older release"
             .into(),
         Redundancy::Tolerates(0) => "no node may fail now".into(),
         Redundancy::Tolerates(1) => "1 node may fail now".into(),
@@ -92,6 +93,11 @@ impl OutOfSync {
             (
                 "it is being sent a snapshot",
                 "wait for the transfer before you stop another node",
+            )
+        } else if self.states.iter().eq([&State::Pending]) {
+            (
+                "it has not answered the new leader yet",
+                "check again in a few seconds",
             )
         } else {
             (

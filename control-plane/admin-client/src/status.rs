@@ -2,7 +2,7 @@
 use crate::unreached::{Unreachable, causes};
 use sealane_admin::Cluster;
 use sealane_wire::v1;
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// Timeout for one node's status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,6 +27,8 @@ pub struct ClusterView {
     pub head: v1::ClusterStatusReply,
     /// The most authoritative status of each Raft group.
     pub groups: Vec<v1::GroupStatus>,
+    /// The ids of the nodes that answered.
+    pub answered: BTreeSet<u64>,
     /// The unreachable nodes, each with its error.
     pub causes: Vec<String>,
     /// Each node's address, and how far its clock is from this machine's, in milliseconds. Older
@@ -38,13 +40,14 @@ pub struct ClusterView {
 
 /// Queries every node. It needs no quorum, and fails only if no node answers.
 pub async fn gather(cluster: &Cluster) -> Result<ClusterView, Unreachable> {
-    let survey = cluster.survey(STATUS_TIMEOUT).await;
+    let survey = cluster.settled_survey(STATUS_TIMEOUT).await;
     let Some(head) = survey.status() else {
         return Err(Unreachable::new(&survey.unreached));
     };
     Ok(ClusterView {
         groups: head.groups.clone(),
         head,
+        answered: survey.answered(),
         causes: causes(&survey.unreached),
         clock_skews: survey.clock_skews(),
         full: survey.full(),

@@ -12,7 +12,12 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
+use tokio::time::{Instant, sleep};
 use tonic::Status;
+
+/// How long [`Cluster::settled_survey`] waits for a change of leader to end.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
+const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The status of each node that answered.
 #[derive(Debug, Default)]
@@ -43,10 +48,7 @@ impl Cluster {
         let outcomes = join_all(calls).await;
         let answered = outcomes.iter().flatten();
         let ids: Vec<String> = answered.map(|n| n.status.cluster_id.clone()).collect();
-        let is_superseded = |id: &str| {
-            ids.iter()
-                .any(|other| ClusterIncarnation::of(other).supersedes(id))
-        };
+        let is_superseded = |id: &str| ClusterIncarnation::superseding(id, &ids).is_some();
         for outcome in outcomes {
             match outcome {
                 Ok(node) if is_superseded(&node.status.cluster_id) => {
@@ -58,6 +60,19 @@ impl Cluster {
             }
         }
         survey
+    }
+
+    /// Like [`Self::survey`], for a report on the cluster's health. It asks again while a group
+    /// changes its leader, because a healthy group has no quorum for a moment then.
+    pub async fn settled_survey(&self, timeout: Duration) -> Survey {
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
+        loop {
+            let survey = self.survey(timeout).await;
+            if !survey.is_changing_leader() || Instant::now() >= deadline {
+                return survey;
+            }
+            sleep(SETTLE_INTERVAL).await;
+        }
     }
 
     /// Takes a survey for an operation that needs at least one node.
@@ -119,6 +134,25 @@ impl Survey {
             groups: groups.into_values().map(|(_, g)| g.clone()).collect(),
             ..self.nodes.first()?.status.clone()
         })
+    }
+
+    /// Returns the ids of the nodes that answered.
+    pub fn answered(&self) -> BTreeSet<u64> {
+        self.nodes.iter().map(|n| n.status.answered_by).collect()
+    }
+
+    /// Whether a group is between two leaders, and the nodes that it waits for are running.
+    fn is_changing_leader(&self) -> bool {
+        let answered = self.answered();
+        self.status()
+            .unwrap_or_default()
+            .groups
+            .iter()
+            .any(|group| {
+                let running = group.voters.iter().filter(|n| answered.contains(n));
+                (!group.quorum && running.count() * 2 > group.voters.len())
+                    || group.pending_voters().any(|n| answered.contains(&n))
+            })
     }
 
     /// Returns the addresses of the nodes that refuse new mail because their volume is full.
@@ -205,7 +239,43 @@ fn is_wanted(group: u32, shards: &[u32]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{dead, status};
+    use crate::testing::{cluster, dead, reply, status};
+    use sealane_wire::v1::replica_status::State;
+    use std::future::ready;
+
+    /// A node of a group of three, whose new leader gets a quorum and hears from node 3 at these times.
+    fn electing(id: u64, quorum_at: Instant, heard_at: Instant) -> NodeChannel {
+        NodeChannel::from_fn(move |_| {
+            let mut status = status(id, &[(0, 1, 2)]);
+            let (group, now) = (&mut status.groups[0], Instant::now());
+            (group.voters, group.quorum) = (vec![1, 2, 3], now >= quorum_at);
+            group
+                .replicas
+                .extend((now < heard_at).then(|| v1::ReplicaStatus {
+                    node_id: 3,
+                    state: State::Pending.into(),
+                    lag: None,
+                }));
+            ready(Ok(reply(&status)))
+        })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_report_waits_for_an_election_but_not_for_nodes_that_are_down() {
+        for (running, quorum, heard, waited) in [
+            (3, 0, 0, 0),
+            (3, 1, 2, 2),
+            (2, 1, 2, 1),
+            (1, 1, 2, 0),
+            (3, 60, 60, 3),
+        ] {
+            let start = Instant::now();
+            let at = |second| start + Duration::from_secs(second);
+            let nodes = cluster((1..=running).map(|id| electing(id, at(quorum), at(heard))));
+            nodes.settled_survey(NODE_TIMEOUT).await;
+            assert_eq!(start.elapsed().as_secs(), waited, "{running} nodes");
+        }
+    }
 
     #[test]
     fn the_newest_leader_of_a_shard_is_preferred_over_other_replicas() {

@@ -123,8 +123,15 @@ fn evaluate(
             unreachable.push(node.node_id);
         }
     }
+    let mut members = view
+        .groups
+        .iter()
+        .flat_map(|g| g.voters.iter().chain(&g.learners));
+    let is_complete = members.all(|id| view.answered.contains(id));
     for cause in &view.causes {
-        let help = if can_replace {
+        let help = if is_complete {
+            "every member has answered at another address: leave this one out, unless a new node will use it"
+        } else if can_replace {
             "start it; if its machine is lost: sealane node replace"
         } else {
             REVIVE
@@ -231,6 +238,7 @@ pub(crate) mod tests {
                 ..Default::default()
             },
             groups: vec![group(0, true), group(1, true)],
+            answered: [1].into(),
             causes: Vec::new(),
             clock_skews: vec![("a:1".into(), 40)],
             full: Vec::new(),
@@ -272,6 +280,19 @@ pub(crate) mod tests {
         assert_eq!(about("node"), [(Severity::Warn, node)]);
         let copies = "2 of 2 groups have replicas on unreachable nodes; meta has 2 of its 3 left";
         assert_eq!(about("copies"), [(Severity::Warn, copies)]);
+    }
+
+    #[test]
+    fn nobody_is_advised_to_start_a_node_that_is_no_member() {
+        let mut view = healthy();
+        view.causes.push("a2:1: connection refused".into());
+        let advises_a_start = |view: &ClusterView| {
+            let all = evaluate(view, &[node(1)], &PeerReports(vec![]), 0);
+            format!("{all:?}").contains("start it")
+        };
+        assert!(!advises_a_start(&view));
+        view.groups[0].learners.push(2);
+        assert!(advises_a_start(&view));
     }
 
     #[test]

@@ -3,8 +3,27 @@ use crate::raft::Groups;
 use sealane_types::GroupId;
 use sealane_wire::v1::node_record::State;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
+
+/// Keeps a ready node ready during a short interruption, which every change of a leader causes.
+#[derive(Debug, Default)]
+struct Debounce {
+    last_ready: Option<Instant>,
+}
+
+impl Debounce {
+    const MAX_INTERRUPTION: Duration = Duration::from_secs(1);
+
+    /// Returns the readiness to report.
+    fn note(&mut self, is_ready: bool, now: Instant) -> bool {
+        if is_ready {
+            self.last_ready = Some(now);
+        }
+        self.last_ready
+            .is_some_and(|at| now - at < Self::MAX_INTERRUPTION)
+    }
+}
 
 /// The groups whose local replica has caught up. A lagging replica is of no use to a quorum, so a
 /// rolling restart must wait for it.
@@ -75,6 +94,7 @@ pub(crate) async fn keep(
     stop: CancellationToken,
 ) {
     let mut current = CaughtUpGroups::default();
+    let mut debounce = Debounce::default();
     let mut last_shortage = None;
     loop {
         let registry = groups.registry();
@@ -93,7 +113,7 @@ pub(crate) async fn keep(
             last_shortage.clone_from(&shortage);
             why.send_replace(shortage.unwrap_or_default());
         }
-        let now = is_ready(&groups, &mut current);
+        let now = debounce.note(is_ready(&groups, &mut current), Instant::now());
         if ready.send_if_modified(|r| std::mem::replace(r, now) != now) {
             tracing::info!(ready = now, "readiness changed");
             let status = if now {
@@ -117,6 +137,16 @@ pub(crate) async fn keep(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_interruption_of_a_second_ends_readiness() {
+        let (mut debounce, start) = (Debounce::default(), Instant::now());
+        let mut note = |is_ready, ms| debounce.note(is_ready, start + Duration::from_millis(ms));
+        assert!(!note(false, 0));
+        assert!(note(true, 200));
+        assert!(note(false, 1000));
+        assert!(!note(false, 1200));
+    }
 
     #[test]
     fn a_replica_is_current_once_it_has_caught_up_and_until_it_is_lost() {

@@ -20,6 +20,8 @@ const MAX_DELAY: Duration = Duration::from_secs(5);
 pub(super) struct Observations {
     /// The last log index that every member should have by now.
     pub(super) due: u64,
+    /// Whether the leader was elected so recently that a healthy member may not have answered yet.
+    pub(super) is_new: bool,
     /// The members that answer, including the leader.
     pub(super) answering: BTreeSet<u64>,
     /// The members that are being sent a snapshot.
@@ -49,9 +51,12 @@ impl Observations {
         } else {
             due.max(view.purged)
         };
+        let has_answered = self.answering.contains(node) && view.matched.contains_key(node);
         if view.voters.iter().eq([node]) {
             // A sole voter has every committed entry, however slow its disk is.
             State::InSync
+        } else if self.is_new && !has_answered {
+            State::Pending
         } else if !self.answering.contains(node) {
             State::Silent
         } else if self.spared.contains(node) {
@@ -74,6 +79,8 @@ pub(super) struct ReplicaSync(Mutex<Memory>);
 struct Memory {
     /// The end of the local log at each heartbeat, from the last one that is [`MAX_DELAY`] old.
     log_ends: VecDeque<(Instant, u64)>,
+    /// The last recorded term, and when it was first recorded.
+    term: Option<(u64, Instant)>,
     /// On a leader, the replicas as of its last heartbeat.
     replicas: Vec<v1::ReplicaStatus>,
     /// When a leader last reported this node's replica as not in sync, unless it is in sync again.
@@ -88,6 +95,9 @@ impl ReplicaSync {
     /// Records the group's view. It is called once per heartbeat interval.
     pub(super) fn record(&self, view: GroupView, now: Instant) {
         let mut memory = self.memory();
+        if memory.term.is_none_or(|(term, _)| term != view.term) {
+            memory.term = Some((view.term, now));
+        }
         memory.replicas = view.replicas;
         let ends = &mut memory.log_ends;
         ends.push_back((now, view.last_log));
@@ -99,6 +109,12 @@ impl ReplicaSync {
     /// Returns where the local log ended [`MAX_DELAY`] ago, or at the start if that is later.
     pub(super) fn due(&self) -> u64 {
         self.memory().log_ends.front().map_or(0, |(_, end)| *end)
+    }
+
+    /// Returns how long ago `term` was first recorded.
+    pub(super) fn age_of(&self, term: u64, now: Instant) -> Duration {
+        let recorded = self.memory().term.filter(|(recorded, _)| *recorded == term);
+        recorded.map_or(Duration::ZERO, |(_, at)| now - at)
     }
 
     /// Returns the state to report to `member`. It is unspecified just after an election.
@@ -138,6 +154,7 @@ mod tests {
         };
         let observed = Observations {
             due: 80,
+            is_new: false,
             answering: [1, 2, 3, 4, 6, 7].into(),
             copying: [6].into(),
             spared: [7].into(),
@@ -156,6 +173,46 @@ mod tests {
         assert_eq!(found, expected);
         let purged = GroupView { purged: 81, ..view };
         assert_eq!(observed.state(&2, &purged), State::Lagging);
+    }
+
+    #[test]
+    fn a_new_leader_does_not_blame_a_member_before_its_first_answers() {
+        let view = GroupView {
+            voters: (1..=4).collect(),
+            matched: [(1, 100), (2, 10)].into(),
+            last_log: 100,
+            ..GroupView::default()
+        };
+        let observed = Observations {
+            due: 80,
+            is_new: true,
+            answering: [1, 2, 3].into(),
+            ..Observations::default()
+        };
+        let expected = [
+            State::InSync,
+            State::Lagging,
+            State::Pending,
+            State::Pending,
+        ];
+        assert_eq!([1, 2, 3, 4].map(|n| observed.state(&n, &view)), expected);
+    }
+
+    #[test]
+    fn a_term_ages_from_its_first_heartbeat() {
+        let (sync, start) = (ReplicaSync::default(), Instant::now());
+        let at = |second| start + Duration::from_secs(second);
+        for (second, term) in [(0, 1), (1, 2), (2, 2)] {
+            sync.record(
+                GroupView {
+                    term,
+                    ..GroupView::default()
+                },
+                at(second),
+            );
+        }
+        assert_eq!(sync.age_of(2, at(5)), Duration::from_secs(4));
+        assert_eq!(sync.age_of(3, at(5)), Duration::ZERO);
     }
 
     #[test]

@@ -131,10 +131,16 @@ impl Group {
             replicas: Vec::new(),
         };
         if m.state == ServerState::Leader {
-            let mut answering = answered_within(self.election_max * SILENT_REPLICA_TIMEOUTS);
+            let max_silence = self.election_max * SILENT_REPLICA_TIMEOUTS;
+            let mut answering = answered_within(max_silence);
             answering.insert(self.node_id);
             let observed = Observations {
                 due: self.inner.sync.due(),
+                is_new: self
+                    .inner
+                    .sync
+                    .age_of(view.term, tokio::time::Instant::now())
+                    < max_silence,
                 answering,
                 copying: self.inner.retention.snapshot_receivers(),
                 spared: self.spared_members(&view),

@@ -9,7 +9,7 @@ use crate::v1::{GroupStatus, ReplicaStatus, replica_status::State};
 pub enum Redundancy {
     /// There is no leader with a majority in sync, so nothing can be committed.
     NoMajority,
-    /// The leader was not reached, or its release does not report replicas.
+    /// The leader was not reached, has just been elected, or its release does not report replicas.
     Unknown,
     /// A majority stays in sync if this many more nodes fail, whichever they are.
     Tolerates(usize),
@@ -45,9 +45,18 @@ impl GroupStatus {
         voters.filter(|node| self.out_of_sync(*node).is_some())
     }
 
+    /// Returns the voters for whose first answers a new leader is still waiting.
+    pub fn pending_voters(&self) -> impl Iterator<Item = u64> {
+        let pending = self.replicas.iter().filter(|r| r.state() == State::Pending);
+        pending
+            .map(|r| r.node_id)
+            .filter(|node| self.voters.contains(node))
+    }
+
     /// Returns the group's redundancy. Learners do not add to it.
     pub fn redundancy(&self) -> Redundancy {
-        if self.replicas.is_empty() && (self.quorum || self.leader != 0) {
+        let is_unreported = self.replicas.is_empty() && (self.quorum || self.leader != 0);
+        if is_unreported || self.pending_voters().next().is_some() {
             return Redundancy::Unknown;
         }
         let in_sync = self.voters.len() - self.voters_out_of_sync().count();
@@ -87,13 +96,15 @@ mod tests {
 
     #[test]
     fn only_voters_in_sync_count() {
-        let cases: [(u64, &[State], Redundancy, &[u64]); 9] = [
+        let cases: [(u64, &[State], Redundancy, &[u64]); 11] = [
             (3, &[InSync; 3], Tolerates(1), &[]),
             (3, &[InSync, Lagging, InSync], Tolerates(0), &[1, 3]),
             (3, &[InSync, Snapshot, Silent], NoMajority, &[]),
             (3, &[InSync, InSync, NoSpace, InSync], Tolerates(0), &[1, 2]),
             (3, &[InSync, InSync, InSync, Silent], Tolerates(1), &[]),
             (3, &[InSync, InSync, Unspecified], Tolerates(0), &[1, 2]),
+            (3, &[InSync, Pending, Pending], Unknown, &[]),
+            (3, &[InSync, InSync, InSync, Pending], Tolerates(1), &[]),
             (4, &[InSync; 4], Tolerates(1), &[]),
             (5, &[InSync; 5], Tolerates(2), &[]),
             (1, &[InSync], Tolerates(0), &[1]),

@@ -46,7 +46,7 @@ async fn live(visit: Visit) -> Result<Response, StatusPage> {
 async fn fetch_status(visit: Visit) -> Result<ClusterStatus, StatusPage> {
     visit.require(Ability::SeeCluster)?;
     let (survey, nodes) = tokio::join!(
-        Box::pin(visit.cluster.survey(STATUS_TIMEOUT)),
+        Box::pin(visit.cluster.settled_survey(STATUS_TIMEOUT)),
         Box::pin(visit.cluster.list_nodes())
     );
     let nodes = nodes?;
