@@ -15,10 +15,24 @@ mod traffic;
 
 pub use stats::{RunStats, terms};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 /// The delay added to each sync, in milliseconds, so that a power loss always interrupts one.
 const SYNC_DELAY_MS: u64 = 10;
+
+/// Returns and prints the seed for a short run in the suite. It is fixed unless `SEED` is set, so
+/// that every run of the gate chooses the same faults. `make chaos` draws new seeds.
+///
+/// # Errors
+/// When `SEED` is not a number.
+pub fn suite_seed() -> Result<u64> {
+    let seed = match std::env::var("SEED") {
+        Ok(text) if !text.is_empty() => text.parse().with_context(|| format!("SEED={text}"))?,
+        _ => 1,
+    };
+    println!("SEED={seed}");
+    Ok(seed)
+}
 
 /// Returns the items of `all` that are named in `only`, or all of them if `only` is empty.
 ///

@@ -16,12 +16,12 @@ fn text(out: &Output) -> String {
     )
 }
 
-/// Runs the seeds that once failed, and then new ones, each twice to compare hashes. The first new
-/// seed is derived from the clock and printed.
+/// Runs the seeds that once failed, and then four fixed ones, each twice to compare hashes.
+/// `make sim` draws new seeds.
 #[test]
 fn a_cluster_keeps_what_it_accepted_whatever_happens() {
     let regressions = concat!(env!("CARGO_MANIFEST_DIR"), "/regressions.seeds");
-    let out = simulate(&["--seeds", "4", "--regressions", regressions]);
+    let out = simulate(&["--first=1", "--seeds=4", "--regressions", regressions]);
     assert!(out.status.success(), "{}", text(&out));
     println!("{}", text(&out));
 }

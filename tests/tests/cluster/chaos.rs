@@ -1,5 +1,5 @@
 //! Injects random faults under a load of large and small mail. Every message that got 250 must
-//! arrive. `SEED=n` repeats a run's choice of faults.
+//! arrive. `SEED=n` chooses other faults.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use sealane_tests::chaos::suite_seed;
 use sealane_tests::cluster::Cluster;
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, Load};
@@ -30,11 +31,7 @@ enum Fault {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_faults_lose_nothing() -> Result<()> {
-    let seed = std::env::var("SEED")
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
-    println!("SEED={seed}");
+    let seed = suite_seed()?;
     let mut rng = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::builder()
         .short_logs()

@@ -15,7 +15,7 @@ use sealane_tests::wait;
 #[tokio::test(flavor = "multi_thread")]
 async fn random_faults_of_disks_and_links_lose_nothing() -> Result<()> {
     let plan = Plan {
-        seed: rand::random_range(0..1_000_000),
+        seed: chaos::suite_seed()?,
         time: Duration::from_secs(25),
         backlog: 1000,
         replicas: 3,
@@ -28,7 +28,7 @@ async fn random_faults_of_disks_and_links_lose_nothing() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn with_five_replicas_two_nodes_may_go_at_once() -> Result<()> {
     let plan = Plan {
-        seed: rand::random_range(0..1_000_000),
+        seed: chaos::suite_seed()?,
         time: Duration::from_secs(20),
         backlog: 100,
         replicas: 5,
@@ -41,7 +41,7 @@ async fn with_five_replicas_two_nodes_may_go_at_once() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn certified_mail_loses_no_evidence_and_none_contradicts_another() -> Result<()> {
     let plan = certified::Plan {
-        seed: rand::random_range(0..1_000_000),
+        seed: chaos::suite_seed()?,
         time: Duration::from_secs(30),
         only: Vec::new(),
     };
@@ -52,7 +52,7 @@ async fn certified_mail_loses_no_evidence_and_none_contradicts_another() -> Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn api_requests_are_accepted_once_and_events_and_statements_equal_the_ledger() -> Result<()> {
     let plan = mixed::api::Plan {
-        seed: rand::random_range(0..1_000_000),
+        seed: chaos::suite_seed()?,
         time: Duration::from_secs(8),
         only: ["KillNode", "KillRelay"].map(str::to_owned).into(),
     };

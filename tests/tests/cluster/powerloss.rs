@@ -3,6 +3,7 @@
 
 use anyhow::{Result, ensure};
 use sealane_tests::chaos::power::{self, Plan};
+use sealane_tests::chaos::suite_seed;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn power_loss_of_one_of_two_and_of_all_nodes_loses_nothing() -> Result<()> {
@@ -10,7 +11,7 @@ async fn power_loss_of_one_of_two_and_of_all_nodes_loses_nothing() -> Result<()>
         rounds: 1,
         together: vec![1, 2, 3],
         lie: false,
-        seed: rand::random(),
+        seed: suite_seed()?,
     };
     let stats = Box::pin(power::run(&plan)).await?;
     stats.hold()?;

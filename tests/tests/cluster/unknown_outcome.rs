@@ -1,6 +1,6 @@
 //! Enqueues with an unknown outcome: leaders repeatedly die between commit and reply. A message
 //! that got 451 must never be delivered, and one that got 250 always must. Clients do not retry
-//! here, so each arrival corresponds to one reply. `SEED=n` repeats a run's choice of faults.
+//! here, so each arrival corresponds to one reply. `SEED=n` chooses other faults.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use sealane_tests::chaos::suite_seed;
 use sealane_tests::cluster::{Cluster, http_get};
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, AT_THE_DOT, Load};
@@ -145,11 +146,7 @@ impl Faults {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replies_stay_correct_when_leaders_die_between_commit_and_reply() -> Result<()> {
-    let seed = std::env::var("SEED")
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
-    println!("SEED={seed}");
+    let seed = suite_seed()?;
     let mut cluster = Cluster::builder()
         .settings(|s| s.enqueue_timeout = Some(ENQUEUE_TIMEOUT.to_owned()))
         .start()

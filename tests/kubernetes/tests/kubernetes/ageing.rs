@@ -7,11 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use rand::Rng;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use sealane_kubernetes_tests::mail::{self, Admin, NAME, NAMESPACE, PATH};
 use sealane_kubernetes_tests::manifests::{items, text};
 use sealane_kubernetes_tests::membership::Watch;
 use sealane_kubernetes_tests::{Api, Cluster, Kubelet, Scope};
+use sealane_tests::chaos::suite_seed;
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, ListenerKind, Load};
 use sealane_tests::sink::{Sink, SinkConfig};
@@ -57,7 +59,8 @@ struct Killed {
 }
 
 impl Killer {
-    fn start(cluster: &Cluster, kubelet: &Arc<Kubelet>) -> Self {
+    fn start(cluster: &Cluster, kubelet: &Arc<Kubelet>, seed: u64) -> Self {
+        let mut rng = StdRng::seed_from_u64(seed);
         let killed = Arc::new(Mutex::new(Killed::default()));
         let (api, kubelet, shared) = (
             cluster.api.clone(),
@@ -88,7 +91,7 @@ impl Killer {
                     let mut killed = lock(&shared);
                     killed.times += 1;
                     killed.at.append(&mut taken);
-                    (life, due) = (pause(), None);
+                    (life, due) = (pause(&mut rng), None);
                 }
             }
         });
@@ -120,8 +123,8 @@ fn lock(killed: &Mutex<Killed>) -> MutexGuard<'_, Killed> {
     killed.lock().expect("no panic while held")
 }
 
-fn pause() -> Duration {
-    Duration::from_millis(rand::rng().random_range(1500..7000))
+fn pause(rng: &mut StdRng) -> Duration {
+    Duration::from_millis(rng.random_range(1500..7000))
 }
 
 /// Names of the Events about steps, and which step each is about.
@@ -260,7 +263,7 @@ async fn three_five_three_and_an_upgrade_under_load_with_a_dying_operator() -> R
     values["operator"]["leaderElection"] = json!(false);
     mail::install(&cluster, &values).await?;
     // The cluster must be bootstrapped only once, however often the operator is killed.
-    let killer = Killer::start(&cluster, &kubelet);
+    let killer = Killer::start(&cluster, &kubelet, suite_seed()?);
     mail::settled(&cluster, CHANGE_TIMEOUT).await?;
     let admin = Admin::new(&cluster, &kubelet).await?;
 
