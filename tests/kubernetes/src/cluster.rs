@@ -141,6 +141,8 @@ impl Cluster {
         let args = [
             format!("--etcd-servers={store}"),
             "--bind-address=127.0.0.1".to_owned(),
+            // Without this, the server needs a default route to choose an address.
+            "--advertise-address=127.0.0.1".to_owned(),
             format!("--secure-port={port}"),
             format!("--tls-cert-file={}", pki.certificate("server").display()),
             format!("--tls-private-key-file={}", pki.key("server").display()),

@@ -246,7 +246,11 @@ pub fn spec() -> Value {
             "certificate": { "secretName": CERTIFICATE },
             "drainSeconds": 10,
             // There is no name server.
-            "config": { "sessions": { "senderDomains": false }, "checks": { "senders": false } },
+            "config": {
+                "sessions": { "senderDomains": false },
+                "checks": { "senders": false },
+                "resolver": { "dnssec": "ignore" },
+            },
         },
         "controlPlane": {
             "replicas": 3,

@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 use crate::tools;
 
@@ -218,9 +218,6 @@ impl Namespaces {
 fn routes() -> Result<String> {
     let program = tools::find("ip").context("ip is missing")?;
     let output = tools::run(Command::new(program).args(["-4", "route"]))?;
-    if output.stdout.is_empty() {
-        bail!("no routes");
-    }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 

@@ -1,11 +1,10 @@
 //! Tests `make run`, `make kill`, `make start` and `make stop` through the `sealane-dev` commands
 //! behind them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -23,22 +22,6 @@ pub(super) const PORTS: [(&str, u16); 7] = [
     ("--metrics-port", 5),
     ("--sink-port", 1),
 ];
-
-/// The first ports of the ranges handed out. They are multiples of 8, so that the ranges of
-/// concurrent tests do not overlap.
-static RANGES: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-
-/// Returns the first of `length` consecutive free ports. `length` must not exceed 8.
-pub(super) fn free_range(length: u16) -> Result<u16> {
-    for _ in 0..1000 {
-        let first = ports::free()?.port() / 8 * 8;
-        let free = (first..first + length).all(ports::is_free);
-        if free && RANGES.lock().is_ok_and(|mut known| known.insert(first)) {
-            return Ok(first);
-        }
-    }
-    anyhow::bail!("no {length} free ports in a row")
-}
 
 fn dev(folder: &Path, arguments: &[&str]) -> Result<Command> {
     let mut command = Command::new(tools::folder()?.join("sealane-dev"));
@@ -134,7 +117,7 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
     let folder = home.path().join("my run");
     let mut run = dev(&folder, &["run", "--detach"])?;
     for (flag, count) in PORTS {
-        run.args([flag, &free_range(count)?.to_string()]);
+        run.args([flag, &ports::free_range(count)?.to_string()]);
     }
     let name_server = tokio::net::UdpSocket::bind("127.0.0.1:0").await?;
     run.args(["--name-server", &name_server.local_addr()?.to_string()]);
@@ -263,8 +246,10 @@ async fn in_the_foreground_deliveries_are_shown_and_ctrl_c_stops_all() -> Result
     let shown = home.path().join("shown");
     let mut run = dev(&folder, &["run"])?;
     for (flag, count) in PORTS {
-        run.args([flag, &free_range(count)?.to_string()]);
+        run.args([flag, &ports::free_range(count)?.to_string()]);
     }
+    let name_server = tokio::net::UdpSocket::bind("127.0.0.1:0").await?;
+    run.args(["--name-server", &name_server.local_addr()?.to_string()]);
     let mut child = run.stdout(fs::File::create(&shown)?).spawn()?;
     let _stop = StopGuard(&folder);
     let seen = |text: &'static str| {

@@ -1,19 +1,21 @@
 //! Runs every command of docs/tour.md, and checks that it prints what the page shows.
 
 use std::fs;
+use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use sealane_tests::ports::free_range;
 use sealane_tests::{tools, wait};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::make_run::{PORTS, free_range};
+use super::make_run::PORTS;
 
 /// The timeout for a command's output, and the time that mail may take to reach the expected state.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -107,6 +109,8 @@ fn same(shown: &[&str], printed: &[&str]) -> bool {
 /// A single shell for the whole page, so that variables persist between blocks.
 struct Shell {
     _process: Child,
+    /// The socket that receives the relays' DNSSEC probes, in place of the machine's name server.
+    _name_server: UdpSocket,
     input: ChildStdin,
     output: Lines<BufReader<ChildStdout>>,
 }
@@ -116,12 +120,13 @@ impl Shell {
     async fn open(home: &Path) -> Result<Self> {
         let programs = tools::folder()?;
         let dev = programs.join("sealane-dev");
-        let mut ports = String::new();
+        let name_server = UdpSocket::bind("127.0.0.1:0")?;
+        let mut flags = format!("--name-server {}", name_server.local_addr()?);
         for (flag, count) in PORTS {
-            ports += &format!(" {flag} {}", free_range(count)?);
+            flags += &format!(" {flag} {}", free_range(count)?);
         }
         let script = format!(
-            "#!/bin/sh\ncase \"$*\" in\n'run ARGS=--detach') exec '{dev}' run --detach{ports} ;;\nstop) exec '{dev}' stop ;;\n\
+            "#!/bin/sh\ncase \"$*\" in\n'run ARGS=--detach') exec '{dev}' run --detach {flags} ;;\nstop) exec '{dev}' stop ;;\n\
              esac\necho \"the test has no make $*\" >&2\nexit 2\n",
             dev = dev.display()
         );
@@ -144,6 +149,7 @@ impl Shell {
         let output = process.stdout.take().context("standard output")?;
         Ok(Self {
             _process: process,
+            _name_server: name_server,
             input,
             output: BufReader::new(output).lines(),
         })
