@@ -1,5 +1,4 @@
 //! Tests that memory use is linear, by comparing hostile input of size n and 10 n.
-#![allow(clippy::unwrap_used, reason = "tests")]
 use sealane_message::{Edits, Header, HeaderBuffer, Limits, MAX_NAME_BYTES, Scanner, address};
 
 const HEADER_SHAPES: [&str; 7] = ["A:\r\n", " x\r\n", "x\n", "x", " ", "\r", "Subject: x\r\n"];

@@ -1,5 +1,4 @@
 //! Tests of header parsing, for whole messages and for chunks, and of header edits.
-#![allow(clippy::unwrap_used, reason = "tests")]
 use proptest::prelude::*;
 use sealane_message::{Edits, Event, Header, HeaderBuffer, Limits, MAX_NAME_BYTES, Scanner};
 use std::borrow::Cow;

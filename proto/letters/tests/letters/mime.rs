@@ -1,5 +1,4 @@
 //! What a second implementation reads in a letter whose texts try to break out.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use mail_parser::MessageParser;
 use sealane_letters::{AcceptedBy, Heading, Receipt, Style, Texts};

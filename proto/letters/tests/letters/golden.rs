@@ -1,6 +1,5 @@
-//! Every letter in both languages, compared with the files in `golden`. `SEALANE_UPDATE=1` rewrites
-//! them. English has the default style, and German a style with every field.
-#![allow(clippy::unwrap_used, reason = "tests")]
+//! Every letter in both languages, compared with the files in `tests/golden`. `SEALANE_UPDATE=1`
+//! rewrites them. English has the default style, and German a style with every field.
 
 use sealane_letters::{
     AcceptedBy, AnswerFault, Code, DomainAcceptance, Event, Heading, InvalidAnswer, Language,

@@ -1,5 +1,4 @@
 //! Tests of parsing, rejecting and recovering address lists.
-#![allow(clippy::unwrap_used, reason = "tests")]
 use proptest::prelude::*;
 use sealane_message::address::{self, MAX_MAILBOXES, Mailbox, Unreadable};
 
