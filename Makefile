@@ -5,14 +5,16 @@
 #   make kill NAME=relay-node-1   SIGKILL one process      make start NAME=relay-node-1   start it again
 #   make stop                     stop all of it; with NAME=relay-node-1 one process, in order
 #   make status                   say what runs            make console                   a new link to the console
-#   make test                     the whole suite; TESTS="--test cluster failover" runs a part of it
+#   make test                     the whole suite; TESTS="--test cluster failover" runs a part of it,
+#                                 TESTS="-p relay-node --lib WORD" unit tests of one crate; KUBERNETES=1 adds test-k8s
+#   make check                    formatting, lints and unit tests
 #   make test-browser             the console and the pick-up pages in headless Chromium, which `make test` includes;
 #                                 TESTS=WORD runs a part of it, SCREENSHOTS=FOLDER saves a picture of every page
 #   make test-clients             boto3, Django's mail backends and nodemailer against the HTTP API and webhooks, which
 #                                 `make test` includes; TESTS=WORD runs a part of it
 #   make test-upgrade             upgrade a cluster from an older commit, which is built once, and roll it back;
 #                                 OLD=FOLDER takes older programs that are built already; not part of the gate
-#   make test-k8s                 the chart and the operator on a real API server, which is built once (needs Go);
+#   make test-k8s                 the chart and the operator on a real API server, installed by micromamba or built with Go;
 #                                 TESTS=NAME runs a part of it, SEALANE_UPDATE=1 writes the expected objects anew
 #   make e2e-k8s                  helm install on three real nodes of its own, which then fail under mail; as root, with
 #                                 the image sealane:0.3.0 of the Docker engine; IMAGE=NAME:TAG another one,
@@ -84,8 +86,12 @@ help:
 # Only what a local cluster needs: the operator and the tests bring a third of all that is compiled.
 LOCAL := --bin control-plane --bin relay-node --bin sealane --bin sealane-dev
 
+# There are no examples, but asking for them enables the features that tests need. All targets then share
+# one set of features, and no crate is compiled twice.
+BUILD := cargo build --workspace --locked --examples
+
 run: packages-run
-	cargo build --workspace $(LOCAL) --locked
+	$(BUILD) $(LOCAL)
 	@exec $(DEV) run $(strip $(ARGS))
 
 kill: built
@@ -108,38 +114,39 @@ console: built
 built:
 	@test -x $(DEV) || { echo "Nothing is built in $(TARGET) yet: make run" >&2; exit 1; }
 
-# Binaries and tests are built in one go: apart, Cargo would compile our crates twice, with and
-# without what only tests need.
 test: packages-test
-	cargo build --workspace --bins --tests --locked
-	cargo test --workspace --locked $(strip $(TESTS))
-	$(if $(strip $(TESTS)),,$(TARGET)/debug/sealane-mutants --quick)
-	$(if $(strip $(TESTS)),,tests/browser/run $(TARGET)/debug)
-	$(if $(strip $(TESTS)),,tests/clients/run $(TARGET)/debug)
+ifeq ($(strip $(TESTS)),)
+	$(BUILD) --bins --tests
+	tests/suites $(TARGET)/debug $(if $(filter-out 0,$(KUBERNETES)),--kubernetes)
+else
+	tests/run $(strip $(TESTS))
+endif
+
+.PHONY: check
+check: packages-test lint
+	tests/run --unit --profile suite --status-level slow
 
 .PHONY: test-browser
 test-browser: packages-test
-	cargo build --workspace --bins --tests --locked
+	$(BUILD) $(LOCAL)
 	tests/browser/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)") $(if $(SCREENSHOTS),--screenshots="$(SCREENSHOTS)")
 
 .PHONY: test-clients
 test-clients: packages-test
-	cargo build --workspace --bins --tests --locked
+	$(BUILD) $(LOCAL)
 	tests/clients/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)")
 
 # The commit from which an upgrade is tested. It has cluster version 2, and its programs stay in ~/.cache/sealane/upgrade.
 OLD_COMMIT := 7dfa09b1
 
 test-upgrade: packages-test
-	cargo build --workspace --bins --tests --locked
 	old=$$($(if $(OLD),realpath -e "$(OLD)",tests/upgrade/build $(OLD_COMMIT))) && SEALANE_OLD="$$old" \
-	  cargo test --workspace --locked --test cluster -- --ignored --nocapture upgrade::
+	  tests/run --test cluster --run-ignored only --no-capture upgrade::
 
-# Tests that say "ignored, needs Kubernetes" in `make test`. What is built once stays in ~/.cache/sealane/kubernetes.
+# Includes the tests that `make test` skips for lack of Kubernetes. Its programs stay in ~/.cache/sealane/kubernetes.
 test-k8s: packages-test
-	cargo build --workspace --bins --tests --locked
 	assets=$$(tests/kubernetes/build) && KUBEBUILDER_ASSETS="$$assets" \
-	  cargo test --workspace --locked --test kubernetes -- --include-ignored --nocapture $(strip $(TESTS))
+	  tests/run --test kubernetes --success-output immediate -- --include-ignored $(strip $(TESTS))
 
 # Nothing of ours is built here but what the nodes need; their programs stay in ~/.cache/sealane/kubernetes as well.
 e2e-k8s:
@@ -153,14 +160,14 @@ bench: packages-bench
 
 # Deterministic: what is printed for a seed is the same on every machine.
 sim: packages-run
-	cargo build --workspace --bin sealane-sim --locked
+	$(BUILD) --bin sealane-sim
 	@$(TARGET)/debug/sealane-sim --regressions tests/sim/regressions.seeds \
 	  $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(strip $(ARGS))
 
 # With LIE=1 the program ends with 1, as ever when mail is lost, or with 2: then the judge saw no loss, and is none.
 LIES := $(filter-out 0,$(LIE))
 chaos: packages-test
-	cargo build --workspace --bins --locked
+	$(BUILD) $(LOCAL) --bin sealane-chaos --bin sealane-powerloss-fs
 	@$(CHAOS) --plan $(or $(PLAN),$(if $(LIES),powerloss,mixed)) --minutes $(or $(MINUTES),10) \
 	  --rounds $(or $(ROUNDS),$(if $(LIES),2,20)) $(if $(SEED),--seed $(SEED)) $(if $(BACKLOG),--backlog $(BACKLOG)) \
 	  $(if $(REPLICAS),--replicas $(REPLICAS)) $(if $(LIES),--lie) $(strip $(ARGS))
@@ -171,7 +178,7 @@ fuzz: packages-run
 
 # The release build is looked at: it must hold no mutant.
 mutants: packages-test $(if $(findstring --quick,$(ARGS)),,product)
-	cargo build --workspace --bins --tests --locked
+	$(BUILD) --bins --tests
 	@$(TARGET)/debug/sealane-mutants $(strip $(ARGS))
 
 # What is installed and measured.
@@ -210,3 +217,5 @@ packages-bench:
 
 packages-test:
 	@tests/install-packages $(TEST_PACKAGES)
+	@tests/nextest --version >/dev/null
+	@tests/fetch

@@ -1,7 +1,7 @@
 //! A cluster of real processes for one test.
 //!
-//! A test binary runs at most two clusters at a time by default. Unless a test ends with
-//! [`Cluster::pass`], the folder with its configuration and logs is kept, and the path is printed.
+//! Unless a test ends with [`Cluster::pass`], the folder with its configuration and logs is kept,
+//! and the path is printed.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,7 +11,6 @@ use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::layout::Layout;
 use crate::links::Links;
@@ -34,11 +33,6 @@ pub use status::{http_get, http_ok, number};
 pub(crate) use status::{in_place, settled};
 use status::{in_sync, leader_and_follower};
 
-/// The number of clusters that one test binary runs concurrently. Two keep the CPUs busy, because a
-/// cluster often only waits.
-const MAX_CONCURRENT_CLUSTERS: u32 = 2;
-static CLUSTER_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_CLUSTERS as usize);
-
 /// How long a fresh cluster may take until it accepts mail.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -60,8 +54,6 @@ pub struct Cluster {
     folder: Option<TempDir>,
     /// Whether the test has passed, so that the folder may be deleted.
     passed: bool,
-    /// The cluster's permit from `CLUSTER_PERMITS`, or `None` if it is exempt from that limit.
-    _permit: Option<SemaphorePermit<'static>>,
 }
 
 impl Cluster {

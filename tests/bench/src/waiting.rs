@@ -155,9 +155,7 @@ fn measure_alternately(
     backlog: &Testbed,
     case: &Case,
 ) -> Result<(Vec<report::Figures>, Vec<report::Figures>)> {
-    let fresh = Testbed::start_with(3, 8, false, |cluster| {
-        with_history(cluster, 0).exempt_from_limit(true)
-    })?;
+    let fresh = Testbed::start_with(3, 8, false, |cluster| with_history(cluster, 0))?;
     let (mut empty, mut crowded) = (Vec::new(), Vec::new());
     for pair in 0..PAIRS {
         for turn in 0..2 {

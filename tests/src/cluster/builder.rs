@@ -5,9 +5,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
-use super::{CLUSTER_PERMITS, Cluster, MAX_CONCURRENT_CLUSTERS, Namespaces};
+use super::{Cluster, Namespaces};
 use crate::layout::{ControlPlane, Layout, Relay, Settings};
 use crate::links::Links;
 use crate::powerloss::Disk;
@@ -37,7 +37,6 @@ pub struct Builder {
     pickup: bool,
     pub(super) api: bool,
     namespaces: bool,
-    exempt_from_limit: bool,
     alone: bool,
 }
 
@@ -75,15 +74,8 @@ impl Builder {
         self
     }
 
-    /// If `others` is true, exempts this cluster from the limit on concurrent clusters.
-    #[must_use]
-    pub fn exempt_from_limit(mut self, others: bool) -> Self {
-        self.exempt_from_limit = others;
-        self
-    }
-
-    /// Runs no other cluster of this test binary concurrently, for tests that measure time or
-    /// memory.
+    /// Requires that nextest runs no other test concurrently, for tests that measure time or
+    /// memory. The test must be in the group `alone` of `.config/nextest.toml`.
     #[must_use]
     pub fn alone(mut self) -> Self {
         self.alone = true;
@@ -252,20 +244,16 @@ impl Builder {
     /// Writes configuration and PKI and starts the sink, but no process of the product.
     ///
     /// # Errors
-    /// When a file cannot be written.
+    /// When a file cannot be written, or the test should run alone and does not.
     pub async fn prepare(&self) -> Result<Cluster> {
-        let permit = match self.exempt_from_limit {
-            true => None,
-            false => Some(
-                CLUSTER_PERMITS
-                    .acquire_many(if self.alone {
-                        MAX_CONCURRENT_CLUSTERS
-                    } else {
-                        1
-                    })
-                    .await?,
-            ),
-        };
+        if self.alone
+            && let Ok(group) = std::env::var("NEXTEST_TEST_GROUP")
+        {
+            ensure!(
+                group == "alone",
+                "add this test to the group `alone` in .config/nextest.toml"
+            );
+        }
         let folder = tempfile::Builder::new().prefix("sealane-").tempdir()?;
         let namespaces = if self.namespaces {
             let nodes = (1..=self.control_planes).map(control_plane);
@@ -304,7 +292,6 @@ impl Builder {
             namespaces,
             folder: Some(folder),
             passed: false,
-            _permit: permit,
         })
     }
 }
@@ -348,7 +335,6 @@ impl Cluster {
             pickup: false,
             api: false,
             namespaces: false,
-            exempt_from_limit: false,
             alone: false,
         }
     }

@@ -1,5 +1,5 @@
 //! Tests of whole clusters of real processes. They form one test binary, so that it is linked only
-//! once. Two clusters run at a time.
+//! once. `.config/nextest.toml` determines which of them run at a time.
 #![forbid(unsafe_code)]
 
 mod acme;

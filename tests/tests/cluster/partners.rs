@@ -23,10 +23,7 @@ async fn mail_between_clusters_uses_the_smtps_relay_listener() -> Result<()> {
     let there = Cluster::builder().control_planes(1).relays(1).name("there");
     let there = there.settings(|s| s.listener_lines = format!("  smtpsRelay: \"{port}\"\n"));
     let there = there.start().await?;
-    let here = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .exempt_from_limit(true);
+    let here = Cluster::builder().control_planes(1).relays(1);
     let mut here = here.name("here").start().await?;
     let certificate = fs::read_to_string(there.layout.certificate(&public(RELAY)))?;
     let policy = format!(
