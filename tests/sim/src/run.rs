@@ -63,7 +63,7 @@ pub(crate) struct Simulation<'a> {
     pub(crate) report: Report,
     /// Whether a lost volume was replaced, and the cluster has not fully recovered yet.
     pub(crate) replaced: bool,
-    /// Elections that were won before the storm, or while each node was killed in turn.
+    /// Elections that were won before the storm, or during the kills that check redundancy.
     planned_elections: u64,
     /// The unsynced bytes lost in power failures, excluding the one of the final durability scan.
     discarded: Option<u64>,
@@ -105,6 +105,9 @@ pub(crate) fn run(plan: Plan) -> anyhow::Result<Report> {
     }
     if s.sound() {
         s.scan()?;
+    }
+    if s.sound() {
+        s.idle_outage()?;
     }
     Ok(s.finish())
 }

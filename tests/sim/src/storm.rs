@@ -17,8 +17,7 @@ const JOINS: Duration = Duration::from_secs(5);
 /// The time within which a starting node has checked its volume.
 const REFUSES: Duration = Duration::from_secs(1);
 
-/// The number of messages that a shard gets during every second outage, so that the dead node needs
-/// a snapshot. Without them it may still be able to catch up from the log.
+/// The number of messages that a shard gets during an outage, so that the dead node needs a snapshot.
 const OUTAGE_MESSAGES: u32 = 30;
 
 /// An active fault that has to be healed.
@@ -125,9 +124,7 @@ impl Storm {
                 let shard = 1 + fault.variant % self.plan.shards;
                 if let Some(leader) = s.witness.leader(GroupId(shard)) {
                     self.take_down(s, fault, leader, Death::Kill);
-                    if (fault.variant / self.plan.shards).is_multiple_of(2) {
-                        s.outside.probes().messages.insert(shard, OUTAGE_MESSAGES);
-                    }
+                    s.outside.probes().messages.insert(shard, OUTAGE_MESSAGES);
                     s.report.count("long outages of a leader", 1);
                 }
             }

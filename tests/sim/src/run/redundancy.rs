@@ -1,6 +1,6 @@
 //! I12: after the faults every replica is in sync again, and any one node may then fail.
 use super::Simulation;
-use crate::{disk::Death, node, note};
+use crate::{disk::Death, node, note, plan::FaultKind};
 use sealane_types::GroupId;
 use std::time::Duration;
 
@@ -31,12 +31,16 @@ impl Simulation<'_> {
         })
     }
 
-    /// Requires that every group commits, and that its replicas are in sync both on their disks and
-    /// by their leader's report.
+    /// Requires that every group commits, and that its replicas are in sync.
     pub(super) fn regain_redundancy(&mut self) -> anyhow::Result<()> {
         self.probe_groups(0);
+        self.require_in_sync("I12: after the faults")
+    }
+
+    /// Requires that all replicas are in sync, both on their disks and by their leader's report.
+    fn require_in_sync(&mut self, what: &str) -> anyhow::Result<()> {
         self.outside.probes().not_in_sync = Some("no leader has answered".into());
-        self.require("I12: after the faults", IN_SYNC_TIMEOUT, |s| {
+        self.require(what, IN_SYNC_TIMEOUT, |s| {
             s.outside.probes().check_done()?;
             s.check_disks_in_sync()
         })
@@ -58,6 +62,25 @@ impl Simulation<'_> {
             let what = format!("I12: after the return of {name}");
             self.require(&what, IN_SYNC_TIMEOUT, Self::check_disks_in_sync)?;
         }
+        self.planned_elections += self.witness.counts().1 - elections;
+        Ok(())
+    }
+
+    /// Repeats the plan's outage, if it has one, now that the queue is empty. The dead leader then
+    /// has to catch up from the log. Under mail, the next purge would send it a snapshot, and hide
+    /// that its acknowledgements do not count.
+    pub(super) fn idle_outage(&mut self) -> anyhow::Result<()> {
+        let mut faults = self.plan.faults.iter().copied();
+        let outage = faults.find(|fault| fault.kind == FaultKind::Outage);
+        let Some((outage, leader)) = outage.zip(self.witness.leader(GroupId(1))) else {
+            return Ok(());
+        };
+        let elections = self.witness.counts().1;
+        note!("{} is killed in an idle cluster", node::name(leader));
+        self.down(leader, Death::Kill);
+        self.until(outage.length, |_| false)?;
+        self.up(leader);
+        self.require_in_sync("I12: after an outage in an idle cluster")?;
         self.planned_elections += self.witness.counts().1 - elections;
         Ok(())
     }
