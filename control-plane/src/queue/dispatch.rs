@@ -313,6 +313,7 @@ impl Dispatch {
         let mut looks = self.0.groups.metronome().interval(POLL_INTERVAL);
         let mut batches = Vec::new();
         let mut known = Missed::new();
+        let mut doubt_changes = self.0.groups.clock().doubt_changes();
         self.refresh_holds();
         loop {
             tokio::select! {
@@ -327,6 +328,7 @@ impl Dispatch {
                     self.missed(&changed_groups(&known, &now));
                     known = now;
                 }
+                Ok(()) = doubt_changes.changed() => self.follow_clock_jump(),
                 _ = looks.tick() => {
                     self.follow_policy();
                     self.follow_leadership();
@@ -350,6 +352,17 @@ impl Dispatch {
             } else if self.index().term(*group).is_some() {
                 tracing::info!(shard = %group, "too much changed at once: rebuilding the delivery index");
                 self.index().forget(*group);
+            }
+        }
+    }
+
+    /// Drops every index for a rebuild once a jump is settled, because its deadlines were converted
+    /// from the stored ones by the old time.
+    fn follow_clock_jump(&self) {
+        if self.0.groups.clock().confirmed_ms().is_ok() {
+            let mut index = self.index();
+            for shard in index.led() {
+                index.forget(shard);
             }
         }
     }

@@ -27,7 +27,10 @@ async fn start(nodes: usize) -> Result<Cluster> {
     let builder = builder.settings(|s| (s.clocks, s.shards) = (true, 1));
     let cluster = builder.start().await?;
     let retry = format!("retry: {{ delays: [1s], lifetime: {LIFETIME_DAYS}d }}");
-    let policy = format!("kind: Destination\nname: remote.example\n{retry}\n");
+    let policy = format!(
+        "kind: Destination\nname: remote.example\n{retry}\n---\n\
+         kind: Destination\nname: later.example\nretry: {{ delays: [4h] }}\n"
+    );
     cluster.apply_policy(&policy).await?;
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
@@ -39,7 +42,11 @@ async fn start(nodes: usize) -> Result<Cluster> {
 }
 
 async fn send(cluster: &Cluster, local_part: &str) -> Result<Sent> {
-    let (token, to) = (load::token(), [format!("{local_part}@remote.example")]);
+    send_to(cluster, format!("{local_part}@remote.example")).await
+}
+
+async fn send_to(cluster: &Cluster, recipient: String) -> Result<Sent> {
+    let (token, to) = (load::token(), [recipient]);
     let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let content = format!("X-Ledger: {token}\r\n\r\ntext\r\n");
@@ -49,6 +56,24 @@ async fn send(cluster: &Cluster, local_part: &str) -> Result<Sent> {
     let text = reply.to_string();
     let id = text.split_whitespace().last().context("no id")?.to_owned();
     Ok(Sent { token, id })
+}
+
+/// Queues a message whose first attempt has failed, and whose second is hours away.
+async fn back_off_for_hours(cluster: &Cluster) -> Result<Sent> {
+    cluster.sink.script().add(Rule {
+        stage: Stage::Rcpt,
+        containing: "@later.example".to_owned(),
+        act: Action::Reply("450 4.2.0 come back later".to_owned()),
+        times: Some(1),
+    });
+    let sent = send_to(cluster, "bob@later.example".to_owned()).await?;
+    wait::until("the first attempt", TIMEOUT, || async {
+        let shown = cluster.admin_json(&["queue", "show", &sent.id]).await?;
+        ensure!(shown.to_string().contains("come back later"), "{shown}");
+        Ok(())
+    })
+    .await?;
+    Ok(sent)
 }
 
 fn set_clocks(cluster: &Cluster, days_ahead: i64) -> Result<()> {
@@ -140,6 +165,7 @@ async fn a_clock_that_jumps_ahead_and_back_expires_nothing() -> Result<()> {
 async fn mail_outlasts_a_downtime_of_thirty_days() -> Result<()> {
     let mut cluster = start(3).await?;
     let before = send(&cluster, "slow-deferred").await?;
+    let backed_off = back_off_for_hours(&cluster).await?;
 
     restart(&mut cluster, 30).await?;
     until_unconfirmed(&cluster, true).await?;
@@ -153,6 +179,7 @@ async fn mail_outlasts_a_downtime_of_thirty_days() -> Result<()> {
     let same_clock = clocks::environment(&cluster.layout.clock(&first));
     tools::run(cluster.layout.admin().envs(same_clock).args(CONFIRM))?;
     until_unconfirmed(&cluster, false).await?;
+    arrived(&cluster, &backed_off.token).await?;
     let audit = cluster.admin_json(&["audit"]).await?.to_string();
     ensure!(audit.contains("clock.confirm"), "{audit}");
     let after = send(&cluster, "deferred").await?;
