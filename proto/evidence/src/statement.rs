@@ -6,6 +6,8 @@ use std::fmt::Write;
 /// Approximate limit in bytes on the listed attempts of all recipients, so that the statement fits
 /// in one gRPC response.
 const MAX_ATTEMPTS_BYTES: usize = 2 << 20;
+/// How far the relay's and the queue's time of a message may differ without a caveat, in milliseconds.
+const MAX_CLOCK_DIFFERENCE_MS: u64 = 3_600_000;
 
 /// Writes a delivery statement as "name: value" lines. Each `to` line begins the section of one
 /// recipient. `field` is the value of the message's trace field, or empty.
@@ -45,6 +47,7 @@ pub fn delivery(
     for jump in jumps {
         s.clock(m, jump);
     }
+    s.clock_difference(entry.accepted_at_ms, m.enqueued_at_ms);
     s.checks(&entry);
     let room = MAX_ATTEMPTS_BYTES / meant.len().max(1);
     for (n, recipient) in meant {
@@ -103,6 +106,18 @@ impl Statement {
             let (from, to) = (date(jump.noticed_ms), date(jump.to_ms));
             let text = format!(
                 "was behind from {from}: an attempt dated since then may have been as late as {to}"
+            );
+            self.line("clock", &text);
+        }
+    }
+
+    /// Writes a caveat if the queue's clock contradicts the time of acceptance, which is the relay's.
+    fn clock_difference(&mut self, accepted_ms: u64, enqueued_ms: u64) {
+        let are_known = accepted_ms > 0 && enqueued_ms > 0;
+        if are_known && accepted_ms.abs_diff(enqueued_ms) > MAX_CLOCK_DIFFERENCE_MS {
+            let at = date(enqueued_ms);
+            let text = format!(
+                "may have been wrong at acceptance: by the queue's clock, that was at {at}"
             );
             self.line("clock", &text);
         }
@@ -383,6 +398,25 @@ mod tests {
         );
         let one = delivery("", "", "", "7@b.example", &m, &[]);
         assert_eq!(one.matches("attempt-at").count(), 64);
+    }
+
+    #[test]
+    fn a_time_of_acceptance_that_the_queue_contradicts_is_stated_with_a_caveat() {
+        for (accepted_at_ms, expected) in
+            [(0, false), (7_100_000, false), (1, true), (1 << 40, true)]
+        {
+            let m = v1::MessageHistory {
+                entry: Some(v1::EntryRecord {
+                    accepted_at_ms,
+                    ..Default::default()
+                }),
+                enqueued_at_ms: 7_200_000,
+                ..Default::default()
+            };
+            let text = delivery("", "", "", "", &m, &[]);
+            let caveat = "by the queue's clock, that was at 1970-01-01T02:00:00Z\n";
+            assert_eq!(text.contains(caveat), expected, "{text}");
+        }
     }
 
     #[test]

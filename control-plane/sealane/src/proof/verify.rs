@@ -266,6 +266,7 @@ fn describe(report: &Report, args: &VerifyArgs) -> String {
         lines.extend(optional(&statement.message, name).map(|value| line(name, value)));
     }
     lines.extend(optional(&statement.message, "accepted").map(|at| line("submitted", at)));
+    lines.extend(optional(&statement.message, "clock").map(|caveat| line("clock", caveat)));
     for a in statement.attachments() {
         lines.push(line("attachment", &format!("{} {}", a.sha256, a.name)));
     }
