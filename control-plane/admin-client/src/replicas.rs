@@ -87,7 +87,7 @@ impl OutOfSync {
         } else if self.states.contains(&State::Silent) {
             (
                 "it does not answer heartbeats",
-                "check its disk for hanging syncs, then its load and network",
+                "unless it is just starting, check its disk for hanging syncs, then its load and network",
             )
         } else if self.states.contains(&State::Snapshot) {
             (

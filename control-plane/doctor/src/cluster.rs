@@ -5,7 +5,7 @@ use super::{
 };
 use sealane_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability};
 use sealane_admin_client::{
-    nodes::{describe, list as list_nodes},
+    nodes::{describe, list as list_nodes, list_of_each},
     policy::{current_within, expiring},
     status::{ClusterView, gather, group_name},
 };
@@ -60,7 +60,9 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     let members = nodes.as_deref().unwrap_or_default();
     let mut all = evaluate(&view, members, &reports, now_ms());
     all.extend(zones);
-    all.extend(nodes.as_deref().map(relays));
+    if nodes.is_some() {
+        all.push(Box::pin(check_relays(cluster, members)).await);
+    }
     let is_unreachable =
         |n: &&v1::NodeInfo| matches!(reports.of(n), Some(Reachability::Unreachable { .. }));
     let unreachable: Vec<_> = members.iter().filter(is_unreachable).collect();
@@ -83,6 +85,18 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         policy,
         held_mail_gaps,
     }
+}
+
+/// Counts the relays among `nodes`. If there is none, it asks the other nodes too, because relays
+/// take a moment to reconnect to one that has just started.
+async fn check_relays(cluster: &Cluster, nodes: &[v1::NodeInfo]) -> Finding {
+    let has_relay = |nodes: &[v1::NodeInfo]| nodes.iter().any(|n| n.kind() == Kind::Relay);
+    if has_relay(nodes) {
+        return relays(nodes);
+    }
+    let lists = list_of_each(cluster).await;
+    let with_relays = lists.iter().find(|list| has_relay(&list.nodes));
+    relays(with_relays.map_or(nodes, |list| &list.nodes))
 }
 
 fn relays(nodes: &[v1::NodeInfo]) -> Finding {

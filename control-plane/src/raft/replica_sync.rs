@@ -20,7 +20,7 @@ const MAX_DELAY: Duration = Duration::from_secs(5);
 pub(super) struct Observations {
     /// The last log index that every member should have by now.
     pub(super) due: u64,
-    /// Whether the leader was elected so recently that a healthy member may not have answered yet.
+    /// Whether the leader was elected so recently that it may not know how far a healthy member is.
     pub(super) is_new: bool,
     /// The members that answer, including the leader.
     pub(super) answering: BTreeSet<u64>,
@@ -51,12 +51,9 @@ impl Observations {
         } else {
             due.max(view.purged)
         };
-        let has_answered = self.answering.contains(node) && view.matched.contains_key(node);
-        if view.voters.iter().eq([node]) {
+        let state = if view.voters.iter().eq([node]) {
             // A sole voter has every committed entry, however slow its disk is.
             State::InSync
-        } else if self.is_new && !has_answered {
-            State::Pending
         } else if !self.answering.contains(node) {
             State::Silent
         } else if self.spared.contains(node) {
@@ -67,6 +64,10 @@ impl Observations {
             State::Snapshot
         } else {
             State::Lagging
+        };
+        match state {
+            State::Silent | State::Lagging if self.is_new => State::Pending,
+            state => state,
         }
     }
 }
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_does_not_blame_a_member_before_its_first_answers() {
+    fn a_new_leader_calls_no_member_silent_or_lagging() {
         let view = GroupView {
             voters: (1..=4).collect(),
             matched: [(1, 100), (2, 10)].into(),
@@ -189,13 +190,11 @@ mod tests {
             answering: [1, 2, 3].into(),
             ..Observations::default()
         };
-        let expected = [
-            State::InSync,
-            State::Lagging,
-            State::Pending,
-            State::Pending,
-        ];
-        assert_eq!([1, 2, 3, 4].map(|n| observed.state(&n, &view)), expected);
+        assert_eq!(observed.state(&1, &view), State::InSync);
+        assert_eq!(
+            [2, 3, 4].map(|n| observed.state(&n, &view)),
+            [State::Pending; 3]
+        );
     }
 
     #[test]
