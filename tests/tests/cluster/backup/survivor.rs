@@ -164,7 +164,7 @@ async fn a_lone_survivor_continues_the_cluster_although_both_old_nodes_return() 
     // They stop for good when they meet the survivor, and their machines join as new nodes.
     cluster.links.as_ref().context("links")?.heal();
     for name in LOST {
-        logs(&cluster, name, 0, "no member of the cluster any more").await?;
+        logs(&cluster, name, 0, "was continued without this node").await?;
         cluster.terminate(name, TIMEOUT).await?;
         fails(&cluster, name, &[], "SUPERSEDED")?;
         fs::remove_dir_all(cluster.layout.data(name))?;
