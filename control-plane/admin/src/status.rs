@@ -243,15 +243,15 @@ mod tests {
     use sealane_wire::v1::replica_status::State;
     use std::future::ready;
 
-    /// A node of a group of three, whose new leader gets a quorum and hears from node 3 at these times.
-    fn electing(id: u64, quorum_at: Instant, heard_at: Instant) -> NodeChannel {
+    /// A node of a group of three, whose new leader gets a quorum and a reply from node 3 at these times.
+    fn electing(id: u64, quorum_at: Instant, reply_at: Instant) -> NodeChannel {
         NodeChannel::from_fn(move |_| {
             let mut status = status(id, &[(0, 1, 2)]);
             let (group, now) = (&mut status.groups[0], Instant::now());
             (group.voters, group.quorum) = (vec![1, 2, 3], now >= quorum_at);
             group
                 .replicas
-                .extend((now < heard_at).then(|| v1::ReplicaStatus {
+                .extend((now < reply_at).then(|| v1::ReplicaStatus {
                     node_id: 3,
                     state: State::Pending.into(),
                     lag: None,
@@ -262,7 +262,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_report_waits_for_an_election_but_not_for_nodes_that_are_down() {
-        for (running, quorum, heard, waited) in [
+        for (running, quorum, reply, waited) in [
             (3, 0, 0, 0),
             (3, 1, 2, 2),
             (2, 1, 2, 1),
@@ -271,7 +271,7 @@ mod tests {
         ] {
             let start = Instant::now();
             let at = |second| start + Duration::from_secs(second);
-            let nodes = cluster((1..=running).map(|id| electing(id, at(quorum), at(heard))));
+            let nodes = cluster((1..=running).map(|id| electing(id, at(quorum), at(reply))));
             nodes.settled_survey(NODE_TIMEOUT).await;
             assert_eq!(start.elapsed().as_secs(), waited, "{running} nodes");
         }
