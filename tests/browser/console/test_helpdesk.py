@@ -56,8 +56,11 @@ def test_it_releases_its_own_mail_but_not_that_of_an_edited_form(cluster, consol
     own = f"{console.url}/messages/{ids['held-for-shop']}"
     helpdesk.open(own)
     assert not helpdesk.control("Bounce")
+    # A live update would replace the edited form with the original one.
+    helpdesk.control("Pause").click()
     helpdesk.driver.execute_script("document.querySelector('[name=id]').value = arguments[0]", ids["held"])
     helpdesk.press("Release")
+    assert "1 message not changed" in helpdesk.text("body")
     assert cluster.messages(ids["held"])[0]["state"] == "held"
 
     helpdesk.open(own)
