@@ -20,7 +20,7 @@ impl Section {
     }
 
     /// Returns the values of all lines with this name.
-    pub(crate) fn all(&self, name: &str) -> Vec<&str> {
+    pub fn all(&self, name: &str) -> Vec<&str> {
         let found = self.lines().filter(|(n, _)| *n == name);
         found.map(|(_, value)| value).collect()
     }

@@ -201,6 +201,7 @@ fn to_json(report: &Report, args: &VerifyArgs) -> Value {
         "id": statement.message.get("id"),
         "from": from,
         "subject": optional(&statement.message, "subject"),
+        "clock": statement.message.all("clock"),
         "attachments": attachments.collect::<Vec<_>>(),
         "attachmentsComplete": statement.message.get("attachments") == "complete",
         "recipients": recipients,
@@ -266,7 +267,9 @@ fn describe(report: &Report, args: &VerifyArgs) -> String {
         lines.extend(optional(&statement.message, name).map(|value| line(name, value)));
     }
     lines.extend(optional(&statement.message, "accepted").map(|at| line("submitted", at)));
-    lines.extend(optional(&statement.message, "clock").map(|caveat| line("clock", caveat)));
+    for caveat in statement.message.all("clock") {
+        lines.push(line("clock", caveat));
+    }
     for a in statement.attachments() {
         lines.push(line("attachment", &format!("{} {}", a.sha256, a.name)));
     }

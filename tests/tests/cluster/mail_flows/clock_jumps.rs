@@ -131,6 +131,18 @@ async fn outlast(cluster: &Cluster, queued: &[Sent], days_ahead: i64) -> Result<
     Ok(())
 }
 
+/// Returns the caveats about the clock that `proof verify` prints for the proof of a message.
+fn clock_caveats(cluster: &Cluster, id: &str) -> Result<Vec<String>> {
+    let page = cluster.layout.root.join("proof.html");
+    let write = ["message", "proof", id, "--to"];
+    tools::run(cluster.layout.admin().args(write).arg(&page))?;
+    let verify = ["proof", "verify", "--output=table"];
+    let verified = tools::run(cluster.layout.admin().args(verify).arg(&page))?;
+    let printed = String::from_utf8(verified.stdout)?;
+    let caveats = printed.lines().filter(|line| line.starts_with("clock "));
+    Ok(caveats.map(str::to_owned).collect())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_that_jumps_ahead_and_back_expires_nothing() -> Result<()> {
     let mut cluster = start(1).await?;
@@ -199,5 +211,9 @@ async fn mail_outlasts_a_downtime_of_thirty_days() -> Result<()> {
     });
     outlast(&cluster, &[before, during, after], 60).await?;
     cluster.admin_json(&evidence).await?;
+    let caveats = clock_caveats(&cluster, &delivered.id)?;
+    for expected in ["was behind from", "may have been wrong at acceptance"] {
+        ensure!(caveats.iter().any(|c| c.contains(expected)), "{caveats:?}");
+    }
     cluster.pass()
 }
