@@ -2,7 +2,7 @@
 use super::caller::actor;
 use crate::members::{clock_jumps, proposer::Proposer};
 use sealane_evidence::statement::date;
-use sealane_runtime::clock::agree;
+use sealane_types::clock::agree;
 use sealane_wire::v1::{self, clock_server::Clock};
 use tonic::{Request, Response, Status};
 

@@ -1,13 +1,12 @@
 //! The delivery statement: a human-readable history of a message, which the control plane signs.
 use crate::{hex, plain, record};
 use sealane_records::v1::{self, recipient_record::State};
+use sealane_types::clock;
 use std::fmt::Write;
 
 /// Approximate limit in bytes on the listed attempts of all recipients, so that the statement fits
 /// in one gRPC response.
 const MAX_ATTEMPTS_BYTES: usize = 2 << 20;
-/// How far the relay's and the queue's time of a message may differ without a caveat, in milliseconds.
-const MAX_CLOCK_DIFFERENCE_MS: u64 = 3_600_000;
 
 /// Writes a delivery statement as "name: value" lines. Each `to` line begins the section of one
 /// recipient. `field` is the value of the message's trace field, or empty.
@@ -114,7 +113,7 @@ impl Statement {
     /// Writes a caveat if the queue's clock contradicts the time of acceptance, which is the relay's.
     fn clock_difference(&mut self, accepted_ms: u64, enqueued_ms: u64) {
         let are_known = accepted_ms > 0 && enqueued_ms > 0;
-        if are_known && accepted_ms.abs_diff(enqueued_ms) > MAX_CLOCK_DIFFERENCE_MS {
+        if are_known && !clock::agree(accepted_ms, enqueued_ms) {
             let at = date(enqueued_ms);
             let text = format!(
                 "may have been wrong at acceptance: by the queue's clock, that was at {at}"

@@ -13,7 +13,6 @@ mod gaps;
 mod jump_guard;
 
 pub use gaps::Gaps;
-pub use jump_guard::agree;
 
 use crate::world;
 use jump_guard::JumpGuard;

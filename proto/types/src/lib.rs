@@ -8,6 +8,7 @@ mod access_scope;
 mod address;
 mod base_url;
 mod bounce;
+pub mod clock;
 mod ids;
 mod incarnation;
 mod message_id_field;

@@ -11,16 +11,10 @@
 //! entry, expires nothing, and leaves nothing to repair if it turns out to be wrong.
 use super::{Gaps, Now, TOLERANCE_MS};
 use sealane_records::v1::{ClockJump, ClockState};
+use sealane_types::clock::{MAX_STEP_MS, agree};
 
-/// The largest step of a running clock that is followed at once, in milliseconds.
-const MAX_STEP_MS: u64 = 3_600_000;
 /// The longest downtime that is believed at once, in milliseconds.
 const MAX_DOWNTIME_MS: u64 = 24 * 3_600_000;
-
-/// Whether two clocks differ by less than a jump.
-pub fn agree(a_ms: u64, b_ms: u64) -> bool {
-    a_ms.abs_diff(b_ms) <= MAX_STEP_MS
-}
 
 #[derive(Debug, Clone, Copy)]
 struct Doubt {
