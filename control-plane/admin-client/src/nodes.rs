@@ -1,23 +1,6 @@
-//! The list of control-plane and relay nodes.
+//! The description of a node that cannot be reached.
 use crate::text::{age, date};
-use sealane_admin::{CallError, Cluster, NODE_TIMEOUT, NodeChannel};
-use sealane_wire::v1::{self, admin_client::AdminClient};
-
-/// Returns the nodes as the first node that answers knows them. [`Cluster::list_nodes`] adds what
-/// only the other nodes know.
-pub async fn list(cluster: &Cluster) -> Result<v1::ListNodesReply, CallError> {
-    cluster.ask_first(ask).await
-}
-
-/// Returns the nodes as each node that answers knows them.
-pub async fn list_of_each(cluster: &Cluster) -> Vec<v1::ListNodesReply> {
-    cluster.ask_all(NODE_TIMEOUT, ask).await.replies
-}
-
-async fn ask(channel: NodeChannel) -> Result<tonic::Response<v1::ListNodesReply>, tonic::Status> {
-    let mut client = AdminClient::new(channel);
-    client.list_nodes(v1::ListNodesRequest {}).await
-}
+use sealane_wire::v1;
 
 /// Describes an unreachable node in a sentence.
 pub fn describe(node: &v1::NodeInfo, since_ms: Option<u64>, now_ms: u64) -> String {

@@ -8,10 +8,21 @@ use tonic::{Response, Status};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
+    /// Returns the nodes as the first node that answers knows them. [`Self::list_nodes`] adds what
+    /// only the other nodes know.
+    pub async fn first_node_list(&self) -> Result<v1::ListNodesReply, CallError> {
+        self.ask_first(ask).await
+    }
+
+    /// Returns the nodes as each node that answers knows them.
+    pub async fn all_node_lists(&self) -> Vec<v1::ListNodesReply> {
+        self.ask_all(RESPONSE_TIMEOUT, ask).await.replies
+    }
+
     /// Fills in the relays' policy revisions by querying all nodes, because each relay reports its
     /// revision to only one node.
     pub async fn with_revisions(&self, mut list: v1::ListNodesReply) -> v1::ListNodesReply {
-        let replies = self.ask_all(RESPONSE_TIMEOUT, ask).await.replies;
+        let replies = self.all_node_lists().await;
         let mut known: BTreeMap<String, u64> = BTreeMap::new();
         for node in replies.into_iter().flat_map(|reply| reply.nodes) {
             let revision = known.entry(node.name).or_default();
@@ -26,7 +37,7 @@ impl Cluster {
 
     /// Lists all nodes, with the relays' policy revisions and the members that are unreachable.
     pub async fn list_nodes(&self) -> Result<v1::NodeOverview, CallError> {
-        let list = self.ask_first(ask).await?;
+        let list = self.first_node_list().await?;
         let (list, reports) = tokio::join!(self.with_revisions(list), self.peer_reports());
         let unreachable = list
             .nodes

@@ -5,7 +5,7 @@ use super::{
 };
 use sealane_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability};
 use sealane_admin_client::{
-    nodes::{describe, list as list_nodes, list_of_each},
+    nodes::describe,
     policy::{current_within, expiring},
     status::{ClusterView, gather, group_name},
 };
@@ -47,7 +47,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     };
     // Ask concurrently, because a node that hangs costs each of these a timeout.
     let (nodes, reports, (held, held_mail_gaps), routes, timestamps, jump, policy) = tokio::join!(
-        Box::pin(list_nodes(cluster)),
+        Box::pin(cluster.first_node_list()),
         Box::pin(cluster.peer_reports()),
         Box::pin(held::check(cluster)),
         Box::pin(routes::check(cluster, &view.groups)),
@@ -94,7 +94,7 @@ async fn check_relays(cluster: &Cluster, nodes: &[v1::NodeInfo]) -> Finding {
     if has_relay(nodes) {
         return relays(nodes);
     }
-    let lists = list_of_each(cluster).await;
+    let lists = cluster.all_node_lists().await;
     let with_relays = lists.iter().find(|list| has_relay(&list.nodes));
     relays(with_relays.map_or(nodes, |list| &list.nodes))
 }

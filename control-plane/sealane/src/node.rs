@@ -8,11 +8,7 @@ use crate::{
     states::NodeState,
 };
 use sealane_admin::{PeerReports, Reachability};
-use sealane_admin_client::{
-    nodes::{self, describe},
-    replicas::obstacles,
-    status::gather,
-};
+use sealane_admin_client::{nodes::describe, replicas::obstacles, status::gather};
 use sealane_wire::v1::{self, admin_client::AdminClient, change_node_request::Action};
 use serde_json::{Value, json};
 use std::{convert::Infallible, io::IsTerminal, time::Duration};
@@ -35,7 +31,7 @@ fn zone(n: &v1::NodeInfo) -> Option<&str> {
 
 pub(crate) async fn fetch_nodes(connection: &Connection) -> anyhow::Result<v1::ListNodesReply> {
     let entries = connection.entries()?;
-    nodes::list(&entries).await.map_err(call_error)
+    entries.first_node_list().await.map_err(call_error)
 }
 
 /// Asks all nodes about their peers. There are no reports if no node answers.
