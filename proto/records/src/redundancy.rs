@@ -45,7 +45,7 @@ impl GroupStatus {
         voters.filter(|node| self.out_of_sync(*node).is_some())
     }
 
-    /// Returns the voters for whose first answers a new leader is still waiting.
+    /// Returns the voters of which a new leader does not know yet whether they are in sync.
     pub fn pending_voters(&self) -> impl Iterator<Item = u64> {
         let pending = self.replicas.iter().filter(|r| r.state() == State::Pending);
         pending
