@@ -202,6 +202,28 @@ fn pure_crates_link_no_network_and_no_database() {
     assert!(impure_paths(&["sealane-wire"]).contains(&"sealane-wire > tonic".to_owned()));
 }
 
+/// The comment on `profile.dev.package` in Cargo.toml gives the reason.
+#[test]
+fn nodes_link_no_unoptimised_crate() {
+    let manifest = std::fs::read_to_string(super::root().join("Cargo.toml")).unwrap();
+    let manifest: serde_json::Value = basic_toml::from_str(&manifest).unwrap();
+    let overrides = manifest["profile"]["dev"]["package"].as_object().unwrap();
+    let unoptimised = overrides.iter().filter(|(_, o)| o["opt-level"] == 0);
+    let unoptimised: BTreeSet<&str> = unoptimised.map(|(name, _)| name.as_str()).collect();
+    assert!(unoptimised.contains("sealane"), "{unoptimised:?}");
+
+    let tree = cargo(&[
+        "tree",
+        "--edges=normal,no-proc-macro",
+        "--prefix=none",
+        "--package=control-plane",
+        "--package=relay-node",
+    ]);
+    let linked = tree.lines().filter_map(|line| line.split(' ').next());
+    let found: BTreeSet<&str> = linked.filter(|name| unoptimised.contains(name)).collect();
+    assert!(found.is_empty(), "the nodes link {found:?}");
+}
+
 #[test]
 fn only_tests_import_programs() {
     for program in PROGRAMS {

@@ -84,7 +84,7 @@ fn no_profile_has_debug_assertions_but_dev() {
     let text = fs::read_to_string(root().join("Cargo.toml")).unwrap();
     let manifest: Root = basic_toml::from_str(&text).unwrap();
     assert!(manifest.profile.contains_key("release"));
-    for (name, profile) in &manifest.profile {
+    for (name, profile) in manifest.profile.iter().filter(|(name, _)| *name != "dev") {
         assert!(!profile.to_string().contains("debug-assertions"), "{name}");
     }
     let settings = fs::read_to_string(root().join(".cargo/config.toml")).unwrap();
