@@ -8,8 +8,9 @@ use tokio::time::sleep;
 
 use crate::awake;
 
-/// The polling interval.
-const POLL: Duration = Duration::from_millis(50);
+/// The limits of the pause between two probes.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_millis(400);
 
 /// Polls `probe` until it succeeds. After `limit`, fails with `what` and the probe's last error.
 /// Time in which this process was suspended does not count.
@@ -20,12 +21,14 @@ where
 {
     let began = Instant::now();
     loop {
+        let probed = Instant::now();
         match probe().await {
             Ok(value) => return Ok(value),
             Err(error) if awake::since(began) >= limit => {
                 bail!("{what}: not within {} s: {error:#}", limit.as_secs());
             }
-            Err(_) => sleep(POLL).await,
+            // A probe that starts `sealane` would otherwise take half a core from the cluster.
+            Err(_) => sleep((probed.elapsed() * 4).clamp(MIN_PAUSE, MAX_PAUSE)).await,
         }
     }
 }
