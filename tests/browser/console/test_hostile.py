@@ -11,6 +11,8 @@ from harness import hostile, wait
 from selenium.common.exceptions import UnexpectedAlertPresentException
 
 ADD_TO_PAGE = "document.querySelector('main').innerHTML += arguments[0]"
+# A second alert could interrupt the next test.
+ALERT_ONCE = "const show = window.alert; window.alert = (text) => { window.alert = () => {}; show(text); };"
 
 
 @pytest.fixture
@@ -28,10 +30,19 @@ def assert_is_text(browser, *fields):
 
 def test_these_tests_would_notice_a_script(console, unprotected):
     unprotected.open(f"{console.url}/domains")
-    with pytest.raises(UnexpectedAlertPresentException):
-        unprotected.driver.execute_script(ADD_TO_PAGE, hostile.script("control"))
-        wait.until("the script to run", lambda: not unprotected.injected_markup())
-    assert unprotected.injected_markup()
+    alerts = []
+
+    def unless_alert(command, *arguments):
+        try:
+            return command(*arguments)
+        except UnexpectedAlertPresentException as error:
+            alerts.append(error.alert_text)
+            return None
+
+    # The alert may interrupt any command, and more than one.
+    unless_alert(unprotected.driver.execute_script, ALERT_ONCE + ADD_TO_PAGE, hostile.script("control"))
+    wait.until("the alert and its markup", lambda: unless_alert(unprotected.injected_markup) and alerts)
+    assert alerts[0] == "/control/"
 
 
 def test_the_content_security_policy_blocks_a_script_that_is_not_escaped(console, admin):
