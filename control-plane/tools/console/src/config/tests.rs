@@ -4,7 +4,7 @@ use sealane_runtime::config;
 
 /// Returns the example in the manual, with the files of `pki`.
 fn example(pki: &Pki) -> String {
-    let manual = include_str!("../../../../docs/console.md");
+    let manual = include_str!("../../../../../docs/console.md");
     let (_, rest) = manual.split_once("```yaml\n").unwrap();
     let (example, _) = rest.split_once("```").unwrap();
     example.replace("/etc/sealane/console", pki.folder())

@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_a_row_for_each_result_in_the_words_of_the_command() {
-        let manual = include_str!("../../../docs/content.md");
+        let manual = include_str!("../../../../docs/content.md");
         for result in [
             Signed::None,
             Signed::Pass,
