@@ -1,12 +1,15 @@
 //! A parsed, shared copy of the replicated policy, for this node's services and dispatcher.
 pub(crate) mod expiry;
+mod relay_version;
 mod watchers;
+
+pub(crate) use relay_version::NeededVersion;
 
 use bytes::Bytes;
 use prost::Message;
-use sealane_policy::PolicySnapshot;
+use sealane_policy::{PolicySnapshot, RevokedApiKeys};
 use sealane_runtime::blocking;
-use sealane_state::queries;
+use sealane_state::{queries, revoked_api_keys};
 use sealane_store::GroupStore;
 use sealane_wire::v1;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,6 +21,9 @@ use watchers::Watchers;
 #[derive(Clone)]
 pub(crate) struct PolicyRevision {
     pub(crate) parsed: Arc<PolicySnapshot>,
+    pub(crate) revoked_api_keys: Arc<RevokedApiKeys>,
+    /// What a relay must understand in order to act on this revision.
+    pub(crate) needed: Arc<NeededVersion>,
     /// The "Kind/name" key and the encoding of each document, sorted by key. Decoded documents would
     /// take several times the memory.
     stored: Arc<Vec<(Bytes, Bytes)>>,
@@ -142,6 +148,11 @@ impl PolicyView {
         Ok(Some((documents, remove)))
     }
 
+    /// Returns the Submitter documents in the history; see [`queries::replaced_submitters`].
+    pub(crate) fn replaced_submitters(&self) -> anyhow::Result<Vec<(u64, v1::SubmitterDocument)>> {
+        Ok(queries::replaced_submitters(&self.store.reader())?)
+    }
+
     /// Returns up to `limit` changes before revision `before`, newest first, and the oldest
     /// revision that can still be restored.
     pub(crate) fn changes(
@@ -168,8 +179,11 @@ fn read(store: &GroupStore) -> anyhow::Result<PolicyRevision> {
     });
     let parsed = PolicySnapshot::new(revision, documents)?;
     decoded?;
+    let revoked = revoked_api_keys::stored(&store.reader())?;
     Ok(PolicyRevision {
         parsed: Arc::new(parsed),
+        revoked_api_keys: Arc::new(RevokedApiKeys::new(revoked)),
+        needed: Arc::new(NeededVersion::of(stored.iter().cloned())),
         stored: Arc::new(stored),
     })
 }

@@ -205,6 +205,7 @@ async fn apply_differences(
             expected_revision: live.revision,
             dry_run: change.only_secrets,
             remove: change.remove,
+            ..Default::default()
         };
         revision = apply(context, cluster, control, inputs, request).await?;
     }

@@ -41,6 +41,7 @@ pub use keys::{
 pub use rows::Row;
 pub use sealane_state::Table;
 pub use sealane_state::acme::KEY as ACME_KEY;
+pub use sealane_state::revoked_api_keys::KEY as REVOKED_API_KEYS_KEY;
 pub use sealane_state::suppressions::FIRST_ENTRY_KEY as FIRST_SUPPRESSION_KEY;
 pub use writer::{RewindPoint, Writer};
 

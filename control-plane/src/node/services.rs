@@ -133,6 +133,7 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
     });
     let applying = PolicyServer::new(PolicyRpc {
         view: policy.clone(),
+        dispatch: mail.dispatch.clone(),
         proposer: proposer.clone(),
     });
     let raft = RaftTransport::server(

@@ -54,6 +54,8 @@ pub(crate) struct DeliverStreams {
 struct Session {
     streams: Arc<DeliverStreams>,
     relay: String,
+    /// The relay's cluster version.
+    version: u32,
     number: u64,
     events: Events,
     /// Whether the relay is registered with the dispatcher, which happens at its first credit. A
@@ -85,6 +87,7 @@ impl DeliverStreams {
     pub(crate) fn serve(
         self: Arc<Self>,
         relay: String,
+        version: u32,
         frames: Streaming<v1::DeliverRequest>,
     ) -> mpsc::Receiver<Result<v1::DeliverEvent, Status>> {
         let (events, rx) = mpsc::channel(EVENTS);
@@ -97,6 +100,7 @@ impl DeliverStreams {
                 number: self.sessions.fetch_add(1, Ordering::Relaxed),
                 streams: self,
                 relay,
+                version,
                 events,
                 joined: false,
                 reports: Arc::new(Semaphore::new(MAX_PENDING_RESULTS)),
@@ -256,7 +260,7 @@ impl Session {
             }
             Frame::Credit(c) => {
                 if !std::mem::replace(&mut self.joined, true) {
-                    dispatch.joined(&self.relay, self.number, self.events.clone());
+                    dispatch.joined(&self.relay, self.number, self.version, self.events.clone());
                 }
                 dispatch.clock_sample(&self.relay, self.number, sent_ms);
                 dispatch.credit(&self.relay, self.number, c.leases);

@@ -212,7 +212,8 @@ impl Dispatch {
 
     // ---- from delivery streams
 
-    pub(crate) fn joined(&self, name: &str, session: u64, events: Events) {
+    pub(crate) fn joined(&self, name: &str, session: u64, version: u32, events: Events) {
+        self.learn_version(name, session, version);
         let relay = Relay {
             session,
             events,

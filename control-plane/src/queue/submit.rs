@@ -107,10 +107,11 @@ impl SubmitStreams {
         }
     }
 
-    /// Serves one stream until the relay ends it.
+    /// Serves one stream until the relay, which has the cluster version `version`, ends it.
     pub(crate) fn serve(
         self: Arc<Self>,
         relay: String,
+        version: u32,
         mut frames: Streaming<v1::SubmitRequest>,
     ) -> mpsc::Receiver<Result<v1::SubmitReply, Status>> {
         use v1::submit_reply::Frame as Reply;
@@ -155,7 +156,7 @@ impl SubmitStreams {
                         tasks.spawn(async move {
                             let outcome = match frame {
                                 Frame::Hello(_) => return,
-                                Frame::Enqueue(e) => streams.enqueue(&relay, e).await,
+                                Frame::Enqueue(e) => streams.enqueue(&relay, version, e).await,
                                 Frame::Chunk(c) => streams.chunk(c).await,
                                 Frame::Abort(a) => streams.abort(a).await,
                                 Frame::Recall(r) => streams.recall(r).await,
@@ -179,10 +180,12 @@ impl SubmitStreams {
         self.budget.clone().acquire_many_owned(units).await.ok()
     }
 
-    async fn enqueue(&self, relay: &str, mut e: v1::Enqueue) -> v1::SubmitOutcome {
-        if let Err(why) = self.admit_key(relay, &mut e) {
+    async fn enqueue(&self, relay: &str, version: u32, mut e: v1::Enqueue) -> v1::SubmitOutcome {
+        let outdated = self.policy.current().needed.objection(version);
+        if let Some(why) = outdated.or_else(|| self.admit_key(relay, &mut e).err().map(Into::into))
+        {
             self.metrics.enqueue(Kind::Unavailable, Duration::ZERO);
-            return outcome(e.id, Kind::Unavailable, why.to_owned());
+            return outcome(e.id, Kind::Unavailable, why);
         }
         // Record the relay under its authenticated name, which the dispatcher uses to prefer it for
         // the first attempt.

@@ -168,23 +168,28 @@ impl AdminService for AdminRpc {
                     node_id: n.id,
                     address: n.address.clone(),
                     connected_since_ms: n.joined_at_ms,
-                    version: String::new(),
                     replicas: number(replicas),
                     wanted_replicas: number(wanted_replicas),
                     shard_leads: number(leads),
                     wanted_shard_leads: number(wanted_leads),
-                    policy_revision: 0,
                     zone: n.zone.clone(),
+                    ..Default::default()
                 }
             })
             .collect();
-        nodes.extend(self.dispatch.relays().into_iter().map(|r| v1::NodeInfo {
-            kind: Kind::Relay.into(),
-            policy_revision: self.policy.watchers.revision(&r.name),
-            name: r.name,
-            state: "connected".to_owned(),
-            connected_since_ms: r.since_ms,
-            ..Default::default()
+        let needed = self.policy.current().needed;
+        nodes.extend(self.dispatch.relays().into_iter().map(|r| {
+            let cluster_version = self.dispatch.relay_version(&r.name);
+            v1::NodeInfo {
+                kind: Kind::Relay.into(),
+                policy_revision: self.policy.watchers.revision(&r.name),
+                name: r.name,
+                state: "connected".to_owned(),
+                connected_since_ms: r.since_ms,
+                cluster_version,
+                outdated: needed.objection(cluster_version).unwrap_or_default(),
+                ..Default::default()
+            }
         }));
         Ok(Response::new(v1::ListNodesReply {
             nodes,

@@ -288,6 +288,7 @@ impl BackupService for BackupRpc {
             policy_revision: r.policy_revision,
             messages: r.messages,
             acme: r.acme.map(Box::new),
+            revoked_api_keys: r.revoked_api_keys,
             actor,
         });
         let committed = self.proposer.propose(GroupId::META, op).await?;

@@ -2,15 +2,20 @@
 //! rollback.
 mod history;
 mod owners;
+mod readers;
+mod relays;
+mod revoked;
 
 use super::{caller::actor, dkim_keys};
 use crate::{
     members::proposer::Proposer,
     policy_view::{PolicyRevision, PolicyView},
+    queue::dispatch::Dispatch,
 };
+use readers::{role, sets, shown};
 use sealane_policy::{
     audit_summary, check_unique_api_keys, compare, complete_srs_secrets, describe, document_key,
-    hide_passwords, hide_private_keys, keep_api_keys, keep_passwords, lists_api_keys,
+    keep_api_keys, keep_passwords, lists_api_keys,
 };
 use sealane_runtime::{
     blocking,
@@ -23,11 +28,9 @@ use sealane_wire::v1::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    pin::Pin,
     time::Duration,
 };
 use tokio::time::{Instant, timeout_at};
-use tokio_stream::{Stream, StreamExt, iter, wrappers::WatchStream};
 use tonic::{Request, Response, Status};
 
 /// How long a change that keeps stored passwords or keys is retried while others change the policy
@@ -40,57 +43,21 @@ const MAX_AUDIT_DETAIL_BYTES: usize = 4096;
 #[derive(Debug, Clone)]
 pub(crate) struct PolicyRpc {
     pub(crate) view: PolicyView,
+    pub(crate) dispatch: Dispatch,
     pub(crate) proposer: Proposer,
-}
-
-type Sets = Pin<Box<dyn Stream<Item = Result<v1::PolicySet, Status>> + Send>>;
-
-/// Returns a document as a watcher gets it, if it does. Private keys are included only for relays,
-/// and the secrets of webhooks for nobody.
-fn watched(
-    mut document: v1::Document,
-    for_relay: bool,
-    knows_webhooks: bool,
-) -> Option<v1::Document> {
-    let is_webhook = matches!(document.kind, Some(v1::document::Kind::Webhook(_)));
-    if !for_relay || is_webhook {
-        hide_private_keys(&mut document);
-    }
-    (knows_webhooks || !is_webhook).then_some(document)
-}
-
-/// Returns a stream of the current policy and each later revision.
-fn sets(view: &PolicyView, request: &v1::PolicyWatchRequest, for_relay: bool) -> Sets {
-    let sets = WatchStream::new(view.subscribe());
-    let knows_webhooks = request.webhooks;
-    let shown = move |document: v1::Document| watched(document, for_relay, knows_webhooks);
-    if request.pieces {
-        let pieces = move |r: PolicyRevision| {
-            let documents = r.documents().filter_map(shown);
-            iter(sealane_policy::pieces(r.parsed.revision(), documents).map(Ok))
-        };
-        Box::pin(futures_util::StreamExt::flat_map(sets, pieces))
-    } else {
-        let whole = move |r: PolicyRevision| v1::PolicySet {
-            revision: r.parsed.revision(),
-            documents: r.documents().filter_map(shown).collect(),
-        };
-        Box::pin(sets.map(move |r| Ok(whole(r))))
-    }
 }
 
 #[tonic::async_trait]
 impl PolicyService for PolicyRpc {
-    type WatchStream = Sets;
+    type WatchStream = readers::Sets;
 
     async fn watch(
         &self,
         request: Request<v1::PolicyWatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let caller = request.extensions().get::<WorkloadId>();
-        let for_relay = caller.is_some_and(|c| c.role == Role::Relay);
+        let reader = role(&request);
         let r = request.into_inner();
-        let stream = sets(&self.view, &r, for_relay);
+        let stream = sets(&self.view, &r, reader);
         let stream = self.view.watchers.watch(r.watcher, stream);
         // End the stream when this node is removed, since it gets no more updates. The watcher then
         // connects to another node.
@@ -105,7 +72,7 @@ impl PolicyService for PolicyRpc {
         request: Request<v1::PolicyGetRequest>,
     ) -> Result<Response<v1::PolicySet>, Status> {
         let policy = self.view.current().wire();
-        Ok(Response::new(shown(policy, may_know_passwords(&request))))
+        Ok(Response::new(shown(policy, role(&request))))
     }
 
     async fn apply(
@@ -152,9 +119,9 @@ impl PolicyService for PolicyRpc {
         &self,
         request: Request<v1::PolicyRevisionRequest>,
     ) -> Result<Response<v1::PolicySet>, Status> {
-        let may_know = may_know_passwords(&request);
+        let reader = role(&request);
         let policy = self.revision(request.into_inner().revision)?;
-        Ok(Response::new(shown(policy, may_know)))
+        Ok(Response::new(shown(policy, reader)))
     }
 
     async fn rollback(
@@ -167,23 +134,22 @@ impl PolicyService for PolicyRpc {
         let reply = self.change(self.rollback_to(&r)?, actor, &reason).await?;
         Ok(Response::new(reply))
     }
-}
 
-/// Returns whether the caller may read stored passwords, which is so for the roles that may change
-/// them.
-fn may_know_passwords<T>(request: &Request<T>) -> bool {
-    let caller = request.extensions().get::<WorkloadId>();
-    caller.is_some_and(|c| matches!(c.role, Role::Admin | Role::Operator))
-}
-
-/// Redacts a policy for callers other than relays: private keys always, and passwords unless the
-/// caller may know them.
-fn shown(mut policy: v1::PolicySet, may_know_passwords: bool) -> v1::PolicySet {
-    if !may_know_passwords {
-        hide_passwords(&mut policy.documents);
+    async fn list_revoked_api_keys(
+        &self,
+        _: Request<v1::ListRevokedApiKeysRequest>,
+    ) -> Result<Response<v1::ListRevokedApiKeysReply>, Status> {
+        let current = self.view.current();
+        let list = blocking::in_place(|| current.revoked_api_keys.list(current.documents()));
+        Ok(Response::new(list))
     }
-    policy.documents.iter_mut().for_each(hide_private_keys);
-    policy
+
+    async fn list_replaced_verifiers(
+        &self,
+        _: Request<v1::ListReplacedVerifiersRequest>,
+    ) -> Result<Response<v1::PolicySet>, Status> {
+        blocking::in_place(|| self.replaced_verifiers()).map(Response::new)
+    }
 }
 
 impl PolicyRpc {
@@ -224,11 +190,14 @@ impl PolicyRpc {
             if has_api_keys {
                 blocking::in_place(|| check_api_keys(&current, &documents, &named, &r.remove))?;
             }
-            let kept = kept || keys_kept || has_api_keys;
+            let revocation = blocking::in_place(|| revoked::revocation(&current, &r))?;
+            let kept = kept || keys_kept || has_api_keys || revocation.is_some();
             self.check_owners(&actor, &documents, &old, &r.remove)?;
+            blocking::in_place(|| self.check_relays(&documents, &old))?;
+            let warnings = blocking::in_place(|| self.warnings(&current, &documents, &old))?;
             if r.dry_run {
                 let reply = preview(&current, &v1::PolicyApplyRequest { documents, ..r });
-                return Ok(reply);
+                return Ok(v1::PolicyApplyReply { warnings, ..reply });
             }
             let changes = blocking::in_place(|| updates(&documents, &old));
             // Kept passwords and keys were copied from the revision just read, and API keys are
@@ -247,12 +216,16 @@ impl PolicyRpc {
                     note: Some(v1::PolicyNote {
                         of: revision,
                         detail: audit_summary(&changes, MAX_AUDIT_DETAIL_BYTES),
-                        reason: reason.to_owned(),
+                        reason: revoked::reason(&r).unwrap_or_else(|| reason.to_owned()),
                     }),
+                    revocation,
                 });
                 let committed = self.proposer.propose(GroupId::META, op).await?;
                 match committed.reply.result {
-                    Some(Answer::Policy(p)) => return Ok(with_changes(*p, changes, revision)),
+                    Some(Answer::Policy(p)) => {
+                        let reply = with_changes(*p, changes, revision);
+                        return Ok(v1::PolicyApplyReply { warnings, ..reply });
+                    }
                     Some(Answer::Refused(why)) if why.revision_conflict && ours => {}
                     Some(Answer::Refused(why)) => return Err(refusal(&why)),
                     _ => return Err(Status::internal("unexpected answer of the state machine")),
@@ -351,45 +324,6 @@ mod tests {
     use v1::document::Kind;
 
     #[test]
-    fn only_those_who_may_change_the_password_of_a_route_are_given_it() {
-        let policy = |password: &str| v1::PolicySet {
-            revision: 1,
-            documents: vec![v1::Document {
-                kind: Some(Kind::Destination(v1::DestinationDocument {
-                    name: "*".into(),
-                    route: Some(v1::Route {
-                        host: "provider.example".into(),
-                        login: Some(v1::RouteLogin {
-                            username: "us".into(),
-                            password: password.into(),
-                            oauth: None,
-                        }),
-                        ..Default::default()
-                    }),
-                    ..Default::default()
-                })),
-            }],
-        };
-        for (caller, given) in [
-            (Some(Role::Admin), "secret"),
-            (Some(Role::Operator), "secret"),
-            (Some(Role::Viewer), ""),
-            (None, ""),
-        ] {
-            let mut request = Request::new(());
-            if let Some(role) = caller {
-                request.extensions_mut().insert(WorkloadId {
-                    cluster: "test".into(),
-                    role,
-                    name: "ann".into(),
-                });
-            }
-            let answer = shown(policy("secret"), may_know_passwords(&request));
-            assert_eq!(answer, policy(given), "{caller:?}");
-        }
-    }
-
-    #[test]
     fn changes_are_shown_only_if_computed_against_the_replaced_revision() {
         let destination = |connections| v1::Document {
             kind: Some(Kind::Destination(v1::DestinationDocument {
@@ -414,17 +348,5 @@ mod tests {
         // Another change was committed in between.
         assert_eq!(list_changes(9, 7), 0);
         assert_eq!(list_changes(7, 7), 0, "nothing was changed");
-    }
-
-    #[test]
-    fn no_relay_gets_the_secret_of_a_webhook_and_an_older_one_not_the_document() {
-        let with_secret = |secret: &str| v1::Document {
-            kind: Some(v1::document::Kind::Webhook(v1::WebhookDocument {
-                secret: secret.to_owned(),
-                ..Default::default()
-            })),
-        };
-        assert_eq!(watched(with_secret("s"), true, true), Some(with_secret("")));
-        assert_eq!(watched(with_secret("s"), true, false), None);
     }
 }

@@ -8,6 +8,7 @@ use sealane_runtime::{blocking, grpc::batched, identity::WorkloadId};
 use sealane_wire::{
     message_id,
     v1::{self, queue_server::Queue as QueueService},
+    versions::{RELAY_VERSION_KEY, UNANNOUNCED_RELAY_VERSION},
 };
 use std::{pin::Pin, sync::Arc};
 use tokio_stream::{Stream, wrappers::ReceiverStream};
@@ -37,6 +38,13 @@ fn relay_name<T>(request: &Request<T>) -> Result<String, Status> {
     caller(request).map(|w| w.name.clone())
 }
 
+/// Returns the cluster version that a relay announces.
+fn relay_version<T>(request: &Request<T>) -> u32 {
+    let announced = request.metadata().get(RELAY_VERSION_KEY);
+    let announced = announced.and_then(|value| value.to_str().ok()?.parse().ok());
+    announced.unwrap_or(UNANNOUNCED_RELAY_VERSION)
+}
+
 #[tonic::async_trait]
 impl QueueService for QueueRpc {
     type SubmitStream = Out<v1::SubmitReply>;
@@ -47,8 +55,11 @@ impl QueueService for QueueRpc {
         &self,
         request: Request<Streaming<v1::SubmitRequest>>,
     ) -> Result<Response<Self::SubmitStream>, Status> {
-        let relay = relay_name(&request)?;
-        let replies = self.submit.clone().serve(relay, request.into_inner());
+        let (relay, version) = (relay_name(&request)?, relay_version(&request));
+        let replies = self
+            .submit
+            .clone()
+            .serve(relay, version, request.into_inner());
         Ok(Response::new(Box::pin(batched(replies))))
     }
 
@@ -56,8 +67,11 @@ impl QueueService for QueueRpc {
         &self,
         request: Request<Streaming<v1::DeliverRequest>>,
     ) -> Result<Response<Self::DeliverStream>, Status> {
-        let relay = relay_name(&request)?;
-        let events = self.deliver.clone().serve(relay, request.into_inner());
+        let (relay, version) = (relay_name(&request)?, relay_version(&request));
+        let events = self
+            .deliver
+            .clone()
+            .serve(relay, version, request.into_inner());
         Ok(Response::new(Box::pin(batched(events))))
     }
 

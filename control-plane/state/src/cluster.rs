@@ -14,6 +14,7 @@ pub mod policy_owners;
 pub mod policy_secrets;
 mod registry;
 pub mod revocations;
+pub mod revoked_api_keys;
 pub(crate) mod sts;
 pub mod suppressions;
 pub(crate) mod throttle;

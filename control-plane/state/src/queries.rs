@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 mod policy_history;
 pub(crate) use policy_history::{change_key, replaced_key};
-pub use policy_history::{policy_before, policy_changes, policy_history};
+pub use policy_history::{policy_before, policy_changes, policy_history, replaced_submitters};
 
 /// Row limit for queries that read a whole table.
 const ALL: usize = 1_000_000;

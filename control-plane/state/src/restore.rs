@@ -7,7 +7,7 @@
 //! since been delivered is not restored again.
 use crate::{
     books::{self, Flow},
-    cluster::{acme, policy},
+    cluster::{acme, policy, revoked_api_keys},
     cluster_version::reached,
     events, queries,
     queue::{
@@ -176,6 +176,9 @@ fn policy<T: WriteTables>(
     }
     if let Some(record) = o.acme {
         acme::restore(s, *record);
+    }
+    if let Some(record) = o.revoked_api_keys {
+        revoked_api_keys::store(s, &record);
     }
     let what = policy::named(s, &keys, || keys.join(" "));
     audit(s, &o.actor, "restore.policy", &what);

@@ -18,7 +18,8 @@ pub enum Table {
     /// needed (u32 BE)
     Clock = 5,
     /// empty key → `ClusterRecord`; "restore" → `RestoreRecord` (in shards too);
-    /// "policy-owners" → `PolicyOwners`; "acme" → `AcmeRecord`
+    /// "policy-owners" → `PolicyOwners`; "acme" → `AcmeRecord`; "revoked-api-keys" →
+    /// `RevokedApiKeys`
     Cluster = 6,
     /// node id (u64 BE) → `NodeRecord`
     Node = 7,

@@ -39,6 +39,7 @@ mod report;
 mod restore;
 mod retention;
 mod revocations;
+mod revoked_api_keys;
 mod steer;
 mod sts;
 mod suppressions;

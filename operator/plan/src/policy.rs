@@ -20,7 +20,10 @@ pub use redaction::{redacted_refusal, refused_document};
 use route::route;
 use sealane_crd::{PolicyDocument, RelayPolicySpec, SecretKey};
 use sealane_policy::{document_key, parse_yaml, stored_key};
-use sealane_records::v1::{self, document::Kind};
+use sealane_records::{
+    Secret, Secrets,
+    v1::{self, document::Kind},
+};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -313,22 +316,7 @@ fn without_secrets(d: &v1::Document) -> (v1::Document, bool) {
         }
         return (d, true);
     }
-    if sealane_policy::lists_api_keys(&d) || matches!(d.kind, Some(Kind::Webhook(_))) {
-        sealane_policy::hide_private_keys(&mut d);
-        return (d, true);
-    }
-    if sealane_policy::hide_key(&mut d) {
-        return (d, true);
-    }
-    if !matches!(
-        d.kind,
-        Some(Kind::Domain(_) | Kind::Destination(_) | Kind::Flow(_) | Kind::Directory(_))
-    ) {
-        return (d, false);
-    }
-    let given = d.clone();
-    sealane_policy::hide_passwords(std::slice::from_mut(&mut d));
-    let had_secret = d != given;
+    let had_secret = d.hide(Secret::UNHASHED);
     (d, had_secret)
 }
 

@@ -3,6 +3,7 @@
 //! A signature (SigV4) is an HMAC, so relays need the secret itself and no hash can take its place.
 //! It is treated like a private key: only relays are given it, and an update may omit it.
 mod index;
+mod revoked;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
@@ -10,6 +11,7 @@ mod unique;
 
 pub use index::ApiKey;
 pub(crate) use index::ApiKeyIndex;
+pub use revoked::RevokedApiKeys;
 pub(crate) use unique::UniqueApiKeys;
 pub use unique::check_unique_api_keys;
 
@@ -145,17 +147,8 @@ pub fn lists_api_keys(document: &v1::Document) -> bool {
     submitter(document).is_some_and(|submitter| !keys(submitter).is_empty())
 }
 
-/// Removes the secrets of a Submitter's keys. Other kinds stay as they are.
-pub(crate) fn hide_secrets(document: &mut v1::Document) {
-    if let Some(Kind::Submitter(submitter)) = &mut document.kind
-        && let Some(api_keys) = &mut submitter.api_keys
-    {
-        api_keys.keys.iter_mut().for_each(|key| key.secret.clear());
-    }
-}
-
 /// Gives each Submitter without the field `apiKeys` the keys of its `stored` version, so that
-/// applying a file does not revoke the keys that `sealane api-key create` has made.
+/// applying a file does not remove the keys that `sealane api-key create` has made.
 pub fn keep_api_keys(documents: &mut [v1::Document], stored: &[v1::Document]) {
     let with_keys = stored.iter().filter(|d| lists_api_keys(d));
     let stored: BTreeMap<&str, &v1::SubmitterDocument> = with_keys

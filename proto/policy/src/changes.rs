@@ -1,7 +1,7 @@
 //! Describes the differences between two policies, using the YAML field names. For a secret it
 //! shows only that it changed.
 use crate::{directory, document_key, logins, webhook, yaml::readable};
-use sealane_records::v1::{self, document::Kind};
+use sealane_records::{Secret, Secrets, v1};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -85,10 +85,12 @@ pub fn audit_summary(reply: &v1::PolicyApplyReply, max: usize) -> String {
     line
 }
 
-/// The fields of a document that have a value, by their paths.
+/// The fields of a document that have a value, by their paths, without the secrets.
 fn fields(document: &v1::Document) -> BTreeMap<String, Value> {
+    let mut public = document.clone();
+    public.hide(Secret::UNHASHED);
     let mut out = BTreeMap::new();
-    for written in readable(std::slice::from_ref(document)) {
+    for written in readable(&[public]) {
         if let Ok(Value::Object(all)) = serde_json::to_value(written) {
             for (name, value) in all {
                 if !matches!(name.as_str(), "kind" | "name") {
@@ -125,12 +127,6 @@ fn flatten(path: String, value: Value, out: &mut BTreeMap<String, Value>) {
     }
 }
 
-/// Whether a field holds a secret, judging by its name.
-fn is_secret(path: &str) -> bool {
-    let name = path.rsplit('.').next().unwrap_or(path).to_ascii_lowercase();
-    name.contains("password") || name.contains("secret") || name.ends_with("key")
-}
-
 fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange> {
     let document = document_key(new);
     let change = |field: &str, old: Option<String>, new: Option<String>| v1::PolicyFieldChange {
@@ -149,10 +145,9 @@ fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange>
         if a == b {
             continue;
         }
-        if is_secret(name) {
+        if name == "passwordVerifier" {
             // Name the field as the operator writes it, although only a verifier is stored.
-            let name = name.replace("passwordVerifier", "password");
-            out.push(change(&name, hidden(a.is_some()), hidden(b.is_some())));
+            out.push(change("password", hidden(a.is_some()), hidden(b.is_some())));
             continue;
         }
         let (old, new) = (a.map(text), b.map(text));
@@ -254,23 +249,12 @@ fn different_part(a: &str, b: &str) -> (String, String) {
     (excerpt(a), excerpt(b))
 }
 
-/// Replaces each password verifier with [`HIDDEN`]. The result is for display, not for `apply`.
-pub fn hide_verifiers(documents: &mut [v1::Document]) {
-    for document in documents {
-        if let Some(Kind::Submitter(s)) = &mut document.kind
-            && !s.password_verifier.is_empty()
-        {
-            s.password_verifier = HIDDEN.to_owned();
-            s.scram_verifier.clear();
-        }
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::parse_yaml;
+    use crate::{hide_verifiers, parse_yaml};
+    use v1::document::Kind;
 
     fn wire(yaml: &str) -> Vec<v1::Document> {
         let mut salt = 0;

@@ -15,7 +15,7 @@ pub(crate) use check::{check, check_domain, check_submitter};
 pub use expansion::{DirectoryAnswer, DirectoryAnswers, DirectoryQuestion, Expansion, Listing};
 pub(crate) use lint::hints;
 pub use paths::DirectoryPaths;
-pub(crate) use secret::{hide_password, keep_password, password};
+pub(crate) use secret::{keep_password, password};
 pub use server::DirectoryServer;
 pub use user::DirectoryUser;
 pub(crate) use yaml::{YamlDirectory, YamlRecipients};

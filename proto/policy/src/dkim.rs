@@ -10,7 +10,6 @@ use schemars::JsonSchema;
 use sealane_records::v1::{
     self,
     dkim_key::{Algorithm, State},
-    document::Kind,
 };
 use sealane_types::DomainName;
 use serde::{Deserialize, Serialize};
@@ -158,15 +157,6 @@ impl YamlKey {
 /// Whether the key is active, and so signs outgoing mail.
 pub fn in_use(key: &v1::DkimKey) -> bool {
     matches!(key.state(), State::Active | State::Unspecified)
-}
-
-/// Removes the DKIM private keys from a document.
-pub(crate) fn hide_dkim_keys(document: &mut v1::Document) {
-    if let Some(Kind::DkimKey(x)) = &mut document.kind {
-        for key in &mut x.keys {
-            key.private_key.clear();
-        }
-    }
 }
 
 fn is_date(text: &str) -> bool {

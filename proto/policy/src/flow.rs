@@ -22,7 +22,7 @@ pub(crate) use check::{check, check_cost};
 pub use delivery::{FlowPlan, RouteGone};
 pub(crate) use lint::hints;
 pub use matching::{Candidate, Match, ReceivedMessage, Undecided};
-pub(crate) use secrets::{hide_passwords, keep_passwords};
+pub(crate) use secrets::keep_passwords;
 pub(crate) use yaml::YamlFlow;
 
 use crate::access::Selector;

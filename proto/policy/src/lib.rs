@@ -40,6 +40,7 @@ mod quota;
 mod route;
 mod schema;
 mod scram;
+mod secrets;
 mod senders;
 mod served;
 mod size;
@@ -58,9 +59,11 @@ pub use access::{
 pub use address::{CanonicalAddress, fold};
 pub use admission::{AcceptedRecipient, ListenerRole};
 pub use aliases::TooManyMailboxes;
-pub use api_keys::{ApiKey, check_unique_api_keys, keep_api_keys, lists_api_keys, new_api_key};
+pub use api_keys::{
+    ApiKey, RevokedApiKeys, check_unique_api_keys, keep_api_keys, lists_api_keys, new_api_key,
+};
 pub use certificates::PresentedCertificate;
-pub use changes::{HIDDEN, audit_summary, compare, describe, describe_change, hide_verifiers};
+pub use changes::{HIDDEN, audit_summary, compare, describe, describe_change};
 pub use chunks::{PolicyAssembler, pieces};
 pub use content::ContentRule;
 pub use destination::{DelayNotice, Destination, Limits, RetrySchedule};
@@ -78,7 +81,7 @@ pub use flow::{
     Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided,
 };
 pub use lint::hints;
-pub use logins::{hide_passwords, hide_private_keys, keep_passwords};
+pub use logins::keep_passwords;
 pub use mta_sts::{DEFAULT_MTA_STS_MAX_AGE_S, MtaStsPolicy, mta_sts_domain, mta_sts_host};
 pub use names::{parse_key, stored_key};
 pub use password::{
@@ -86,10 +89,11 @@ pub use password::{
     verify_password,
 };
 pub use pem_texts::pem_texts;
-pub use protection::{Encryption, ProtectionRule, SmimeEntry, hide_key, smime_entries};
+pub use protection::{Encryption, ProtectionRule, SmimeEntry, smime_entries};
 pub use quota::Quota;
 pub use schema::schema;
 pub use scram::{ScramVerifier, prepared};
+pub use secrets::{hide_passwords, hide_private_keys, hide_verifiers};
 pub use served::RecipientRefusal;
 pub use size::{MAX_POLICY, MAX_REQUEST, MAX_RESPONSE_BYTES, check_size, extra_timeout, size};
 pub use snapshot::PolicySnapshot;

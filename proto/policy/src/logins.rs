@@ -3,10 +3,9 @@
 //! them to keep the stored value.
 use crate::{
     directory,
-    dkim::hide_dkim_keys,
     document::{FieldError, document_key},
     flow,
-    protection::{hide_key, keep_key},
+    protection::keep_key,
 };
 use sealane_records::v1::{self, document::Kind, oauth_client::Grant};
 
@@ -40,40 +39,9 @@ fn route_mut(document: &mut v1::Document) -> Option<&mut v1::Route> {
     }
 }
 
-/// Removes the DKIM keys, the Protection keys, the SRS secret and the secrets of API keys from a
-/// document, which only relays need, and the secrets of a Webhook, which only the control plane
-/// needs.
-pub fn hide_private_keys(document: &mut v1::Document) {
-    crate::srs::hide_secret(document);
-    crate::api_keys::hide_secrets(document);
-    hide_dkim_keys(document);
-    hide_key(document);
-    crate::webhook::hide_secrets(document);
-}
-
-/// Removes the secrets of routes, and SCRAM verifiers, which allow faster guessing than argon2id.
-pub fn hide_passwords(documents: &mut [v1::Document]) {
-    for document in documents.iter_mut() {
-        directory::hide_password(document);
-        flow::hide_passwords(document);
-        if let Some(Kind::Submitter(submitter)) = &mut document.kind {
-            submitter.scram_verifier.clear();
-        }
-    }
-    for route in documents.iter_mut().filter_map(route_mut) {
-        for login in route.logins_mut() {
-            login.password.clear();
-            if let Some(client) = &mut login.oauth {
-                client.client_secret = None;
-                client.refresh_token.clear();
-            }
-        }
-    }
-}
-
 /// Fills in omitted secrets of routes from the `stored` document of the same name, if user name and
-/// host are unchanged. Does the same for omitted Protection keys and secrets of API keys. Returns
-/// whether it filled any.
+/// host are unchanged. Does the same for the other secrets that a reader may lack. Returns whether
+/// it filled any.
 pub fn keep_passwords(
     documents: &mut [v1::Document],
     stored: &[v1::Document],
@@ -82,6 +50,7 @@ pub fn keep_passwords(
     for document in documents {
         kept |= flow::keep_passwords(document, stored)?;
         kept |= keep_key(document, stored)?;
+        kept |= crate::secrets::keep_verifiers(document, stored)?;
         kept |= crate::api_keys::keep_secrets(document, stored)?;
         kept |= directory::keep_password(document, stored)?;
         kept |= crate::webhook::keep_secrets(document, stored)?;
@@ -199,44 +168,7 @@ pub(crate) fn route_secrets(document: &v1::Document) -> [(&'static str, Vec<&str
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-
-    #[test]
-    fn private_keys_of_every_kind_are_hidden() {
-        let dkim = v1::DkimKeyDocument {
-            keys: vec![v1::DkimKey {
-                private_key: "secret".into(),
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        let protection = v1::ProtectionDocument {
-            smime: Some(v1::SmimeKey {
-                certificate_pem: "shown".into(),
-                key_pem: "secret".into(),
-            }),
-            ..Default::default()
-        };
-        let openpgp = v1::ProtectionDocument {
-            openpgp: Some(v1::OpenpgpKey {
-                key: "secret".into(),
-            }),
-            ..Default::default()
-        };
-        for kind in [
-            Kind::DkimKey(dkim),
-            Kind::Protection(protection),
-            Kind::Protection(openpgp),
-        ] {
-            let mut document = v1::Document { kind: Some(kind) };
-            let holds = |d: &v1::Document| {
-                let bytes = prost::Message::encode_to_vec(d);
-                bytes.windows(6).any(|part| part == b"secret")
-            };
-            assert!(holds(&document));
-            hide_private_keys(&mut document);
-            assert!(!holds(&document), "{document:?}");
-        }
-    }
+    use crate::hide_passwords;
 
     fn login(host: &str, username: &str, password: &str) -> Option<v1::Route> {
         Some(v1::Route {

@@ -70,15 +70,15 @@ impl fmt::Debug for Password {
 }
 
 impl Password {
-    /// Returns the stored verifier if it matches the password, so that applying a file again
-    /// changes nothing. Computes a new one otherwise, or if the stored one has no SCRAM part.
-    pub fn verifier(&self, stored: Option<&str>, salt: &[u8; 16]) -> Result<String, String> {
-        let is_right = |stored: &&str| {
+    /// Returns the first `stored` verifier that matches the password, so that applying a file again
+    /// changes nothing. Computes a new one if none does. One without a SCRAM part does not count.
+    pub fn verifier(&self, stored: &[String], salt: &[u8; 16]) -> Result<String, String> {
+        let is_right = |stored: &&String| {
             let (plain, scram) = parts(stored);
             !scram.is_empty() && verify_password(&plain, self.password.as_bytes())
         };
-        match stored.filter(is_right) {
-            Some(stored) => Ok(stored.to_owned()),
+        match stored.iter().find(is_right) {
+            Some(stored) => Ok(stored.clone()),
             None => verifiers_of(&self.password, salt),
         }
     }
@@ -136,13 +136,15 @@ mod tests {
         let stored = verifiers_of("one", &[1; 16]).unwrap();
         let made: Vec<String> = passwords
             .iter()
-            .map(|p| p.verifier(Some(&stored), &[2; 16]).unwrap())
+            .map(|p| p.verifier(std::slice::from_ref(&stored), &[2; 16]).unwrap())
             .collect();
         assert_eq!(made[0], stored);
         assert_eq!(made[1], verifiers_of("two", &[2; 16]).unwrap());
         // A verifier without a SCRAM part is replaced, although the password is the same.
         let old = hash_password("one", &[1; 16]).unwrap();
-        let renewed = passwords[0].verifier(Some(&old), &[2; 16]).unwrap();
+        let renewed = passwords[0]
+            .verifier(std::slice::from_ref(&old), &[2; 16])
+            .unwrap();
         assert_eq!(renewed, verifiers_of("one", &[2; 16]).unwrap());
         let names = passwords.into_iter().map(|p| p.submitter);
         set_verifiers(&mut documents, names.zip(made.clone()).collect());

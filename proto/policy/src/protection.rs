@@ -2,7 +2,6 @@
 mod private_keys;
 mod smime;
 
-pub use private_keys::hide_key;
 pub(crate) use private_keys::keep_key;
 pub use smime::{SmimeEntry, smime_entries};
 

@@ -41,12 +41,6 @@ pub fn has_srs(document: &v1::Document) -> bool {
     matches!(&document.kind, Some(Kind::Domain(domain)) if domain.srs.is_some())
 }
 
-pub(crate) fn hide_secret(document: &mut v1::Document) {
-    if let Some((_, secret)) = secret_mut(document) {
-        secret.clear();
-    }
-}
-
 /// Gives each Domain with `srs: true` the secret of the `stored` document of the same name, or else
 /// a new one from `random`. Returns whether any secret was missing. The result is then valid only
 /// while `stored` is current.

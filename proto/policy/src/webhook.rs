@@ -7,7 +7,7 @@ mod url;
 mod yaml;
 
 pub use secrets::webhook_key;
-pub(crate) use secrets::{hide_secrets, keep_secrets, secrets};
+pub(crate) use secrets::{keep_secrets, secrets};
 pub use url::WebhookUrl;
 pub(crate) use yaml::YamlWebhook;
 

@@ -194,7 +194,7 @@ pub(crate) struct YamlSubmitter {
     certificates: Option<Words>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tokens: Option<Words>,
-    /// The keys of the HTTP API. Without this field, the stored keys are kept. `[]` revokes all.
+    /// The keys of the HTTP API. Without this field, the stored keys are kept. `[]` removes all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     api_keys: Option<Vec<YamlApiKey>>,
     /// The Directory whose users log in as this submitter.

@@ -1,6 +1,5 @@
 //! What relays and the control plane must agree on about pick-up.
 use crate::v1;
-use std::fmt;
 
 /// How long a code is valid after it was mailed, in milliseconds. It allows for greylisting. The
 /// state machine applies it, so changing it needs a new cluster version.
@@ -23,16 +22,3 @@ impl v1::RecipientRecord {
         self.last_reply.as_ref().is_some_and(v1::Reply::is_pickup)
     }
 }
-
-/// Implements `Debug` without any field, to keep links, codes and sessions out of logs.
-macro_rules! opaque_debug {
-    ($($message:ident),*) => {$(
-        impl fmt::Debug for v1::$message {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.debug_struct(stringify!($message)).finish_non_exhaustive()
-            }
-        }
-    )*};
-}
-
-opaque_debug!(PickupRegistration, PickupVisit, PickupReply, PickupRecord);

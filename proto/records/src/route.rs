@@ -1,6 +1,6 @@
 //! The entries of a route, and how delivery to a Unix socket is recorded.
 use crate::v1;
-use std::{fmt, iter::once};
+use std::iter::once;
 
 impl v1::Route {
     /// Returns the next hops in the order in which they are tried: this one, then its fallbacks.
@@ -36,15 +36,5 @@ impl v1::Reply {
     /// is `unix:` followed by the absolute path, which no host name can be mistaken for.
     pub fn is_from_unix_socket(&self) -> bool {
         self.remote.starts_with("unix:/")
-    }
-}
-
-impl fmt::Debug for v1::OauthClient {
-    /// Omits the client secret and the refresh token, to keep them out of logs.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OauthClient")
-            .field("token_url", &self.token_url)
-            .field("client_id", &self.client_id)
-            .finish_non_exhaustive()
     }
 }

@@ -6,7 +6,7 @@ mod failure;
 mod forwarded;
 mod peer;
 
-pub use access::{AccessTable, Denial, Limited};
+pub use access::{AccessTable, Denial};
 pub use batch::{batched, batched_for};
 pub use forwarded::{CALLER_KEY, FORWARDED_ROLES};
 pub use peer::Peer;
@@ -335,26 +335,6 @@ pub fn channel(address: &str, identity: &Identity) -> anyhow::Result<Channel> {
         }
     });
     Ok(endpoint.connect_with_connector_lazy(dial))
-}
-
-/// Returns the gRPC methods in an encoded file descriptor set that have no rule in `table`.
-pub fn uncovered(descriptors: &[u8], table: AccessTable) -> Vec<String> {
-    use prost::Message;
-    let Ok(set) = prost_types::FileDescriptorSet::decode(descriptors) else {
-        return vec!["the descriptor set is unreadable".into()];
-    };
-    let mut missing = Vec::new();
-    for file in &set.file {
-        for service in &file.service {
-            for method in &service.method {
-                let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
-                if !table.roles.iter().any(|(p, _)| *p == path) {
-                    missing.push(path);
-                }
-            }
-        }
-    }
-    missing
 }
 
 #[cfg(test)]

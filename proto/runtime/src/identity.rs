@@ -3,6 +3,7 @@ pub(crate) mod limits;
 mod person;
 
 pub use person::{PERSON_KEY, Person, PersonError};
+pub use sealane_records::access::Role;
 
 use crate::{
     config::ConfigError,
@@ -44,71 +45,6 @@ const MAX_INSTANCE_BYTES: usize = 128;
 
 /// The label of the identity certificate in metrics and logs.
 const IDENTITY: &str = "identity";
-
-/// The role in a workload's certificate, which determines the gRPC methods that it may call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Role {
-    /// A relay node.
-    Relay,
-    /// A control-plane node.
-    Control,
-    /// The Kubernetes operator.
-    Operator,
-    /// A person or tool with write access.
-    Admin,
-    /// A person or tool with read-only access.
-    Viewer,
-    /// A job that makes backups. It reads the whole queue, and changes nothing.
-    Backup,
-    /// A person who finds, retries and releases mail, and sees neither content nor policy.
-    Helpdesk,
-    /// The web console as a service. It may call only in the name of a [`Person`].
-    Console,
-}
-
-impl Role {
-    /// All roles.
-    pub const ALL: [Role; 8] = [
-        Role::Relay,
-        Role::Control,
-        Role::Operator,
-        Role::Admin,
-        Role::Viewer,
-        Role::Backup,
-        Role::Helpdesk,
-        Role::Console,
-    ];
-    /// Returns the role's name as it appears in a certificate's URI.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Role::Relay => "relay",
-            Role::Control => "control",
-            Role::Operator => "operator",
-            Role::Admin => "admin",
-            Role::Viewer => "viewer",
-            Role::Backup => "backup",
-            Role::Helpdesk => "helpdesk",
-            Role::Console => "console",
-        }
-    }
-    /// Whether this is a role of people, which can be limited to domains or submitters.
-    pub fn is_personal(self) -> bool {
-        matches!(self, Role::Admin | Role::Viewer | Role::Helpdesk)
-    }
-}
-
-impl FromStr for Role {
-    type Err = String;
-    fn from_str(s: &str) -> Result<Self, String> {
-        Self::ALL
-            .into_iter()
-            .find(|r| r.as_str() == s)
-            .ok_or_else(|| {
-                let known = Self::ALL.map(Self::as_str).join(", ");
-                format!("unknown role {s:?}: write one of {known}")
-            })
-    }
-}
 
 /// A workload's identity, written as `spiffe://<cluster>/<role>/<name>`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -21,6 +21,6 @@ pub mod v1 {
     tonic::include_proto!("sealane.v1");
 }
 
-pub use sealane_records::{AccountHolder, Redundancy};
+pub use sealane_records::{AccountHolder, Redundancy, Secret, Secrets, versions};
 pub use sealane_records::{DESCRIPTORS, FieldError, RELAY_DEATH_HOLD, domain_of, message_id};
 pub use sealane_records::{PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};

@@ -5,7 +5,10 @@ use sealane_runtime::{
     grpc,
     identity::{self, INSTANCE_KEY, Identity},
 };
-use sealane_wire::v1;
+use sealane_wire::{
+    v1,
+    versions::{CLUSTER_VERSION, RELAY_VERSION_KEY},
+};
 use std::{
     fmt,
     sync::{Arc, Mutex, PoisonError},
@@ -29,7 +32,8 @@ pub fn mtls(identity: Identity) -> Dial {
 /// A gRPC channel that adds the relay's instance name to every call.
 pub type NodeChannel = InterceptedService<Channel, NodeInterceptor>;
 
-/// An interceptor that sends the relay's instance name, and fails calls to a superseded node.
+/// An interceptor that sends the relay's instance name and cluster version, and fails calls to a
+/// superseded node.
 #[derive(Debug, Clone, Default)]
 pub struct NodeInterceptor {
     /// The name that distinguishes relays which share a certificate.
@@ -51,6 +55,7 @@ impl Interceptor for NodeInterceptor {
         if let Some(name) = &self.instance {
             request.metadata_mut().insert(INSTANCE_KEY, name.clone());
         }
+        (request.metadata_mut()).insert(RELAY_VERSION_KEY, CLUSTER_VERSION.into());
         Ok(request)
     }
 }

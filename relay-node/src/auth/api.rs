@@ -126,9 +126,11 @@ impl Authenticator {
     }
 
     /// Completes the check with the SHA-256 of the request's body, and returns the name of the
-    /// submitter. A request without a body has the hash of no bytes.
+    /// submitter. A request without a body has the hash of no bytes. The key must still be in force
+    /// in `policy`, because a body may take minutes to arrive.
     pub(crate) fn check_api_body(
         &self,
+        policy: Option<&PolicySnapshot>,
         login: ApiLogin,
         body_sha256: &[u8; 32],
     ) -> Result<String, ApiAuthError> {
@@ -137,6 +139,11 @@ impl Authenticator {
             key,
             signature,
         } = login;
+        let current = policy.and_then(|policy| policy.api_key_with_secret(key.secret.as_bytes()));
+        if current.is_none_or(|now| now.id != key.id || now.submitter != key.submitter) {
+            self.throttle.record_login(from, &throttle_name(""), false);
+            return Err(ApiAuthError::UnknownKey);
+        }
         let is_valid = signature.is_none_or(|s| s.is_signed_with(&key.secret, body_sha256));
         let name = throttle_name(&key.id);
         self.throttle.record_login(from, &name, is_valid);

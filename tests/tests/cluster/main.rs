@@ -38,6 +38,7 @@ mod powerloss_calibration;
 mod powerloss_lies;
 mod providers;
 mod relay_deaths;
+mod relay_versions;
 mod revocation;
 mod roles;
 mod rolling_restart;

@@ -1,24 +1,31 @@
-//! Tracks which of the policy's source addresses each relay can send from, and which warming
-//! addresses have reached their daily limit.
+//! Tracks what each relay can deliver: its cluster version, which of the policy's source addresses
+//! it can send from, and which warming addresses have reached their daily limit.
 use super::Dispatch;
-use sealane_wire::v1;
+use sealane_wire::{v1, versions::UNANNOUNCED_RELAY_VERSION};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-/// What the connected relays have reported about their source addresses.
+/// What the connected relays have reported about their versions and source addresses.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Addresses {
     /// For each relay, the number of the stream that reported them, and its source addresses.
     had: BTreeMap<String, (u64, BTreeSet<String>)>,
     was_any: bool,
+    /// For each relay, the number of its stream and its cluster version.
+    versions: BTreeMap<String, (u64, u32)>,
     /// For each relay, warming address and destination domain that has reached its daily limit, the
     /// time until which that holds.
     spent: BTreeMap<[String; 3], u64>,
 }
 
 impl Addresses {
+    pub(super) fn version(&self, relay: &str) -> u32 {
+        let known = self.versions.get(relay);
+        known.map_or(UNANNOUNCED_RELAY_VERSION, |(_, version)| *version)
+    }
+
     /// Returns whether the relay can send from `address`. An older relay that reports no addresses
     /// is assumed to have it.
     pub(super) fn has(&self, relay: &str, address: &str) -> bool {
@@ -74,6 +81,18 @@ impl Dispatch {
         self.0.work.notify_one();
     }
 
+    /// Returns the cluster version of a connected relay.
+    pub(crate) fn relay_version(&self, relay: &str) -> u32 {
+        self.addresses().version(relay)
+    }
+
+    /// Records the cluster version that a relay announced on stream `session`.
+    pub(super) fn learn_version(&self, relay: &str, session: u64, version: u32) {
+        self.change_addresses(|known| {
+            known.versions.insert(relay.to_owned(), (session, version));
+        });
+    }
+
     /// Records the source addresses that a relay reported on stream `session`.
     pub(crate) fn learn_addresses(&self, relay: &str, session: u64, addresses: Vec<String>) {
         let addresses = addresses.into_iter().collect();
@@ -91,13 +110,14 @@ impl Dispatch {
         });
     }
 
-    /// Forgets a relay's addresses when its stream ends, unless another of its streams has reported
-    /// them since.
+    /// Forgets a relay's version and addresses when its stream ends, unless another of its streams
+    /// has reported them since.
     pub(super) fn forget_addresses(&self, relay: &str, session: u64) {
         self.change_addresses(|known| {
             if known.had.get(relay).is_some_and(|(of, _)| *of == session) {
                 known.had.remove(relay);
             }
+            (known.versions).retain(|name, (of, _)| name != relay || *of != session);
         });
     }
 }

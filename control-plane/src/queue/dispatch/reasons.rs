@@ -159,13 +159,20 @@ impl Explainer<'_> {
         why
     }
 
-    /// Returns a reason if no connected relay can send this mail, because none has the required
-    /// source address or supports the required content protection.
+    /// Returns a reason if no connected relay can send this mail, because none understands the policy,
+    /// has the required source address, or supports the required content protection.
     fn stranded(&self, domain: &str, submitter: &str) -> Option<WaitReason> {
         let relays = self.dispatch.relays();
         let suits = |relay: &RelayInfo| self.rules.suits(&relay.name, domain, submitter);
         if !self.leads || relays.is_empty() || relays.iter().any(suits) {
             return None;
+        }
+        if relays
+            .iter()
+            .all(|relay| self.rules.is_outdated(&relay.name))
+        {
+            let text = "all relay nodes that are connected are too old for the policy: upgrade one";
+            return Some((Reason::Relays, text.to_owned()));
         }
         let Some(egress) = self.rules.egress(submitter, domain) else {
             let text = "all relay nodes that are connected are of an older version, which cannot protect it: upgrade one";

@@ -1,5 +1,5 @@
 //! The scheduler's constraints on what may be attempted and by which relay: the policy's limits,
-//! held destinations, and the relays' source addresses.
+//! held destinations, and the relays' versions and source addresses.
 use super::{Dispatch, LEASES_PER_CONNECTION, addresses::Addresses, index::submitter};
 use sealane_policy::{PolicySnapshot, source_of};
 use sealane_scheduler::{Limit, Limits};
@@ -15,6 +15,8 @@ pub(super) type Holds = BTreeMap<String, String>;
 #[derive(Debug, Clone)]
 pub(super) struct Rules {
     pub(super) policy: Arc<PolicySnapshot>,
+    /// The cluster version below which a relay would misread the policy.
+    pub(super) needed_version: u32,
     pub(super) holds: Arc<Holds>,
     pub(super) addresses: Arc<Addresses>,
     /// The time of the snapshot, in milliseconds on the monotonic clock.
@@ -44,7 +46,7 @@ impl Limits for Rules {
 
     fn suits(&self, relay: &str, destination: &str, sender: &str) -> bool {
         let submitter = submitter(sender);
-        if !self.may_have(relay, submitter) {
+        if self.is_outdated(relay) || !self.may_have(relay, submitter) {
             return false;
         }
         let Some(egress) = self.egress(submitter, destination) else {
@@ -60,6 +62,11 @@ impl Limits for Rules {
 }
 
 impl Rules {
+    /// Returns whether `relay` would misread the policy, and so must deliver nothing.
+    pub(super) fn is_outdated(&self, relay: &str) -> bool {
+        self.addresses.version(relay) < self.needed_version
+    }
+
     /// Returns whether `relay` may deliver mail from `submitter`. Such mail may need content
     /// protection or certified delivery, which an older relay would skip, so older relays get it
     /// only while no newer one has connected.
@@ -83,8 +90,10 @@ impl Rules {
 
 impl Dispatch {
     pub(super) fn rules(&self) -> Rules {
+        let policy = self.0.policy.current();
         Rules {
-            policy: self.0.policy.current().parsed,
+            policy: policy.parsed,
+            needed_version: policy.needed.version,
             holds: self.0.holds.lock().expect("no panic while held").clone(),
             addresses: self.addresses(),
             now_ms: self.steady_ms(),
@@ -117,6 +126,7 @@ mod tests {
         let holds = Holds::from([("a.example".to_owned(), "mended".to_owned())]);
         let rules = Rules {
             policy: Arc::default(),
+            needed_version: 1,
             holds: Arc::new(holds),
             addresses: Arc::default(),
             now_ms: 0,
@@ -141,6 +151,7 @@ mod tests {
         addresses.spend("r2", "10.0.0.5:1080", "c.example", 100);
         let mut rules = Rules {
             policy: Arc::new(PolicySnapshot::new(1, documents).expect("a policy")),
+            needed_version: 1,
             holds: Arc::default(),
             addresses: Arc::new(addresses),
             now_ms: 99,
@@ -164,6 +175,7 @@ mod tests {
     fn older_relays_get_no_mail_that_they_would_send_unprotected() {
         let mut rules = Rules {
             policy: Arc::default(),
+            needed_version: 1,
             holds: Arc::default(),
             addresses: Arc::default(),
             now_ms: 0,

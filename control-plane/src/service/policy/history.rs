@@ -11,7 +11,7 @@ use tonic::Status;
 const DEFAULT_CHANGES: u32 = 100;
 const MAX_CHANGES: u32 = 1000;
 
-fn failed(e: anyhow::Error) -> Status {
+pub(super) fn failed(e: anyhow::Error) -> Status {
     Status::internal(format!("{e:#}"))
 }
 
@@ -24,6 +24,7 @@ fn complete_secrets(
 ) -> Result<(), Status> {
     documents.iter_mut().try_for_each(|document| {
         let key = sealane_policy::document_key(document);
+        current.revoked_api_keys.remove_erased(document);
         let stored = current.document(&key).unwrap_or_default();
         policy_secrets::complete(document, stored).map_err(|missing| {
             Status::failed_precondition(format!(
@@ -94,6 +95,7 @@ impl PolicyRpc {
             // The rollback was computed against the current revision, and is valid for no other.
             expected_revision: now,
             dry_run: r.dry_run,
+            ..Default::default()
         })
     }
 

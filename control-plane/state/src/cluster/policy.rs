@@ -1,5 +1,8 @@
 //! The stored policy: its documents, keyed by kind and name, and its revision number.
-use super::policy_history::{self, Replaced};
+use super::{
+    policy_history::{self, Replaced},
+    revoked_api_keys,
+};
 use crate::{
     queries,
     records::put,
@@ -46,7 +49,8 @@ pub(crate) fn document_key(d: &v1::Document) -> Option<String> {
     })
 }
 
-/// Applies a policy change atomically. The revision increases only if a document changed.
+/// Applies a policy change atomically. The revision increases only if a document or the record of
+/// revoked API keys changed.
 pub(crate) fn apply_policy<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     o: v1::ApplyPolicyOp,
@@ -109,8 +113,12 @@ pub(crate) fn apply_policy<T: WriteTables>(
             reply.removed.push(key);
         }
     }
-    let changed =
+    let mut changed =
         !(reply.created.is_empty() && reply.updated.is_empty() && reply.removed.is_empty());
+    if let Some(revocation) = o.revocation {
+        changed |= revoked_api_keys::change(s, revocation)?;
+        reply.is_revocation_recorded = true;
+    }
     reply.revision = if changed { current + 1 } else { current };
     if changed {
         s.tables

@@ -10,14 +10,17 @@ use crate::{
     tables::{ReadTables, Table, TableError, WriteTables},
 };
 use bytes::Bytes;
-use sealane_records::v1::{self, command_reply::Result as Answer, document::Kind};
-use std::collections::BTreeSet;
+use sealane_records::{
+    Secret, Secrets,
+    v1::{self, command_reply::Result as Answer, document::Kind},
+};
+use std::{collections::BTreeSet, mem::take};
 
 /// The field of a Domain whose secret only the cluster ever knows.
 const SRS: &str = "srs";
 
 /// A field of a document that holds a secret.
-struct Secret<'a> {
+struct NeededSecret<'a> {
     /// The field's path in YAML.
     field: &'static str,
     /// The public key or certificate that identifies the secret, or empty if the document has none.
@@ -25,15 +28,12 @@ struct Secret<'a> {
     value: &'a mut String,
 }
 
-/// Returns the secret fields of a document, including empty ones.
-///
-/// This list decides what a log entry does. It may gain a field only in the cluster version that
-/// introduces that field.
-fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
+/// Returns the secrets that a document needs, including empty ones.
+fn needed_secrets(document: &mut v1::Document) -> Vec<NeededSecret<'_>> {
     match &mut document.kind {
         Some(Kind::Domain(v1::DomainDocument { route, srs, .. })) => {
             let mut all = logins(ROUTE_FIELDS, route.iter_mut());
-            all.extend(srs.as_mut().map(|srs| Secret {
+            all.extend(srs.as_mut().map(|srs| NeededSecret {
                 field: SRS,
                 public: &[],
                 value: &mut srs.secret,
@@ -48,7 +48,7 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
             logins(FLOW_ROUTE_FIELDS, routes)
         }
         Some(Kind::DkimKey(dkim)) => {
-            let keys = dkim.keys.iter_mut().map(|key| Secret {
+            let keys = dkim.keys.iter_mut().map(|key| NeededSecret {
                 field: "keys.privateKey",
                 public: &key.public_key,
                 value: &mut key.private_key,
@@ -57,12 +57,12 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
         }
         Some(Kind::Protection(protection)) => {
             let smime = (protection.smime.iter_mut()).chain(&mut protection.smime_users);
-            let smime = smime.map(|key| Secret {
+            let smime = smime.map(|key| NeededSecret {
                 field: "sign.smime.key",
                 public: key.certificate_pem.as_bytes(),
                 value: &mut key.key_pem,
             });
-            let openpgp = protection.openpgp.iter_mut().map(|key| Secret {
+            let openpgp = protection.openpgp.iter_mut().map(|key| NeededSecret {
                 field: "sign.openpgp.key",
                 public: &[],
                 value: &mut key.key,
@@ -70,7 +70,7 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
             smime.chain(openpgp).collect()
         }
         Some(Kind::Directory(directory)) => {
-            let passwords = directory.bind.iter_mut().map(|bind| Secret {
+            let passwords = directory.bind.iter_mut().map(|bind| NeededSecret {
                 field: "bind.password",
                 public: &[],
                 value: &mut bind.password,
@@ -80,7 +80,7 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
         // Of its password, a Submitter has only hashes.
         Some(Kind::Submitter(submitter)) => {
             let keys = submitter.api_keys.iter_mut().flat_map(|all| &mut all.keys);
-            let secrets = keys.map(|key| Secret {
+            let secrets = keys.map(|key| NeededSecret {
                 field: "apiKeys.secret",
                 public: &[],
                 value: &mut key.secret,
@@ -90,7 +90,7 @@ fn secrets(document: &mut v1::Document) -> Vec<Secret<'_>> {
         Some(Kind::Webhook(webhook)) => {
             let mut all = vec![("secret", &mut webhook.secret)];
             all.extend(webhook.credentials.as_mut().map(|c| ("url (password)", c)));
-            let secret = |(field, value)| Secret {
+            let secret = |(field, value)| NeededSecret {
                 field,
                 public: &[],
                 value,
@@ -117,7 +117,7 @@ const FLOW_ROUTE_FIELDS: [&str; 3] = [
 fn logins<'a>(
     [password, client_secret, refresh_token]: [&'static str; 3],
     routes: impl Iterator<Item = &'a mut v1::Route>,
-) -> Vec<Secret<'a>> {
+) -> Vec<NeededSecret<'a>> {
     let mut all = Vec::new();
     for login in routes.flat_map(v1::Route::logins_mut) {
         let Some(client) = &mut login.oauth else {
@@ -129,12 +129,26 @@ fn logins<'a>(
         }
         all.extend(client.client_secret.iter_mut().map(|s| (client_secret, s)));
     }
-    let secret = |(field, value)| Secret {
+    let secret = |(field, value)| NeededSecret {
         field,
         public: &[],
         value,
     };
     all.into_iter().map(secret).collect()
+}
+
+/// Calls `visit` with each secret of a document that is erased once it has left the policy.
+///
+/// This decides what a log entry does, so a field may become a secret only in the cluster version
+/// that introduces it.
+fn visit_erasable(document: &mut v1::Document, mut visit: impl FnMut(&mut String)) {
+    document.visit_secrets(&mut |mut field| {
+        if Secret::UNHASHED.contains(&field.kind)
+            && let Some(value) = field.value()
+        {
+            visit(value);
+        }
+    });
 }
 
 /// Returns the secrets in the documents that the revisions up to `through` replaced, except those
@@ -168,8 +182,7 @@ fn values(table: Table, rows: Vec<(Bytes, Bytes)>) -> Result<BTreeSet<String>, T
     let mut values = BTreeSet::new();
     for (_, row) in rows {
         let mut document = decode(table, row)?;
-        let secrets = secrets(&mut document).into_iter();
-        values.extend(secrets.map(|secret| std::mem::take(secret.value)));
+        visit_erasable(&mut document, |value| values.extend([take(value)]));
     }
     values.remove("");
     Ok(values)
@@ -192,10 +205,14 @@ pub(crate) fn erase<T: WriteTables>(
     }
     for (key, row) in replaced_up_to(s.tables, o.through)? {
         let mut document = decode(Table::PolicyHistory, row)?;
-        let mut erased = secrets(&mut document);
-        erased.retain(|secret| removed.contains(secret.value.as_str()));
-        if !erased.is_empty() {
-            erased.into_iter().for_each(|secret| secret.value.clear());
+        let mut is_changed = false;
+        visit_erasable(&mut document, |value| {
+            if removed.contains(value.as_str()) {
+                value.clear();
+                is_changed = true;
+            }
+        });
+        if is_changed {
             put(s.tables, Table::PolicyHistory, &key, &document);
         }
     }
@@ -223,10 +240,10 @@ pub struct MissingSecret {
 /// or OpenPGP key is the erased one, so these are never filled in. An erased SRS secret stays empty,
 /// and the current or a new one takes its place when the document is applied.
 pub fn complete(old: &mut v1::Document, mut current: v1::Document) -> Result<(), MissingSecret> {
-    let mut known = secrets(&mut current);
+    let mut known = needed_secrets(&mut current);
     known.retain(|secret| !secret.public.is_empty() && !secret.value.is_empty());
-    let is_missing = |secret: &Secret<'_>| secret.value.is_empty() && secret.field != SRS;
-    for secret in secrets(old).into_iter().filter(is_missing) {
+    let is_missing = |secret: &NeededSecret<'_>| secret.value.is_empty() && secret.field != SRS;
+    for secret in needed_secrets(old).into_iter().filter(is_missing) {
         let same = known.iter().find(|known| known.public == secret.public);
         let field = secret.field;
         let same = same.ok_or(MissingSecret { field })?;

@@ -74,3 +74,22 @@ pub fn policy_before(
     }
     Ok(known()?.then_some(all))
 }
+
+/// Returns the Submitter documents in the history, newest first, each with the revision that
+/// replaced or removed it.
+pub fn replaced_submitters(
+    t: &impl ReadTables,
+) -> Result<Vec<(u64, v1::SubmitterDocument)>, TableError> {
+    let rows = t.scan(Table::PolicyHistory, &[DOCUMENT], b"", usize::MAX)?;
+    let mut all = Vec::new();
+    for (key, row) in rows.into_iter().rev() {
+        if let Some((revision, name)) = key.get(1..).and_then(|key| key.split_first_chunk())
+            && name.starts_with(b"Submitter/")
+            && let Some(v1::document::Kind::Submitter(submitter)) =
+                decode::<v1::Document>(Table::PolicyHistory, row)?.kind
+        {
+            all.push((u64::from_be_bytes(*revision), submitter));
+        }
+    }
+    Ok(all)
+}

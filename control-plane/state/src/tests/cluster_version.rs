@@ -1,8 +1,7 @@
 //! Tests of how commands are reduced or refused for members with an older cluster version.
 use super::*;
-use crate::cluster_version::{
-    CLUSTER_VERSION, NeedsUpgrade, commands, for_version, is_added, needed_by, reached,
-};
+use crate::cluster_version::{CLUSTER_VERSION, NeedsUpgrade, for_version, needed_by, reached};
+use prost::encoding::bytes::encode;
 use prost_types::{DescriptorProto, FileDescriptorSet};
 use sealane_records::v1::document::Kind;
 
@@ -37,56 +36,42 @@ fn apply_policy(kind: Kind) -> Op {
     })
 }
 
-#[test]
-fn every_field_of_a_command_has_a_cluster_version() {
-    let set = FileDescriptorSet::decode(sealane_records::DESCRIPTORS).unwrap();
-    let mut messages = set.file.iter().flat_map(|f| &f.message_type);
-    let command = messages.find(|m| m.name() == "Command").unwrap();
-    let listed: BTreeSet<u32> = commands().collect();
-    let missing: Vec<String> = (command.field.iter())
-        .filter(|f| !listed.contains(&u32::try_from(f.number()).unwrap()))
-        .map(|f| {
-            format!(
-                "({}, {}, &ONE), // {}",
-                f.number(),
-                CLUSTER_VERSION,
-                f.name()
-            )
-        })
-        .collect();
-    assert!(
-        missing.is_empty(),
-        "add to COMMAND in cluster_version.rs: {missing:#?}"
-    );
-}
-
-/// Counts the fields in and below the message type `name` that have no version above 2. `path`
-/// leads from `Command` to the message.
-fn fields_of_version_2(types: &[&DescriptorProto], name: &str, path: &[u32]) -> usize {
+/// Returns one encoded message of the type `name` for each field in and below it, which sets only
+/// that field.
+fn with_each_field(types: &[&DescriptorProto], name: &str) -> Vec<Vec<u8>> {
     let Some(message) = types.iter().find(|m| m.name() == name) else {
-        return 0;
+        return Vec::new();
     };
-    // Some types contain themselves, and are counted only where they first occur on a path.
+    // Some types contain themselves, and are entered only where they first occur on a path.
     let types: Vec<_> = types.iter().copied().filter(|m| m.name() != name).collect();
-    let counts = message.field.iter().map(|field| {
-        let path = [path, &[u32::try_from(field.number()).unwrap()]].concat();
-        if is_added(&path) {
-            return 0;
-        }
+    let mut all = Vec::new();
+    for field in &message.field {
         let name = field.type_name().trim_start_matches(".sealane.v1.");
-        1 + fields_of_version_2(&types, name, &path)
-    });
-    counts.sum()
+        for content in [vec![Vec::new()], with_each_field(&types, name)].concat() {
+            let mut encoded = Vec::new();
+            encode(field.number().try_into().unwrap(), &content, &mut encoded);
+            all.push(encoded);
+        }
+    }
+    all
 }
 
-#[test]
-fn no_field_is_added_inside_a_command_without_a_cluster_version() {
+fn commands_with_each_field() -> Vec<Vec<u8>> {
     let set = FileDescriptorSet::decode(sealane_records::DESCRIPTORS).unwrap();
     let types: Vec<_> = set.file.iter().flat_map(|f| &f.message_type).collect();
+    with_each_field(&types, "Command")
+}
+
+#[test]
+fn no_field_is_added_to_a_command_without_a_new_cluster_version() {
+    let mut counts = [0; CLUSTER_VERSION as usize];
+    for command in commands_with_each_field() {
+        counts[needed_by(&command) as usize - 1] += 1;
+    }
     assert_eq!(
-        fields_of_version_2(&types, "Command", &[]),
-        1039,
-        "list each path to the new field in cluster_version/additions.rs; this number never changes"
+        counts,
+        [372, 667, 10, 31, 215, 296, 235, 226, 13],
+        "give the new field the option `since`, with a new version: no existing count ever changes"
     );
 }
 

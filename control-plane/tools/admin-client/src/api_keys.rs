@@ -1,11 +1,12 @@
 //! Lists, creates and revokes the API keys of submitters. Keys are part of the policy, so each change
 //! is a revision of it, with a history and an audit record.
 use crate::policy;
-use sealane_admin::{CallError, Cluster};
+use sealane_admin::{CallError, Cluster, NodeChannel};
 use sealane_policy::new_api_key;
 use sealane_wire::v1::{self, document::Kind};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use tonic::Code;
 
 /// How long a change is retried while others change the policy concurrently.
 const CONFLICT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,7 +28,13 @@ pub struct KeyChange {
     pub submitter: String,
     /// A revision of the policy that has the change.
     pub revision: u64,
+    /// What remains to be done about a revoked key.
+    pub warning: Option<&'static str>,
 }
+
+const NOT_RECORDED: &str = "the secret is not on record, so a rollback or an old file can bring it back: \
+                            the cluster did not have it, or not all control-plane nodes are upgraded";
+const STILL_LISTED: &str = "the key is out of force, but its Submitter cannot be changed here: remove it from the RelayPolicy";
 
 /// Why a key was not created or revoked.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +44,8 @@ pub enum ApiKeyError {
     /// The id is not quoted, because a secret may have been given in its place.
     #[error("there is no API key with this id: `sealane api-key list` shows the ids")]
     UnknownKey,
+    #[error("no revoked API key has this id: `sealane api-key list --revoked` shows the ids")]
+    NotRevoked,
     /// The node has ignored the field, which it does not know.
     #[error("the control plane is too old for API keys: upgrade all nodes")]
     Unsupported,
@@ -86,17 +95,37 @@ fn submitter_named<'a>(
 /// If the call is cancelled or no node answers, the key may exist without anybody knowing its secret.
 pub async fn create(cluster: &Cluster, name: &str) -> Result<(v1::ApiKey, KeyChange), ApiKeyError> {
     let key = new_api_key(&rand::random(), &rand::random());
-    let change = change(cluster, |policy| with_key(policy, name, &key)).await?;
+    let change = change(cluster, "", |policy| with_key(policy, name, &key)).await?;
     Ok((key, change))
 }
 
-/// Removes the key `id` from its submitter.
+/// Removes the key `id` from its submitter, and puts its secret on record, so that no later change
+/// brings it back. A submitter that the Kubernetes operator manages keeps listing the key.
 ///
 /// # Cancel safety
 /// If the call is cancelled or no node answers, the key may have been revoked.
 pub async fn revoke(cluster: &Cluster, id: &str) -> Result<KeyChange, ApiKeyError> {
     let mut owner = None;
-    change(cluster, |policy| without_key(policy, id, &mut owner)).await
+    change(cluster, id, |policy| without_key(policy, id, &mut owner)).await
+}
+
+/// Takes the secret of the key `id` off the record, and returns the new revision of the policy.
+pub async fn unrevoke(cluster: &Cluster, id: &str) -> Result<u64, ApiKeyError> {
+    let request = v1::PolicyApplyRequest {
+        unrevoke_api_key: id.to_owned(),
+        ..Default::default()
+    };
+    let reply = policy::apply(cluster, request).await?;
+    let revision = reply.is_revocation_recorded.then_some(reply.revision);
+    revision.ok_or(ApiKeyError::NotRevoked)
+}
+
+/// Returns the keys whose secrets are on record. An older cluster has none.
+pub async fn revoked(cluster: &Cluster) -> Result<v1::ListRevokedApiKeysReply, CallError> {
+    let request = v1::ListRevokedApiKeysRequest {};
+    let ask =
+        |c: NodeChannel| async move { policy::client(c).list_revoked_api_keys(request).await };
+    policy::or_default_if_denied(cluster.ask_first(ask).await)
 }
 
 /// Returns the submitter `name` with `key`, which an earlier attempt may have added already.
@@ -133,15 +162,17 @@ fn without_key(
 
 /// Applies the document that `edit` derives from the current policy, and starts again if the policy
 /// has changed meanwhile. The conflict may be with this very change, if a node's reply was lost.
+/// `revoked` is the id of the key that `edit` removes, or empty.
 async fn change(
     cluster: &Cluster,
+    revoked: &str,
     mut edit: impl FnMut(&v1::PolicySet) -> Result<v1::SubmitterDocument, ApiKeyError>,
 ) -> Result<KeyChange, ApiKeyError> {
     let began = Instant::now();
     loop {
         let current = policy::current(cluster).await?;
         let outcome = match edit(&current) {
-            Ok(edited) => apply(cluster, &current, edited).await,
+            Ok(edited) => apply(cluster, &current, edited, revoked).await,
             Err(error) => Err(error),
         };
         let timeout = match &outcome {
@@ -160,27 +191,44 @@ async fn apply(
     cluster: &Cluster,
     current: &v1::PolicySet,
     edited: v1::SubmitterDocument,
+    revoked: &str,
 ) -> Result<KeyChange, ApiKeyError> {
     let submitter = edited.name.clone();
-    let mut revision = current.revision;
-    if *submitter_named(current, &submitter)? != edited {
-        let request = v1::PolicyApplyRequest {
-            documents: vec![v1::Document {
-                kind: Some(Kind::Submitter(edited)),
-            }],
-            expected_revision: revision,
-            ..Default::default()
-        };
-        let reply = policy::apply(cluster, request).await?;
-        if reply.updated.is_empty() {
-            return Err(ApiKeyError::Unsupported);
-        }
-        revision = reply.revision;
-    }
-    Ok(KeyChange {
-        submitter,
+    let done = |revision, warning| KeyChange {
+        submitter: submitter.clone(),
         revision,
-    })
+        warning,
+    };
+    if *submitter_named(current, &submitter)? == edited {
+        return Ok(done(current.revision, None));
+    }
+    let request = |documents| v1::PolicyApplyRequest {
+        documents,
+        expected_revision: current.revision,
+        revoke_api_key: revoked.to_owned(),
+        ..Default::default()
+    };
+    let kind = Some(Kind::Submitter(edited));
+    match policy::apply(cluster, request(vec![v1::Document { kind }])).await {
+        Ok(reply) if reply.updated.is_empty() => Err(ApiKeyError::Unsupported),
+        Ok(reply) => {
+            let is_unrecorded = !revoked.is_empty() && !reply.is_revocation_recorded;
+            Ok(done(reply.revision, is_unrecorded.then_some(NOT_RECORDED)))
+        }
+        // The operator would undo a change of the document, but it leaves the record alone.
+        Err(error) if !revoked.is_empty() && is_owned(&error) => {
+            let reply = policy::apply(cluster, request(Vec::new())).await?;
+            if !reply.is_revocation_recorded {
+                return Err(error.into());
+            }
+            Ok(done(reply.revision, Some(STILL_LISTED)))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn is_owned(error: &CallError) -> bool {
+    matches!(error, CallError::Refused(status) if status.code() == Code::FailedPrecondition)
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub struct RedactedDocument {
     pub yaml: String,
 }
 
-fn client(channel: NodeChannel) -> PolicyClient<NodeChannel> {
+pub(crate) fn client(channel: NodeChannel) -> PolicyClient<NodeChannel> {
     PolicyClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
 }
 
@@ -61,6 +61,28 @@ pub async fn apply(
         async move { client(c).apply(request).await }
     });
     reply.await
+}
+
+/// Returns the verifiers that submitters had before, for [`Draft::into_documents`]. With them, the
+/// cluster recognises a password that a file brings back.
+pub async fn replaced_verifiers(cluster: &Cluster) -> Result<Vec<v1::Document>, CallError> {
+    let request = v1::ListReplacedVerifiersRequest {};
+    let ask = |c: NodeChannel| async move { client(c).list_replaced_verifiers(request).await };
+    let set = or_default_if_denied(cluster.ask_first(ask).await)?;
+    Ok(set.documents)
+}
+
+/// Treats the refusal of a method as an empty reply, because an older node refuses every method that
+/// it does not know.
+pub(crate) fn or_default_if_denied<T: Default>(
+    reply: Result<T, CallError>,
+) -> Result<T, CallError> {
+    match reply {
+        Err(CallError::Refused(status)) if status.code() == Code::PermissionDenied => {
+            Ok(T::default())
+        }
+        other => other,
+    }
 }
 
 /// Whether a change was refused because the policy is no longer at the expected revision.

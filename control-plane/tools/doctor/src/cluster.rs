@@ -62,6 +62,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     all.extend(zones);
     if nodes.is_some() {
         all.push(Box::pin(check_relays(cluster, members)).await);
+        all.extend(members.iter().filter_map(outdated));
     }
     let is_unreachable =
         |n: &&v1::NodeInfo| matches!(reports.of(n), Some(Reachability::Unreachable { .. }));
@@ -107,6 +108,13 @@ fn relays(nodes: &[v1::NodeInfo]) -> Finding {
     } else {
         ok("relay nodes", format!("{relays} connected"))
     }
+}
+
+/// Returns the finding for a relay that would misread the policy.
+fn outdated(relay: &v1::NodeInfo) -> Option<Finding> {
+    let text = format!("{} handles no mail: {}", relay.name, relay.outdated);
+    let help = "upgrade it, or take that field out of the policy";
+    (!relay.outdated.is_empty()).then(|| fail("relay node", text, help))
 }
 
 fn evaluate(

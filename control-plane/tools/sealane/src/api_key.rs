@@ -2,11 +2,12 @@
 use crate::{
     Connection, Output,
     connect::call_error,
-    policy::{current, until_in_force},
-    show::{print, table},
+    policy::{apply::warn, current, until_in_force},
+    show::{date, print, table},
 };
 use clap::{Args, Subcommand};
-use sealane_admin_client::api_keys::{self, ApiKeyError, KeyChange, ListedKey};
+use sealane_admin_client::api_keys::{self, ApiKeyError, ListedKey};
+use sealane_wire::v1;
 use serde_json::json;
 
 #[derive(Subcommand, Debug)]
@@ -28,10 +29,22 @@ pub(crate) enum ApiKeyCommand {
     List {
         /// Show only this submitter's keys.
         submitter: Option<String>,
+        /// List the keys that `api-key revoke` has revoked, instead of those in the policy.
+        #[arg(long)]
+        revoked: bool,
     },
     /// Revoke a key. Mail that was sent with it stays in the queue.
+    ///
+    /// The key's secret stays out of force, even if a rollback or an old file lists it again.
     Revoke {
         /// The key's id from `api-key list`.
+        id: String,
+        #[command(flatten)]
+        rollout: Rollout,
+    },
+    /// Undo `api-key revoke`. The key works again once the policy lists it.
+    Unrevoke {
+        /// The key's id from `api-key list --revoked`.
         id: String,
         #[command(flatten)]
         rollout: Rollout,
@@ -47,9 +60,9 @@ pub(crate) struct Rollout {
 }
 
 impl Rollout {
-    async fn finish(&self, connection: &Connection, change: &KeyChange) -> anyhow::Result<()> {
+    async fn finish(&self, connection: &Connection, revision: u64) -> anyhow::Result<()> {
         if self.wait {
-            until_in_force(connection, change.revision).await?;
+            until_in_force(connection, revision).await?;
         }
         Ok(())
     }
@@ -80,15 +93,34 @@ pub(crate) async fn run(
                 format!(
                     "id      {id}\nsecret  {secret}\n\nThe secret is not shown again.\n\
                      If your policy file lists apiKeys for {submitter}, add {{ id: {id} }} there, or \
-                     applying it revokes this key.\nrevision {revision}"
+                     applying it removes this key.\nrevision {revision}"
                 )
             });
-            rollout.finish(connection, &change).await
+            rollout.finish(connection, revision).await
         }
-        ApiKeyCommand::List { submitter } => {
-            let policy = current(connection).await?;
-            print_list(&api_keys::list(&policy, submitter.as_deref())?, output);
+        ApiKeyCommand::List { submitter, revoked } => {
+            let record = api_keys::revoked(&connection.entries()?).await;
+            let mut record = record.map_err(call_error)?;
+            if revoked {
+                let is_wanted = |name: &String| submitter.as_ref().is_none_or(|s| s == name);
+                record.keys.retain(|key| is_wanted(&key.submitter));
+                print_revoked(&record.keys, output);
+            } else {
+                let keys = api_keys::list(&current(connection).await?, submitter.as_deref())?;
+                print_list(&keys, &record.out_of_force, output);
+            }
             Ok(())
+        }
+        ApiKeyCommand::Unrevoke { id, rollout } => {
+            let id = id.trim();
+            let undone = api_keys::unrevoke(&connection.entries()?, id).await;
+            let revision = undone.map_err(failure)?;
+            print(output, &json!({ "id": id, "revision": revision }), || {
+                format!(
+                    "{id} is no longer revoked, and works if the policy lists it\nrevision {revision}"
+                )
+            });
+            rollout.finish(connection, revision).await
         }
         ApiKeyCommand::Revoke { id, rollout } => {
             let cluster = connection.entries()?;
@@ -99,18 +131,33 @@ pub(crate) async fn run(
             print(output, &value, || {
                 format!("{id} of Submitter/{submitter} revoked\nrevision {revision}")
             });
-            rollout.finish(connection, &change).await
+            warn(change.warning);
+            rollout.finish(connection, revision).await
         }
     }
 }
 
-fn print_list(keys: &[ListedKey], output: Output) {
-    let as_json = |key: &ListedKey| json!({ "submitter": key.submitter, "id": key.id });
+fn print_list(keys: &[ListedKey], out_of_force: &[String], output: Output) {
+    let is_revoked = |key: &ListedKey| out_of_force.contains(&key.id);
+    let as_json = |key: &ListedKey| json!({ "submitter": key.submitter, "id": key.id, "revoked": is_revoked(key) });
     let value = json!({ "keys": keys.iter().map(as_json).collect::<Vec<_>>() });
     print(output, &value, || {
         let mut rows = table(&["SUBMITTER", "ID"]);
         for key in keys {
-            rows.add_row([key.submitter.as_str(), key.id.as_str()]);
+            let note = if is_revoked(key) { " (revoked)" } else { "" };
+            rows.add_row([key.submitter.clone(), format!("{}{note}", key.id)]);
+        }
+        rows.to_string()
+    });
+}
+
+fn print_revoked(keys: &[v1::RevokedApiKey], output: Output) {
+    let as_json = |key: &v1::RevokedApiKey| json!({ "submitter": key.submitter, "id": key.id, "revokedAt": date(key.at_ms) });
+    let value = json!({ "keys": keys.iter().map(as_json).collect::<Vec<_>>() });
+    print(output, &value, || {
+        let mut rows = table(&["SUBMITTER", "ID", "REVOKED"]);
+        for key in keys {
+            rows.add_row([key.submitter.clone(), key.id.clone(), date(key.at_ms)]);
         }
         rows.to_string()
     });

@@ -2,7 +2,9 @@
 use crate::backup::input_file::InputFile;
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use sealane_backup::{ACME_KEY, ACME_NAME, Archive, Catalog, PrivateKeys, Table};
+use sealane_backup::{
+    ACME_KEY, ACME_NAME, Archive, Catalog, PrivateKeys, REVOKED_API_KEYS_KEY, Table,
+};
 use sealane_wire::v1::{self, recipient_record::State};
 use sha2::{Digest, Sha256};
 use std::{
@@ -97,6 +99,7 @@ pub(crate) struct BackupSummary {
     pub(crate) acme: Option<v1::AcmeRecord>,
     pub(crate) nodes: Vec<v1::NodeRecord>,
     pub(crate) revocations: Vec<v1::Revocation>,
+    pub(crate) revoked_api_keys: Option<v1::RevokedApiKeys>,
     /// The destinations for which all mail is held, each with the reason.
     pub(crate) holds: Vec<v1::HoldDestinationRequest>,
 }
@@ -142,6 +145,7 @@ pub(crate) fn read(file: InputFile) -> anyhow::Result<BackupSummary> {
         acme: None,
         nodes,
         revocations: crate::pki::revocations::in_backup(&mut archive).with_context(refused)?,
+        revoked_api_keys: revoked_api_keys(&mut archive).with_context(refused)?,
         holds: holds(&mut archive).with_context(refused)?,
     };
     acme(&mut archive, &mut summary).with_context(refused)?;
@@ -216,6 +220,16 @@ fn acme(archive: &mut Archive<InputFile>, summary: &mut BackupSummary) -> anyhow
         Some(PrivateKeys::Sealed(bytes)) => summary.sealed.push((ACME_NAME.to_owned(), bytes)),
     }
     Ok(())
+}
+
+fn revoked_api_keys(
+    archive: &mut Archive<InputFile>,
+) -> anyhow::Result<Option<v1::RevokedApiKeys>> {
+    let mut rows = archive.scan(0, Some(Table::Cluster), REVOKED_API_KEYS_KEY)?;
+    let row = rows.next(archive)?;
+    let row = row.filter(|row| row.key == REVOKED_API_KEYS_KEY);
+    let record = row.map(|row| row.decode().context("revoked API keys"));
+    record.transpose()
 }
 
 fn nodes(archive: &mut Archive<InputFile>) -> anyhow::Result<Vec<v1::NodeRecord>> {

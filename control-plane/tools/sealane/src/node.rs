@@ -51,6 +51,7 @@ fn as_json(reply: &v1::ListNodesReply, reports: &PeerReports) -> Value {
         "replicas": n.replicas, "wantedReplicas": n.wanted_replicas, "zone": zone(n),
         "shardLeads": n.shard_leads, "wantedShardLeads": n.wanted_shard_leads,
         "since": date(n.connected_since_ms), "policyRevision": n.policy_revision,
+        "clusterVersion": (n.cluster_version > 0).then_some(n.cluster_version),
         "reachable": reachable(n), "unreachableSince": unreachable_since(n),
     })).collect::<Vec<_>>() })
 }

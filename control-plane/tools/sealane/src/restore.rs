@@ -27,8 +27,8 @@ use sealane_backup::{Archive, Catalog, Message, Table};
 use sealane_types::MessageId;
 use sealane_wire::v1::{
     self, acme_client::AcmeClient, admin_client::AdminClient, backup_client::BackupClient,
-    dedupe_record::Fate, restore_cluster_op::Step, restore_frame::Frame, restore_record::State,
-    restore_reply::Frame as Reply,
+    dedupe_record::Fate, policy_client::PolicyClient, restore_cluster_op::Step,
+    restore_frame::Frame, restore_record::State, restore_reply::Frame as Reply,
 };
 use serde_json::json;
 use std::{
@@ -111,6 +111,16 @@ pub(crate) async fn run(
             "not restored: the backup has an ACME key, which needs cluster version 6, and the node did not answer an ACME call; upgrade it if it is older",
         )?;
     }
+    if summary.revoked_api_keys.is_some() {
+        // An older node would drop the record in the same way, and the keys would work again.
+        let list = connection.first(|c| async move {
+            let request = v1::ListRevokedApiKeysRequest {};
+            PolicyClient::new(c).list_revoked_api_keys(request).await
+        });
+        list.await.context(
+            "not restored: the backup has revoked API keys, which need cluster version 9, and the node did not answer a call about them; upgrade it if it is older",
+        )?;
+    }
     if !args.yes {
         confirm(&summary, &status, &hold)?;
     }
@@ -152,6 +162,7 @@ pub(crate) async fn run(
         documents: summary.policy.documents.clone(),
         policy_revision: summary.policy.revision,
         acme: summary.acme.clone(),
+        revoked_api_keys: summary.revoked_api_keys.clone(),
         ..step(Step::Policy)
     };
     cluster_step(connection, policy).await?;

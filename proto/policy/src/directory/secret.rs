@@ -12,15 +12,6 @@ pub(crate) fn password(document: &v1::Document) -> Option<&str> {
     }
 }
 
-/// Removes the password from a Directory document. Other kinds stay as they are.
-pub(crate) fn hide_password(document: &mut v1::Document) {
-    if let Some(Kind::Directory(directory)) = &mut document.kind
-        && let Some(bind) = &mut directory.bind
-    {
-        bind.password.clear();
-    }
-}
-
 /// Fills in an omitted password from the `stored` document of the same name, unless it would go to
 /// a new host or serve another DN. Returns whether it did.
 pub(crate) fn keep_password(

@@ -1,10 +1,13 @@
 //! The secrets in the routes of Flow rules.
 //!
 //! Each route is treated as that of a Destination document which is named after the rule, so
-//! whatever hides or keeps a Destination's secrets does the same here.
+//! whatever keeps a Destination's secrets does the same here.
 use super::name_of;
 use crate::{FieldError, document_key, logins};
-use sealane_records::v1::{self, document::Kind};
+use sealane_records::{
+    Secret, Secrets,
+    v1::{self, document::Kind},
+};
 use std::slice;
 
 fn as_destination(name: &str, route: &v1::Route) -> v1::Document {
@@ -24,22 +27,7 @@ fn destination_of(rule: &v1::FlowRule) -> Option<v1::Document> {
 
 /// Whether a route contains anything that only relays may read.
 pub(super) fn has_secret(route: &v1::Route) -> bool {
-    let mut destination = as_destination("", route);
-    logins::hide_passwords(slice::from_mut(&mut destination));
-    logins::route(&destination) != Some(route)
-}
-
-/// Removes the secrets from the routes of a Flow document. Other kinds stay as they are.
-pub(crate) fn hide_passwords(document: &mut v1::Document) {
-    let Some(Kind::Flow(flow)) = &mut document.kind else {
-        return;
-    };
-    for rule in &mut flow.rules {
-        if let Some(mut destination) = destination_of(rule) {
-            logins::hide_passwords(slice::from_mut(&mut destination));
-            rule.route = logins::route(&destination).cloned();
-        }
-    }
+    route.clone().hide(Secret::UNHASHED)
 }
 
 /// Fills in the omitted secrets of a Flow document from the `stored` rules of the same names.

@@ -3,25 +3,10 @@
 use super::smime_entries;
 use crate::document::{FieldError, document_key, err};
 use sealane_records::v1::{self, ProtectionDocument, SmimeKey, document::Kind};
-use std::{collections::BTreeMap, mem};
+use std::collections::BTreeMap;
 
 fn smime_keys(document: &mut ProtectionDocument) -> impl Iterator<Item = &mut SmimeKey> {
     document.smime.iter_mut().chain(&mut document.smime_users)
-}
-
-/// Removes the private keys from a Protection document. Returns whether it had any.
-pub fn hide_key(document: &mut v1::Document) -> bool {
-    let Some(Kind::Protection(protection)) = &mut document.kind else {
-        return false;
-    };
-    let mut had_key = false;
-    for smime in smime_keys(protection) {
-        had_key |= !mem::take(&mut smime.key_pem).is_empty();
-    }
-    if let Some(openpgp) = &mut protection.openpgp {
-        had_key |= !mem::take(&mut openpgp.key).is_empty();
-    }
-    had_key
 }
 
 /// Fills the empty keys of a Protection document from the `stored` document of the same name. An

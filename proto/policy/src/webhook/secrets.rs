@@ -47,14 +47,6 @@ pub(crate) fn secrets(document: &v1::Document) -> [(&'static str, Option<&str>);
     [("secret", secret), ("url (password)", credentials)]
 }
 
-/// Empties the secrets of a Webhook document. Other kinds stay as they are.
-pub(crate) fn hide_secrets(document: &mut v1::Document) {
-    if let Some(Kind::Webhook(x)) = &mut document.kind {
-        x.secret.clear();
-        x.credentials.iter_mut().for_each(String::clear);
-    }
-}
-
 /// Fills in omitted secrets from the `stored` document of the same name, and returns whether it
 /// did. The password is sent to the endpoint, so it is not kept for another server.
 pub(crate) fn keep_secrets(

@@ -1,5 +1,5 @@
 //! The rules that decide who may call a method.
-use crate::identity::Role;
+use sealane_records::access::{LIMITS, Limited, ROLES, Role};
 use sealane_types::AccessScope;
 
 /// Services that every peer of the cluster may call.
@@ -18,17 +18,6 @@ pub struct AccessTable {
     pub limits: &'static [(&'static str, Limited)],
 }
 
-/// What a method does for a caller whose role is limited to domains or submitters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Limited {
-    /// It shows and changes only what is in the caller's [`Peer::scope`](super::Peer::scope).
-    Filtered,
-    /// It concerns nobody's mail, and answers as it does for any caller.
-    Unaffected,
-    /// It is refused.
-    Denied,
-}
-
 /// Why a caller may not call a method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Denial {
@@ -39,6 +28,12 @@ pub enum Denial {
 }
 
 impl AccessTable {
+    /// The rules that the definitions of Sealane's methods declare.
+    pub const DECLARED: Self = Self {
+        roles: ROLES,
+        limits: LIMITS,
+    };
+
     /// Decides whether a caller with this role and scope may call the method at `path`.
     pub fn check(&self, path: &str, role: Role, scope: &AccessScope) -> Result<(), Denial> {
         if OPEN_SERVICES.iter().any(|open| path.starts_with(open)) {

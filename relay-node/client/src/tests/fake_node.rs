@@ -341,6 +341,20 @@ impl Policy for Service {
         Err(Status::unimplemented("nobody asks"))
     }
 
+    async fn list_revoked_api_keys(
+        &self,
+        _: Request<v1::ListRevokedApiKeysRequest>,
+    ) -> Result<Response<v1::ListRevokedApiKeysReply>, Status> {
+        Err(Status::unimplemented("nobody asks"))
+    }
+
+    async fn list_replaced_verifiers(
+        &self,
+        _: Request<v1::ListReplacedVerifiersRequest>,
+    ) -> Result<Response<v1::PolicySet>, Status> {
+        Err(Status::unimplemented("nobody asks"))
+    }
+
     async fn rollback(
         &self,
         _: Request<v1::PolicyRollbackRequest>,

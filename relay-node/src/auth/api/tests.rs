@@ -50,7 +50,8 @@ impl Relay {
     async fn check(&self, authorization: &str, body: &str) -> Result<String, ApiAuthError> {
         let login = self.head(HOME, authorization).await?;
         let hash: [u8; 32] = Sha256::digest(body).into();
-        self.authenticator.check_api_body(login, &hash)
+        self.authenticator
+            .check_api_body(Some(&self.policy), login, &hash)
     }
 }
 
@@ -133,4 +134,13 @@ async fn a_signing_client_is_proven_only_where_its_last_request_succeeded() {
     let began = Instant::now();
     relay.head(address, SIGNED).await.unwrap();
     assert!(began.elapsed() > Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_is_revoked_while_the_body_arrives_is_refused() {
+    let relay = Relay::new();
+    let login = relay.head(HOME, &format!("Bearer {SECRET}")).await.unwrap();
+    let without_key = PolicySnapshot::default();
+    let checked = (relay.authenticator).check_api_body(Some(&without_key), login, &[0; 32]);
+    assert_eq!(checked, Err(ApiAuthError::UnknownKey));
 }

@@ -56,7 +56,8 @@ impl Api {
             authenticator.abandon_api_login(&login);
         }
         let (bytes, sha256) = read?;
-        let verified = authenticator.check_api_body(login, &sha256);
+        let policy = self.context.policy();
+        let verified = authenticator.check_api_body(policy.as_deref(), login, &sha256);
         *submitter = verified.map_err(|e| self.login_failed(peer, &e))?;
         let memory = match memory {
             Some(memory) => memory,

@@ -54,7 +54,7 @@ async fn an_api_key_works_until_it_is_revoked_and_its_secret_is_shown_once() -> 
     ensure!(status(&cluster, Credentials::DEMO).await? == 403);
     ensure!(status(&cluster, new).await? == 200);
     let listed = cluster.admin_json(&["api-key", "list"]).await?;
-    let expected = json!({ "keys": [{ "submitter": SUBMITTER, "id": id }] });
+    let expected = json!({ "keys": [{ "submitter": SUBMITTER, "id": id, "revoked": false }] });
     ensure!(listed == expected, "{listed}");
 
     let audit = cluster.admin_json(&["audit"]).await?.to_string();
@@ -72,4 +72,55 @@ async fn an_api_key_works_until_it_is_revoked_and_its_secret_is_shown_once() -> 
         );
     }
     cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_key_stays_revoked_through_a_rollback_an_old_file_and_a_restore() -> Result<()> {
+    let builder = || Cluster::builder().control_planes(1).relays(1).api();
+    let cluster = builder().start().await?;
+    let folder = tempfile::tempdir()?;
+    let [file, backup, passphrase] = ["policy.yaml", "backup", "passphrase"]
+        .map(|name| folder.path().join(name).display().to_string());
+    let old = policy::demo_with_api_key(cluster.sink.address(), "[1s]");
+    std::fs::write(&file, &old)?;
+    std::fs::write(&passphrase, "correct horse")?;
+    let apply = ["policy", "apply", "-f", &file, "--wait"];
+    let revoke = ["api-key", "revoke", API_KEY_ID, "--wait"];
+    let unrevoke = ["api-key", "unrevoke", API_KEY_ID, "--wait"];
+    let is_refused = async |cluster: &Cluster| {
+        // An unchanged file waits until the relay has the current revision.
+        let applied = cluster.admin_json(&apply).await?;
+        let warnings = applied["warnings"].to_string();
+        ensure!(warnings.contains("stays out of force"), "{applied}");
+        ensure!(status(cluster, Credentials::DEMO).await? == 403);
+        Ok(())
+    };
+
+    cluster.admin_json(&revoke).await?;
+    let rollback = ["policy", "rollback", "1", "--yes"];
+    let warnings = cluster.admin_json(&rollback).await?["warnings"].to_string();
+    ensure!(warnings.contains(API_KEY_ID), "{warnings}");
+    is_refused(&cluster).await?;
+    let listed = cluster.admin_json(&["api-key", "list"]).await?;
+    ensure!(listed["keys"][0]["revoked"] == true, "{listed}");
+
+    // The old file also brings back a password, although it has no verifier to recognise.
+    let replaced = old.replace(&format!("password: {PASSWORD}"), "password: replacement");
+    ensure!(replaced != old, "{old}");
+    cluster.apply_policy(&replaced).await?;
+    let warnings = cluster.admin_json(&apply).await?["warnings"].to_string();
+    ensure!(warnings.contains("password: this is the one"), "{warnings}");
+
+    let sealed = ["--passphrase-file", &passphrase];
+    let create = [&["backup", "create", "--to", &backup][..], &sealed].concat();
+    cluster.admin_json(&create).await?;
+    cluster.pass()?;
+    let mut restored = builder().bare().start().await?;
+    let restore = [&["restore", &backup, "--yes"][..], &sealed].concat();
+    restored.admin_json(&restore).await?;
+    restored.ready("relay-node-1", TIMEOUT).await?;
+    is_refused(&restored).await?;
+    restored.admin_json(&unrevoke).await?;
+    ensure!(status(&restored, Credentials::DEMO).await? == 200);
+    restored.pass()
 }

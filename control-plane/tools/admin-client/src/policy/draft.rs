@@ -55,8 +55,8 @@ impl Draft {
         self.passwords.len()
     }
 
-    /// Replaces the passwords with verifiers, and checks the size. A password that has not changed
-    /// keeps its `stored` verifier. This blocks for about 50 ms per password and CPU.
+    /// Replaces the passwords with verifiers, and checks the size. A password that matches a `stored`
+    /// verifier of its submitter keeps that verifier. This blocks for about 50 ms per password and CPU.
     pub fn into_documents(self, stored: &[v1::Document]) -> Result<Vec<v1::Document>, DraftError> {
         let Self {
             file,
@@ -91,7 +91,7 @@ impl Draft {
             documents,
             remove,
             expected_revision: base.revision,
-            dry_run: false,
+            ..Default::default()
         })
     }
 }

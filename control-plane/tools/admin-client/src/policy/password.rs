@@ -18,25 +18,26 @@ pub fn verifier(password: &str) -> Result<String, String> {
     sealane_policy::verifiers_of(password, &salt())
 }
 
-/// Returns each submitter's verifier, reusing the `stored` one if the password is unchanged.
+/// Returns each submitter's verifier, reusing the first `stored` one that matches the password.
 /// Hashing takes about 50 ms and 19 MiB per password, so it runs on one thread per CPU.
 pub(super) fn verifiers(
     passwords: &[Password],
     stored: &[v1::Document],
 ) -> Result<BTreeMap<String, String>, String> {
-    let stored: BTreeMap<&str, String> = stored
-        .iter()
-        .filter_map(|d| match &d.kind {
-            Some(Kind::Submitter(s)) => Some((s.name.as_str(), sealane_policy::stored_verifier(s))),
-            _ => None,
-        })
-        .collect();
+    let mut known: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for document in stored {
+        if let Some(Kind::Submitter(s)) = &document.kind {
+            let verifiers = known.entry(&s.name).or_default();
+            verifiers.push(sealane_policy::stored_verifier(s));
+        }
+    }
     let next = AtomicUsize::new(0);
     let work = || -> Result<Vec<(String, String)>, String> {
         let mut made = Vec::new();
         while let Some(password) = passwords.get(next.fetch_add(1, Ordering::Relaxed)) {
             let name = password.submitter.as_str();
-            let verifier = password.verifier(stored.get(name).map(String::as_str), &salt())?;
+            let stored = known.get(name).map(Vec::as_slice).unwrap_or_default();
+            let verifier = password.verifier(stored, &salt())?;
             made.push((name.to_owned(), verifier));
         }
         Ok(made)

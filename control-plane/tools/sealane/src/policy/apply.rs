@@ -7,7 +7,10 @@ use sealane_admin_client::policy::{self, Draft};
 use sealane_policy::{describe_change, unknown_submitters};
 use sealane_wire::v1;
 use serde_json::{Value, json};
-use std::io::{Read, Write};
+use std::{
+    fmt::Display,
+    io::{Read, Write},
+};
 
 #[derive(Args, Debug)]
 pub(crate) struct ApplyArgs {
@@ -47,11 +50,12 @@ async fn documents(
     file: &str,
 ) -> anyhow::Result<Vec<v1::Document>> {
     let draft = Draft::parse(text, file)?;
-    let stored = if draft.has_passwords() {
-        current(connection).await?.documents
-    } else {
-        Vec::new()
-    };
+    let mut stored = Vec::new();
+    if draft.has_passwords() {
+        stored = current(connection).await?.documents;
+        let replaced = policy::replaced_verifiers(&connection.entries()?).await;
+        stored.extend(replaced.map_err(call_error)?);
+    }
     Ok(draft.into_documents(&stored)?)
 }
 
@@ -91,12 +95,10 @@ pub(super) async fn run(
         expected_revision: args.expected_revision,
         dry_run: args.dry_run,
         remove: args.remove.clone(),
+        ..Default::default()
     };
     let reply = send(connection, request).await?;
-    for warning in warnings {
-        // The policy has been accepted, so a closed standard error must not fail the command.
-        let _ = writeln!(std::io::stderr(), "sealane: {warning}");
-    }
+    warn(warnings);
     let missing = args.remove.into_iter();
     let missing: Vec<String> = missing.filter(|k| !reply.removed.contains(k)).collect();
     print_result(&reply, args.dry_run, &missing, output);
@@ -104,6 +106,14 @@ pub(super) async fn run(
         wait::until_in_force(connection, reply.revision).await?;
     }
     Ok(())
+}
+
+/// Prints warnings about a change that the cluster has accepted. A closed standard error must
+/// therefore not fail the command.
+pub(crate) fn warn(warnings: impl IntoIterator<Item = impl Display>) {
+    for warning in warnings {
+        let _ = writeln!(std::io::stderr(), "sealane: {warning}");
+    }
 }
 
 /// Prints the result of an apply. `missing` lists the documents that `--remove` named but that were
@@ -114,8 +124,10 @@ pub(super) fn print_result(
     missing: &[String],
     output: Output,
 ) {
+    warn(&reply.warnings);
     if output == Output::Json {
         let mut value = as_json(reply);
+        value["warnings"] = json!(reply.warnings);
         value["dryRun"] = json!(dry_run);
         value["missing"] = json!(missing);
         say!("{value}");

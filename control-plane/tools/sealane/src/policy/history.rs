@@ -118,6 +118,7 @@ pub(super) async fn rollback(
     if !args.dry_run {
         if !args.yes {
             print_changes(&reply, true);
+            super::apply::warn(&reply.warnings);
             confirm(args.revision)?;
         }
         // Pass the previewed revision, so that the rollback fails if the policy has changed since.

@@ -16,6 +16,7 @@ pub(super) struct Changes {
     documents: Vec<Document>,
     /// Says how many more there are.
     omitted: Option<String>,
+    warnings: Vec<String>,
 }
 
 struct Document {
@@ -65,6 +66,7 @@ impl Changes {
             documents: blocking::in_place(|| documents.collect()),
             omitted: (omitted.0 > 0)
                 .then(|| format!("Changed documents that are not shown: {omitted}")),
+            warnings: reply.warnings.clone(),
         }
     }
 

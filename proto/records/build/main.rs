@@ -1,5 +1,21 @@
-//! Compiles the messages of `proto/sealane/v1/*.proto` with protox, so `protoc` is not needed.
-use std::error::Error;
+//! Compiles `proto/sealane/v1/*.proto` with protox, so `protoc` is not needed. It generates the
+//! messages, and the tables that the options of `options.proto` describe.
+mod access;
+mod debug;
+mod options;
+mod secrets;
+mod versions;
+
+use protox::Compiler;
+use std::{env, error::Error, fs, path::PathBuf};
+
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+/// The files that only define the options.
+const OPTION_FILES: [&str; 2] = [
+    "sealane/v1/options.proto",
+    "google/protobuf/descriptor.proto",
+];
 
 const PROTOS: &[&str] = &[
     "common",
@@ -29,19 +45,35 @@ const PROTOS: &[&str] = &[
     "clock",
 ];
 
-fn main() -> Result<(), Box<dyn Error>> {
+fn main() -> Result<()> {
     // Read the variable at run time, not with `env!`, because two clones may share a target folder.
-    let root = format!("{}/..", std::env::var("CARGO_MANIFEST_DIR")?);
-    let files: Vec<String> = PROTOS
+    let root = format!("{}/..", env::var("CARGO_MANIFEST_DIR")?);
+    println!("cargo::rerun-if-changed={root}/sealane/v1");
+    let files = PROTOS
         .iter()
-        .map(|p| format!("{root}/sealane/v1/{p}.proto"))
-        .collect();
-    for file in &files {
-        println!("cargo::rerun-if-changed={file}");
+        .map(|p| format!("{root}/sealane/v1/{p}.proto"));
+    let mut compiler = Compiler::new([&root])?;
+    compiler
+        .include_source_info(true)
+        .include_imports(true)
+        .open_files(files)?;
+
+    let (pool, out) = (
+        compiler.descriptor_pool(),
+        PathBuf::from(env::var("OUT_DIR")?),
+    );
+    fs::write(out.join("access.rs"), access::generate(&pool)?)?;
+    fs::write(out.join("debug.rs"), debug::generate(&pool)?)?;
+    fs::write(out.join("secrets.rs"), secrets::generate(&pool)?)?;
+    fs::write(out.join("versions.rs"), versions::generate(&pool)?)?;
+
+    let mut descriptors = compiler.file_descriptor_set();
+    (descriptors.file).retain(|file| !OPTION_FILES.contains(&file.name()));
+    for file in &mut descriptors.file {
+        (file.dependency).retain(|name| !OPTION_FILES.contains(&name.as_str()));
     }
-    let descriptors = protox::compile(&files, [&root])?;
-    let path = std::path::PathBuf::from(std::env::var("OUT_DIR")?).join("descriptors.bin");
-    std::fs::write(&path, prost::Message::encode_to_vec(&descriptors))?;
+    let path = out.join("descriptors.bin");
+    fs::write(&path, prost::Message::encode_to_vec(&descriptors))?;
     // The build of `sealane-wire` generates the services from it.
     println!("cargo::metadata=descriptors={}", path.display());
     prost_build::Config::new()
@@ -68,30 +100,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".sealane.v1.Lease.flow")
         .boxed(".sealane.v1.MessageHistoryReply.refusal")
         .boxed(".sealane.v1.FoundMessages.refusal")
-        // These messages contain secrets. `src/lib.rs` implements `Debug` without them.
-        .skip_debug([
-            ".sealane.v1.RouteLogin",
-            ".sealane.v1.OauthClient",
-            ".sealane.v1.SmimeKey",
-            ".sealane.v1.DirectoryBind",
-            ".sealane.v1.ApiKey",
-            ".sealane.v1.WebhookDocument",
-            ".sealane.v1.OpenpgpKey",
-            ".sealane.v1.DkimKey",
-            ".sealane.v1.Srs",
-            ".sealane.v1.TraceKeyRecord",
-            ".sealane.v1.MakeTraceKeyOp",
-            ".sealane.v1.LogOutcomesOp",
-            ".sealane.v1.CosignerRecord",
-            ".sealane.v1.AcmeKeys",
-            ".sealane.v1.OfferMessageOp",
-            ".sealane.v1.CertifiedRecord",
-            ".sealane.v1.PickupRegistration",
-            ".sealane.v1.PickupVisit",
-            ".sealane.v1.PickupReply",
-            ".sealane.v1.PickupRecord",
-            ".sealane.v1.SubmitterDocument",
-        ])
+        .skip_debug(debug::redacted(&pool).map(|message| format!(".{}", message.full_name())))
         .compile_fds(descriptors)?;
     Ok(())
 }
