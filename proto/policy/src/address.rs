@@ -1,5 +1,5 @@
 //! The one form in which rules compare addresses, and the lists of patterns that they compare with.
-use crate::{PolicySnapshot, aliases};
+use crate::{PolicySnapshot, domain::aliases};
 use sealane_types::{DomainName, Mailbox};
 use std::{borrow::Cow, collections::HashSet};
 use unicode_normalization::UnicodeNormalization;

@@ -3,9 +3,12 @@ use crate::{
     DirectoryPaths, PolicySnapshot,
     address::{AddressPatterns, CanonicalAddress},
     document::{FieldError, err},
-    names::stored_mailbox,
-    words::{Word, Words},
-    yaml::{ConversionError, KindName, wrong},
+    yaml::{
+        ConversionError, KindName,
+        names::stored_mailbox,
+        words::{Word, Words},
+        wrong,
+    },
 };
 use schemars::JsonSchema;
 use sealane_records::v1::{

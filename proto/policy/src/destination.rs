@@ -1,4 +1,12 @@
-//! Delivery settings for a destination domain, and their defaults.
+//! Destination documents: the delivery settings for a domain, and their defaults.
+mod check;
+pub(crate) mod providers;
+mod yaml;
+
+pub(crate) use check::check;
+pub use yaml::level_name;
+pub(crate) use yaml::{LEVELS, YamlDestination};
+
 use sealane_records::v1::{self, tls_requirement::Level};
 use std::iter::once;
 

@@ -1,9 +1,7 @@
 //! DkimKey documents: the keys that sign a domain's mail. Only relays receive the private keys.
 use crate::{
     document::{FieldError, err, name_is_domain},
-    names::stored_domain,
-    words::Word,
-    yaml::{ConversionError, KindName, wrong},
+    yaml::{ConversionError, KindName, names::stored_domain, words::Word, wrong},
 };
 use data_encoding::BASE64;
 use schemars::JsonSchema;

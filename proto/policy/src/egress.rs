@@ -1,15 +1,16 @@
 //! Egress settings: the source address, EHLO name or proxy of outgoing connections.
+pub(crate) mod warm_up;
+
 use crate::{
     document::{FieldError, err},
-    names::stored_domain,
-    warm_up::{self, YamlWarmUp},
-    yaml::{ConversionError, wrong},
+    yaml::{ConversionError, names::stored_domain, wrong},
 };
 use schemars::JsonSchema;
 use sealane_records::v1;
 use sealane_types::DomainName;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
+use warm_up::YamlWarmUp;
 
 /// The source address, EHLO host name or proxy for the mail of a Destination or a Submitter.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

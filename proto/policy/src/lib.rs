@@ -3,54 +3,30 @@
 //! The crate does no I/O. Entry points: [`parse_yaml`], [`parse_with_passwords`] (CLI),
 //! [`Document::from_wire`] (server), [`PolicySnapshot`] (relay and control plane). A policy cannot
 //! allow plaintext delivery: `tls.level` has no `none` and no `may`.
+//!
+//! Each kind of document has a module with its YAML form, its checks and its look-ups. `route` and
+//! `egress` are parts that several kinds share.
 #![forbid(unsafe_code)]
 
 mod access;
 mod address;
 mod admission;
-mod aliases;
-mod api_keys;
-mod certificates;
-mod changes;
-mod chunks;
 mod content;
 mod destination;
 mod directory;
 mod dkim;
-mod dmarc;
 mod document;
-mod domains;
+mod domain;
 mod egress;
 mod explain;
 mod flow;
-mod letters;
-mod lint;
-mod listeners;
-mod logins;
-mod manifest;
-mod mta_sts;
-mod names;
-mod networks;
-mod password;
-mod pem_texts;
-mod priority;
 mod protection;
-mod providers;
-mod quota;
 mod route;
-mod schema;
-mod scram;
 mod secrets;
-mod senders;
-mod served;
-mod size;
+mod set;
 mod snapshot;
-mod srs;
-mod suppression;
-mod trusted_networks;
-mod warm_up;
+mod submitter;
 mod webhook;
-mod words;
 mod yaml;
 
 pub use access::{
@@ -58,46 +34,55 @@ pub use access::{
 };
 pub use address::{CanonicalAddress, fold};
 pub use admission::{AcceptedRecipient, ListenerRole};
-pub use aliases::TooManyMailboxes;
-pub use api_keys::{
-    ApiKey, RevokedApiKeys, check_unique_api_keys, keep_api_keys, lists_api_keys, new_api_key,
-};
-pub use certificates::PresentedCertificate;
-pub use changes::{HIDDEN, audit_summary, compare, describe, describe_change};
-pub use chunks::{PolicyAssembler, pieces};
 pub use content::ContentRule;
-pub use destination::{DelayNotice, Destination, Limits, RetrySchedule};
+pub use destination::{DelayNotice, Destination, Limits, RetrySchedule, level_name};
 pub use directory::{
     Directory, DirectoryAnswer, DirectoryAnswers, DirectoryPaths, DirectoryQuestion,
     DirectoryServer, DirectoryUser, Expansion, Listing,
 };
 pub use dkim::in_use;
-pub use dmarc::DmarcRule;
 pub use document::{Document, FieldError, document_key};
+pub use domain::{
+    aliases::TooManyMailboxes,
+    dmarc::DmarcRule,
+    mta_sts::{DEFAULT_MTA_STS_MAX_AGE_S, MtaStsPolicy, mta_sts_domain, mta_sts_host},
+    served::RecipientRefusal,
+    srs::{NotRewritten, complete_srs_secrets, has_srs},
+};
+pub use egress::warm_up::{day_limit, source_of};
 pub use explain::{
     Delivery, Explanation, FlowStep, NextHop, Question, Source, explain, explain_message,
 };
 pub use flow::{
     Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided,
 };
-pub use lint::hints;
-pub use logins::keep_passwords;
-pub use mta_sts::{DEFAULT_MTA_STS_MAX_AGE_S, MtaStsPolicy, mta_sts_domain, mta_sts_host};
-pub use names::{parse_key, stored_key};
-pub use password::{
-    Password, hash_password, parse_with_passwords, set_verifiers, stored_verifier, verifiers_of,
-    verify_password,
-};
-pub use pem_texts::pem_texts;
 pub use protection::{Encryption, ProtectionRule, SmimeEntry, smime_entries};
-pub use quota::Quota;
-pub use schema::schema;
-pub use scram::{ScramVerifier, prepared};
-pub use secrets::{hide_passwords, hide_private_keys, hide_verifiers};
-pub use served::RecipientRefusal;
-pub use size::{MAX_POLICY, MAX_REQUEST, MAX_RESPONSE_BYTES, check_size, extra_timeout, size};
+pub use secrets::{hide_passwords, hide_private_keys, hide_verifiers, logins::keep_passwords};
+pub use set::{
+    changes::{HIDDEN, audit_summary, compare, describe, describe_change},
+    chunks::{PolicyAssembler, pieces},
+    lint::hints,
+    pem_texts::pem_texts,
+    size::{MAX_POLICY, MAX_REQUEST, MAX_RESPONSE_BYTES, check_size, extra_timeout, size},
+};
 pub use snapshot::PolicySnapshot;
-pub use srs::{NotRewritten, complete_srs_secrets, has_srs};
-pub use warm_up::{day_limit, source_of};
+pub use submitter::{
+    api_keys::{
+        ApiKey, RevokedApiKeys, check_unique_api_keys, keep_api_keys, lists_api_keys, new_api_key,
+    },
+    certificates::PresentedCertificate,
+    password::{
+        Password, hash_password, parse_with_passwords, set_verifiers, stored_verifier,
+        verifiers_of, verify_password,
+    },
+    quota::Quota,
+    scram::{ScramVerifier, prepared},
+};
 pub use webhook::{WebhookUrl, unknown_submitters, webhook_key, webhook_wants};
-pub use yaml::{PolicyError, level_name, parse_yaml, readable, to_yaml};
+pub use yaml::{
+    PolicyError,
+    names::{parse_key, stored_key},
+    parse_yaml, readable,
+    schema::schema,
+    to_yaml,
+};

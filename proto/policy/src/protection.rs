@@ -10,9 +10,12 @@ use crate::{
     address::{AddressPatterns, CanonicalAddress},
     content::{addresses, check_addresses, parse_keyword},
     document::{FieldError, err},
-    names::stored_domain,
-    words::{Word, Words},
-    yaml::{ConversionError, KindName, wrong},
+    yaml::{
+        ConversionError, KindName,
+        names::stored_domain,
+        words::{Word, Words},
+        wrong,
+    },
 };
 use schemars::JsonSchema;
 use sealane_records::v1::{self, OpenpgpKey, ProtectionDocument};

@@ -7,10 +7,7 @@ mod tests;
 
 pub(crate) use check::check;
 
-use crate::{
-    names::stored_domain,
-    yaml::{ConversionError, wrong},
-};
+use crate::yaml::{ConversionError, names::stored_domain, wrong};
 use login::Login;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use sealane_records::v1;

@@ -1,5 +1,7 @@
 //! Hides the secrets of documents from those who may not read them. The option `secret_kind` in
 //! `policy.proto` says which fields they are.
+pub(crate) mod logins;
+
 use crate::{FieldError, HIDDEN, document::err};
 use sealane_records::{
     Secret, Secrets,

@@ -1,25 +1,28 @@
 //! One policy revision, ready for lookups.
 use crate::{
     access,
-    aliases::{self, TooManyMailboxes},
-    api_keys::ApiKeyIndex,
-    certificates::{Credentials, PresentedCertificate},
     content::ContentRule,
-    destination::{DelayNotice, Destination, Limits, RetrySchedule},
+    destination::{DelayNotice, Destination, Limits, RetrySchedule, providers::Providers},
     directory::Directories,
-    dmarc::DmarcRule,
     document::{Document, FieldError},
-    domains::ServedDomains,
+    domain::{
+        ServedDomains,
+        aliases::{self, TooManyMailboxes},
+        dmarc::DmarcRule,
+        served::{RecipientRefusal, local_part},
+    },
     flow::FlowRule,
-    listeners::SubmitterListeners,
-    names::stored_domain,
     protection::ProtectionRule,
-    providers::Providers,
-    quota::Quota,
-    scram::{ScramVerifier, Secret},
-    senders::{Senders, covers_domain},
-    served::{RecipientRefusal, local_part},
-    trusted_networks::TrustedNetworks,
+    submitter::{
+        api_keys::ApiKeyIndex,
+        certificates::{Credentials, PresentedCertificate},
+        listeners::SubmitterListeners,
+        quota::Quota,
+        scram::{ScramVerifier, Secret},
+        senders::{Senders, covers_domain},
+        trusted_networks::TrustedNetworks,
+    },
+    yaml::names::stored_domain,
 };
 use sealane_records::v1::{self, document::Kind};
 use sealane_types::{DomainName, Mailbox};

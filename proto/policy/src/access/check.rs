@@ -1,10 +1,10 @@
 //! Validation of Access documents.
 use super::{EXISTS, MISSING, NO_MAIL, condition::Condition};
 use crate::{
-    certificates,
     content::check_addresses,
     document::{Document, FieldError, err},
     flow,
+    submitter::certificates,
 };
 use sealane_records::v1::{
     self,

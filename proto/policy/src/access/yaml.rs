@@ -1,12 +1,15 @@
 //! The YAML form of Access documents.
 use super::condition::Condition;
 use crate::{
-    certificates,
     content::{addresses, name_of, parse_keyword},
-    names::stored_domain,
-    networks::with_prefix,
-    words::{Word, Words},
-    yaml::{ConversionError, KindName, ms, span, wrong},
+    submitter::{certificates, networks::with_prefix},
+    yaml::{
+        ConversionError, KindName, ms,
+        names::stored_domain,
+        span,
+        words::{Word, Words},
+        wrong,
+    },
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use sealane_records::v1::{

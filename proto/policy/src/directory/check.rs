@@ -1,6 +1,6 @@
 //! Validation of Directory documents, and of the fields that refer to one.
 use super::DirectoryServer;
-use crate::{FieldError, document::err, senders};
+use crate::{FieldError, document::err, submitter::senders};
 use sealane_records::v1::{self, directory_document::Schema};
 
 const MAX_NAME_BYTES: usize = 63;

@@ -5,7 +5,7 @@
 //! ```
 use super::DirectoryPaths;
 use crate::{
-    AcceptedRecipient, CanonicalAddress, ListenerRole, PolicySnapshot, served::ServedDomain,
+    AcceptedRecipient, CanonicalAddress, ListenerRole, PolicySnapshot, domain::served::ServedDomain,
 };
 use sealane_types::{MAX_RECIPIENTS, Mailbox, Reply};
 use std::{

@@ -1,5 +1,5 @@
 //! Warnings about the use of directories.
-use crate::{PolicySnapshot, senders};
+use crate::{PolicySnapshot, submitter::senders};
 use sealane_records::v1::{self, document::Kind};
 
 /// Returns the warnings for a Domain or a Submitter that names a directory.

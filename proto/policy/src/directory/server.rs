@@ -1,5 +1,5 @@
 //! The URL of a directory server.
-use crate::names::stored_domain;
+use crate::yaml::names::stored_domain;
 use sealane_types::DomainName;
 use std::{
     fmt,

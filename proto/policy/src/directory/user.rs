@@ -1,5 +1,5 @@
 //! A person who has logged in with a password that a directory verified.
-use crate::{CanonicalAddress, PolicySnapshot, senders::author_refusal};
+use crate::{CanonicalAddress, PolicySnapshot, submitter::senders::author_refusal};
 use sealane_types::{Mailbox, Reply, ReversePath};
 use std::collections::HashSet;
 

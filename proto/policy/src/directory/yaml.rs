@@ -1,9 +1,13 @@
 //! The YAML form of a Directory document, and of a Domain's `recipients`, which may name one.
 use crate::{
     content::{name_of, parse_keyword},
-    names::written_local_part,
-    words::{Word, Words},
-    yaml::{ConversionError, KindName, ms, span, wrong},
+    yaml::{
+        ConversionError, KindName, ms,
+        names::written_local_part,
+        span,
+        words::{Word, Words},
+        wrong,
+    },
 };
 use schemars::JsonSchema;
 use sealane_records::v1::{self, directory_document::Schema};

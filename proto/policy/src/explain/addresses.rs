@@ -1,6 +1,6 @@
 //! Explains who the client is, and which field of a Domain document handles a recipient.
 use super::{Explanation, Question, Source, source};
-use crate::{AcceptedRecipient, ListenerRole, PolicySnapshot, served::CATCH_ALL};
+use crate::{AcceptedRecipient, ListenerRole, PolicySnapshot, domain::served::CATCH_ALL};
 use sealane_types::Mailbox;
 use std::net::IpAddr;
 

@@ -1,5 +1,5 @@
 //! The description of one entry of a route.
-use crate::{Destination, yaml::level_name};
+use crate::{Destination, level_name};
 use sealane_records::v1::{self, tls_requirement::Level};
 use serde::Serialize;
 

@@ -3,7 +3,7 @@
 //! Each route is treated as that of a Destination document which is named after the rule, so
 //! whatever keeps a Destination's secrets does the same here.
 use super::name_of;
-use crate::{FieldError, document_key, logins};
+use crate::{FieldError, document_key, secrets::logins};
 use sealane_records::{
     Secret, Secrets,
     v1::{self, document::Kind},

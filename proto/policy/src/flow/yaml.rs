@@ -1,10 +1,13 @@
 //! The YAML form of Flow documents.
 use crate::{
     access::{DEFAULT_ORDER, Selector, YamlConditions, YamlList},
-    names::stored_mailbox,
     route::YamlRoute,
-    words::{Word, Words},
-    yaml::{ConversionError, KindName, wrong},
+    yaml::{
+        ConversionError, KindName,
+        names::stored_mailbox,
+        words::{Word, Words},
+        wrong,
+    },
 };
 use schemars::JsonSchema;
 use sealane_records::v1::{FlowDocument, FlowRule, HeaderField, access_rule::Listener};

@@ -1,5 +1,5 @@
 //! The URL of a webhook. Errors never quote it, because it may contain a password.
-use crate::names::stored_domain;
+use crate::yaml::names::stored_domain;
 use http::Uri;
 use percent_encoding::percent_decode_str;
 use std::{net::IpAddr, str::FromStr};

@@ -2,8 +2,11 @@
 use super::{event_words, url};
 use crate::{
     content::{name_of, parse_keyword},
-    words::{Word, Words},
-    yaml::{ConversionError, KindName, wrong},
+    yaml::{
+        ConversionError, KindName,
+        words::{Word, Words},
+        wrong,
+    },
 };
 use schemars::JsonSchema;
 use sealane_records::v1::{self, WebhookFormat};

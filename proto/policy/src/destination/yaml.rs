@@ -1,0 +1,249 @@
+//! The YAML form of a Destination.
+use super::providers;
+use crate::{
+    egress::YamlEgress,
+    route::YamlRoute,
+    yaml::{ConversionError, KindName, each, ms, names::stored_domain, span, words::Words, wrong},
+};
+use schemars::JsonSchema;
+use sealane_records::v1::{self, tls_requirement::Level};
+use sealane_yaml::closest_name;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct YamlDestination {
+    kind: KindName,
+    name: String,
+    /// Host names and `.suffixes`. The domains whose MX hosts all match share this document's limits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mx: Option<Words>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    route: Option<YamlRoute>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tls: Option<YamlTls>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    retry: Option<Box<YamlRetry>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    limits: Option<YamlLimits>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    watch: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    egress: Option<Box<YamlEgress>>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct YamlTls {
+    level: String,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    names: Words,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    roots_pem: String,
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    pins: Words,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct YamlRetry {
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    delays: Words,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lifetime: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tls_lifetime: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    delay_notice: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tls_delay_notice: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct YamlLimits {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    connections: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    messages_per_connection: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    messages_per_minute: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    connections_per_minute: Option<u32>,
+}
+
+pub(crate) const LEVELS: [(&str, Level); 6] = [
+    ("encrypt", Level::Encrypt),
+    ("secure", Level::Secure),
+    ("fingerprint", Level::Fingerprint),
+    ("verified", Level::Verified),
+    ("dane-only", Level::DaneOnly),
+    ("peer", Level::Peer),
+];
+
+/// A TLS level as it is spelt.
+pub fn level_name(level: Level) -> &'static str {
+    let found = LEVELS.iter().find(|(_, l)| *l == level);
+    found.map_or("encrypt", |(name, _)| name)
+}
+
+impl YamlDestination {
+    pub(crate) fn into_wire(self) -> Result<v1::DestinationDocument, ConversionError> {
+        let Self {
+            kind: _,
+            name,
+            mx,
+            route,
+            tls,
+            retry,
+            limits,
+            watch,
+            egress,
+        } = self;
+        Ok(v1::DestinationDocument {
+            name: stored_domain(&name).or_else(|e| wrong("name", e))?,
+            route: route.map(YamlRoute::into_wire).transpose()?,
+            mx: providers::stored(mx)?,
+            tls: tls.map(YamlTls::into_wire).transpose()?,
+            delay_notice: match &retry {
+                Some(retry) => retry.notice()?,
+                None => None,
+            },
+            retry: retry.map(|r| r.into_wire()).transpose()?,
+            limits: limits.map(|l| v1::Limits {
+                connections: l.connections.unwrap_or(20),
+                messages_per_connection: l.messages_per_connection.unwrap_or(100),
+                messages_per_minute: l.messages_per_minute,
+                connections_per_minute: l.connections_per_minute,
+            }),
+            watch,
+            egress: egress.map(|e| e.into_wire()).transpose()?,
+        })
+    }
+
+    pub(crate) fn readable(x: &v1::DestinationDocument) -> Self {
+        Self {
+            kind: KindName::Destination,
+            name: x.name.clone(),
+            mx: (!x.mx.is_empty()).then(|| Words::of(&x.mx)),
+            route: x.route.as_ref().map(YamlRoute::readable),
+            tls: x.tls.as_ref().map(|t| YamlTls {
+                level: level_name(t.level()).to_owned(),
+                names: Words::of(&t.names),
+                roots_pem: t.roots_pem.clone(),
+                pins: t
+                    .pins
+                    .iter()
+                    .map(|p| data_encoding::HEXLOWER.encode(p))
+                    .collect(),
+            }),
+            retry: x
+                .retry
+                .as_ref()
+                .map(|r| YamlRetry {
+                    delays: r.delays_ms.iter().map(|d| ms(*d)).collect(),
+                    lifetime: Some(ms(r.lifetime_ms)),
+                    tls_lifetime: Some(ms(r.tls_lifetime_ms)),
+                    delay_notice: x.delay_notice.as_ref().map(|n| ms_or_never(n.after_ms)),
+                    tls_delay_notice: x.delay_notice.as_ref().map(|n| ms_or_never(n.tls_after_ms)),
+                })
+                .map(Box::new),
+            limits: x.limits.as_ref().map(|l| YamlLimits {
+                connections: Some(l.connections),
+                messages_per_connection: Some(l.messages_per_connection),
+                messages_per_minute: l.messages_per_minute,
+                connections_per_minute: l.connections_per_minute,
+            }),
+            watch: x.watch,
+            egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
+        }
+    }
+}
+
+impl YamlTls {
+    fn into_wire(self) -> Result<v1::TlsRequirement, ConversionError> {
+        let level = match LEVELS.iter().find(|(n, _)| *n == self.level) {
+            Some((_, l)) => *l,
+            None if matches!(self.level.as_str(), "none" | "may") => {
+                return wrong(
+                    "tls.level",
+                    format!(
+                        "{:?}: plaintext has no spelling here; encrypt, the default, is the least",
+                        self.level
+                    ),
+                );
+            }
+            None => {
+                let names = LEVELS.map(|(n, _)| n);
+                let suggestion = closest_name(&self.level, names)
+                    .map_or_else(|| format!("one of {}", names.join(", ")), str::to_owned);
+                return wrong(
+                    "tls.level",
+                    format!("{:?} is unknown: write {suggestion}", self.level),
+                );
+            }
+        };
+        let mut pins = Vec::new();
+        for p in self.pins.into_texts() {
+            let clean = p.replace(':', "").to_ascii_lowercase();
+            let pin = data_encoding::HEXLOWER.decode(clean.as_bytes());
+            pins.push(
+                pin.or_else(|e| wrong("tls.pins", format!("{p:?}: {e}")))?
+                    .into(),
+            );
+        }
+        Ok(v1::TlsRequirement {
+            level: level.into(),
+            names: each("tls.names", self.names, stored_domain)?,
+            roots_pem: self.roots_pem,
+            pins,
+        })
+    }
+}
+
+impl YamlRetry {
+    /// Returns the delay notification settings, or `None` if neither field is set.
+    fn notice(&self) -> Result<Option<v1::DelayNotice>, ConversionError> {
+        let default = crate::DelayNotice::default();
+        let after = |field: &str, given: &Option<String>, default| match given.as_deref() {
+            None => Ok(default),
+            Some("never") => Ok(0),
+            Some(text) => span(field, text),
+        };
+        let notice = v1::DelayNotice {
+            after_ms: after("retry.delayNotice", &self.delay_notice, default.after_ms)?,
+            tls_after_ms: after(
+                "retry.tlsDelayNotice",
+                &self.tls_delay_notice,
+                default.tls_after_ms,
+            )?,
+        };
+        let given = self.delay_notice.is_some() || self.tls_delay_notice.is_some();
+        Ok(given.then_some(notice))
+    }
+
+    fn into_wire(self) -> Result<v1::RetrySchedule, ConversionError> {
+        let default = crate::RetrySchedule::default();
+        let delays_ms = self
+            .delays
+            .into_texts()
+            .iter()
+            .map(|d| span("retry.delays", d))
+            .collect::<Result<_, _>>()?;
+        let lifetime_ms = self
+            .lifetime
+            .map_or(Ok(default.lifetime_ms), |l| span("retry.lifetime", &l))?;
+        let tls_lifetime_ms = self.tls_lifetime.map_or(Ok(default.tls_lifetime_ms), |l| {
+            span("retry.tlsLifetime", &l)
+        })?;
+        Ok(v1::RetrySchedule {
+            delays_ms,
+            lifetime_ms,
+            tls_lifetime_ms,
+        })
+    }
+}
+
+fn ms_or_never(n: u64) -> String {
+    if n == 0 { "never".to_owned() } else { ms(n) }
+}

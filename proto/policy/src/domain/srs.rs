@@ -1,0 +1,180 @@
+//! The Sender Rewriting Scheme (SRS): when forwarded mail gets an envelope sender in one of our
+//! domains, so that it passes SPF, and which such addresses are accepted as recipients.
+//!
+//! Acceptance records which recipients are forwarded, and delivery makes the address. The queue
+//! keeps the original sender, so our own DSNs need no reversal.
+mod address;
+
+pub(crate) use address::{has_prefix, original};
+
+use crate::{
+    PolicySnapshot,
+    document::{FieldError, err},
+    domain::aliases,
+};
+use address::Invalid;
+use sealane_records::v1::{self, document::Kind};
+use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
+use std::collections::HashMap;
+
+/// The length of a domain's secret, in bytes.
+const SECRET_BYTES: usize = 32;
+
+/// Validates the field `srs`. An empty secret means "keep the stored one". Errors never quote it.
+pub(crate) fn check(srs: &v1::Srs) -> Result<(), FieldError> {
+    let secret = &srs.secret;
+    let is_hex = secret.bytes().all(|b| b.is_ascii_hexdigit());
+    if secret.is_empty() || (is_hex && secret.len() == 2 * SECRET_BYTES) {
+        return Ok(());
+    }
+    err("srs", "the secret needs 64 hexadecimal digits, or none")
+}
+
+fn secret_mut(document: &mut v1::Document) -> Option<(&str, &mut String)> {
+    match &mut document.kind {
+        Some(Kind::Domain(domain)) => Some((&domain.name, &mut domain.srs.as_mut()?.secret)),
+        _ => None,
+    }
+}
+
+/// Whether a document is a Domain with `srs: true`.
+pub fn has_srs(document: &v1::Document) -> bool {
+    matches!(&document.kind, Some(Kind::Domain(domain)) if domain.srs.is_some())
+}
+
+/// Gives each Domain with `srs: true` the secret of the `stored` document of the same name, or else
+/// a new one from `random`. Returns whether any secret was missing. The result is then valid only
+/// while `stored` is current.
+pub fn complete_srs_secrets(
+    documents: &mut [v1::Document],
+    stored: &[v1::Document],
+    mut random: impl FnMut() -> [u8; SECRET_BYTES],
+) -> bool {
+    let mut known = HashMap::new();
+    for document in stored {
+        if let Some(Kind::Domain(domain)) = &document.kind
+            && let Some(srs) = domain.srs.as_ref().filter(|srs| !srs.secret.is_empty())
+        {
+            known.insert(domain.name.as_str(), &srs.secret);
+        }
+    }
+    let mut was_missing = false;
+    let secrets = documents.iter_mut().filter_map(secret_mut);
+    for (name, secret) in secrets.filter(|(_, secret)| secret.is_empty()) {
+        *secret = match known.get(name) {
+            Some(kept) => (*kept).clone(),
+            None => data_encoding::HEXLOWER.encode(&random()),
+        };
+        was_missing = true;
+    }
+    was_missing
+}
+
+/// Why forwarded mail cannot get an SRS address, and keeps its sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum NotRewritten {
+    /// The policy has changed since the message was accepted.
+    #[error("the Domain no longer has srs: true")]
+    SwitchedOff,
+    /// The policy was restored from a backup without private keys.
+    #[error("the Domain has no SRS secret: apply it again")]
+    NoSecret,
+    /// The address would be too long for SMTP, or the sender's domain is no name in DNS.
+    #[error("the sender is too long, or has no fully qualified domain")]
+    UnfitSender,
+}
+
+impl PolicySnapshot {
+    /// Returns the domain of the SRS address for mail to `named`, or `None` if the mail keeps its
+    /// sender. This applies only to those mailboxes behind `named` that are not
+    /// [local](Self::is_local).
+    pub fn srs_domain(
+        &self,
+        submitter: Option<&str>,
+        sender: &ReversePath,
+        named: &Mailbox,
+    ) -> Option<DomainName> {
+        sender.mailbox().filter(|sender| self.is_outsider(sender))?;
+        // The holder of one SRS address could otherwise write to it in anybody's name, and so
+        // obtain a valid address for that sender (INV-3).
+        if self.is_srs(named) {
+            return None;
+        }
+        let domains = self.domains();
+        let forwards = |address: &Mailbox| {
+            domains.of(address).is_some_and(|d| d.srs.is_some())
+                && (address == named
+                    || aliases::is_alias(domains, address)
+                    || self.directory_of(address).is_some())
+        };
+        let passed = aliases::reachable(domains, named);
+        match passed.iter().find(|address| forwards(address)) {
+            Some(address) => address.domain().cloned(),
+            None => self.srs_domain_of(submitter.filter(|s| self.is_forwarded(s, sender))?),
+        }
+    }
+
+    /// Whether mail with `author` in its From field may get an SRS address in `domain`. For an
+    /// author of ours, the SPF pass of that address would be aligned, and a forged message would
+    /// pass DMARC. Relaxed alignment includes parents and subdomains (RFC 7489 section 3.1.2).
+    pub fn allows_srs_for(&self, author: &Mailbox, domain: &DomainName) -> bool {
+        let is_below = |name: &DomainName, parent: &DomainName| {
+            let labels = name.as_str().strip_suffix(parent.as_str());
+            labels.is_some_and(|labels| labels.ends_with('.'))
+        };
+        let is_related = |other: &DomainName| is_below(other, domain) || is_below(domain, other);
+        self.is_outsider(author) && !author.domain().is_some_and(is_related)
+    }
+
+    /// Returns the first of a submitter's own domains that has `srs: true`.
+    pub(crate) fn srs_domain_of(&self, submitter: &str) -> Option<DomainName> {
+        let has_srs = |domain: &&DomainName| {
+            let served = self.domains().get(domain.as_str());
+            served.is_some_and(|served| served.srs.is_some())
+        };
+        self.senders(submitter)?.domains().find(has_srs).cloned()
+    }
+
+    /// Returns the SRS address in `domain` that stands for `sender` from `now_ms` on.
+    pub fn srs_sender(
+        &self,
+        domain: &str,
+        sender: &Mailbox,
+        now_ms: u64,
+    ) -> Result<Mailbox, NotRewritten> {
+        let srs = self.domains().get(domain).and_then(|d| d.srs.as_ref());
+        let secret = &srs.ok_or(NotRewritten::SwitchedOff)?.secret;
+        if secret.is_empty() {
+            return Err(NotRewritten::NoSecret);
+        }
+        address::rewrite(sender, domain, secret, now_ms).ok_or(NotRewritten::UnfitSender)
+    }
+
+    /// Refuses a recipient that is, or is redirected to, a forged or expired SRS address (INV-3).
+    pub(crate) fn verify_srs(&self, recipient: &Mailbox, now_ms: u64) -> Result<(), Reply> {
+        for address in self.domains().path(recipient) {
+            let served = self.domains().of(&address).filter(|d| d.is_srs(&address));
+            let Some(srs) = served.and_then(|served| served.srs.as_ref()) else {
+                continue;
+            };
+            address::verify(&address, &srs.secret, now_ms).map_err(|why| {
+                let text = match why {
+                    Invalid::Forged => "This SRS address is not valid",
+                    Invalid::Expired => "This SRS address has expired",
+                };
+                Reply::new(550, (5, 1, 1), text)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Whether [`Self::verify_srs`] has anything to verify for this recipient.
+    pub(crate) fn is_srs(&self, recipient: &Mailbox) -> bool {
+        let mut path = self.domains().path(recipient);
+        path.any(|address| (self.domains().of(&address)).is_some_and(|d| d.is_srs(&address)))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
