@@ -136,12 +136,12 @@ test-clients: packages-test
 	$(BUILD) $(LOCAL)
 	tests/clients/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)")
 
-# The commit from which an upgrade is tested. It has cluster version 2, and its programs stay in ~/.cache/sealane/upgrade.
-OLD_COMMIT := 7dfa09b1
+# The commit from which an upgrade is tested. It has cluster version 8, and its programs stay in ~/.cache/sealane/upgrade.
+OLD_COMMIT := 7503a6c
 
 test-upgrade: packages-test
 	old=$$($(if $(OLD),realpath -e "$(OLD)",tests/upgrade/build $(OLD_COMMIT))) && SEALANE_OLD="$$old" \
-	  tests/run --test cluster --run-ignored only --no-capture upgrade::
+	  tests/offline tests/run --test cluster --run-ignored only --no-capture upgrade::
 
 # Includes the tests that `make test` skips for lack of Kubernetes. Its programs stay in ~/.cache/sealane/kubernetes.
 test-k8s: packages-test

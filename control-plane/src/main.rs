@@ -2,7 +2,10 @@
 #![forbid(unsafe_code)]
 
 use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
-use control_plane::{config::ControlPlaneConfig, node, salvage, survivor};
+use control_plane::{
+    config::{ControlPlaneConfig, check_files},
+    node, salvage, survivor,
+};
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
 /// Sealane's control plane: keeps the replicated mail queue, policy and membership.
@@ -64,16 +67,22 @@ fn main() -> ExitCode {
         c.rename(name)?;
         c.override_zone(zone.as_deref())
     };
-    sealane_runtime::process::run("control-plane", &config, adjust, |config| async move {
-        match command {
-            None => Box::pin(node::run(config)).await,
-            Some(Command::Salvage(arguments)) => {
-                let report = salvage::run(&config, &arguments).await?;
-                Ok(write!(std::io::stdout(), "{report}")?)
+    sealane_runtime::process::run(
+        "control-plane",
+        &config,
+        adjust,
+        check_files,
+        |config| async move {
+            match command {
+                None => Box::pin(node::run(config)).await,
+                Some(Command::Salvage(arguments)) => {
+                    let report = salvage::run(&config, &arguments).await?;
+                    Ok(write!(std::io::stdout(), "{report}")?)
+                }
+                Some(Command::ForceNewCluster(arguments)) => {
+                    Box::pin(survivor::run(&config, arguments, std::io::stdout())).await
+                }
             }
-            Some(Command::ForceNewCluster(arguments)) => {
-                Box::pin(survivor::run(&config, arguments, std::io::stdout())).await
-            }
-        }
-    })
+        },
+    )
 }

@@ -8,8 +8,9 @@ mod services;
 mod tasks;
 
 use crate::{
-    config::ControlPlaneConfig,
+    config::{ControlPlaneConfig, volume_keys},
     evidence::Files,
+    evidence::{Authority, Timestamper},
     members::{bootstrap, clock_jumps, peer_check, proposer::Proposer, readiness},
     metrics::Metrics,
     policy_view::PolicyView,
@@ -74,7 +75,10 @@ async fn serve(
 ) -> anyhow::Result<()> {
     ports::check(config).await?;
     let data_dir = config.data_dir.clone();
-    let Some(keys) = stop.run_until_cancelled(config.encryption.keys()).await else {
+    let Some(keys) = stop
+        .run_until_cancelled(volume_keys(&config.encryption))
+        .await
+    else {
         return Ok(());
     };
     let options = store_options(config, keys?);
@@ -179,8 +183,11 @@ pub async fn serve_on(
     let common = NodeHandles {
         config: config.clone(),
         cluster_name: node.cluster_name.clone(),
-        witnesses: config.trace.witnesses()?,
-        timestamper: Arc::new(config.trace.timestamper()?),
+        witnesses: crate::config::witnesses(&config.trace)?,
+        timestamper: Arc::new(Timestamper::new(
+            config.trace.authority()?.map(Authority::new),
+            config.trace.timestamp_interval(),
+        )),
         policy: PolicyView::new(groups.meta().store().clone())?,
         groups: groups.clone(),
         proposer: proposer.clone(),
@@ -230,10 +237,10 @@ async fn serve_log(
     log: &Files,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let Some((address, certificate, key)) = config.trace.listener() else {
+    let Some((address, certificate)) = config.trace.listener() else {
         return Ok(());
     };
-    let shown = public_files::load(certificate, key, identity.figures().clone())
+    let shown = public_files::load(&certificate, identity.figures().clone())
         .context("trace.certificate")?;
     let listener = Listener::bind(address).await;
     let listener = listener.with_context(|| format!("trace.listen: {address}"))?;

@@ -47,7 +47,10 @@ pub struct Arguments {
 /// # Cancel safety
 /// Cancel safe: nothing is written before the last await.
 pub async fn run(config: &ControlPlaneConfig, arguments: &Arguments) -> anyhow::Result<Report> {
-    let options = node::store_options(config, config.encryption.keys().await?);
+    let options = node::store_options(
+        config,
+        crate::config::volume_keys(&config.encryption).await?,
+    );
     blocking::in_place(|| salvage(&config.data_dir, options, arguments))
 }
 

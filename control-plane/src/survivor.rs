@@ -48,7 +48,10 @@ pub async fn run(
     let options = Options {
         // The failed call returns the error too, and an abort would hide it.
         on_fatal: Arc::new(|_| ()),
-        ..node::store_options(config, config.encryption.keys().await?)
+        ..node::store_options(
+            config,
+            crate::config::volume_keys(&config.encryption).await?,
+        )
     };
     let plan = blocking::in_place(|| Plan::read(volume, options.clone(), &config.name));
     let plan = plan.with_context(unchanged)?;

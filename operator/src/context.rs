@@ -1,10 +1,13 @@
-//! The services shared by all reconciliation passes. No decision depends on state kept here.
+//! The services shared by all reconciliation passes. Except for the revoked nodes, which a
+//! restart learns again, no decision depends on state kept here.
 use crate::{backoff::Backoff, events::Events, failure::Failure, metrics::Metrics};
 use kube::Client;
 use sealane_plan::build::Apis;
+use sealane_runtime::revocations::Revocations;
 use std::{
+    collections::BTreeMap,
     fmt,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 use tokio::time::Instant;
@@ -23,6 +26,8 @@ pub(crate) struct Context {
     /// The time until a changed Secret has been mounted and reloaded in all pods.
     pub(crate) propagation: Duration,
     known_apis: Mutex<Option<(Instant, Apis)>>,
+    /// The revoked control-plane nodes, by the uid of each RelayCluster that has any.
+    revocations: Mutex<BTreeMap<String, Arc<Revocations>>>,
 }
 
 impl Context {
@@ -41,7 +46,20 @@ impl Context {
             endpoint_override,
             propagation,
             known_apis: Mutex::default(),
+            revocations: Mutex::default(),
         }
+    }
+
+    /// Returns the revoked nodes of a cluster, which stay known from one pass to the next.
+    pub(crate) fn revocations(&self, uid: String) -> Arc<Revocations> {
+        let mut all = self
+            .revocations
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, known| {
+            Arc::strong_count(known) > 1 || !known.current().revocations.is_empty()
+        });
+        all.entry(uid).or_default().clone()
     }
 
     /// Returns the optional APIs that the server has, from a cache that is at most a minute old.

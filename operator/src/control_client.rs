@@ -11,7 +11,8 @@ use sealane_runtime::{
     identity::{Identity, IdentityConfig},
 };
 use sealane_wire::v1::{
-    self, admin_client::AdminClient, change_node_request::Action, policy_client::PolicyClient,
+    self, admin_client::AdminClient, change_node_request::Action, pki_client::PkiClient,
+    policy_client::PolicyClient,
 };
 use std::{
     collections::BTreeMap, fs::OpenOptions, future::Future, io::Write,
@@ -21,6 +22,8 @@ use tonic::{Code, Status, transport::Channel};
 
 /// Timeout for a node's answer to the status queries.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
+/// Timeout for a node's list of revoked nodes. A silent node delays every pass by it.
+const REVOCATIONS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for a change, which needs a quorum and may have to wait for an election.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for fetching the whole policy.
@@ -123,6 +126,7 @@ impl ControlPlane {
     pub(crate) async fn query_control_plane(
         &mut self,
     ) -> (Option<ClusterReplies>, Vec<(String, String)>) {
+        self.learn_revoked_nodes().await;
         let mut all = ClusterReplies::default();
         let mut asked: Vec<String> = Vec::new();
         // The second round queries the nodes discovered in the first.
@@ -159,6 +163,26 @@ impl ControlPlane {
         self.addresses
             .retain(|a| !unreachable.iter().any(|(s, _)| s == a));
         ((!all.answered.is_empty()).then_some(all), unreachable)
+    }
+
+    /// Asks all known nodes which of them are revoked, so that those are not believed.
+    async fn learn_revoked_nodes(&self) {
+        let ask = |address: &String| {
+            let channel = grpc::channel(address, &self.identity).ok();
+            tokio::time::timeout(REVOCATIONS_TIMEOUT, async {
+                let request = v1::ListRevokedNodesRequest {};
+                let reply = PkiClient::new(channel?).list_revoked_nodes(request).await;
+                Some(reply.ok()?.into_inner())
+            })
+        };
+        let calls: Vec<_> = self.addresses.iter().map(ask).collect();
+        let replies: Vec<_> = join_all(calls)
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect();
+        self.identity.revocations().adopt(&replies);
     }
 
     async fn query_node(

@@ -86,7 +86,8 @@ pub(crate) async fn observe(
 
     let ordinals = pods.iter().map(|p| p.ordinal);
     let addresses = addresses(context, cluster, names, ordinals);
-    let (control, replies) = query_control_plane(context, names, &secrets, addresses).await;
+    let (control, replies) =
+        query_control_plane(context, cluster, names, &secrets, addresses).await;
     let status = cluster.status.clone().unwrap_or_default();
     let observed = Observed {
         names: names.clone(),
@@ -231,6 +232,7 @@ fn addresses(
 
 async fn query_control_plane(
     context: &Context,
+    cluster: &RelayCluster,
     names: &Names,
     secrets: &Secrets,
     addresses: Vec<String>,
@@ -249,6 +251,8 @@ async fn query_control_plane(
             return (None, None);
         }
     };
+    let identity =
+        identity.with_revocations(context.revocations(cluster.uid().unwrap_or_default()));
     let mut control = ControlPlane::new(identity, addresses);
     let (replies, unreachable) = control.query_control_plane().await;
     for (address, why) in &unreachable {

@@ -2,7 +2,10 @@
 #![forbid(unsafe_code)]
 
 use clap::Parser;
-use relay_node::{config::RelayNodeConfig, node};
+use relay_node::{
+    config::{RelayNodeConfig, check_files},
+    node,
+};
 use std::{path::PathBuf, process::ExitCode};
 
 /// Sealane's relay node: accepts mail over TLS, hands it to the replicated queue, delivers it over
@@ -26,5 +29,5 @@ fn main() -> ExitCode {
     sealane_runtime::panics::abort_unless_contained();
     let Arguments { config, name } = Arguments::parse();
     let rename = |c: &mut RelayNodeConfig| c.rename(name);
-    sealane_runtime::process::run("relay-node", &config, rename, node::run)
+    sealane_runtime::process::run("relay-node", &config, rename, check_files, node::run)
 }

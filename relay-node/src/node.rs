@@ -150,7 +150,7 @@ async fn serve(
     let shares = ShareClient::new(members.clone());
     let usage = UsageClient::new(members.clone());
     let throttle = ThrottleClient::start(members.clone(), &tasks, last.clone());
-    let roots = config.roots()?;
+    let roots = crate::config::roots(config)?;
     let directories = Directories::new(roots.clone(), directory_metrics);
     let guard = AddressGuard {
         allow_private: config.allow_private_destinations,
@@ -165,7 +165,7 @@ async fn serve(
     let resolver = Resolver::new(ResolverOptions {
         nameservers: config.resolver.nameservers.clone(),
         dnssec: config.resolver.dnssec,
-        anchors: Arc::new(config.resolver.anchors()?),
+        anchors: Arc::new(crate::config::anchors(&config.resolver)?),
         insecure_zones: config.resolver.insecure_zones()?,
         sts,
         allow_private: config.allow_private_destinations,

@@ -14,9 +14,10 @@ mod reason;
 mod requirement;
 
 pub(crate) use connector::SMTPS_RELAY;
-pub use connector::{ClientCertificate, TlsConnector, server_name};
+pub use connector::{ClientCertificate, TlsConnector};
 pub use dane::Published;
 pub use evidence::{CertificateEvidence, CertificateVerifiers};
 pub use facts::tls_facts;
 pub use failure::{failed_with_client, failed_with_host};
-pub use requirement::{CertificateRequirement, RequirementError, Roots};
+pub use requirement::{CertificateRequirement, RequirementError};
+pub use sealane_runtime::server_trust::server_name;

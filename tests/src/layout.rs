@@ -538,7 +538,8 @@ impl Layout {
             .env("SEALANE_CONTROL", self.control_addresses())
             .env("SEALANE_CERT", self.certificate(identity))
             .env("SEALANE_KEY", self.key(identity))
-            .env("SEALANE_CA", self.ca());
+            .env("SEALANE_CA", self.ca())
+            .env("XDG_STATE_HOME", self.root.join("state").join(identity));
         command
     }
 

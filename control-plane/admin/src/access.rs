@@ -101,7 +101,11 @@ mod tests {
         let may: Vec<&str> = rules.map(|(path, _)| *path).collect();
         assert_eq!(
             may,
-            ["/sealane.v1.Admin/ListNodes", "/sealane.v1.Backup/Export"]
+            [
+                "/sealane.v1.Admin/ListNodes",
+                "/sealane.v1.Backup/Export",
+                "/sealane.v1.Pki/ListRevokedNodes"
+            ]
         );
     }
 
@@ -120,6 +124,7 @@ mod tests {
                 "/sealane.v1.Admin/ClusterStatus",
                 "/sealane.v1.Admin/ListNodes",
                 "/sealane.v1.Admin/WantCopies",
+                "/sealane.v1.Pki/ListRevokedNodes",
                 "/sealane.v1.Policy/Apply",
                 "/sealane.v1.Policy/Get",
                 "/sealane.v1.Policy/GetOwners",

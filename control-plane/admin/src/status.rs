@@ -2,7 +2,7 @@
 use crate::{
     Answers, CallError, Cluster, NODE_TIMEOUT, NodeChannel,
     cluster::{unreached_node, within},
-    incarnation::SUPERSEDED,
+    preflight::SUPERSEDED,
 };
 use futures_util::future::join_all;
 use sealane_runtime::world;

@@ -51,5 +51,5 @@ pub use leases::ExpiredLease;
 pub use retry::retry_at;
 pub use scheduler::{
     Assignment, BlockReason, Busy, Candidates, HopFault, LastError, NewItem, QueueCounts,
-    Scheduler, TokenDemand, WaitState, WorkItem,
+    SENDER_QUALIFIER, Scheduler, TokenDemand, WaitState, WorkItem,
 };

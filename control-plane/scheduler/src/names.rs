@@ -56,6 +56,13 @@ impl Names {
         self.by_text.get(text).copied()
     }
 
+    /// Returns the ids of the strings for which `is_wanted` is true, in ascending order.
+    pub(crate) fn matching(&self, is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = Name> {
+        let entries = (0..).zip(&self.entries);
+        let wanted = entries.filter(move |(_, (text, count))| *count > 0 && is_wanted(text));
+        wanted.map(|(name, _)| name)
+    }
+
     pub(crate) fn text(&self, n: Name) -> &str {
         &self.entries[n as usize].0
     }

@@ -9,6 +9,8 @@ mod tokens;
 pub use search::{Candidates, WaitState};
 pub use survey::{BlockReason, HopFault, LastError, QueueCounts};
 
+pub use bulk::SENDER_QUALIFIER;
+
 use crate::{
     backoff::Outcome,
     bloom_filter::BloomFilter,

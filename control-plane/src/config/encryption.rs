@@ -1,17 +1,8 @@
-//! Configuration of encryption at rest: where the key that wraps the volume's data key comes from.
-use sealane_runtime::{
-    blocking,
-    config::{ConfigError, ConfigSpan},
-};
+//! Obtains the keys that wrap the volume's data key, from a file or from a program.
+use sealane_config::{ConfigError, control::EncryptionConfig};
+use sealane_runtime::blocking;
 use sealane_store::WrappingKeys;
-use serde::Deserialize;
-use std::{
-    fs::File,
-    io::Read,
-    path::{Path, PathBuf},
-    process::Stdio,
-    time::Duration,
-};
+use std::{fs::File, io::Read, path::Path, process::Stdio};
 use tokio::{io::AsyncReadExt, process::Command};
 use zeroize::Zeroizing;
 
@@ -20,76 +11,34 @@ const MAX_TEXT_BYTES: usize = 16 << 10;
 const KEY_FILE: &str = "encryption.keyFile";
 const KEY_COMMAND: &str = "encryption.keyCommand";
 
-/// Settings of encryption at rest. It is off unless a key file or a key command is given.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub struct EncryptionConfig {
-    /// A file with one key per line. The first is used, and the others can still open the volume.
-    pub key_file: Option<PathBuf>,
-    /// A program and its arguments. It prints what the key file would contain.
-    pub key_command: Option<Vec<String>>,
-    /// How long one run of the key command may take. Default 30s.
-    pub key_command_timeout: ConfigSpan,
-}
-
-impl Default for EncryptionConfig {
-    fn default() -> Self {
-        Self {
-            key_file: None,
-            key_command: None,
-            key_command_timeout: ConfigSpan(Duration::from_secs(30)),
-        }
+/// Returns the keys that the file or the command gives now, or `None` if encryption is off.
+///
+/// # Cancel safety
+/// Cancel safe: a command that is still running is killed.
+pub(crate) async fn volume_keys(
+    config: &EncryptionConfig,
+) -> Result<Option<WrappingKeys>, ConfigError> {
+    if let Some(path) = &config.key_file {
+        return blocking::in_place(|| read_file(path)).map(Some);
     }
-}
-
-impl EncryptionConfig {
-    pub(super) fn is_on(&self) -> bool {
-        self.key_file.is_some() || self.key_command.is_some()
+    let Some([program, arguments @ ..]) = config.key_command.as_deref() else {
+        return Ok(None);
+    };
+    // Leave the arguments out of errors, because they may include a token.
+    let wrong = |why: String| ConfigError::field(KEY_COMMAND, format!("{program}: {why}"));
+    let timeout = config.key_command_timeout.0;
+    let ask = || async {
+        let keys = tokio::time::timeout(timeout, run(program, arguments)).await;
+        keys.unwrap_or_else(|_| Err(format!("did not finish within {timeout:?}")))
+    };
+    // Ask twice: a command that makes a new key each time would work until the next start, and
+    // the volume would then be lost.
+    let (keys, again) = (ask().await.map_err(wrong)?, ask().await.map_err(wrong)?);
+    if keys.fingerprint() != again.fingerprint() {
+        let why = "printed another key when it was run again: it must fetch a key that is kept";
+        return Err(wrong(why.to_owned()));
     }
-
-    /// Checks the settings and the key file. The key command is not run.
-    pub(super) fn check(&self) -> Result<(), ConfigError> {
-        let seconds = Duration::from_secs;
-        if !(seconds(1)..=seconds(60)).contains(&self.key_command_timeout.0) {
-            let field = "encryption.keyCommandTimeout";
-            return Err(ConfigError::field(field, "must be 1s to 60s"));
-        }
-        let wrong = |why| Err(ConfigError::field(KEY_COMMAND, why));
-        match (&self.key_file, &self.key_command) {
-            (Some(_), Some(_)) => wrong("excludes encryption.keyFile: give one of them"),
-            (None, Some(command)) if command.is_empty() => wrong("must name a program"),
-            (Some(path), None) => read_file(path).map(drop),
-            _ => Ok(()),
-        }
-    }
-
-    /// Returns the keys that the file or the command gives now, or `None` if encryption is off.
-    ///
-    /// # Cancel safety
-    /// Cancel safe: a command that is still running is killed.
-    pub(crate) async fn keys(&self) -> Result<Option<WrappingKeys>, ConfigError> {
-        if let Some(path) = &self.key_file {
-            return blocking::in_place(|| read_file(path)).map(Some);
-        }
-        let Some([program, arguments @ ..]) = self.key_command.as_deref() else {
-            return Ok(None);
-        };
-        // Leave the arguments out of errors, because they may include a token.
-        let wrong = |why: String| ConfigError::field(KEY_COMMAND, format!("{program}: {why}"));
-        let timeout = self.key_command_timeout.0;
-        let ask = || async {
-            let keys = tokio::time::timeout(timeout, run(program, arguments)).await;
-            keys.unwrap_or_else(|_| Err(format!("did not finish within {timeout:?}")))
-        };
-        // Ask twice: a command that makes a new key each time would work until the next start, and
-        // the volume would then be lost.
-        let (keys, again) = (ask().await.map_err(wrong)?, ask().await.map_err(wrong)?);
-        if keys.fingerprint() != again.fingerprint() {
-            let why = "printed another key when it was run again: it must fetch a key that is kept";
-            return Err(wrong(why.to_owned()));
-        }
-        Ok(Some(keys))
-    }
+    Ok(Some(keys))
 }
 
 /// Returns a buffer for key text that never has to grow, so that it leaves no copy behind.
@@ -106,7 +55,7 @@ fn check_length(text: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-fn read_file(path: &Path) -> Result<WrappingKeys, ConfigError> {
+pub(super) fn read_file(path: &Path) -> Result<WrappingKeys, ConfigError> {
     let wrong = |why: String| ConfigError::field(KEY_FILE, format!("{}: {why}", path.display()));
     // Opening a named pipe would block, and the file is read more than once.
     if path.metadata().is_ok_and(|file| !file.is_file()) {
@@ -163,22 +112,22 @@ mod tests {
     #[tokio::test]
     async fn a_file_and_a_command_give_the_same_key() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let mut config = EncryptionConfig {
+        let config = EncryptionConfig {
             key_file: Some(file.path().to_owned()),
             ..EncryptionConfig::default()
         };
-        let empty = config.check().unwrap_err().to_string();
+        let empty = read_file(file.path()).map(drop).unwrap_err().to_string();
         assert!(
             empty.contains("encryption.keyFile") && empty.contains("no key"),
             "{empty}"
         );
         std::fs::write(&file, "0".repeat(64) + "\r\n").unwrap();
         let command = shell("printf %064d 0");
-        let (read, printed) = (config.keys().await.unwrap(), command.keys().await.unwrap());
+        let (read, printed) = (
+            volume_keys(&config).await.unwrap(),
+            volume_keys(&command).await.unwrap(),
+        );
         assert_eq!(read.unwrap().fingerprint(), printed.unwrap().fingerprint());
-        config.check().unwrap();
-        config.key_command = command.key_command;
-        assert!(config.check().is_err());
     }
 
     #[tokio::test]
@@ -189,7 +138,7 @@ mod tests {
             ("yes hunter2", "more than 16384 bytes"),
             ("printf %064d $$", "printed another key"),
         ] {
-            let error = shell(script).keys().await.unwrap_err().to_string();
+            let error = volume_keys(&shell(script)).await.unwrap_err().to_string();
             assert!(
                 error.contains(KEY_COMMAND) && error.contains(cause),
                 "{error}"
@@ -209,7 +158,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_command_that_hangs_times_out() {
-        let error = shell("exec tail -f /dev/null").keys().await.unwrap_err();
+        let error = volume_keys(&shell("exec tail -f /dev/null"))
+            .await
+            .unwrap_err();
         assert!(error.to_string().contains("within 30s"), "{error}");
     }
 }

@@ -52,11 +52,6 @@ pub(crate) async fn run(
     while tasks.join_next().await.is_some() {}
 }
 
-/// Validates the URL of a witness.
-pub(crate) fn check(witness: &Witness) -> Result<(), String> {
-    Client::new(&witness.url).map(drop)
-}
-
 struct WitnessFollower {
     witness: Witness,
     client: Client,

@@ -12,8 +12,8 @@
 //! The index is only a cache of the replicated state: if it is wrong, the state machine merely
 //! refuses a lease. The dispatcher's task and the relays' streams share it under one lock, which is
 //! never held across an await or a write.
-mod addresses;
 mod build;
+mod capabilities;
 mod failing_routes;
 mod grant;
 mod incarnations;
@@ -22,6 +22,7 @@ mod providers;
 pub(crate) mod reasons;
 mod revoke;
 mod rules;
+mod sender;
 mod stalls;
 mod supply;
 mod suspects;
@@ -36,7 +37,7 @@ use crate::{
     policy_view::PolicyView,
     raft::{EffectBatch, Groups, Missed},
 };
-use addresses::Addresses;
+use capabilities::Capabilities;
 use grant::Grant;
 use incarnations::Incarnations;
 use index::{Index, Relay, RelayInfo, TimeContext};
@@ -92,7 +93,7 @@ struct Shared {
     incarnations: Mutex<Incarnations>,
     index: Mutex<Index>,
     holds: Mutex<Arc<Holds>>,
-    addresses: Mutex<Arc<Addresses>>,
+    capabilities: Mutex<Arc<Capabilities>>,
     /// Wakes the dispatcher's task when more work may be assignable.
     work: Notify,
     /// Wakes the token supply task when a destination may need rate tokens.
@@ -154,7 +155,7 @@ impl Dispatch {
             incarnations: Mutex::default(),
             index: Mutex::default(),
             holds: Mutex::default(),
-            addresses: Mutex::default(),
+            capabilities: Mutex::default(),
             work: Notify::new(),
             short: Notify::new(),
         }))
@@ -225,7 +226,7 @@ impl Dispatch {
     }
 
     pub(crate) fn left(&self, name: &str, session: u64) {
-        self.forget_addresses(name, session);
+        self.forget_capabilities(name, session);
         let relays = self.index().left(name, session);
         self.0.metrics.relays(relays);
     }

@@ -80,7 +80,7 @@ impl Encryption for EncryptionRpc {
     ) -> Result<Response<v1::VolumeEncryption>, Status> {
         let permit = self.rotation.try_acquire();
         let _permit = permit.map_err(|_| Status::aborted("another rotation is running"))?;
-        let keys = self.config.keys().await;
+        let keys = crate::config::volume_keys(&self.config).await;
         let keys = keys.map_err(|e| Status::failed_precondition(e.to_string()))?;
         let previous = self.status().fingerprint;
         if let Some(keys) = keys.filter(|keys| keys.fingerprint() != previous) {

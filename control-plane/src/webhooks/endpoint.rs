@@ -2,11 +2,10 @@
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{Request, header::HOST};
-use rustls::RootCertStore;
 use sealane_policy::{WebhookUrl, webhook_key};
 use sealane_runtime::{
     https::{self, Route, Server},
-    pem,
+    server_trust::{Roots, ServerTrust},
 };
 use sealane_state::webhooks::Webhook;
 use sealane_types::sanitize;
@@ -31,18 +30,13 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     pub(crate) fn new(webhook: Webhook) -> Self {
-        let mut roots = RootCertStore::empty();
-        if webhook.document.roots_pem.trim().is_empty() {
-            roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        } else {
-            // They were checked when the document was applied. Without any, no server is trusted.
-            let certificates = pem::certificates(webhook.document.roots_pem.as_bytes());
-            roots.add_parsable_certificates(certificates.unwrap_or_default());
-        }
-        Self {
-            webhook,
-            https: https::Client::with_roots(roots),
-        }
+        let (roots, identity) = (
+            &webhook.document.roots_pem,
+            &webhook.document.server_identity,
+        );
+        let trust = ServerTrust::of_document(roots, identity.as_ref(), &Roots::public());
+        let https = https::Client::new(trust.client_config());
+        Self { webhook, https }
     }
 
     /// Posts an event once, signed at `now_ms`.

@@ -4,18 +4,6 @@
 //! commands and ignores unknown fields, so its state would diverge permanently. A leader therefore
 //! proposes only what all members of its group understand; see [`for_version`].
 //!
-//! | cluster version | what it adds |
-//! |---|---|
-//! | 1 | the queue, the nodes, and Domain, Submitter and Destination documents |
-//! | 2 | most SMTP extensions, the history, evidence, TLS reports, throttling, and four kinds of document |
-//! | 3 | `from: strict`, users' S/MIME keys and the count of relay deaths |
-//! | 4 | the command that records a version; sweeping and joining of trace batches; the filter of evicted greylist records; revocations |
-//! | 5 | erasure of removed secrets from the policy history; Flow documents, and what their rules record with a message; the owners of policy documents; the zones of nodes |
-//! | 6 | subdomains, catch-alls, alias domains and SRS; submitters on port 25; route lists, LMTP and OAuth; Directory documents; MTA-STS policies; the ACME certificate |
-//! | 7 | subjects and refusals in the history, and forgetting an address; the counts of mail; changes that spare other teams' recipients; pick-up; the style of letters, and bounced offers; manifests, outcomes in the log, and time stamps |
-//! | 8 | API keys, labels and idempotency keys; events, webhooks and statements; suppression; limits by MX, quotas and bulk mail |
-//! | 9 | the record of revoked API keys |
-//!
 //! Any change to the result of applying a log needs a version that no existing build has. Raise
 //! [`CLUSTER_VERSION`], and gate the change in one of two ways:
 //!

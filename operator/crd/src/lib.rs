@@ -39,8 +39,8 @@ pub use ip_family::IpFamily;
 pub use names::{SecretKey, SecretName, condition, reason};
 pub use pod_template::{KubernetesObject, PodTemplate, RunAs};
 pub use policy::{
-    ClusterRef, DocumentKind, PolicyDocument, PolicyLogin, PolicyOauth, PolicyOwnership,
-    PolicyRoute, PolicyRouteEntry, RelayPolicy, RelayPolicySpec, RelayPolicyStatus,
+    ClusterRef, DocumentKind, PolicyDocument, PolicyOwnership, RelayPolicy, RelayPolicySpec,
+    RelayPolicyStatus,
 };
 pub use relay::{
     Acme, Autoscaling, ClientAddress, Expose, ExposeType, Listeners, NodePorts, PublicCertificate,

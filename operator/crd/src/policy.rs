@@ -93,15 +93,15 @@ pub struct ClusterRef {
     pub name: String,
 }
 
-/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access, Flow: order, rules. Directory: url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem}, filters, attributes, timeout, cache. Webhook: url or urlSecretRef, secretSecretRef, events, submitters, format, tls {rootsPem}. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key.
+/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access, Flow: order, rules. Directory: url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem, names, pins}, filters, attributes, timeout, cache. Webhook: url or urlSecretRef, secretSecretRef, events, submitters, format, tls {rootsPem, names, pins}. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.password)")
         .message("password: a RelayPolicy takes no password: everybody who may read it, and every backup of Kubernetes, would have it. Put its argon2id verifier (PHC form) in a Secret and name that with passwordVerifierSecretRef")
         .reason(Reason::FieldValueForbidden)
         .field_path(".password"),
-    validation = Rule::new("self.kind == 'Submitter' || !(has(self.passwordVerifierSecretRef) || has(self.passwordVerifier) || has(self.networks) || has(self.senders))")
-        .message("senders, networks, passwordVerifier, passwordVerifierSecretRef: only a Submitter has them"),
+    validation = Rule::new("self.kind == 'Submitter' || !(has(self.passwordVerifierSecretRef) || has(self.passwordVerifier))")
+        .message("passwordVerifier, passwordVerifierSecretRef: only a Submitter has them"),
     validation = Rule::new("!(has(self.passwordVerifierSecretRef) && has(self.passwordVerifier))")
         .message("passwordVerifierSecretRef: give either passwordVerifierSecretRef or passwordVerifier, not both")
 )]
@@ -132,101 +132,20 @@ pub struct PolicyDocument {
     pub password_verifier_secret_ref: Option<SecretKey>,
     /// Submitter: the allowed sender addresses: user@domain, @domain, @.domain, or "*" for any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 1000), inner(length(min = 1, max = 320)))]
-    pub senders: Option<Vec<String>>,
+    #[schemars(schema_with = "crate::schema::any_value")]
+    pub senders: Option<Value>,
     /// Submitter: TLS clients from these networks are authenticated as this submitter without a
     /// password. Examples: 10.0.8.0/24, 2001:db8::/32.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 1000), inner(length(min = 1, max = 64)))]
-    pub networks: Option<Vec<String>>,
-    /// Domain, Destination: the next hop: {host, port, implicitTls, lmtp, login}, {socket},
-    /// {mx: true}, or {list} with several of these.
+    #[schemars(schema_with = "crate::schema::any_value")]
+    pub networks: Option<Value>,
+    /// Domain, Destination: the next hop: host:port, mx, {host, port, implicitTls, lmtp, login},
+    /// {socket}, or a list of these. A login takes its secrets from passwordSecretRef, or in oauth
+    /// from clientSecretSecretRef and refreshTokenSecretRef.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub route: Option<PolicyRoute>,
+    #[schemars(schema_with = "crate::schema::route")]
+    pub route: Option<Value>,
     /// All other fields of the document.
-    #[serde(flatten)]
-    pub rest: BTreeMap<String, Value>,
-}
-
-/// A fixed next hop, such as a smart host or a mailbox server.
-#[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct PolicyRoute {
-    /// The credentials with which the relay authenticates to the next hop: {username,
-    /// passwordSecretRef} or {username, oauth}.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub login: Option<PolicyLogin>,
-    /// Several next hops, which are tried in order. A route with a list has no other field.
-    // The list is a field, because the API server applies no rules below a value of several types.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 10))]
-    pub list: Option<Vec<PolicyRouteEntry>>,
-    /// All other fields of the route.
-    #[serde(flatten)]
-    pub rest: BTreeMap<String, Value>,
-}
-
-/// One next hop in a list: {host, port, implicitTls, lmtp, login}, {socket} or {mx: true}.
-#[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct PolicyRouteEntry {
-    /// The credentials with which the relay authenticates to this next hop.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub login: Option<PolicyLogin>,
-    /// All other fields of the entry.
-    #[serde(flatten)]
-    pub rest: BTreeMap<String, Value>,
-}
-
-/// The relay's credentials at a next hop.
-#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[x_kube(
-    validation = Rule::new("!has(self.password)")
-        .message("password: a RelayPolicy takes no password: everybody who may read it, and every backup of Kubernetes, would have it. Put it in a Secret and name that with passwordSecretRef")
-        .reason(Reason::FieldValueForbidden)
-        .field_path(".password"),
-    validation = Rule::new("has(self.password) || has(self.passwordSecretRef) || has(self.oauth)")
-        .message("passwordSecretRef: a login needs a Secret that has its password")
-)]
-#[serde(rename_all = "camelCase")]
-pub struct PolicyLogin {
-    /// Not allowed. Use passwordSecretRef.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 1024))]
-    pub password: Option<String>,
-    /// The Secret in this namespace that holds the password.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub password_secret_ref: Option<SecretKey>,
-    /// The OAuth 2 client whose access tokens take the place of a password: {tokenUrl, clientId,
-    /// clientSecretSecretRef, scope, refreshTokenSecretRef}.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub oauth: Option<PolicyOauth>,
-    /// All other fields of the login.
-    #[serde(flatten)]
-    pub rest: BTreeMap<String, Value>,
-}
-
-/// The relay's OAuth 2 client for a next hop.
-#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[x_kube(
-    validation = Rule::new("!has(self.clientSecret) && !has(self.refreshToken)")
-        .message("clientSecret, refreshToken: a RelayPolicy takes no secret: everybody who may read it would have it. Put it in a Secret and name that with clientSecretSecretRef or refreshTokenSecretRef")
-        .reason(Reason::FieldValueForbidden)
-)]
-#[serde(rename_all = "camelCase")]
-pub struct PolicyOauth {
-    /// Not allowed. Use clientSecretSecretRef.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_secret: Option<String>,
-    /// The Secret in this namespace that holds the client secret.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_secret_secret_ref: Option<SecretKey>,
-    /// Not allowed. Use refreshTokenSecretRef.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub refresh_token: Option<String>,
-    /// The Secret in this namespace that holds the refresh token.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub refresh_token_secret_ref: Option<SecretKey>,
-    /// All other fields of the client.
     #[serde(flatten)]
     pub rest: BTreeMap<String, Value>,
 }

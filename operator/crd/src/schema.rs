@@ -3,11 +3,49 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 use schemars::{Schema, SchemaGenerator, json_schema};
+use serde_json::{Value, json};
 
 /// Returns the schema of an object with arbitrary fields, which the API server keeps without
 /// validating them.
 pub(crate) fn free_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
+}
+
+/// Returns the schema of a value of any type, such as a word or a list of words.
+pub(crate) fn any_value(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "x-kubernetes-preserve-unknown-fields": true })
+}
+
+/// Returns the schema of a route in any of its forms, with which the API server refuses to store a
+/// secret. It does so by a length, because it applies no CEL rule below a value of several types.
+pub(crate) fn route(_: &mut SchemaGenerator) -> Schema {
+    let any = |description: &str, properties: Value| json!({ "x-kubernetes-preserve-unknown-fields": true, "description": description, "properties": properties });
+    let forbidden = |name: &str| {
+        let description = format!("Not allowed. Use {name}SecretRef.");
+        json!({ "type": "string", "maxLength": 0, "description": description })
+    };
+    let oauth = json!({
+        "clientSecret": forbidden("clientSecret"),
+        "refreshToken": forbidden("refreshToken"),
+    });
+    let oauth = any(
+        "The OAuth 2 client whose access tokens take the place of a password.",
+        oauth,
+    );
+    let login = json!({ "password": forbidden("password"), "oauth": oauth });
+    let login = any(
+        "The credentials with which the relay authenticates to the next hop.",
+        login,
+    );
+    let entry = any("One next hop in a list.", json!({ "login": login }));
+    let description =
+        "Several next hops, which are tried in order. A route with a list has no other field.";
+    let list = json!({ "type": "array", "description": description, "items": entry });
+    json_schema!({
+        "x-kubernetes-preserve-unknown-fields": true,
+        "properties": { "login": login, "list": list },
+        "items": entry,
+    })
 }
 
 /// Cleans up a derived CRD for the API server and for `kubectl explain`:

@@ -123,10 +123,7 @@ fn resources_survive_being_written_and_read() {
     }))
     .unwrap();
     let route = p.spec.documents[0].route.as_ref().unwrap();
-    assert_eq!(route.rest["host"], "mail.internal.example");
-    let login = route.login.as_ref().unwrap();
-    assert_eq!(login.rest["username"], "relay");
-    assert_eq!(login.password_secret_ref.as_ref().unwrap().name, "provider");
+    assert_eq!(route["host"], "mail.internal.example");
     assert!(!p.spec.documents[1].rest.contains_key("senders"));
     let again: RelayPolicy = serde_json::from_value(serde_json::to_value(&p).unwrap()).unwrap();
     assert_eq!(p, again);

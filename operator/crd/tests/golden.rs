@@ -47,7 +47,9 @@ fn schemas_are_structural_and_say_nothing_that_the_api_server_warns_about() {
             "{path}"
         );
         assert!(
-            s.type_.is_some() || s.x_kubernetes_int_or_string == Some(true),
+            s.type_.is_some()
+                || s.x_kubernetes_int_or_string == Some(true)
+                || s.x_kubernetes_preserve_unknown_fields == Some(true),
             "{path} has no type"
         );
         assert!(s.nullable.is_none(), "{path} is nullable");

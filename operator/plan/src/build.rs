@@ -24,6 +24,8 @@ mod tests;
 
 pub use relay::selector as relay_selector;
 
+pub(crate) use config::yaml;
+
 use crate::{
     ValidCluster,
     names::{self, Names},

@@ -6,7 +6,6 @@
 //! not go. The order only affects status messages.
 mod api_keys;
 mod directory;
-mod flow;
 pub mod owners;
 mod redaction;
 mod route;
@@ -17,7 +16,6 @@ mod webhook;
 
 pub use redaction::{redacted_refusal, refused_document};
 
-use route::route;
 use sealane_crd::{PolicyDocument, RelayPolicySpec, SecretKey};
 use sealane_policy::{document_key, parse_yaml, stored_key};
 use sealane_records::{
@@ -243,21 +241,23 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
     let mut rest = Value::Object(d.rest.clone().into_iter().collect());
     api_keys::check_references(&label, &rest)?;
     directory::resolve_bind(&label, &mut rest, verifiers)?;
-    flow::resolve_routes(&label, &mut rest, verifiers)?;
+    route::resolve_rules(&label, &mut rest, verifiers)?;
     let Value::Object(mut fields) = secrets::resolve_references(&label, "", rest, verifiers)?
     else {
         return Err(format!("{label}: is not one document"));
     };
     fields.insert("kind".to_owned(), json!(d.kind.as_str()));
     fields.insert("name".to_owned(), json!(d.name));
-    if let Some(senders) = &d.senders {
-        fields.insert("senders".to_owned(), json!(senders));
+    let mut route = d.route.clone();
+    if let Some(route) = &mut route {
+        route::resolve(&label, route, verifiers)?;
     }
-    if let Some(networks) = &d.networks {
-        fields.insert("networks".to_owned(), json!(networks));
-    }
-    if let Some(r) = &d.route {
-        fields.insert("route".to_owned(), route(&label, r, verifiers)?);
+    for (name, value) in [
+        ("senders", &d.senders),
+        ("networks", &d.networks),
+        ("route", &route),
+    ] {
+        fields.extend(value.clone().map(|value| (name.to_owned(), value)));
     }
     let verifier = match (&d.password_verifier, &d.password_verifier_secret_ref) {
         (Some(_), Some(_)) => {

@@ -5,44 +5,14 @@ mod console;
 mod pod_template;
 pub(crate) mod programs;
 mod trace;
-pub(crate) mod url;
-
-pub use programs::{control_config_fields, relay_config_fields};
 
 use crate::{Names, file_reference::is_object_name, quantity};
 use k8s_openapi::api::core::v1::ResourceRequirements;
+use sealane_config::{control::ControlPlaneConfig, relay::RelayNodeConfig, telemetry::Endpoint};
 use sealane_crd::{ClientAddress, ExposeType, Issuer, RelayCluster, RelayClusterSpec};
-use sealane_types::DomainName;
+use sealane_types::{DomainName, Network};
 use sealane_yaml::ByteSize;
-use serde_json::Value;
-use std::{collections::BTreeMap, net::IpAddr};
 
-/// Fields of the control plane's configuration that the operator sets.
-pub const CONTROL_OWNED: &[&str] = &[
-    "name",
-    "listen",
-    "advertise",
-    "zone",
-    "dataDir",
-    "identity",
-    "cluster",
-    "hostname",
-    "metricsListen",
-    "telemetry",
-];
-/// Fields of relay nodes' configuration that the operator sets.
-pub const RELAY_OWNED: &[&str] = &[
-    "name",
-    "hostname",
-    "listeners",
-    "certificate",
-    "identity",
-    "controlPlane",
-    "bodyBudget",
-    "drainTimeout",
-    "metricsListen",
-    "telemetry",
-];
 /// Memory that a relay node needs in addition to `bodyBudget`, in bytes.
 const RELAY_MEMORY_OVERHEAD: u64 = 256 << 20;
 /// Minimum memory of a control-plane node, in bytes, for RocksDB's memtables and block cache and
@@ -239,7 +209,7 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
     ] {
         for range in list {
             e.check(
-                is_cidr(range),
+                range.trim() == range && range.parse::<Network>().is_ok(),
                 field,
                 format!(
                     "{range:?} is no range such as 10.0.0.0/8, with nothing but zeros behind its prefix"
@@ -312,7 +282,7 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
             "is not possible with expose.type HostPort: each node of Kubernetes takes one relay node",
         );
     }
-    config(e, "relay.config", &r.config, RELAY_OWNED, programs::RELAY);
+    programs::check::<RelayNodeConfig>(e, "relay.config", &r.config, &programs::relay_owned());
     body_budget
 }
 
@@ -351,13 +321,8 @@ fn control(e: &mut Errors, c: &RelayCluster) {
             format!("needs at least {}Mi", MIN_CONTROL_MEMORY >> 20),
         );
     }
-    config(
-        e,
-        "controlPlane.config",
-        &p.config,
-        CONTROL_OWNED,
-        programs::CONTROL,
-    );
+    let owned = programs::control_owned();
+    programs::check::<ControlPlaneConfig>(e, "controlPlane.config", &p.config, &owned);
 }
 
 fn certificates(e: &mut Errors, c: &RelayCluster) {
@@ -392,7 +357,7 @@ fn telemetry(e: &mut Errors, c: &RelayCluster) {
     );
     let collector = t.otlp_endpoint.as_deref();
     e.check(
-        collector.is_none_or(programs::is_collector),
+        collector.is_none_or(|url| url.parse::<Endpoint>().is_ok() && !url.contains(['@', '?'])),
         "telemetry.otlpEndpoint",
         "write it as https://host:4317, or as http://host:4317 for a collector without TLS",
     );
@@ -422,40 +387,6 @@ fn resources(e: &mut Errors, part: &str, r: &ResourceRequirements) -> Option<u64
         "is not possible: these pods have no resourceClaims",
     );
     quantity::bytes(&r.limits.as_ref()?.get("memory")?.0)
-}
-
-fn config(
-    e: &mut Errors,
-    field: &str,
-    config: &BTreeMap<String, Value>,
-    owned: &[&str],
-    known: &[programs::Field],
-) {
-    for (name, why) in programs::faults(known, config) {
-        let why = if owned.contains(&name.as_str()) {
-            "is set by the operator, from other fields of the RelayCluster: remove it here"
-                .to_owned()
-        } else {
-            why
-        };
-        e.check(false, &format!("{field}.{name}"), why);
-    }
-}
-
-/// Whether `s` is a CIDR range whose host bits are zero. Relay nodes refuse to start with anything
-/// else.
-fn is_cidr(s: &str) -> bool {
-    let Some((address, length)) = s.split_once('/') else {
-        return false;
-    };
-    let (bits, width): (u128, u32) = match address.parse::<IpAddr>() {
-        Ok(IpAddr::V4(a)) => (a.to_bits().into(), 32),
-        Ok(IpAddr::V6(a)) => (a.to_bits(), 128),
-        Err(_) => return false,
-    };
-    let length = length.parse::<u32>().ok();
-    let rest = length.and_then(|length| width.checked_sub(length));
-    rest.is_some_and(|rest| bits.trailing_zeros().min(width) >= rest)
 }
 
 #[cfg(test)]

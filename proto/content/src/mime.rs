@@ -2,7 +2,7 @@
 mod quoted_printable;
 
 use crate::{base64, decode_field_text};
-use memchr::memmem;
+use sealane_message::multipart::{self, Delimiter};
 use sealane_message::{Header, Limits};
 use std::{borrow::Cow, iter};
 
@@ -127,40 +127,18 @@ impl<'a> Entity<'a> {
     /// Splits the body at `boundary` (RFC 2046 section 5.1.1). Returns `None` if the closing
     /// delimiter is missing or there are too many parts.
     pub(crate) fn parts(&self, boundary: &str) -> Option<Vec<&'a [u8]>> {
-        let delimiter = format!("--{boundary}");
-        let body = self.body;
         let mut parts = Vec::new();
-        // The offset at which the current part begins.
-        let mut open = None;
-        for at in lines_starting_with(body, &delimiter) {
-            if at != 0 && !body[..at].ends_with(b"\r\n") {
-                continue;
-            }
-            let rest = &body[at + delimiter.len()..];
-            let end = memmem::find(rest, b"\r\n");
-            let tail = &rest[..end.unwrap_or(rest.len())];
-            let (is_last, padding) = match tail.strip_prefix(b"--") {
-                Some(padding) => (true, padding),
-                None => (false, tail),
-            };
-            // This is another boundary with the same prefix.
-            if !padding.iter().all(|b| matches!(b, b' ' | b'\t')) {
-                continue;
-            }
-            if let Some(from) = open {
-                // The CRLF belongs to the delimiter. It is shared if one delimiter directly follows
-                // another.
-                parts.push(&body[from..at.saturating_sub(2).max(from)]);
-            }
-            if is_last {
+        for (part, end) in multipart::parts(self.body, boundary).take(MAX_PARTS) {
+            parts.push(part);
+            if end == Some(Delimiter::Closing) {
                 return Some(parts);
             }
-            if parts.len() >= MAX_PARTS {
-                return None;
-            }
-            open = Some(at + delimiter.len() + end? + 2);
         }
-        None
+        // A body may have a closing delimiter and no part.
+        let first = multipart::delimiters(self.body, boundary).next();
+        first
+            .filter(|(_, kind)| *kind == Delimiter::Closing)
+            .map(|_| parts)
     }
 }
 
@@ -183,23 +161,6 @@ pub(crate) fn entities(message: &[u8]) -> impl Iterator<Item = (Entity<'_>, Cont
         Some(content_type.map(|content_type| (entity, content_type)))
     });
     all.take(MAX_PARTS).flatten()
-}
-
-/// Returns the offsets of the lines that begin with `prefix`. The LF is part of the search, so that
-/// a prefix that is repeated within a line costs nothing.
-pub(crate) fn lines_starting_with<'a>(
-    text: &'a [u8],
-    prefix: &str,
-) -> impl Iterator<Item = usize> + use<'a> {
-    let first = text.starts_with(prefix.as_bytes()).then_some(0);
-    let needle = format!("\n{prefix}");
-    let finder = memmem::Finder::new(&needle).into_owned();
-    let mut from = 0;
-    first.into_iter().chain(iter::from_fn(move || {
-        let start = from + finder.find(text.get(from..)?)? + 1;
-        from = start + finder.needle().len() - 1;
-        Some(start)
-    }))
 }
 
 /// A parsed Content-Type field. The media type and the parameter names are in lower case.

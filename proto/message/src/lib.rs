@@ -1,8 +1,8 @@
 //! The header of an Internet message (RFC 5322): its fields, the addresses in them, and edits.
 //!
 //! Every part of Sealane reads headers through this crate, so that no message has one meaning for a
-//! check and another for a signature. It does not know MIME, and does not decode encoded-words. It
-//! is ours because mail-parser has no limits, cannot stream, and guesses where syntax is broken.
+//! check and another for a signature. Of MIME it knows only where a [`multipart`]
+//! body divides. It is ours because mail-parser has no limits, cannot stream, and guesses where syntax is broken.
 //!
 //! ```text
 //!  whole message ─────────────────▶ Header ──▶ Field ──▶ address::parse
@@ -33,6 +33,7 @@ mod edits;
 mod field;
 mod header;
 mod line;
+pub mod multipart;
 mod scanner;
 
 pub use buffer::HeaderBuffer;

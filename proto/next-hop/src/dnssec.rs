@@ -10,7 +10,8 @@ mod probe;
 mod unbound;
 mod validator;
 
-pub use anchors::{PRIVATE_ZONES, TrustAnchors, anchors, zone};
+pub use anchors::{TrustAnchors, anchors};
+pub use sealane_config::relay::{Dnssec, PRIVATE_ZONES, zone};
 
 use crate::{
     ResolverOptions,
@@ -27,45 +28,9 @@ use hickory_resolver::{
     },
 };
 use probe::Probe;
-use std::{str::FromStr, sync::Arc};
+use std::sync::Arc;
 use tokio::task::JoinSet;
 use validator::Validator;
-
-/// Where DNSSEC signatures are validated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Dnssec {
-    /// In this process, once a probe shows that the name servers return signatures. Until then no
-    /// answer is secure.
-    #[default]
-    Auto,
-    /// Always in this process. If the name servers return no signatures, validated lookups fail.
-    Require,
-    /// In the name servers, which must all be on this machine.
-    Server,
-    /// Nowhere, so no answer is secure.
-    Ignore,
-}
-
-impl Dnssec {
-    /// The modes with their names in the configuration.
-    pub const NAMES: [(&'static str, Self); 4] = [
-        ("auto", Self::Auto),
-        ("require", Self::Require),
-        ("server", Self::Server),
-        ("ignore", Self::Ignore),
-    ];
-}
-
-impl FromStr for Dnssec {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let found = Self::NAMES.iter().find(|(name, _)| *name == text);
-        found
-            .map(|(_, mode)| *mode)
-            .ok_or_else(|| format!("{text:?}: write auto, require, server or ignore"))
-    }
-}
 
 /// Whether a look-up needs DNSSEC validation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -68,6 +68,8 @@ pub struct Directory {
     pub bind: Option<v1::DirectoryBind>,
     /// The issuers of the servers' certificates. If empty, the relay's CAs are trusted.
     pub roots_pem: String,
+    /// What identifies the servers, in place of the hosts in their URLs.
+    pub server_identity: Option<v1::ServerIdentity>,
     /// The filter for entries that receive mail.
     pub recipient_filter: String,
     /// The filter for entries that may log in.
@@ -106,6 +108,7 @@ impl Directory {
             base: document.base,
             bind: document.bind,
             roots_pem: document.roots_pem,
+            server_identity: document.server_identity,
             recipient_filter: filter(document.recipient_filter, defaults.recipient_filter),
             login_filter: filter(document.login_filter, defaults.login_filter),
             address_attributes: attributes(document.address_attributes, defaults.addresses),

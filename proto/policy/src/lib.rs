@@ -23,6 +23,7 @@ mod flow;
 mod protection;
 mod route;
 mod secrets;
+mod server_tls;
 mod set;
 mod snapshot;
 mod submitter;

@@ -35,6 +35,7 @@ pub(crate) fn check(x: &v1::WebhookDocument) -> Result<(), FieldError> {
     }
     x.url.parse::<WebhookUrl>().or_else(|e| err("url", e))?;
     secrets::check(x)?;
+    crate::server_tls::check(&x.roots_pem, x.server_identity.as_ref())?;
     let is_known = |given: &&String| {
         event_words()
             .iter()

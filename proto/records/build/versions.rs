@@ -6,7 +6,7 @@ use protox::prost_reflect::{DescriptorPool, FieldDescriptor, MessageDescriptor, 
 use std::fmt::Write;
 
 /// The messages whose schemas other crates use.
-const EXPORTED: [&str; 2] = ["Command", "Document"];
+const EXPORTED: [&str; 3] = ["Command", "Document", "Envelope"];
 
 fn since(field: &FieldDescriptor) -> Option<u32> {
     options::get(&field.options(), "since")?.as_u32()

@@ -3,12 +3,25 @@
 //! An older build ignores unknown fields. A control-plane node would then derive another state from
 //! the same log, and a relay would misread the policy. So every added field has the option `since`,
 //! and a [`Schema`] finds such fields in an encoded message.
+//!
+//! | cluster version | what it adds |
+//! |---|---|
+//! | 1 | the queue, the nodes, and Domain, Submitter and Destination documents |
+//! | 2 | most SMTP extensions, the history, evidence, TLS reports, throttling, and four kinds of document |
+//! | 3 | `from: strict`, users' S/MIME keys and the count of relay deaths |
+//! | 4 | the command that records a version; sweeping and joining of trace batches; the filter of evicted greylist records; revocations |
+//! | 5 | erasure of removed secrets from the policy history; Flow documents, and what their rules record with a message; the owners of policy documents; the zones of nodes |
+//! | 6 | subdomains, catch-alls, alias domains and SRS; submitters on port 25; route lists, LMTP and OAuth; Directory documents; MTA-STS policies; the ACME certificate |
+//! | 7 | subjects and refusals in the history, and forgetting an address; the counts of mail; changes that spare other teams' recipients; pick-up; the style of letters, and bounced offers; manifests, outcomes in the log, and time stamps |
+//! | 8 | API keys, labels and idempotency keys; events, webhooks and statements; suppression; limits by MX, quotas and bulk mail |
+//! | 9 | the record of revoked API keys |
+//! | 10 | `tls.names` and `tls.pins` of directories and webhooks |
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use std::{fmt, iter::from_fn};
 
 /// The cluster version of this build. Any change to the result of applying a log, or to the meaning
 /// of a policy, needs a version that no existing build has.
-pub const CLUSTER_VERSION: u32 = 9;
+pub const CLUSTER_VERSION: u32 = 10;
 
 /// The gRPC metadata key under which a relay announces its cluster version in every call.
 pub const RELAY_VERSION_KEY: &str = "sealane-relay-version";

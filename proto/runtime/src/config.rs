@@ -1,87 +1,18 @@
-//! YAML configuration, validated whole before anything binds.
-pub use sealane_yaml::{ByteSize, ConfigSpan};
-use serde::de::DeserializeOwned;
+//! Reads a configuration file, which is validated whole before anything binds.
+pub use sealane_config::{ByteSize, Config, ConfigError, ConfigSpan, parse};
 use std::path::Path;
 
-/// A configuration error, with its file, line and field where known.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("configuration error{}: {field}{reason}", location(.file, .line))]
-pub struct ConfigError {
-    file: Option<String>,
-    line: Option<u64>,
-    field: String,
-    reason: String,
-}
-
-fn location(file: &Option<String>, line: &Option<u64>) -> String {
-    match (file, line) {
-        (Some(f), Some(l)) => format!(" in {f} line {l}"),
-        (Some(f), None) => format!(" in {f}"),
-        _ => String::new(),
-    }
-}
-
-impl ConfigError {
-    /// Creates an error for an invalid value in `field`, which is spelt as in the file.
-    pub fn field(field: &str, reason: impl ToString) -> Self {
-        Self {
-            file: None,
-            line: None,
-            field: format!("{field}: "),
-            reason: reason.to_string(),
-        }
-    }
-}
-
-/// Checks that go beyond one field's type.
-pub trait Validate {
-    /// Returns an error for the first invalid field.
-    fn validate(&self) -> Result<(), ConfigError>;
-}
-
-/// Reads and parses `path`, applies command-line overrides with `adjust`, and validates the result.
-pub fn load<T: DeserializeOwned + Validate>(
+/// Reads `path`, and continues as [`parse`] does.
+pub fn load<T: Config>(
     path: &Path,
     adjust: impl FnOnce(&mut T) -> Result<(), ConfigError>,
+    check_files: impl FnOnce(&T) -> Result<(), ConfigError>,
 ) -> Result<T, ConfigError> {
     let file = path.display().to_string();
-    let bytes = std::fs::read(path).map_err(|e| ConfigError {
-        file: Some(file.clone()),
-        line: None,
-        field: String::new(),
-        reason: e.to_string(),
-    })?;
-    let text = sealane_yaml::text(&bytes).map_err(|e| unreadable(&file, &e))?;
-    parse_and(&text, &file, adjust)
-}
-
-/// Parses and validates `text`. `file` is used only in error messages.
-pub fn parse<T: DeserializeOwned + Validate>(text: &str, file: &str) -> Result<T, ConfigError> {
-    parse_and(text, file, |_| Ok(()))
-}
-
-fn unreadable(file: &str, e: &sealane_yaml::YamlError) -> ConfigError {
-    ConfigError {
-        file: Some(file.to_owned()),
-        line: e.line,
-        field: String::new(),
-        reason: e.to_string(),
-    }
-}
-
-fn parse_and<T: DeserializeOwned + Validate>(
-    text: &str,
-    file: &str,
-    adjust: impl FnOnce(&mut T) -> Result<(), ConfigError>,
-) -> Result<T, ConfigError> {
-    let mut value: T = sealane_yaml::parse(text).map_err(|e| unreadable(file, &e))?;
-    adjust(&mut value)?;
-    value.validate().map_err(|e| ConfigError {
-        file: Some(file.to_owned()),
-        line: sealane_yaml::line_of(text, e.field.trim_end_matches(": ")),
-        ..e
-    })?;
-    Ok(value)
+    let bytes = std::fs::read(path).map_err(|e| ConfigError::unreadable(&file, None, e))?;
+    let text =
+        sealane_yaml::text(&bytes).map_err(|e| ConfigError::unreadable(&file, e.line, &e))?;
+    parse(&text, &file, adjust, check_files)
 }
 
 #[cfg(test)]
@@ -97,7 +28,7 @@ mod tests {
         body_budget: ByteSize,
         lease: ConfigSpan,
     }
-    impl Validate for Example {
+    impl Config for Example {
         fn validate(&self) -> Result<(), ConfigError> {
             if self.lease.0.is_zero() {
                 Err(ConfigError::field("lease", "must not be 0"))
@@ -112,15 +43,19 @@ mod tests {
         let with = |lease: u64| {
             let given = ConfigSpan(std::time::Duration::from_secs(lease));
             let text = "bodyBudget: 1MiB\nlease: 3s\n";
-            parse_and::<Example>(text, "f.yaml", |c| {
+            let adjust = |c: &mut Example| {
                 c.lease = given;
                 Ok(())
-            })
+            };
+            parse(text, "f.yaml", adjust, |_| Ok(()))
         };
         assert_eq!(with(5).unwrap().lease.0.as_secs(), 5);
         assert!(with(0).is_err());
         let refused = |_: &mut Example| Err(ConfigError::field("--lease", "too long"));
-        let e = parse_and("bodyBudget: 1MiB\nlease: 3s\n", "f.yaml", refused).unwrap_err();
+        let e = parse("bodyBudget: 1MiB\nlease: 3s\n", "f.yaml", refused, |_| {
+            Ok(())
+        })
+        .unwrap_err();
         assert_eq!(e.to_string(), "configuration error: --lease: too long");
     }
 
@@ -130,7 +65,7 @@ mod tests {
         let path = folder.path().join("f.yaml");
         let read = |bytes: &[u8]| {
             std::fs::write(&path, bytes).unwrap();
-            load::<Example>(&path, |_| Ok(()))
+            load::<Example>(&path, |_| Ok(()), |_| Ok(()))
         };
         let text = "\u{feff}# written by hand\r\n---\r\nbodyBudget: 1MiB\r\nlease: 3s\r\n...\r\n";
         assert_eq!(read(text.as_bytes()).unwrap().lease.0.as_secs(), 3);
@@ -147,27 +82,47 @@ mod tests {
 
     #[test]
     fn errors_name_field_and_line() {
-        let e = parse::<Example>("bodyBudget: 1MiB\nlease: 0s\n", "f.yaml")
-            .unwrap_err()
-            .to_string();
+        let e = parse::<Example>(
+            "bodyBudget: 1MiB\nlease: 0s\n",
+            "f.yaml",
+            |_| Ok(()),
+            |_| Ok(()),
+        )
+        .unwrap_err()
+        .to_string();
         assert_eq!(
             e,
             "configuration error in f.yaml line 2: lease: must not be 0"
         );
-        let e = parse::<Example>("bodyBudget: 1MiB\nlese: 3s\n", "f.yaml")
-            .unwrap_err()
-            .to_string();
+        let e = parse::<Example>(
+            "bodyBudget: 1MiB\nlese: 3s\n",
+            "f.yaml",
+            |_| Ok(()),
+            |_| Ok(()),
+        )
+        .unwrap_err()
+        .to_string();
         assert!(e.contains("line 2") && e.contains("lese"), "{e}");
-        let e = parse::<Example>("bodyBudget: much\nlease: 3s\n", "f.yaml")
-            .unwrap_err()
-            .to_string();
+        let e = parse::<Example>(
+            "bodyBudget: much\nlease: 3s\n",
+            "f.yaml",
+            |_| Ok(()),
+            |_| Ok(()),
+        )
+        .unwrap_err()
+        .to_string();
         assert!(
             e.contains("line 1: bodyBudget: ") && e.contains("much"),
             "{e}"
         );
-        let e = parse::<Example>("{ bodyBudget: 1MiB, lease: soon }\n", "f.yaml")
-            .unwrap_err()
-            .to_string();
+        let e = parse::<Example>(
+            "{ bodyBudget: 1MiB, lease: soon }\n",
+            "f.yaml",
+            |_| Ok(()),
+            |_| Ok(()),
+        )
+        .unwrap_err()
+        .to_string();
         assert!(e.contains("line 1: lease: ") && e.contains("soon"), "{e}");
     }
 }

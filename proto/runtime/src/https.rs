@@ -6,18 +6,21 @@
 mod connection;
 mod pool;
 mod private;
+pub mod server;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
 pub use private::is_private;
 
+use crate::server_trust::{Roots, ServerTrust};
 use bytes::Bytes;
 use connection::Connection;
 use http::{HeaderValue, Request, Response, header::USER_AGENT};
 use http_body_util::Full;
 use pool::Pool;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
+use sealane_config::ServiceUrl;
 use std::{fmt, io, net::IpAddr, sync::Arc};
 use tokio_rustls::TlsConnector;
 
@@ -30,6 +33,17 @@ pub struct Server<'a> {
     pub port: u16,
     /// How the server's address is found, and which addresses are allowed.
     pub route: Route<'a>,
+}
+
+impl<'a> From<&'a ServiceUrl> for Server<'a> {
+    fn from(url: &'a ServiceUrl) -> Self {
+        let route = match url.is_tls {
+            true => Route::Configured,
+            false => Route::ConfiguredPlain,
+        };
+        let (host, port) = (url.host.as_str(), url.port);
+        Self { host, port, route }
+    }
 }
 
 /// The origin of a server's name, which determines the addresses that it may have.
@@ -111,13 +125,8 @@ impl Client {
     }
 
     /// Returns a client that trusts `roots`, and has no certificate of its own.
-    pub fn with_roots(roots: RootCertStore) -> Self {
-        let config = ClientConfig::builder_with_provider(crate::identity::provider())
-            .with_safe_default_protocol_versions()
-            .expect("the provider supports TLS 1.2 and 1.3")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Self::new(Arc::new(config))
+    pub fn with_roots(roots: impl Into<Roots>) -> Self {
+        Self::new(ServerTrust::from(roots.into()).client_config())
     }
 
     /// Sends `request`, which has a path and a Host field, and reads up to `max_body` bytes of the

@@ -22,16 +22,11 @@ use rustls::{
 };
 use sealane_records::v1::CertificateFacts;
 use sealane_types::AccessScope;
-use serde::Deserialize;
 use sha2::{Digest, Sha256};
-use std::{
-    fmt,
-    path::{Path, PathBuf},
-    str::FromStr,
-    sync::Arc,
-    time::Duration,
-};
+use std::{fmt, path::Path, str::FromStr, sync::Arc, time::Duration};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+
+pub use sealane_config::{IdentityConfig, relay::check_instance};
 
 /// The name that every control-plane certificate carries and every gRPC client verifies.
 pub const CONTROL_SERVER_NAME: &str = "control.sealane.internal";
@@ -39,9 +34,6 @@ pub const CONTROL_SERVER_NAME: &str = "control.sealane.internal";
 /// The gRPC metadata key for a relay's instance name, which distinguishes relays that share a
 /// certificate.
 pub const INSTANCE_KEY: &str = "sealane-instance";
-
-/// Maximum bytes of an instance name: about twice the length of a Kubernetes host name.
-const MAX_INSTANCE_BYTES: usize = 128;
 
 /// The label of the identity certificate in metrics and logs.
 const IDENTITY: &str = "identity";
@@ -90,23 +82,6 @@ impl FromStr for WorkloadId {
     }
 }
 
-/// Checks an instance name: letters, digits, ".", "_" and "-", starting with a letter or digit.
-pub fn check_instance(name: &str) -> Result<(), String> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    if name.is_empty() {
-        return Err("must not be empty".into());
-    }
-    if name.len() > MAX_INSTANCE_BYTES {
-        return Err(format!("is longer than {MAX_INSTANCE_BYTES} characters"));
-    }
-    if !name.chars().all(plain) || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
-        return Err(
-            "may only have letters, digits, dots, hyphens and underscores, the first one a letter or a digit".into(),
-        );
-    }
-    Ok(())
-}
-
 impl WorkloadId {
     /// Returns "role/name", the form in which revocations name an identity.
     pub fn role_and_name(&self) -> String {
@@ -126,33 +101,17 @@ impl WorkloadId {
     }
 }
 
-/// The paths of the PEM files of a workload's identity.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct IdentityConfig {
-    /// Certificate chain, end entity first.
-    pub certificate: PathBuf,
-    /// The certificate's private key.
-    pub key: PathBuf,
-    /// The cluster's CA certificates.
-    pub ca: PathBuf,
-}
-
-impl IdentityConfig {
-    /// Checks that the files are readable, and that the certificate matches the key.
-    pub fn validate(&self) -> Result<(), ConfigError> {
-        for (field, path) in [
-            ("identity.certificate", &self.certificate),
-            ("identity.key", &self.key),
-            ("identity.ca", &self.ca),
-        ] {
-            std::fs::File::open(path)
-                .map_err(|e| ConfigError::field(field, format!("{}: {e}", path.display())))?;
-        }
-        Identity::load(self)
-            .map(drop)
-            .map_err(|e| ConfigError::field("identity.certificate", format!("{e:#}")))
+/// Checks that the files of an identity are readable, and that the certificate matches the key.
+pub fn check_files(config: &IdentityConfig) -> Result<Identity, ConfigError> {
+    for (field, path) in [
+        ("identity.certificate", &config.certificate),
+        ("identity.key", &config.key),
+        ("identity.ca", &config.ca),
+    ] {
+        std::fs::File::open(path)
+            .map_err(|e| ConfigError::field(field, format!("{}: {e}", path.display())))?;
     }
+    sealane_config::blame("identity.certificate", Identity::load(config))
 }
 
 /// Reads the certificates of a PEM file. Fails if there is none.
@@ -175,6 +134,7 @@ struct Material {
     workload: WorkloadId,
     scope: AccessScope,
     certificate: CertificateFacts,
+    ca_digest: [u8; 32],
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     /// Expiry times of our certificate and of the earliest-expiring CA, in seconds since 1970.
@@ -199,7 +159,9 @@ impl Material {
         let (workload, scope, certificate) = peer_certificate(&own.cert)?;
         let mut roots = RootCertStore::empty();
         let mut ca_ends = i64::MAX;
-        for ca in ca.certificates()? {
+        let cas = ca.certificates()?;
+        let ca_digest = Sha256::digest(cas.first().context("there is no CA")?).into();
+        for ca in cas {
             ca_ends = ca_ends.min(pem::validity(&ca)?.1);
             roots.add(ca)?;
         }
@@ -243,6 +205,7 @@ impl Material {
             server: Arc::new(server),
             client: Arc::new(client),
             ends,
+            ca_digest,
         })
     }
 }
@@ -288,6 +251,19 @@ impl Identity {
             live,
             revocations: Arc::default(),
         }
+    }
+
+    /// Makes this identity enforce a list that outlives it.
+    pub fn with_revocations(self, revocations: Arc<Revocations>) -> Self {
+        Self {
+            revocations,
+            ..self
+        }
+    }
+
+    /// Returns the SHA-256 digest of the first CA certificate, which tells clusters apart.
+    pub fn ca_digest(&self) -> [u8; 32] {
+        self.live.current().ca_digest
     }
 
     /// Returns this process's identity, which does not change while it runs.

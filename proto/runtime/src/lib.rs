@@ -4,6 +4,7 @@
 //! Not a framework: each module is one thing that every binary needs to do in the same way.
 #![forbid(unsafe_code)]
 
+pub mod accept;
 pub mod blocking;
 pub mod clock;
 pub mod config;
@@ -18,6 +19,7 @@ pub mod public_files;
 pub mod read_ahead;
 pub mod reload;
 pub mod revocations;
+pub mod server_trust;
 pub mod shutdown;
 pub mod telemetry;
 #[cfg(test)]

@@ -1,10 +1,9 @@
 //! From the command line to a running node and its exit code.
 use crate::{
-    config::{self, ConfigError, Validate},
+    config::{self, Config, ConfigError},
     exit_code,
 };
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use serde::de::DeserializeOwned;
 use std::{io, path::Path, process::ExitCode};
 
 /// jemalloc serves all allocations, RocksDB's too, because glibc's malloc took a tenth of the CPU
@@ -36,13 +35,14 @@ pub fn run<C, F>(
     name: &'static str,
     file: &Path,
     adjust: impl FnOnce(&mut C) -> Result<(), ConfigError>,
+    check_files: impl FnOnce(&C) -> Result<(), ConfigError>,
     node: impl FnOnce(C) -> F,
 ) -> ExitCode
 where
-    C: DeserializeOwned + Validate,
+    C: Config,
     F: Future<Output = anyhow::Result<()>> + Send + 'static,
 {
-    let config = match config::load(file, adjust) {
+    let config = match config::load(file, adjust, check_files) {
         Ok(c) => c,
         Err(e) => {
             eprintln!("{name}: {e}");
@@ -84,7 +84,7 @@ mod tests {
     #[derive(serde::Deserialize)]
     struct Nothing {}
 
-    impl Validate for Nothing {
+    impl Config for Nothing {
         fn validate(&self) -> Result<(), ConfigError> {
             Ok(())
         }
@@ -101,7 +101,7 @@ mod tests {
             tx.send(getrlimit(Resource::RLIMIT_NOFILE)?)?;
             anyhow::Ok(())
         };
-        let _ = run("node", file.path(), |_| Ok(()), node);
+        let _ = run("node", file.path(), |_| Ok(()), |_| Ok(()), node);
         assert_eq!(rx.recv().unwrap(), (hard, hard));
     }
 }

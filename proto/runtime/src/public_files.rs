@@ -1,30 +1,21 @@
 //! A public HTTPS server for static files: no authentication, only GET and HEAD, and tight limits.
 use crate::{
     blocking,
-    pem::{self, PemFile},
-    reload::{CertificateMetrics, Certified, Live},
-    world::{Listener, Socket},
+    https::server::{ServerCertificate, WebServer},
+    reload::{CertificateMetrics, Live},
+    world::Listener,
 };
-use axum::body::Body;
+use axum::{Router, body::Body};
 use http::{
     HeaderValue, Method, Request, Response, StatusCode,
     header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE},
 };
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use rustls::{ServerConfig, sign::SingleCertAndKey};
-use std::{convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
-use tokio::{sync::Semaphore, time::timeout};
-use tokio_rustls::TlsAcceptor;
+use sealane_config::PublicCertificate;
+use std::{future::ready, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
-/// The label of the server's certificate in metrics and logs.
-const NAME: &str = "files";
 /// Maximum concurrent connections. Further ones wait to be accepted.
 const MAX_CONNECTIONS: usize = 256;
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for receiving a request's header.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum lifetime of a connection, even if it is still in use.
 const MAX_CONNECTION_LIFETIME: Duration = Duration::from_secs(120);
 
@@ -42,108 +33,30 @@ pub struct PublicFile {
 /// A callback that returns the file at a URL path, or `None` if there is none.
 pub type PublicFiles = Arc<dyn Fn(&str) -> Option<PublicFile> + Send + Sync>;
 
-/// The server's TLS configuration, and the expiry time of its certificate.
-#[derive(Debug)]
-pub struct PublicIdentity {
-    config: Arc<ServerConfig>,
-    ends: i64,
-}
-
-impl Certified for PublicIdentity {
-    fn ends(&self) -> Vec<(&'static str, i64)> {
-        vec![(NAME, self.ends)]
-    }
-}
-
 /// Loads the certificate and key. The caller must run [`Live::keep`] to pick up renewals.
 pub fn load(
-    certificate: PathBuf,
-    key: PathBuf,
-    figures: CertificateMetrics,
-) -> anyhow::Result<Arc<Live<PublicIdentity>>> {
-    Live::load(NAME, vec![certificate, key], figures, |files, _| {
-        let [certificate, key] = files else {
-            anyhow::bail!("a certificate and its key are two files");
-        };
-        build_identity(certificate, key)
-    })
-}
-
-fn build_identity(certificate: &PemFile, key: &PemFile) -> anyhow::Result<PublicIdentity> {
-    let own = certificate.with_key(key)?;
-    let first = certificate.certificates()?;
-    let ends = first.first().map(pem::validity).transpose()?;
-    let mut config = ServerConfig::builder_with_provider(crate::identity::provider())
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(PublicIdentity {
-        config: Arc::new(config),
-        ends: ends.map_or(0, |(_, end)| end),
-    })
+    files: &PublicCertificate,
+    metrics: CertificateMetrics,
+) -> anyhow::Result<Arc<Live<ServerCertificate>>> {
+    ServerCertificate::load("files", files, metrics)
 }
 
 /// Serves `files` until `stop` is cancelled.
 pub async fn serve(
     listener: Listener,
-    identity: Arc<Live<PublicIdentity>>,
+    certificate: Arc<Live<ServerCertificate>>,
     files: PublicFiles,
     stop: CancellationToken,
 ) {
-    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    loop {
-        let accepted = tokio::select! {
-            slot = slots.clone().acquire_owned() => match slot {
-                Ok(slot) => tokio::select! {
-                    accepted = listener.accept() => accepted.map(|(socket, _)| (socket, slot)),
-                    () = stop.cancelled() => return,
-                },
-                Err(_) => return,
-            },
-            () = stop.cancelled() => return,
-        };
-        let (socket, slot) = match accepted {
-            Ok(accepted) => accepted,
-            Err(e) => {
-                tracing::warn!(error = %e, "accept failed");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            }
-        };
-        let (tls, files, stop) = (
-            identity.current().config.clone(),
-            files.clone(),
-            stop.clone(),
-        );
-        tokio::spawn(async move {
-            let _slot = slot;
-            let served = timeout(
-                MAX_CONNECTION_LIFETIME,
-                serve_connection(socket, tls, files),
-            );
-            // Timeouts and disconnects of anonymous clients are not worth logging.
-            let _ended = stop.run_until_cancelled(served).await;
-        });
-    }
-}
-
-async fn serve_connection(socket: Socket, tls: Arc<ServerConfig>, files: PublicFiles) {
-    let handshake = timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(socket));
-    let Ok(Ok(stream)) = handshake.await else {
-        return;
+    let answer = move |request: Request<Body>| ready(respond(&request, &files));
+    let server = WebServer {
+        router: Router::new().fallback(answer),
+        tls: Some(certificate),
+        max_connections: MAX_CONNECTIONS,
+        max_connections_per_address: MAX_CONNECTIONS,
+        max_lifetime: MAX_CONNECTION_LIFETIME,
     };
-    let answer = service_fn(move |request: Request<Incoming>| {
-        let response = respond(&request, &files);
-        async move { Ok::<_, Infallible>(response) }
-    });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_TIMEOUT)
-        .serve_connection(TokioIo::new(stream), answer);
-    if let Err(e) = connection.await {
-        tracing::debug!(error = %e, "a reader of public files went away");
-    }
+    server.run(vec![listener], stop).await;
 }
 
 fn respond<B>(request: &Request<B>, files: &PublicFiles) -> Response<Body> {

@@ -3,7 +3,7 @@
 //! A certificate is judged when its connection opens, and again whenever the list changes. If the
 //! verdict then differs, the connection is closed, which ends all its streams. A call therefore
 //! needs no look-up in the list.
-use sealane_records::v1::{CertificateFacts, RevocationList};
+use sealane_records::v1::{CertificateFacts, ListRevokedNodesReply, RevocationList};
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -20,6 +20,8 @@ pub struct Revocations {
     /// It is replaced only while `peers` is locked, so that no connection misses a change.
     list: watch::Sender<Arc<RevocationList>>,
     peers: Mutex<Peers>,
+    /// The cluster from which a client has adopted the list.
+    cluster_id: Mutex<String>,
 }
 
 #[derive(Debug, Default)]
@@ -74,6 +76,49 @@ impl Revocations {
         self.list.send_replace(Arc::new(list));
     }
 
+    /// Puts the list that most of the nodes' `replies` give in force, unless it is older than the one
+    /// in force. Among equals the newest counts, because a revoked node does not learn of its own
+    /// revocation. Revisions begin anew in a cluster that was restored from a backup.
+    pub fn adopt(&self, replies: &[ListRevokedNodesReply]) {
+        let votes = |reply| replies.iter().filter(|other| *other == reply).count();
+        let lists = replies
+            .iter()
+            .filter_map(|reply| Some((reply, reply.list.as_ref()?)));
+        let Some((reply, list)) = lists.max_by_key(|(reply, list)| (votes(*reply), list.revision))
+        else {
+            return;
+        };
+        let mut cluster_id = self
+            .cluster_id
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if reply.cluster_id != *cluster_id || list.revision > self.current().revision {
+            cluster_id.clone_from(&reply.cluster_id);
+            self.replace(list.clone());
+        }
+    }
+
+    /// Puts a list in force that [`Self::adopted`] has returned in an earlier process.
+    pub fn restore(&self, stored: ListRevokedNodesReply) {
+        *self
+            .cluster_id
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = stored.cluster_id;
+        self.replace(stored.list.unwrap_or_default());
+    }
+
+    /// Returns the list in force, and the cluster that it is from.
+    pub fn adopted(&self) -> ListRevokedNodesReply {
+        let cluster_id = self
+            .cluster_id
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        ListRevokedNodesReply {
+            cluster_id: cluster_id.clone(),
+            list: Some((*self.current()).clone()),
+        }
+    }
+
     /// Returns the certificates that this process has accepted from its peers since it started.
     pub fn seen(&self) -> Vec<CertificateFacts> {
         self.peers().seen.iter().cloned().collect()
@@ -107,6 +152,29 @@ impl Revocations {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lagging_or_outvoted_node_is_ignored_and_a_restored_cluster_is_not() {
+        let revocations = Revocations::default();
+        for (replies, in_force) in [
+            (&[("a", 5)][..], 5),
+            (&[("a", 0)], 5),
+            (&[("a", 5), ("a", 6)], 6),
+            (&[("a", 7), ("a", u64::MAX), ("a", 7)], 7),
+            (&[], 7),
+            (&[("b", 2)], 2),
+        ] {
+            let reply = |(cluster, revision): &(&str, u64)| ListRevokedNodesReply {
+                cluster_id: (*cluster).to_owned(),
+                list: Some(RevocationList {
+                    revision: *revision,
+                    revocations: Vec::new(),
+                }),
+            };
+            revocations.adopt(&replies.iter().map(reply).collect::<Vec<_>>());
+            assert_eq!(revocations.current().revision, in_force, "{replies:?}");
+        }
+    }
 
     #[test]
     fn closed_connections_and_old_certificates_are_forgotten() {

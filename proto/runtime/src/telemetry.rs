@@ -11,10 +11,8 @@
 //! The messages of OTLP come from opentelemetry-proto, and the transports from tonic and hyper.
 //! The queues and the exporter are ours, because those of opentelemetry-otlp and its SDK do not
 //! expose what they drop, do not reload certificates, and cannot export a Prometheus registry.
-mod config;
 mod context;
 mod conventions;
-mod endpoint;
 mod export;
 mod logs;
 mod metrics;
@@ -24,10 +22,12 @@ mod spans;
 mod text;
 mod trace_ids;
 
-pub use config::{LogFormat, Protocol, Signal, TelemetryConfig};
 pub use context::{attach, child, current_context, link, set_parent};
-pub use endpoint::{Endpoint, InvalidEndpoint};
+pub use sealane_config::telemetry::{
+    Endpoint, InvalidEndpoint, LogFormat, Protocol, Signal, TelemetryConfig,
+};
 
+use crate::config::ConfigError;
 use export::{Exporter, Pipelines, Publisher};
 use prometheus_client::registry::Registry;
 use settings::Settings;
@@ -35,7 +35,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use trace_ids::WithTraceIds;
 use tracing::{Level, Metadata};
 use tracing_subscriber::{
-    Layer,
+    EnvFilter, Layer,
     filter::{DynFilterFn, FilterExt, FilterFn},
     layer::SubscriberExt,
     util::SubscriberInitExt,
@@ -72,8 +72,15 @@ pub fn init(
     Ok(TelemetryGuard(exporter))
 }
 
+/// Parses `logFilter`.
+pub fn filter(config: &TelemetryConfig) -> Result<EnvFilter, ConfigError> {
+    let filter = config.log_filter.as_deref();
+    let filter = EnvFilter::try_new(filter.unwrap_or("info,openraft=error,opentelemetry=off"));
+    sealane_config::blame("telemetry.logFilter", filter)
+}
+
 fn install(config: &TelemetryConfig, settings: &Settings) -> anyhow::Result<Option<Exporter>> {
-    let filter = config.filter()?;
+    let filter = filter(config)?;
     let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let log = match config.log_format {
         LogFormat::Text => {
@@ -124,6 +131,18 @@ pub fn publish(registry: Registry) -> Arc<Mutex<Registry>> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_invalid_log_filter_names_its_field() {
+        for wrong in ["sealane=loud", "info,=debug"] {
+            let config = TelemetryConfig {
+                log_filter: Some(wrong.to_owned()),
+                ..TelemetryConfig::default()
+            };
+            let field = filter(&config).err().map(|e| e.field);
+            assert_eq!(field.as_deref(), Some("telemetry.logFilter"), "{wrong}");
+        }
+    }
 
     #[test]
     fn without_a_collector_no_span_is_made_and_events_are_logged() {

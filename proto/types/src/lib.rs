@@ -11,6 +11,7 @@ mod bounce;
 pub mod clock;
 mod ids;
 mod incarnation;
+mod key_pin;
 mod message_id_field;
 mod milter_address;
 mod mta_sts;
@@ -28,6 +29,7 @@ pub use bounce::{
 };
 pub use ids::{GroupId, IdError, MessageId, NodeId, ShardId};
 pub use incarnation::ClusterIncarnation;
+pub use key_pin::KeyPin;
 pub use message_id_field::message_id_field;
 pub use milter_address::MilterAddress;
 pub use mta_sts::matches_mx_patterns;
@@ -45,3 +47,5 @@ pub const MAX_LOGIN_WAIT_MS: u64 = 30_000;
 /// Maximum bytes of a body chunk, the unit of upload and replication. It must be the same in every
 /// version, because the state machine refuses larger chunks.
 pub const CHUNK_SIZE: usize = 1 << 20;
+/// Maximum length of a zone's name, in bytes. It is that of a Kubernetes label value.
+pub const MAX_ZONE_BYTES: usize = 63;

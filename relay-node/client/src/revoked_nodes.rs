@@ -60,26 +60,8 @@ impl Node {
     }
 }
 
-/// The cluster id and the revision of the list in force.
-#[derive(Debug, Default)]
-struct InForce(String, u64);
-
-impl InForce {
-    /// Returns the list of a reply if it supersedes the one in force. Revisions begin anew in a
-    /// cluster that was restored from a backup.
-    fn adopt(&mut self, reply: v1::ListRevokedNodesReply) -> Option<v1::RevocationList> {
-        let list = reply.list?;
-        if reply.cluster_id == self.0 && list.revision <= self.1 {
-            return None;
-        }
-        *self = Self(reply.cluster_id, list.revision);
-        Some(list)
-    }
-}
-
 async fn follow(members: Members, identity: Identity) {
     let mut nodes: BTreeMap<String, Node> = BTreeMap::new();
-    let mut in_force = InForce::default();
     loop {
         let addresses = members.addresses();
         nodes.retain(|address, _| addresses.contains(address));
@@ -93,32 +75,8 @@ async fn follow(members: Members, identity: Identity) {
         }
         let mut replies: FuturesUnordered<_> = nodes.values_mut().map(Node::ask).collect();
         while let Some(reply) = replies.next().await {
-            if let Some(list) = reply.and_then(|reply| in_force.adopt(reply)) {
-                identity.revocations().replace(list);
-            }
+            identity.revocations().adopt(reply.as_slice());
         }
         sleep(POLL_INTERVAL).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_list_of_a_lagging_node_is_ignored_and_that_of_a_restored_cluster_is_not() {
-        let mut in_force = InForce::default();
-        let replies = [("a", 5), ("a", 0), ("a", 5), ("a", 6), ("b", 2)];
-        let adopted = replies.map(|(cluster, revision)| {
-            let reply = v1::ListRevokedNodesReply {
-                cluster_id: cluster.into(),
-                list: Some(v1::RevocationList {
-                    revision,
-                    revocations: Vec::new(),
-                }),
-            };
-            in_force.adopt(reply).is_some()
-        });
-        assert_eq!(adopted, [true, false, false, true, true]);
     }
 }

@@ -8,7 +8,7 @@ use crate::{
 use moka::{policy::EvictionPolicy, sync::Cache};
 use rustls::{ClientConfig, RootCertStore};
 use sealane_policy::{Directory, DirectoryAnswer, DirectoryQuestion, PolicySnapshot};
-use sealane_runtime::{identity, pem};
+use sealane_runtime::server_trust::{Roots, ServerTrust};
 use std::{fmt, sync::Arc, time::Duration};
 
 /// Maximum number of directories, and of their versions, that keep their connections and caches.
@@ -24,7 +24,7 @@ pub struct Unavailable;
 /// The access to all directories. There is one per process.
 pub struct Directories {
     /// The CAs for directories that name none.
-    roots: Arc<RootCertStore>,
+    roots: Roots,
     metrics: DirectoryMetrics,
     /// The key is the whole document, so any change to it starts with empty caches.
     clients: Cache<Arc<Directory>, Arc<Client>>,
@@ -49,7 +49,7 @@ impl Directories {
         let clients = Cache::builder().max_capacity(MAX_CLIENTS);
         let clients = clients.eviction_policy(EvictionPolicy::lru());
         Self {
-            roots: Arc::new(roots),
+            roots: roots.into(),
             metrics,
             clients: clients.time_to_idle(MAX_UNUSED).build(),
         }
@@ -113,21 +113,8 @@ impl Directories {
     }
 
     fn tls(&self, directory: &Directory) -> Arc<ClientConfig> {
-        let roots = if directory.roots_pem.is_empty() {
-            self.roots.clone()
-        } else {
-            // The certificates were checked when the document was applied.
-            let (certificates, _) = pem::readable_certificates(directory.roots_pem.as_bytes());
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(certificates);
-            Arc::new(roots)
-        };
-        let config = ClientConfig::builder_with_provider(identity::provider())
-            .with_safe_default_protocol_versions()
-            .expect("the provider supports TLS 1.2 and 1.3")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Arc::new(config)
+        let identity = directory.server_identity.as_ref();
+        ServerTrust::of_document(&directory.roots_pem, identity, &self.roots).client_config()
     }
 
     fn record<T>(

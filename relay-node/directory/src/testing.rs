@@ -29,12 +29,17 @@ pub struct Certificates {
 impl Certificates {
     /// Generates both with new keys.
     pub fn generate() -> Self {
+        Self::with_names(&["127.0.0.1".to_owned()])
+    }
+
+    /// Like [`Self::generate`]. Without `names`, the certificate has only a common name, as Samba's.
+    pub fn with_names(names: &[String]) -> Self {
         let mut ca = rcgen::CertificateParams::default();
         ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         (ca.distinguished_name).push(rcgen::DnType::CommonName, "Directory CA");
         let ca = rcgen::CertifiedIssuer::self_signed(ca, rcgen::KeyPair::generate().unwrap());
         let (ca, key) = (ca.unwrap(), rcgen::KeyPair::generate().unwrap());
-        let server = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        let server = rcgen::CertificateParams::new(names).unwrap();
         Self {
             ca: ca.pem(),
             certificate: server.signed_by(&key, &ca).unwrap().pem(),
@@ -68,8 +73,12 @@ pub struct Slapd {
 impl Slapd {
     /// Starts a server with the common entries and those in `ldif`, and blocks until it serves.
     pub fn start(ldif: &str) -> Self {
+        Self::presenting(Certificates::generate(), ldif)
+    }
+
+    /// Like [`Self::start`], with these certificates.
+    pub fn presenting(certificates: Certificates, ldif: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let certificates = Certificates::generate();
         for (name, text) in [
             ("certificate.pem", certificates.certificate),
             ("key.pem", certificates.key),

@@ -6,12 +6,14 @@ pub(crate) mod milter;
 mod rspamd;
 
 pub use changes::{Change, Operation, Value};
+pub use sealane_config::relay::{HookProtocol as Protocol, HookSend as Sent};
 
 use crate::finding::{Facts, Finding};
 use bytes::Bytes;
 use changes::Changes;
 use client::{Client, Request};
 use rustls::ClientConfig;
+use sealane_config::relay::{HookConfig, OnFailure};
 use sealane_runtime::blocking;
 use sealane_types::{MilterAddress, Reply, sanitize};
 use std::{borrow::Cow, net::IpAddr, sync::Arc, time::Duration};
@@ -19,28 +21,6 @@ use tokio::time::timeout;
 
 /// Maximum length of a hook's text in an SMTP reply or a result, in bytes.
 const MAX_TEXT_BYTES: usize = 200;
-
-/// The protocol that a hook speaks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Protocol {
-    /// `POST /checkv2` of rspamd.
-    Rspamd,
-    /// Sealane's own JSON request and response.
-    Json,
-    /// Sendmail's milter protocol.
-    Milter,
-}
-
-/// How much of a message is sent to a JSON hook. The others always receive the whole message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sent {
-    /// The envelope, the session's details and the authentication results.
-    Envelope,
-    /// The same as `Envelope`, plus the header fields.
-    Header,
-    /// The same as `Header`, plus the whole message.
-    Content,
-}
 
 /// The configuration of one hook.
 #[derive(Debug, Clone)]
@@ -60,6 +40,25 @@ pub struct Settings {
     pub fails_open: bool,
     /// Whether the changes that the hook asks for are made.
     pub edits: bool,
+}
+
+impl From<&HookConfig> for Settings {
+    fn from(config: &HookConfig) -> Self {
+        // A milter is often a virus scanner, which a message that is slow to scan must not avoid.
+        let (timeout, on_failure) = match config.protocol {
+            Protocol::Milter => (Duration::from_secs(60), OnFailure::Tempfail),
+            Protocol::Rspamd | Protocol::Json => (Duration::from_secs(10), OnFailure::Accept),
+        };
+        Self {
+            name: config.name.clone(),
+            url: config.url.clone(),
+            protocol: config.protocol,
+            sent: config.send,
+            timeout: config.timeout.map_or(timeout, |span| span.0),
+            fails_open: config.on_failure.unwrap_or(on_failure) == OnFailure::Accept,
+            edits: config.edit.unwrap_or(config.protocol == Protocol::Milter),
+        }
+    }
 }
 
 /// A message that is about to be accepted.

@@ -10,7 +10,8 @@ mod token;
 mod token_message;
 
 pub use scram::{Binding, ClientFirst, Exchange};
-pub use token::{Algorithm, Issuer, KeySet, Subject, subject};
+pub use sealane_config::relay::Algorithm;
+pub use token::{Issuer, KeySet, Subject, subject};
 pub use token_message::{Bearer, challenge, oauthbearer, xoauth2};
 
 /// The reason why an authentication exchange failed.

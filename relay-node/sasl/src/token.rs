@@ -7,8 +7,8 @@ use aws_lc_rs::signature::{
     UnparsedPublicKey, VerificationAlgorithm,
 };
 use data_encoding::BASE64URL_NOPAD;
+use sealane_config::relay::Algorithm;
 use sealane_types::Mailbox;
-use serde::Deserialize;
 use serde_json::{Map, Value};
 
 /// The tolerated clock skew when checking `exp` and `nbf`, in seconds.
@@ -17,32 +17,6 @@ const LEEWAY_SECONDS: u64 = 60;
 /// Claims with the names that people log in with: those of OpenID Connect Core section 5.1, and
 /// Microsoft's user principal name.
 const LOGIN_NAME_CLAIMS: [&str; 3] = ["email", "preferred_username", "upn"];
-
-/// The signature algorithms that an issuer may use (RFC 7518 section 3.1, RFC 8037). Algorithms
-/// with a shared secret (HMAC) are not supported.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "UPPERCASE")]
-pub enum Algorithm {
-    /// RSASSA-PKCS1-v1_5 with SHA-256.
-    Rs256,
-    /// RSASSA-PKCS1-v1_5 with SHA-384.
-    Rs384,
-    /// RSASSA-PKCS1-v1_5 with SHA-512.
-    Rs512,
-    /// RSASSA-PSS with SHA-256.
-    Ps256,
-    /// RSASSA-PSS with SHA-384.
-    Ps384,
-    /// RSASSA-PSS with SHA-512.
-    Ps512,
-    /// ECDSA with P-256 and SHA-256.
-    Es256,
-    /// ECDSA with P-384 and SHA-384.
-    Es384,
-    /// EdDSA with Ed25519.
-    #[serde(rename = "EdDSA")]
-    EdDsa,
-}
 
 /// A trusted token issuer, and the requirements on its tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,6 +5,7 @@ use crate::{
     mime_fields::{self, MAX_NAME_BYTES, MediaKind, MimeFields, TransferEncoding},
 };
 use memchr::memchr;
+use sealane_message::multipart;
 use std::mem;
 
 /// Maximum number of header bytes that are buffered. A longer field is reported in several pieces.
@@ -398,18 +399,13 @@ impl Parser {
     }
 
     /// If `line` is a delimiter, returns the index of its multipart (innermost match first) and
-    /// whether it is the closing one. Trailing white space is allowed, but other trailing text is
-    /// not, as in most mail clients.
+    /// whether it is the closing one.
     fn find(&self, line: &[u8]) -> Option<(usize, bool)> {
-        let line = line.strip_prefix(b"--")?.trim_ascii_end();
         let mut multiparts = self.multiparts.iter().enumerate().rev();
-        multiparts.find_map(
-            |(n, multipart)| match line.strip_prefix(&multipart.boundary[..])? {
-                b"" => Some((n, false)),
-                b"--" => Some((n, true)),
-                _ => None,
-            },
-        )
+        multiparts.find_map(|(n, open)| {
+            let kind = multipart::Delimiter::of_line(line, &open.boundary)?;
+            Some((n, kind == multipart::Delimiter::Closing))
+        })
     }
 
     /// If the buffered line is a delimiter, consumes and reports it, and returns true.

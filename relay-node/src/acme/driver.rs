@@ -77,7 +77,7 @@ impl Driver {
         let other_names = config.resolver.exchange_names.iter().chain(&acme.names);
         Ok(Self {
             cluster,
-            ca: Ca::new(acme, acme.roots(config)?),
+            ca: Ca::new(acme, crate::config::acme_roots(acme, config)?),
             tls,
             metrics,
             announcement: v1::AcmeSync {

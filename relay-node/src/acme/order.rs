@@ -11,8 +11,9 @@ use instant_acme::{
     Account, AuthorizationStatus, ChallengeType, Error, Identifier, Key, NewOrder, Order,
     RetryPolicy,
 };
-use rustls::{RootCertStore, pki_types::PrivatePkcs8KeyDer};
+use rustls::pki_types::PrivatePkcs8KeyDer;
 use sealane_client::AcmeClient;
+use sealane_runtime::server_trust::Roots;
 use sealane_runtime::{
     https,
     panics::{Scope, contain},
@@ -75,7 +76,7 @@ impl RoundError {
 }
 
 impl Ca {
-    pub(super) fn new(config: &AcmeConfig, roots: RootCertStore) -> Self {
+    pub(super) fn new(config: &AcmeConfig, roots: Roots) -> Self {
         Self {
             directory: config.directory.clone(),
             contact: config.email.as_ref().map(|email| format!("mailto:{email}")),

@@ -5,13 +5,11 @@ use bytes::Bytes;
 use moka::sync::Cache;
 use sealane_client::ThrottleClient;
 use sealane_policy::{GreylistKey, RateCounter};
+use sealane_runtime::accept::host;
 use sealane_types::MAX_LOGIN_WAIT_MS;
 use sealane_wire::v1::{self, login_step::Step, throttle_question::About};
 use sha2::{Digest, Sha256};
-use std::{
-    net::{IpAddr, Ipv6Addr},
-    time::Duration,
-};
+use std::{net::IpAddr, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The timeout for a throttle query. It is long enough for a leader election.
@@ -35,18 +33,6 @@ fn key(kind: &str, text: &str) -> Bytes {
     let digest = Sha256::new().chain_update(kind).chain_update([0]);
     let digest = digest.chain_update(text).finalize();
     Bytes::copy_from_slice(&digest[..16])
-}
-
-/// Returns the address under which a client is counted. For IPv6 that is its /64, all of which one
-/// host may use (RFC 4291 section 2.5.4).
-pub(crate) fn host(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(a) if !a.is_loopback() => {
-            let network = u128::from(a) & !u128::from(u64::MAX);
-            IpAddr::V6(Ipv6Addr::from(network))
-        }
-        address => address,
-    }
 }
 
 /// A client address, as `host` returns it, and the hash of a user name.

@@ -1,5 +1,5 @@
 //! Verification of bearer tokens from the configured issuers.
-use crate::config::TokenIssuer;
+use crate::config::{TokenIssuer, token_keys};
 use sealane_runtime::{blocking, world};
 use sealane_sasl::{Issuer, KeySet, Subject, subject};
 use std::{
@@ -29,7 +29,7 @@ impl TrustedIssuer {
         let mut known = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
         if known.0.elapsed() > KEY_RELOAD_INTERVAL {
             known.0 = Instant::now();
-            match blocking::in_place(|| self.config.read_keys()) {
+            match blocking::in_place(|| token_keys(&self.config)) {
                 Ok(keys) => known.1 = Arc::new(keys),
                 Err(e) => {
                     tracing::warn!(error = e, "login.issuers.keys: the old keys stay in use");
@@ -43,7 +43,7 @@ impl TrustedIssuer {
 impl Tokens {
     pub(crate) fn new(issuers: &[TokenIssuer]) -> anyhow::Result<Self> {
         let read = |config: &TokenIssuer| {
-            let keys = config.read_keys().map_err(anyhow::Error::msg)?;
+            let keys = token_keys(config).map_err(anyhow::Error::msg)?;
             anyhow::Ok(TrustedIssuer {
                 issuer: Issuer {
                     issuer: config.issuer.clone(),

@@ -23,7 +23,6 @@ use super::{
     ledger::Ledger,
     login::{self, RefusedLogins},
     oauth::AccessTokens,
-    options::STALL_THRESHOLD,
     pool::{Pool, PoolKey},
     result::{HopFailure, RecipientOutcome},
     rewrite,
@@ -42,6 +41,7 @@ use crate::{
 use entries::{ResolvedEntry, StsState};
 use form::Form;
 use progress::Progress;
+use sealane_config::relay::STALL_THRESHOLD;
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{
     panics::{Scope, contain},

@@ -5,17 +5,16 @@ mod tests;
 
 use super::{
     api::{Api, BodyUnread, Peer, close_after},
-    listener::{self, PerAddress},
-    proxy,
+    listener, proxy,
     tls::PublicTls,
 };
 use crate::{acme::ChallengeResponder, config::RelayNodeConfig, tls::tls_facts, web::Download};
 use anyhow::Context;
 use axum::{Router, response::Response};
-use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::{Request, body::Incoming, service::service_fn};
 use sealane_runtime::{
-    panics::{Scope, contain},
+    accept::{self, PerAddress},
+    https::server::Http1,
     read_ahead::ReadAhead,
     reload::Live,
 };
@@ -23,7 +22,6 @@ use sealane_types::Network;
 use std::{
     convert::Infallible,
     net::SocketAddr,
-    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -33,7 +31,6 @@ use std::{
 use tokio::{
     io::{AsyncWriteExt, copy, sink},
     net::{TcpListener, TcpStream},
-    sync::Semaphore,
     time::{Instant, timeout},
 };
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
@@ -45,8 +42,6 @@ type Tls = TlsStream<ReadAhead<TcpStream>>;
 const LISTENER: &str = "https";
 /// Maximum size of a request's header, in bytes. A longer one gets 431.
 const MAX_HEADER_BYTES: usize = 16 << 10;
-/// Timeout for a request's header. It also ends an idle connection.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum lifetime of a connection, even if it is still in use.
 const MAX_CONNECTION_LIFETIME: Duration = Duration::from_secs(120);
 /// The additional lifetime of a connection that has been answered with a [`Download`], or on which
@@ -76,7 +71,7 @@ pub(crate) struct HttpsServer {
     router: Router,
     api: Option<Api>,
     proxies: Vec<Network>,
-    permits: Arc<Semaphore>,
+    max_connections: usize,
     per_address: PerAddress,
     handshake_timeout: Duration,
 }
@@ -96,8 +91,8 @@ impl HttpsServer {
             router,
             api: None,
             proxies: config.listeners.proxy_protocol_from.clone(),
-            permits: Arc::new(Semaphore::new(config.connections)),
-            per_address: PerAddress::new(config.connections_per_address),
+            max_connections: config.connections,
+            per_address: PerAddress::except_loopback(config.connections_per_address),
             handshake_timeout: config.sessions.handshake_timeout.0,
         }
     }
@@ -117,27 +112,29 @@ impl HttpsServer {
     ) {
         let server = Arc::new(self);
         listener::log_listening(LISTENER, &socket);
-        while let Some((tcp, from, permit)) =
-            listener::accept(LISTENER, &socket, &server.permits, &stop).await
-        {
-            let (server, stop) = (server.clone(), stop.clone());
-            tasks.spawn(async move {
-                let state = ConnectionState {
-                    opened_at: Instant::now(),
-                    is_extended: AtomicBool::new(false),
-                    has_unread_body: AtomicBool::new(false),
-                };
-                let connection = Box::pin(server.connection(tcp, from, &stop, &state));
-                let mut connection = pin!(contain(Scope::Connection, connection));
-                let mut served = timeout(MAX_CONNECTION_LIFETIME, connection.as_mut()).await;
-                if served.is_err() && state.is_extended.load(Ordering::Relaxed) {
-                    served = timeout(EXTENDED_LIFETIME, connection).await;
-                }
-                if let Ok(Ok(Err(e))) = served {
-                    tracing::debug!(%from, listener = LISTENER, error = format!("{e:#}"), "connection closed");
-                }
-                drop(permit);
-            });
+        let serve = |tcp, from| server.clone().limit_lifetime(tcp, from, stop.clone());
+        let (next, max) = (|| listener::next_client(&socket), server.max_connections);
+        accept::run(LISTENER, next, max, &tasks, &stop, serve).await;
+    }
+
+    async fn limit_lifetime(
+        self: Arc<Self>,
+        tcp: TcpStream,
+        from: SocketAddr,
+        stop: CancellationToken,
+    ) {
+        let state = ConnectionState {
+            opened_at: Instant::now(),
+            is_extended: AtomicBool::new(false),
+            has_unread_body: AtomicBool::new(false),
+        };
+        let mut connection = Box::pin(self.connection(tcp, from, &stop, &state));
+        let mut served = timeout(MAX_CONNECTION_LIFETIME, connection.as_mut()).await;
+        if served.is_err() && state.is_extended.load(Ordering::Relaxed) {
+            served = timeout(EXTENDED_LIFETIME, connection).await;
+        }
+        if let Ok(Err(e)) = served {
+            tracing::debug!(%from, listener = LISTENER, error = format!("{e:#}"), "connection closed");
         }
     }
 
@@ -187,22 +184,14 @@ impl HttpsServer {
     ) -> hyper::Result<()> {
         let service =
             service_fn(move |request: Request<Incoming>| self.respond(request, peer, state));
-        let mut connection = pin!(
-            http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEADER_TIMEOUT)
-                .max_buf_size(MAX_HEADER_BYTES)
-                // Otherwise a client that disconnects would cancel its request, and a message that
-                // is on its way to the queue would be neither settled nor logged. The other routes
-                // have no use for a request that nobody waits for.
-                .half_close(self.api.as_ref().is_some_and(Api::may_be_open))
-                .serve_connection(TokioIo::new(tls), service)
-        );
-        if let Some(ended) = stop.run_until_cancelled(connection.as_mut()).await {
-            return ended;
-        }
-        connection.as_mut().graceful_shutdown();
-        connection.await
+        let http = Http1 {
+            max_header_bytes: MAX_HEADER_BYTES,
+            // Otherwise a client that disconnects would cancel its request, and a message that is on
+            // its way to the queue would be neither settled nor logged. The other routes have no use
+            // for a request that nobody waits for.
+            half_close: self.api.as_ref().is_some_and(Api::may_be_open),
+        };
+        http.serve(tls, service, stop.cancelled()).await
     }
 
     async fn respond(

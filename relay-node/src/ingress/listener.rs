@@ -1,28 +1,16 @@
-//! The accept loop of a listener, which enforces the total and the per-address connection limits.
+//! An SMTP listener, with its total and per-address connection limits.
 use super::{connection::Connection, context::IngressContext, proxy};
-use crate::{
-    auth::throttle::host,
-    metrics::{IngressMetrics, Refusal},
-};
-use sealane_runtime::panics::{Scope, contain};
+use crate::metrics::{IngressMetrics, Refusal};
+use sealane_runtime::accept::{self, PerAddress};
 use sealane_smtp::server::{Listener, ServerConfig};
-use std::{
-    collections::HashMap,
-    net::{IpAddr, SocketAddr},
-    pin::pin,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpListener, TcpStream},
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::{sleep, timeout},
+    time::timeout,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// The pause after `accept` fails, which most likely means that file descriptors have run out.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The only reply, sent in plaintext, to a client whose address has too many connections.
 const TOO_MANY: &[u8] = b"421 4.7.0 Too many connections from your address\r\n";
 /// The timeout for writing `TOO_MANY`. It is short, because a new socket has buffer space for it.
@@ -39,10 +27,10 @@ pub(super) async fn serve(
     cut: CancellationToken,
 ) {
     let config = context.session_config(kind);
-    let permits = Arc::new(Semaphore::new(context.max_connections));
-    let per_address = PerAddress::new(context.max_per_address);
+    let per_address = PerAddress::except_loopback(context.max_per_address);
     log_listening(kind.as_str(), &socket);
-    while let Some((tcp, peer, permit)) = accept(kind.as_str(), &socket, &permits, &stop).await {
+    // After a panic the client gets no reply: its message may be in the queue (INV-5).
+    let serve = |tcp, peer| {
         let task = ConnectionTask {
             context: context.clone(),
             kind,
@@ -51,14 +39,12 @@ pub(super) async fn serve(
             stop: stop.clone(),
         };
         let cut = cut.clone();
-        connections.spawn(async move {
-            // After a panic the client gets no reply: its message may be in the queue (INV-5).
-            let task = pin!(task.take(tcp, peer));
-            cut.run_until_cancelled(contain(Scope::Connection, task))
-                .await;
-            drop(permit);
-        });
-    }
+        async move {
+            cut.run_until_cancelled(pin!(task.take(tcp, peer))).await;
+        }
+    };
+    let (next, max) = (|| next_client(&socket), context.max_connections);
+    accept::run(kind.as_str(), next, max, &connections, &stop, serve).await;
 }
 
 pub(super) fn log_listening(listener: &'static str, socket: &TcpListener) {
@@ -67,28 +53,10 @@ pub(super) fn log_listening(listener: &'static str, socket: &TcpListener) {
     tracing::info!(listener, %address, "listening");
 }
 
-/// Takes one of the `permits`, and then accepts a connection. Returns `None` once `stop` is
-/// cancelled.
-pub(super) async fn accept(
-    listener: &'static str,
-    socket: &TcpListener,
-    permits: &Arc<Semaphore>,
-    stop: &CancellationToken,
-) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
-    let permit = stop.run_until_cancelled(permits.clone().acquire_owned());
-    let permit = permit.await?.ok()?;
-    loop {
-        match stop.run_until_cancelled(socket.accept()).await? {
-            Ok((tcp, peer)) => {
-                let _ = tcp.set_nodelay(true);
-                return Some((tcp, peer, permit));
-            }
-            Err(e) => {
-                tracing::warn!(listener, error = %e, "accept failed");
-                sleep(ACCEPT_BACKOFF).await;
-            }
-        }
-    }
+pub(super) async fn next_client(socket: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+    let (tcp, peer) = socket.accept().await?;
+    let _ = tcp.set_nodelay(true);
+    Ok((tcp, peer))
 }
 
 /// The context for serving one accepted connection.
@@ -160,57 +128,6 @@ impl Drop for OpenSession<'_> {
     }
 }
 
-/// The number of open connections per client address, and its limit.
-#[derive(Debug, Clone)]
-pub(super) struct PerAddress {
-    limit: usize,
-    open: Arc<Mutex<HashMap<IpAddr, usize>>>,
-}
-
-/// A connection slot of one client address. Dropping it frees the slot.
-#[derive(Debug)]
-pub(super) struct Slot {
-    open: Arc<Mutex<HashMap<IpAddr, usize>>>,
-    address: IpAddr,
-}
-
-impl PerAddress {
-    pub(super) fn new(limit: usize) -> Self {
-        Self {
-            limit,
-            open: Arc::default(),
-        }
-    }
-
-    /// Takes a connection slot for `address`, or returns `None` if it is at its limit. Loopback
-    /// addresses have no limit.
-    pub(super) fn take(&self, address: IpAddr) -> Option<Slot> {
-        let address = host(address);
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = open.entry(address).or_default();
-        if *count >= self.limit && !address.is_loopback() {
-            return None;
-        }
-        *count += 1;
-        Some(Slot {
-            open: self.open.clone(),
-            address,
-        })
-    }
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(count) = open.get_mut(&self.address) {
-            *count -= 1;
-            if *count == 0 {
-                open.remove(&self.address);
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
@@ -226,38 +143,5 @@ mod tests {
         let mut received = Vec::new();
         client.unwrap().read_to_end(&mut received).await.unwrap();
         assert_eq!(received, TOO_MANY);
-    }
-
-    #[test]
-    fn slots_are_limited_per_address_and_freed_on_drop() {
-        let slots = PerAddress::new(2);
-        let (a, b) = (
-            "192.0.2.1".parse().unwrap(),
-            "::ffff:192.0.2.1".parse().unwrap(),
-        );
-        let first = slots.take(a).unwrap();
-        let _second = slots.take(b).unwrap();
-        assert!(slots.take(a).is_none());
-        assert!(slots.take("192.0.2.2".parse().unwrap()).is_some());
-        drop(first);
-        assert!(slots.take(b).is_some());
-        let many: Vec<_> = (0..5)
-            .map(|_| slots.take("127.0.0.1".parse().unwrap()))
-            .collect();
-        assert!(many.iter().all(Option::is_some));
-        drop(many);
-        assert_eq!(slots.open.lock().unwrap().len(), 1);
-    }
-
-    #[test]
-    fn all_addresses_of_a_64_are_one() {
-        let slots = PerAddress::new(2);
-        let take = |a: &str| slots.take(a.parse().unwrap());
-        let _first = take("2001:db8:0:7::1").unwrap();
-        let _second = take("2001:db8:0:7:ffff:ffff:ffff:ffff").unwrap();
-        assert!(take("2001:db8:0:7::3").is_none());
-        assert!(take("2001:db8:0:8::1").is_some());
-        let many: Vec<_> = (0..5).map(|_| take("::1")).collect();
-        assert!(many.iter().all(Option::is_some));
     }
 }

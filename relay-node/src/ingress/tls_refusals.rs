@@ -1,8 +1,8 @@
 //! Records the clients that were refused because they did not establish TLS. The control plane
 //! stores them, so that an operator can contact their owners.
 use super::refusals::path;
-use crate::auth::throttle::host;
 use sealane_client::TransportClient;
+use sealane_runtime::accept::host;
 use sealane_smtp::server::Listener;
 use sealane_wire::v1;
 use std::{

@@ -1,24 +1,20 @@
 //! The client side of the handshake.
 use super::{CertificateEvidence, CertificateRequirement, CertificateVerifiers, tls_facts};
 use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-    SupportedProtocolVersion,
-    client::{
-        ResolvesClientCert, Resumption,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    },
-    crypto::{
-        CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature,
-        verify_tls13_signature, verify_tls13_signature_with_raw_key,
-    },
-    pki_types::{CertificateDer, DnsName, ServerName, SubjectPublicKeyInfoDer, UnixTime},
+    ClientConfig, Error, RootCertStore, SignatureScheme, SupportedProtocolVersion,
+    client::{ResolvesClientCert, Resumption},
+    crypto::CryptoProvider,
+    pki_types::{ServerName, UnixTime},
     sign::CertifiedKey,
     version,
+};
+use sealane_runtime::{
+    identity,
+    server_trust::{ServerTrust, server_name},
 };
 use sealane_types::TlsFacts;
 use std::{
     io,
-    net::IpAddr,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -26,7 +22,6 @@ use std::{
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::client::TlsStream;
-use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate, X509Version};
 
 /// The ALPN protocol (RFC 7301) of `smtpsRelay` ports: SMTP over implicit TLS 1.3, with
 /// certificates on both sides. The "x-" prefix marks it as unregistered.
@@ -56,11 +51,10 @@ impl std::fmt::Debug for TlsConnector {
 impl TlsConnector {
     /// Creates a connector that uses `roots` for WebPKI validation. The store must not be empty.
     pub fn with_roots(roots: RootCertStore) -> Self {
-        let provider = Arc::new(aws_lc_rs::default_provider());
         Self {
-            config: Arc::new(config(&provider, &[&version::TLS13, &version::TLS12])),
+            config: Arc::new(config(&[&version::TLS13, &version::TLS12])),
             roots: Arc::new(roots.clone()),
-            verifiers: CertificateVerifiers::new(provider, roots),
+            verifiers: CertificateVerifiers::new(identity::provider(), roots),
             own: None,
             for_relays: false,
         }
@@ -69,7 +63,7 @@ impl TlsConnector {
     /// Returns a connector for `smtpsRelay` ports. It uses TLS 1.3 with our ALPN protocol, and
     /// always offers our client certificate.
     pub fn for_relays(&self) -> Self {
-        let mut config = config(self.provider(), &[&version::TLS13]);
+        let mut config = config(&[&version::TLS13]);
         config.alpn_protocols = vec![SMTPS_RELAY.to_vec()];
         Self {
             config: Arc::new(config),
@@ -166,19 +160,9 @@ impl TlsConnector {
     }
 }
 
-fn config(
-    provider: &Arc<CryptoProvider>,
-    versions: &[&'static SupportedProtocolVersion],
-) -> ClientConfig {
-    let verifier = SignatureOnly {
-        algorithms: provider.signature_verification_algorithms,
-    };
-    ClientConfig::builder_with_provider(Arc::clone(provider))
-        .with_protocol_versions(versions)
-        .expect("the provider supports TLS 1.2 and 1.3")
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_no_client_auth()
+fn config(versions: &[&'static SupportedProtocolVersion]) -> ClientConfig {
+    let builder = ServerTrust::CheckedAfterHandshake.builder(versions);
+    builder.with_no_client_auth()
 }
 
 /// Our client certificate for one handshake, and whether the server requested it.
@@ -205,79 +189,4 @@ impl ResolvesClientCert for PresentedCertificate {
     fn has_certs(&self) -> bool {
         true
     }
-}
-
-/// Converts a host name or IP address to a rustls `ServerName`. Returns `None` if it is neither.
-pub fn server_name(host: &str) -> Option<ServerName<'static>> {
-    match host.parse::<IpAddr>() {
-        Ok(ip) => Some(ServerName::IpAddress(ip.into())),
-        Err(_) => DnsName::try_from(host.trim_end_matches('.').to_owned())
-            .ok()
-            .map(ServerName::DnsName),
-    }
-}
-
-/// A verifier that accepts any certificate whose key signed the handshake. The chain is validated
-/// after the handshake.
-#[derive(Debug)]
-struct SignatureOnly {
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for SignatureOnly {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, cert, dss, &self.algorithms).or_else(|error| {
-            let Some(key) = old_key(cert) else {
-                return Err(error);
-            };
-            let (key, signature) = (&key.subject_public_key.data, dss.signature());
-            let all = self.algorithms.mapping.iter();
-            let mut fitting = all
-                .filter(|(scheme, _)| *scheme == dss.scheme)
-                .flat_map(|(_, algorithms)| *algorithms);
-            if fitting.any(|a| a.verify_signature(key, message, signature).is_ok()) {
-                Ok(HandshakeSignatureValid::assertion())
-            } else {
-                Err(error)
-            }
-        })
-    }
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &self.algorithms).or_else(|error| {
-            let key = old_key(cert).ok_or(error)?;
-            let key = SubjectPublicKeyInfoDer::from(key.raw);
-            verify_tls13_signature_with_raw_key(message, &key, dss, &self.algorithms)
-        })
-    }
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
-/// Returns the public key of an X.509 version 1 or 2 certificate, which rustls cannot parse but
-/// some mail servers still use. If the destination requires a verified certificate, the later
-/// validation decides about it.
-fn old_key<'a>(certificate: &'a CertificateDer<'_>) -> Option<SubjectPublicKeyInfo<'a>> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    (parsed.version() != X509Version::V3).then_some(parsed.tbs_certificate.subject_pki)
 }

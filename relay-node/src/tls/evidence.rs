@@ -2,21 +2,18 @@
 use super::{CertificateRequirement, reason::reason};
 use rustls::{
     RootCertStore,
-    client::{WebPkiServerVerifier, danger::ServerCertVerifier},
     crypto::CryptoProvider,
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
-use sealane_runtime::pem;
+use sealane_runtime::server_trust::{Roots, is_pinned};
 use sealane_tls_policy::Checks;
-use sha2::{Digest, Sha256};
 use std::sync::Arc;
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Checks certificate chains after the handshake.
 #[derive(Debug, Clone)]
 pub struct CertificateVerifiers {
     provider: Arc<CryptoProvider>,
-    webpki: Arc<WebPkiServerVerifier>,
+    webpki: Roots,
 }
 
 /// The result of validating the certificate of one session.
@@ -32,10 +29,7 @@ pub struct CertificateEvidence {
 impl CertificateVerifiers {
     /// Creates the verifiers, with `roots` as the trust anchors for WebPKI validation.
     pub fn new(provider: Arc<CryptoProvider>, roots: RootCertStore) -> Self {
-        let webpki =
-            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-                .build()
-                .expect("the root store is not empty and there are no revocation lists");
+        let webpki = roots.into();
         Self { provider, webpki }
     }
 
@@ -46,13 +40,11 @@ impl CertificateVerifiers {
         name: &ServerName<'_>,
         now: UnixTime,
     ) -> Result<(), String> {
-        let verified = self
-            .webpki
-            .verify_server_cert(own, intermediates, name, &[], now);
-        match verified {
-            Ok(_) => Ok(()),
-            Err(error) => Err(reason(&error, own, std::slice::from_ref(name))),
-        }
+        let names = std::slice::from_ref(name);
+        let verified = self.webpki.verify(own, intermediates, names, now);
+        verified
+            .map(drop)
+            .map_err(|error| reason(&error, own, names))
     }
 
     /// Validates a server's `chain`, end-entity certificate first, against `requirement`.
@@ -99,64 +91,24 @@ impl CertificateVerifiers {
                 }
             }
             CertificateRequirement::Secure { names, roots, .. } => {
-                if let Some(roots) = roots
-                    && roots.certificates.contains(own)
-                {
-                    return pinned(own, names, now);
+                let roots = roots.as_deref().unwrap_or(&self.webpki);
+                match roots.verify(own, intermediates, names, now) {
+                    Ok(name) => CertificateEvidence::secure(name),
+                    Err(error) => CertificateEvidence::failed(&reason(&error, own, names)),
                 }
-                let verifier = match roots {
-                    None => Arc::clone(&self.webpki),
-                    Some(roots) => {
-                        let builder = WebPkiServerVerifier::builder_with_provider(
-                            Arc::clone(&roots.store),
-                            Arc::clone(&self.provider),
-                        );
-                        match builder.build() {
-                            Ok(verifier) => verifier,
-                            Err(_) => return CertificateEvidence::failed("no usable root"),
-                        }
-                    }
-                };
-                let mut why = None;
-                for name in names {
-                    match verifier.verify_server_cert(own, intermediates, name, &[], now) {
-                        Ok(_) => return CertificateEvidence::secure(name),
-                        Err(error) => why = Some(error),
-                    }
-                }
-                let why = why.map(|error| reason(&error, own, names));
-                CertificateEvidence::failed(why.as_deref().unwrap_or("no name"))
             }
-            CertificateRequirement::Fingerprint { pins } => match spki_sha256(own) {
-                Some(found) if pins.contains(&found) => CertificateEvidence {
+            CertificateRequirement::Fingerprint { pins } => match is_pinned(own, pins) {
+                Some(true) => CertificateEvidence {
                     passed: Checks {
                         fingerprint: true,
                         ..Checks::default()
                     },
                     verification: "pinned".to_owned(),
                 },
-                Some(_) => CertificateEvidence::failed("public key is not pinned"),
+                Some(false) => CertificateEvidence::failed("public key is not pinned"),
                 None => CertificateEvidence::failed("malformed certificate"),
             },
         }
-    }
-}
-
-/// Accepts a server certificate that is itself listed in the policy's roots. It is pinned to the
-/// policy's names, so only its validity period is checked (RFC 6125 sections 1.8 and 6.6.2). This
-/// grants nothing extra: as a root, its key could sign a certificate for any name.
-fn pinned(
-    own: &CertificateDer<'_>,
-    names: &[ServerName<'_>],
-    now: UnixTime,
-) -> CertificateEvidence {
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    match (pem::validity(own), names.first()) {
-        (Ok((from, _)), _) if now < from => CertificateEvidence::failed("not valid yet"),
-        (Ok((_, until)), _) if now > until => CertificateEvidence::failed("expired"),
-        (Ok(_), Some(name)) => CertificateEvidence::secure(name),
-        (Ok(_), None) => CertificateEvidence::failed("no name"),
-        (Err(_), _) => CertificateEvidence::failed("malformed certificate"),
     }
 }
 
@@ -177,12 +129,6 @@ impl CertificateEvidence {
             verification: format!("failed:{why}"),
         }
     }
-}
-
-/// SHA-256 of the SubjectPublicKeyInfo of a certificate.
-fn spki_sha256(certificate: &CertificateDer<'_>) -> Option<[u8; 32]> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    Some(Sha256::digest(parsed.tbs_certificate.subject_pki.raw).into())
 }
 
 #[cfg(test)]

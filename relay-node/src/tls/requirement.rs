@@ -1,10 +1,7 @@
 //! The parsed requirements that the policy or DANE sets for a server's certificate.
 use super::Published;
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, ServerName},
-};
-use sealane_runtime::pem;
+use rustls::pki_types::ServerName;
+use sealane_runtime::{pem, server_trust::Roots};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
@@ -35,14 +32,6 @@ pub enum CertificateRequirement {
         /// requires.
         webpki: bool,
     },
-}
-
-/// The certificates in the policy's `rootsPem`: CAs, or the pinned certificates of the hosts
-/// themselves.
-#[derive(Debug)]
-pub struct Roots {
-    pub(super) store: Arc<RootCertStore>,
-    pub(super) certificates: Vec<CertificateDer<'static>>,
 }
 
 /// An invalid TLS setting in the policy. The message names the field.
@@ -123,7 +112,7 @@ impl CertificateRequirement {
                     hash.update(name.to_str().as_bytes());
                     hash.update([0]);
                 }
-                for root in roots.iter().flat_map(|r| &r.certificates) {
+                for root in roots.iter().flat_map(|roots| roots.listed()) {
                     hash.update(root);
                 }
             }
@@ -154,14 +143,6 @@ impl CertificateRequirement {
 fn read_roots(text: &str) -> Result<Roots, RequirementError> {
     let certificates =
         pem::certificates(text.as_bytes()).map_err(|e| RequirementError::Roots(e.to_string()))?;
-    let mut store = RootCertStore::empty();
-    for (n, certificate) in certificates.iter().enumerate() {
-        store
-            .add(certificate.clone())
-            .map_err(|e| RequirementError::Roots(format!("certificate number {}: {e}", n + 1)))?;
-    }
-    Ok(Roots {
-        store: Arc::new(store),
-        certificates,
-    })
+    let roots = Roots::default().with(certificates);
+    roots.map_err(|e| RequirementError::Roots(format!("{e:#}")))
 }

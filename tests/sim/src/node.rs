@@ -72,7 +72,7 @@ impl Host {
             plan.election_max_ms,
             plan.keep_entries,
         );
-        let config = sealane_runtime::config::parse(&text, "the simulation's configuration")?;
+        let config = sealane_runtime::config::parse(&text, "simulation", |_| Ok(()), |_| Ok(()))?;
         Ok(Self {
             name: name(n),
             disk,

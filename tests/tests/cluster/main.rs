@@ -42,6 +42,7 @@ mod relay_versions;
 mod revocation;
 mod roles;
 mod rolling_restart;
+mod secrets;
 mod telemetry;
 mod tour;
 mod unknown_outcome;

@@ -36,6 +36,24 @@ fn is_refused(command: &mut Command, reason: &str) -> Result<()> {
     Ok(())
 }
 
+/// Returns a command of the identity `name` that knows only the address of `node`.
+fn ask_only(cluster: &Cluster, name: &str, node: &str) -> Result<Command> {
+    let mut nodes = cluster.layout.control_planes.iter();
+    let address = nodes.find(|n| n.name == node).context("node")?.listen;
+    let mut command = cluster.layout.cli_as(name);
+    command.args(["policy", "get", "--control", &address.to_string()]);
+    Ok(command)
+}
+
+/// Checks that the identity `name` refuses `node` as a server.
+fn is_distrusted(cluster: &Cluster, name: &str, node: &str) -> Result<()> {
+    let output = ask_only(cluster, name, node)?.output()?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    let is_refusal = output.status.code() == Some(69) && error.contains("revoked certificate");
+    ensure!(is_refusal, "{name}: {}: {error}", output.status);
+    Ok(())
+}
+
 /// Waits until every node refuses the certificate `name`.
 async fn until_locked_out(cluster: &Cluster, name: &str) -> Result<()> {
     for address in cluster.layout.control_addresses().split(',') {
@@ -213,7 +231,15 @@ async fn a_revoked_leader_is_cut_off_and_the_quorum_is_kept() -> Result<()> {
     let (leader, follower) = cluster.leader_and_follower(0).await?;
     let from = cluster.log_length(&relay);
     cluster.admin_json(&["pki", "revoke", &leader]).await?;
+    // The administrator knows at once, and a viewer after one command that reaches the other nodes.
+    is_distrusted(&cluster, "admin", &leader)?;
     until_not_ready(&cluster, &leader).await?;
+    cluster.layout.issue("viewer", "vera")?;
+    wait::until("the viewer to learn of it", TIMEOUT, || async {
+        tools::run(cluster.layout.cli_as("vera").args(["policy", "get"]))?;
+        is_distrusted(&cluster, "vera", &leader)
+    })
+    .await?;
     until_logged(&cluster, &relay, from, "certificate is revoked").await?;
     submit(&cluster).await?;
     wait::until("the delivery", TIMEOUT, || async {
@@ -229,5 +255,6 @@ async fn a_revoked_leader_is_cut_off_and_the_quorum_is_kept() -> Result<()> {
     let new = certificate(&cluster, &leader);
     cluster.admin_json(&["pki", "reinstate", &new]).await?;
     cluster.ready(&leader, TIMEOUT).await?;
+    tools::run(&mut ask_only(&cluster, "admin", &leader)?)?;
     cluster.pass()
 }

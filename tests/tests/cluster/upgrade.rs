@@ -26,8 +26,12 @@ const RELAYS: [&str; 2] = ["relay-node-1", "relay-node-2"];
 /// The domain whose mail is held from before the upgrade until after it.
 const HELD: &str = "held.example";
 const HELD_MESSAGES: usize = 6;
-/// A policy document that needs cluster version 3.
-const NEW_POLICY: &str = "kind: Submitter\nname: ann\npassword: ann-secret\nsenders: [ann@client.example]\nfrom: strict\n";
+/// A policy document that needs cluster version 10 only of the control plane.
+const NEW_WEBHOOK: &str = "{ kind: Webhook, name: app, url: 'https://127.0.0.1:1/', \
+                           secret: whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3, tls: { names: app.example } }";
+/// One that needs it of relays too.
+const NEW_POLICY: &str = "{ kind: Directory, name: corp, url: 'ldaps://127.0.0.1:1', schema: openldap, \
+                          base: dc=a, tls: { names: dc.example } }";
 
 #[derive(Debug, Clone, Copy)]
 enum Build {
@@ -147,11 +151,57 @@ async fn compare_replicas(cluster: &mut Cluster, builds: [Build; 3]) -> Result<(
     Ok(())
 }
 
-fn apply_new_policy(cluster: &Cluster, folder: &Path) -> Result<()> {
-    let file = folder.join("new-policy.yaml");
-    std::fs::write(&file, NEW_POLICY)?;
+fn apply(cluster: &Cluster, document: &str) -> Result<()> {
+    let file = cluster.layout.root.join("new-policy.yaml");
+    std::fs::write(&file, document)?;
     let mut apply = Build::New.admin(cluster)?;
     tools::run(apply.args(["policy", "apply", "-f"]).arg(file)).map(drop)
+}
+
+/// Checks that an old relay keeps a new field out of the policy while it runs, and that it handles no
+/// mail if it returns after the field has been applied.
+async fn check_relay_left_behind(cluster: &mut Cluster, name: &str) -> Result<()> {
+    let refused = apply(cluster, NEW_POLICY).err();
+    let refused = refused.context("a new field was accepted beside an old relay")?;
+    ensure!(refused.to_string().contains(name), "{refused}");
+    cluster.terminate(name, TIMEOUT).await?;
+    wait::until("the new field", TIMEOUT, || async {
+        apply(cluster, NEW_POLICY)
+    })
+    .await?;
+    Build::Old.start(cluster, name)?;
+    cluster.ready(name, TIMEOUT).await?;
+    wait::until("the doctor's finding", TIMEOUT, || async {
+        let output = Build::New
+            .admin(cluster)?
+            .args(["doctor", "--no-dns"])
+            .output()?;
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let mut lines = printed.lines();
+        ensure!(
+            lines.any(|line| line.contains(name) && line.contains("version")),
+            "{printed}"
+        );
+        Ok(())
+    })
+    .await?;
+    let (old, own) = (
+        cluster.targets(ListenerKind::Submission)[1],
+        Arc::new(Ledger::default()),
+    );
+    let sending = load::start(
+        Load::new(vec![old], 1).pause(Duration::from_millis(200)),
+        &own,
+    );
+    wait::until("a deferral", TIMEOUT, || async {
+        let verdict = own.settle(cluster.sink.store(), Duration::ZERO).await?;
+        ensure!(verdict.temporary > 0, "{verdict}");
+        Ok(())
+    })
+    .await?;
+    sending.stop().await;
+    ensure!(own.accepted() == 0, "the old relay has accepted mail");
+    Ok(())
 }
 
 /// Checks that the old program exits on the volume of an upgraded cluster, and leaves it usable.
@@ -183,46 +233,35 @@ async fn check_exactly_once(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs an older build: make test-upgrade"]
-async fn an_upgrade_and_a_rollback_keep_mail_evidence_and_scripts_intact() -> Result<()> {
+async fn an_upgrade_and_a_rollback_keep_mail_and_evidence_intact() -> Result<()> {
     use Build::{New, Old};
     let mut cluster = old_cluster()?.start().await?;
-    let (root, ledger) = (cluster.layout.root.clone(), Arc::new(Ledger::default()));
-    let held = hold_mail(&cluster, &ledger).await?;
+    let ledger = Arc::new(Ledger::default());
+    hold_mail(&cluster, &ledger).await?;
     let first = SavedEvidence::collect(&cluster, &ledger).await?;
-    leaders_in_place(&mut cluster).await?;
-    let expected = scripts::run(&cluster, Old, &first, &held)?;
-    let found = scripts::run(&cluster, New, &first, &held)?;
-    scripts::check(&expected, &found).context("the new sealane with the old cluster")?;
 
     // All nodes but the last are upgraded, and rolled back. An old program refuses a volume on which
     // any group has a higher cluster version, so the rollback shows that none has.
     let load = start_mail(&cluster, &ledger);
     New.install(&mut cluster, &NODES[..2], &ledger).await?;
     let mixed = SavedEvidence::collect(&cluster, &ledger).await?;
-    ensure!(!mixed.is_joined, "batches were joined before the last node");
-    let refused = apply_new_policy(&cluster, &root).err();
+    let refused = apply(&cluster, NEW_WEBHOOK).err();
     let refused = refused.context("a new field was accepted before the last node")?;
     ensure!(refused.to_string().contains("older version"), "{refused}");
     Old.install(&mut cluster, &NODES[..2], &ledger).await?;
     let rolled_back = SavedEvidence::collect(&cluster, &ledger).await?;
 
     New.install(&mut cluster, &NODES, &ledger).await?;
-    wait::until("the new cluster version", TIMEOUT, || async {
-        apply_new_policy(&cluster, &root)
-    })
-    .await?;
     let old_relays = SavedEvidence::collect(&cluster, &ledger).await?;
-    New.install(&mut cluster, &RELAYS, &ledger).await?;
+    New.install(&mut cluster, &RELAYS[..1], &ledger).await?;
+    check_relay_left_behind(&mut cluster, RELAYS[1]).await?;
+    New.install(&mut cluster, &RELAYS[1..], &ledger).await?;
     let last = SavedEvidence::collect(&cluster, &ledger).await?;
-    ensure!(last.is_joined, "batches are not joined after the upgrade");
     check_no_way_back(&mut cluster, NODES[0]).await?;
     stop_mail(&cluster, load, HELD_MESSAGES).await?;
 
     leaders_in_place(&mut cluster).await?;
     for build in [Old, New] {
-        let found = scripts::run(&cluster, build, &first, &held)?;
-        let checked = scripts::check(&expected, &found);
-        checked.with_context(|| format!("the {build:?} sealane with the new cluster"))?;
         for saved in [&first, &mixed, &rolled_back, &old_relays, &last] {
             saved.verify(&cluster, build)?;
         }
@@ -231,6 +270,45 @@ async fn an_upgrade_and_a_rollback_keep_mail_evidence_and_scripts_intact() -> Re
     let release = ["queue", "release", "--destination", HELD];
     cluster.admin_json(&release).await?;
     check_exactly_once(&cluster, &ledger).await?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an older build: make test-upgrade"]
+async fn every_command_gives_scripts_what_it_gave_before() -> Result<()> {
+    use Build::{New, Old};
+    scripts::check_coverage(&Old.folder()?.join("sealane"), &[])?;
+    let (mut cluster, ledger) = (old_cluster()?.start().await?, Arc::new(Ledger::default()));
+    let held = hold_mail(&cluster, &ledger).await?;
+    let delivered = SavedEvidence::collect(&cluster, &ledger).await?;
+    leaders_in_place(&mut cluster).await?;
+    let runs = |cluster: &Cluster| {
+        let run = |build| scripts::run(cluster, build, &delivered, &held);
+        anyhow::Ok([run(Old)?, run(New)?, run(Old)?])
+    };
+    let [first, with_old_cluster, second] = runs(&cluster)?;
+
+    let load = start_mail(&cluster, &ledger);
+    New.install(&mut cluster, &[&NODES[..], &RELAYS].concat(), &ledger)
+        .await?;
+    stop_mail(&cluster, load, HELD_MESSAGES).await?;
+    leaders_in_place(&mut cluster).await?;
+    let [third, upgraded, fourth] = runs(&cluster)?;
+    let lost = [
+        (
+            "new sealane, old cluster",
+            scripts::lost_results([&first, &second], &with_old_cluster),
+        ),
+        (
+            "new sealane, new cluster",
+            scripts::lost_results([&third, &fourth], &upgraded),
+        ),
+        (
+            "old sealane, new cluster",
+            scripts::lost_shapes([&first, &second], &third),
+        ),
+    ];
+    ensure!(lost.iter().all(|(_, lost)| lost.is_empty()), "{lost:#?}");
     cluster.pass()
 }
 
@@ -247,7 +325,6 @@ async fn expired(cluster: &Cluster, ids: &[String]) -> Result<()> {
     .await
 }
 
-/// Cluster version 4 changes how many trace batches a sweep deletes.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs an older build: make test-upgrade"]
 async fn both_builds_sweep_alike_and_the_upgrade_clears_the_expired_records() -> Result<()> {

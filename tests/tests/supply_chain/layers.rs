@@ -12,6 +12,7 @@ const PURE: &[&str] = &[
     "sealane-mutants",
     "sealane-records",
     "sealane-yaml",
+    "sealane-config",
     "sealane-policy",
     "sealane-shares",
     "sealane-evidence",

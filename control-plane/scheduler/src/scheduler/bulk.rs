@@ -7,13 +7,27 @@ use std::collections::BTreeSet;
 /// most three quarters of their credit, and is never shut out by other mail.
 const BULK_LEASES_PER_FREE_CREDIT: u64 = 3;
 
+/// Separates a sender's name from a qualifier. Mail with another qualifier has a queue of its own, so
+/// that it can go to other relays, but it is bulk mail if the name is that of a bulk sender.
+pub const SENDER_QUALIFIER: char = '\u{2}';
+
+fn unqualified(sender: &str) -> &str {
+    sender.split(SENDER_QUALIFIER).next().unwrap_or(sender)
+}
+
 impl Scheduler {
     /// Sets the senders whose mail is bulk mail. This also applies to their mail that is due
     /// already.
     pub fn set_bulk_senders<'a>(&mut self, senders: impl IntoIterator<Item = &'a str>) {
         let senders: BTreeSet<Box<str>> = senders.into_iter().map(Box::from).collect();
-        let changed = senders.symmetric_difference(&self.bulk_senders);
-        let changed: Vec<Name> = changed.filter_map(|s| self.senders.find(s)).collect();
+        let has_changed = |sender: &str| {
+            let name = unqualified(sender);
+            senders.contains(name) != self.bulk_senders.contains(name)
+        };
+        let changed: Vec<Name> = match senders == self.bulk_senders {
+            true => Vec::new(),
+            false => self.senders.matching(has_changed).collect(),
+        };
         self.bulk_senders = senders;
         if changed.is_empty() {
             return;
@@ -42,7 +56,7 @@ impl Scheduler {
 
     /// Returns the class in which the leases of a sender's mail are counted.
     pub(super) fn class_of(&self, sender: &str) -> Class {
-        match self.bulk_senders.contains(sender) {
+        match self.bulk_senders.contains(unqualified(sender)) {
             true => Class::Bulk,
             false => Class::Normal,
         }

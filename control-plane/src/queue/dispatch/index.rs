@@ -7,6 +7,7 @@
 use super::{
     Events, expires_at,
     failing_routes::hop_fault,
+    sender,
     suspects::{self, Isolation},
     words::format_reply,
 };
@@ -17,10 +18,7 @@ use sealane_runtime::clock::{Gaps, Now};
 use sealane_scheduler::{BloomFilter, Candidates, Limits, NewItem, Scheduler, WaitState, WorkItem};
 use sealane_state::{Effect, queries::StoredMessage};
 use sealane_types::{GroupId, MessageId, ShardId};
-use sealane_wire::{
-    domain_of,
-    v1::{self, recipient_record::State},
-};
+use sealane_wire::v1::{self, recipient_record::State};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// How long the best sample of a relay's clock is kept before a worse one may replace it, in
@@ -171,31 +169,6 @@ pub(super) struct Index {
     builds: u64,
     relays: HashMap<String, Relay>,
     isolation: Isolation,
-}
-
-/// The prefix that marks a fairness key as a domain. No submitter's name contains it.
-const DOMAIN: char = '\0';
-
-/// Returns the key by which the scheduler shares capacity fairly: the submitter's name or, without
-/// one, the domain of the reverse-path.
-fn sender(m: &StoredMessage) -> String {
-    let submitter = m.record.entry.as_ref().map_or("", |e| e.submitter.as_str());
-    if !submitter.is_empty() {
-        return submitter.to_owned();
-    }
-    let from = m.record.envelope.as_ref();
-    let domain = domain_of(from.map_or("", |e| e.reverse_path.as_str()));
-    format!("{DOMAIN}{domain}")
-}
-
-/// Extracts the submitter's name from a fairness key. Returns an empty string if the key is a
-/// domain.
-pub(super) fn submitter(sender: &str) -> &str {
-    let sender = suspects::unmarked(sender);
-    if sender.starts_with(DOMAIN) {
-        return "";
-    }
-    sender
 }
 
 impl Index {
@@ -484,7 +457,7 @@ impl Index {
         let priority = envelope.map_or(0, |e| e.priority);
         let first = m.recipients.iter().all(|r| r.attempts == 0);
         let entry = m.record.entry.as_ref();
-        let sender = suspects::marked(sender(m), m);
+        let sender = suspects::marked(sender::key(m), m);
         let whole = NewItem {
             id: m.id,
             destination: "",

@@ -4,6 +4,7 @@ use super::{
     Dispatch, expires_at,
     index::RelayInfo,
     rules::Rules,
+    sender,
     words::{WaitReason, explain_block, format_reply, time, with},
 };
 use crate::raft::Group;
@@ -82,11 +83,9 @@ impl Explainer<'_> {
                 (Reason::Finished, with("failed".to_owned(), last.as_deref()))
             }
             State::Waiting | State::Unspecified => {
-                let entry = m.record.entry.as_ref();
-                let submitter = entry.map_or("", |e| e.submitter.as_str());
                 let why = self.waiting(&domain, r, m);
                 match why.0 {
-                    Reason::Ready | Reason::Relays => self.stranded(&domain, submitter),
+                    Reason::Ready | Reason::Relays => self.stranded(&domain, m),
                     _ => None,
                 }
                 .unwrap_or(why)
@@ -159,11 +158,11 @@ impl Explainer<'_> {
         why
     }
 
-    /// Returns a reason if no connected relay can send this mail, because none understands the policy,
-    /// has the required source address, or supports the required content protection.
-    fn stranded(&self, domain: &str, submitter: &str) -> Option<WaitReason> {
-        let relays = self.dispatch.relays();
-        let suits = |relay: &RelayInfo| self.rules.suits(&relay.name, domain, submitter);
+    /// Returns a reason if no connected relay can send this mail, because none understands the policy
+    /// and the message, has the required source address, or supports the required content protection.
+    fn stranded(&self, domain: &str, m: &StoredMessage) -> Option<WaitReason> {
+        let (relays, key) = (self.dispatch.relays(), sender::key(m));
+        let suits = |relay: &RelayInfo| self.rules.suits(&relay.name, domain, &key);
         if !self.leads || relays.is_empty() || relays.iter().any(suits) {
             return None;
         }
@@ -174,7 +173,14 @@ impl Explainer<'_> {
             let text = "all relay nodes that are connected are too old for the policy: upgrade one";
             return Some((Reason::Relays, text.to_owned()));
         }
-        let Some(egress) = self.rules.egress(submitter, domain) else {
+        if (relays.iter()).all(|relay| self.rules.would_misread(&relay.name, &key)) {
+            let text = format!(
+                "it needs a relay node of cluster version {}, and all that are connected are older: upgrade one",
+                sender::needed_version(&key)
+            );
+            return Some((Reason::Relays, text));
+        }
+        let Some(egress) = self.rules.egress(sender::submitter(&key), domain) else {
             let text = "all relay nodes that are connected are of an older version, which cannot protect it: upgrade one";
             return Some((Reason::Relays, text.to_owned()));
         };

@@ -1,6 +1,10 @@
 //! The scheduler's constraints on what may be attempted and by which relay: the policy's limits,
 //! held destinations, and the relays' versions and source addresses.
-use super::{Dispatch, LEASES_PER_CONNECTION, addresses::Addresses, index::submitter};
+use super::{
+    Dispatch, LEASES_PER_CONNECTION,
+    capabilities::Capabilities,
+    sender::{needed_version, submitter},
+};
 use sealane_policy::{PolicySnapshot, source_of};
 use sealane_scheduler::{Limit, Limits};
 use sealane_state::queries;
@@ -18,7 +22,7 @@ pub(super) struct Rules {
     /// The cluster version below which a relay would misread the policy.
     pub(super) needed_version: u32,
     pub(super) holds: Arc<Holds>,
-    pub(super) addresses: Arc<Addresses>,
+    pub(super) capabilities: Arc<Capabilities>,
     /// The time of the snapshot, in milliseconds on the monotonic clock.
     pub(super) now_ms: u64,
 }
@@ -46,25 +50,33 @@ impl Limits for Rules {
 
     fn suits(&self, relay: &str, destination: &str, sender: &str) -> bool {
         let submitter = submitter(sender);
-        if self.is_outdated(relay) || !self.may_have(relay, submitter) {
+        if self.is_outdated(relay)
+            || self.would_misread(relay, sender)
+            || !self.may_have(relay, submitter)
+        {
             return false;
         }
         let Some(egress) = self.egress(submitter, destination) else {
             return true;
         };
-        if (self.addresses).is_spent(relay, source_of(egress), destination, self.now_ms) {
+        if (self.capabilities).is_spent(relay, source_of(egress), destination, self.now_ms) {
             return false;
         }
         // Mail beyond a warming address's daily limit falls back to another address, so a relay
         // need not have the warming one.
-        egress.warm_up.is_some() || self.addresses.has(relay, &egress.address)
+        egress.warm_up.is_some() || self.capabilities.has(relay, &egress.address)
     }
 }
 
 impl Rules {
     /// Returns whether `relay` would misread the policy, and so must deliver nothing.
     pub(super) fn is_outdated(&self, relay: &str) -> bool {
-        self.addresses.version(relay) < self.needed_version
+        self.capabilities.version(relay) < self.needed_version
+    }
+
+    /// Returns whether `relay` is too old for the mail that is queued under the key `sender`.
+    pub(super) fn would_misread(&self, relay: &str, sender: &str) -> bool {
+        self.capabilities.version(relay) < needed_version(sender)
     }
 
     /// Returns whether `relay` may deliver mail from `submitter`. Such mail may need content
@@ -72,8 +84,8 @@ impl Rules {
     /// only while no newer one has connected.
     pub(super) fn may_have(&self, relay: &str, submitter: &str) -> bool {
         submitter.is_empty()
-            || self.addresses.is_current(relay)
-            || !self.addresses.was_any_current()
+            || self.capabilities.is_current(relay)
+            || !self.capabilities.was_any_current()
     }
 
     /// Returns the egress setting that restricts the choice of relay: a fixed source address, or a
@@ -95,7 +107,7 @@ impl Dispatch {
             policy: policy.parsed,
             needed_version: policy.needed.version,
             holds: self.0.holds.lock().expect("no panic while held").clone(),
-            addresses: self.addresses(),
+            capabilities: self.capabilities(),
             now_ms: self.steady_ms(),
         }
     }
@@ -128,7 +140,7 @@ mod tests {
             policy: Arc::default(),
             needed_version: 1,
             holds: Arc::new(holds),
-            addresses: Arc::default(),
+            capabilities: Arc::default(),
             now_ms: 0,
         };
         assert_eq!(rules.of("a.example").leases, 0);
@@ -144,16 +156,16 @@ mod tests {
                     egress: {proxy: '10.0.0.5:1080', warmUp: {begins: 2026-12-01, perDay: [9], otherwise: {address: 192.0.2.5}}}\n";
         let documents = sealane_policy::parse_yaml(yaml, "t", &mut || [9; 16]).expect("a policy");
         let documents = documents.iter().map(|d| d.wire().clone());
-        let mut addresses = Addresses::default();
-        addresses.learn("r1", 1, ["192.0.2.5".to_owned()].into());
-        addresses.learn("r2", 1, ["192.0.2.9".to_owned()].into());
-        addresses.spend("r2", "192.0.2.9", "a.example", 100);
-        addresses.spend("r2", "10.0.0.5:1080", "c.example", 100);
+        let mut known = Capabilities::default();
+        known.learn("r1", 1, ["192.0.2.5".to_owned()].into());
+        known.learn("r2", 1, ["192.0.2.9".to_owned()].into());
+        known.spend("r2", "192.0.2.9", "a.example", 100);
+        known.spend("r2", "10.0.0.5:1080", "c.example", 100);
         let mut rules = Rules {
             policy: Arc::new(PolicySnapshot::new(1, documents).expect("a policy")),
             needed_version: 1,
             holds: Arc::default(),
-            addresses: Arc::new(addresses),
+            capabilities: Arc::new(known),
             now_ms: 99,
         };
         let suits = |rules: &Rules, destination: &str, sender: &str| {
@@ -172,17 +184,42 @@ mod tests {
     }
 
     #[test]
+    fn a_message_with_a_newer_field_goes_only_to_relays_that_know_it() {
+        let mut known = Capabilities::default();
+        known.learn_version("nine", 1, 9);
+        known.learn_version("ten", 1, 10);
+        let rules = Rules {
+            policy: Arc::default(),
+            needed_version: 1,
+            holds: Arc::default(),
+            capabilities: Arc::new(known),
+            now_ms: 0,
+        };
+        for (version, expected) in [
+            (8, [true; 3]),
+            (9, [false, true, true]),
+            (10, [false, false, true]),
+        ] {
+            let key = super::super::sender::qualified("shop".to_owned(), version);
+            assert_eq!(submitter(&key), "shop");
+            let suits =
+                ["silent", "nine", "ten"].map(|relay| rules.suits(relay, "b.example", &key));
+            assert_eq!(suits, expected, "{version}");
+        }
+    }
+
+    #[test]
     fn older_relays_get_no_mail_that_they_would_send_unprotected() {
         let mut rules = Rules {
             policy: Arc::default(),
             needed_version: 1,
             holds: Arc::default(),
-            addresses: Arc::default(),
+            capabilities: Arc::default(),
             now_ms: 0,
         };
         // No newer relay has connected yet, so no queued mail can need protection.
         assert!(rules.suits("old", "b.example", "shop"));
-        Arc::make_mut(&mut rules.addresses).learn("new", 1, BTreeSet::new());
+        Arc::make_mut(&mut rules.capabilities).learn("new", 1, BTreeSet::new());
         for (relay, sender, suits) in [
             ("new", "shop", true),
             ("old", "shop", false),

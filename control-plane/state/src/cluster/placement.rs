@@ -16,7 +16,7 @@
 mod flow;
 mod zones;
 
-pub use zones::{MAX_ZONE_BYTES, Zones};
+pub use zones::Zones;
 
 use flow::{Balance, Flow};
 use std::collections::BTreeMap;

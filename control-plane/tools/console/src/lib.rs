@@ -35,7 +35,6 @@ pub mod page;
 mod pages;
 mod router;
 mod secret;
-mod server;
 mod service;
 mod session;
 #[cfg(test)]
@@ -43,7 +42,7 @@ mod session;
 mod tests;
 pub mod ui;
 
-pub use config::ConsoleConfig;
-pub use dns::{DnsSettings, Hostname};
+pub use config::{ConsoleConfig, Hostname, check_files};
+pub use dns::DnsSettings;
 pub use local::run_local;
 pub use service::run_service;

@@ -10,14 +10,15 @@ use crate::{
     login::{Links, Login},
     members::Members,
     pages,
-    router::{Console, Site, router},
-    server::Server,
+    router::{Console, MAX_CONNECTION_LIFETIME, Site, router},
 };
 use anyhow::Context;
 use sealane_admin::NodeChannel;
 use sealane_runtime::{
     config::ConfigSpan,
+    https::server::WebServer,
     identity::{Identity, Person},
+    world::Listener,
 };
 use std::{
     io::{self, ErrorKind},
@@ -54,12 +55,14 @@ pub async fn run_local(
     let (port, listeners) = bound.with_context(|| format!("cannot listen on port {port}"))?;
     let console = console(&identity, nodes, port, dns, print, stop.clone())?;
     let _renewal = AbortOnDropHandle::new(tokio::spawn(identity.keep()));
-    let server = Server {
+    let server = WebServer {
         router: router(console, pages::routes()),
         tls: None,
         max_connections: MAX_CONNECTIONS,
         max_connections_per_address: MAX_CONNECTIONS,
+        max_lifetime: MAX_CONNECTION_LIFETIME,
     };
+    let listeners = listeners.into_iter().map(Listener::Tcp).collect();
     server.run(listeners, stop).await;
     Ok(())
 }

@@ -71,6 +71,13 @@ impl Members {
     }
 
     async fn renew(&self, person: &Person) -> Cluster {
+        let mut configured = Cluster::new(self.configured.clone());
+        if self.acts_for_others() {
+            configured = configured.acting_for(person);
+        }
+        configured
+            .learn_revoked_nodes(self.identity.revocations())
+            .await;
         let mut calls = Vec::new();
         for (_, channel) in &self.configured {
             calls.push(list_members(if self.acts_for_others() {

@@ -19,6 +19,9 @@ use std::sync::Arc;
 use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 
+/// Maximum lifetime of a connection. It leaves time for a whole stream of events after the minute
+/// in which a connection takes requests.
+pub(crate) const MAX_CONNECTION_LIFETIME: std::time::Duration = std::time::Duration::from_secs(420);
 /// Maximum number of live regions of all sessions. Beyond that, pages do not update themselves.
 const MAX_STREAMS: usize = 256;
 

@@ -4,12 +4,13 @@ use crate::{
     login::{CALLBACK_PATH, Login, Oidc},
     members::Members,
     pages,
-    router::{Console, Site, router},
-    server::{Server, tls},
+    router::{Console, MAX_CONNECTION_LIFETIME, Site, router},
 };
 use anyhow::Context;
 use prometheus_client::registry::Registry;
-use sealane_runtime::{grpc, http, identity::Identity, panics, telemetry};
+use sealane_runtime::{
+    grpc, http, https::server::WebServer, identity::Identity, panics, telemetry, world::Listener,
+};
 use std::sync::Arc;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -31,9 +32,10 @@ pub(crate) async fn serve(
     let mut registry = Registry::default();
     panics::register(&mut registry);
     identity.figures().register(&mut registry);
-    let tls = tls::load(&config.certificate, identity.figures().clone()).context("certificate")?;
+    let tls = crate::config::certificate(&config.certificate, identity.figures().clone())
+        .context("certificate")?;
     let console = console(&config, &identity, stop.clone())?;
-    let listener = TcpListener::bind(config.listen).await;
+    let listener = Listener::bind(config.listen).await;
     let listener = listener.with_context(|| format!("listen: {}", config.listen))?;
 
     // Dropping the set ends these tasks.
@@ -52,11 +54,12 @@ pub(crate) async fn serve(
     }
 
     tracing::info!(address = %config.listen, url = %config.url, "listening");
-    let server = Server {
+    let server = WebServer {
         router: router(console, pages::routes()),
         tls: Some(tls),
         max_connections: config.connections,
         max_connections_per_address: config.connections_per_address,
+        max_lifetime: MAX_CONNECTION_LIFETIME,
     };
     server.run(vec![listener], stop).await;
     Ok(())

@@ -27,6 +27,7 @@ impl Connection {
             key: need(&self.key, "--key", "SEALANE_KEY")?,
             ca: need(&self.ca, "--ca", "SEALANE_CA")?,
         })
+        .map(|identity| self.enforcing_revocations(identity))
         .context("identity")
     }
 
@@ -51,13 +52,10 @@ impl Connection {
     /// Returns only the configured nodes, for the calls that any node answers.
     pub(crate) fn entries(&self) -> anyhow::Result<Cluster> {
         let nodes = cluster_of(self.channels()?);
-        if !self.may_see_status()? {
-            return Ok(nodes);
-        }
-        Ok(self.incarnations.guard(&nodes))
+        Ok(self.preflight.guard(&nodes, self.may_see_status()?))
     }
 
-    /// Returns whether the nodes would tell this identity their cluster id. They log each refusal.
+    /// Returns whether the nodes would tell this identity their cluster id.
     fn may_see_status(&self) -> anyhow::Result<bool> {
         let (identity, path) = (self.identity()?, "/sealane.v1.Admin/ClusterStatus");
         let allowed = access::TABLE.check(path, identity.workload().role, &identity.scope());
@@ -67,11 +65,9 @@ impl Connection {
     /// Like [`Self::channels`], without the nodes that a `force-new-cluster` has left behind.
     async fn current_channels(&self) -> anyhow::Result<Vec<(String, Channel)>> {
         let mut channels = self.channels()?;
-        if self.may_see_status()? {
-            let nodes = cluster_of(channels.clone());
-            let superseded = Box::pin(self.incarnations.superseded(&nodes)).await;
-            channels.retain(|(address, _)| !superseded.contains(address));
-        }
+        let nodes = cluster_of(channels.clone());
+        let superseded = Box::pin(self.preflight.run(&nodes, self.may_see_status()?)).await;
+        channels.retain(|(address, _)| !superseded.contains(address));
         Ok(channels)
     }
 

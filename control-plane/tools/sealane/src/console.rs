@@ -39,7 +39,8 @@ pub(crate) async fn run(
 }
 
 async fn service(file: &Path) -> anyhow::Result<()> {
-    let config = config::load(file, |_| Ok(())).unwrap_or_else(|error| {
+    let config = config::load(file, |_| Ok(()), sealane_console::check_files);
+    let config = config.unwrap_or_else(|error| {
         eprintln!("sealane: {error}");
         std::process::exit(exit_code::CONFIG.into())
     });

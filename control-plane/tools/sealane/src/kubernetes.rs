@@ -92,7 +92,11 @@ pub(crate) async fn run(mut cli: Cli, flags: Flags) -> anyhow::Result<()> {
     let pod = target::pod(&kubectl, &cluster)?;
     let given = &cli.connection;
     let identity = match (&given.cert, &given.key, &given.ca) {
-        (None, None, None) => certificate::request(&kubectl, &cluster, certificate::TIMEOUT)?,
+        (None, None, None) => given.enforcing_revocations(certificate::request(
+            &kubectl,
+            &cluster,
+            certificate::TIMEOUT,
+        )?),
         _ => given.identity()?,
     };
     let (forward, address) = PortForward::start(&kubectl, &pod)?;

@@ -41,6 +41,7 @@ mod policy;
 mod proof;
 mod queue;
 mod restore;
+mod revoked_nodes;
 mod roles;
 mod setup;
 mod show;
@@ -112,7 +113,9 @@ struct Connection {
     #[arg(skip)]
     tunnel: Option<kubernetes::Tunnel>,
     #[arg(skip)]
-    incarnations: sealane_admin::IncarnationCheck,
+    preflight: sealane_admin::Preflight,
+    #[arg(skip)]
+    revoked_nodes: revoked_nodes::Memory,
 }
 
 /// The values of `--output`.
@@ -544,6 +547,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Backup(c) => Box::pin(backup::run(c, &cli.connection, output)).await,
         Command::Restore(args) => Box::pin(restore::run(args, &cli.connection, output)).await,
     };
+    cli.connection.remember_revoked_nodes();
     result.map_err(|error| roles::explain(error, &cli.connection))
 }
 

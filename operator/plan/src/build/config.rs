@@ -99,7 +99,7 @@ pub(super) fn digest(config: &Map<String, Value>) -> String {
     data_encoding::HEXLOWER.encode(&hash[..16])
 }
 
-pub(super) fn yaml(config: &Map<String, Value>) -> String {
+pub(crate) fn yaml(config: &Map<String, Value>) -> String {
     serde_saphyr::to_string(config).expect("a map of JSON values is YAML")
 }
 

@@ -8,7 +8,6 @@ use crate::{
         OPERATOR_POD, RELAY, TRACE_PORT,
     },
     trace_log,
-    validate::url,
 };
 use k8s_openapi::{
     api::networking::v1::{
@@ -138,9 +137,9 @@ fn telemetry(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
 /// allowed.
 fn outside(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
     let witnesses = trace_log::witnesses(c.spec()).iter();
-    let mut numbers: BTreeSet<u16> = witnesses.filter_map(|w| url::port(&w.url).ok()).collect();
+    let mut numbers: BTreeSet<u16> = witnesses.filter_map(|w| port_of(&w.url)).collect();
     let authority = trace_log::timestamps(c.spec());
-    numbers.extend(authority.and_then(|a| url::port_with_any_scheme(a).ok()));
+    numbers.extend(authority.and_then(port_of));
     numbers.extend(&c.spec().network_policy.control_plane_egress_ports);
     // A rule without ports would allow all of them.
     (!numbers.is_empty()).then(|| NetworkPolicyEgressRule {
@@ -208,7 +207,7 @@ fn backup(c: &ValidCluster) -> NetworkPolicy {
 /// at any address. They include 443, because its token endpoint may be on another host.
 fn console(c: &ValidCluster, console: &Console) -> NetworkPolicy {
     let mut provider = BTreeSet::<u16>::from([443]);
-    provider.extend(url::port(&console.oidc.issuer).ok());
+    provider.extend(port_of(&console.oidc.issuer));
     provider.extend(&console.egress_ports);
     let name_server = console.config.get("nameServer");
     let name_server = name_server.and_then(|value| value.as_str()?.parse::<SocketAddr>().ok());
@@ -265,4 +264,10 @@ fn relay(c: &ValidCluster) -> NetworkPolicy {
         policy_types: None,
     };
     policy(c, c.names().relay(), RELAY, spec)
+}
+
+pub(super) fn port_of(url: &str) -> Option<u16> {
+    sealane_config::ServiceUrl::parse(url)
+        .ok()
+        .map(|url| url.port)
 }

@@ -1,7 +1,6 @@
 //! The password with which relays bind to a directory.
-use super::{Verifiers, secret};
-use sealane_crd::SecretKey;
-use serde_json::{Value, json};
+use super::{Verifiers, secrets::fill_in};
+use serde_json::Value;
 
 /// Fills in `document.bind.password` from its Secret. The API server does not look inside `bind`,
 /// so this is also where a password in the open is refused.
@@ -10,25 +9,15 @@ pub(super) fn resolve_bind(
     document: &mut Value,
     values: &Verifiers,
 ) -> Result<(), String> {
-    let Some(Value::Object(bind)) = document.get_mut("bind") else {
+    let Some(bind) = document.get_mut("bind").filter(|bind| bind.is_object()) else {
         return Ok(());
     };
-    if bind.contains_key("password") {
-        return Err(format!(
-            "{label}: bind.password: a RelayPolicy takes no password: everybody who may read it would have it. Name a Secret with passwordSecretRef"
-        ));
+    match fill_in(label, "bind", "password", bind, values)? {
+        true => Ok(()),
+        false => Err(format!(
+            "{label}: bind.passwordSecretRef: write {{ name, key }} of a Secret"
+        )),
     }
-    let field = "bind.passwordSecretRef";
-    let reference = bind.remove("passwordSecretRef").unwrap_or_default();
-    let reference: SecretKey = serde_json::from_value(reference)
-        .map_err(|_| format!("{label}: {field}: write {{ name, key }} of a Secret"))?;
-    // A Secret created from a file usually ends with a newline, which is not part of the password.
-    let password = secret(label, field, &reference, values)?.trim_end_matches(['\r', '\n']);
-    if password.is_empty() {
-        return Err(format!("{label}: {field}: the Secret has no password"));
-    }
-    bind.insert("password".to_owned(), json!(password));
-    Ok(())
 }
 
 #[cfg(test)]

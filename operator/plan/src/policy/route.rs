@@ -1,104 +1,64 @@
-//! Converts the route of a RelayPolicy to the form of a policy file, with the secrets of its logins
-//! filled in.
-use super::{Verifiers, secret};
-use sealane_crd::{PolicyLogin, PolicyRoute, SecretKey};
+//! Fills in the secrets of the routes in a document: its own, and those of a Flow's rules.
+use super::{Verifiers, secrets::fill_in};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
-type Fields = BTreeMap<String, Value>;
-
-/// Converts a route to JSON. `label` names its document in errors.
-pub(super) fn route(label: &str, r: &PolicyRoute, values: &Verifiers) -> Result<Value, String> {
-    let resolver = Resolver { label, values };
-    let Some(list) = &r.list else {
-        return resolver.entry(r.login.as_ref(), &r.rest);
-    };
-    if r.login.is_some() || !r.rest.is_empty() {
-        return Err(format!(
-            "{label}: route.list: takes no other field beside it"
-        ));
+/// Resolves the routes in the rules of a Flow. `label` names the document in errors.
+pub(super) fn resolve_rules(
+    label: &str,
+    document: &mut Value,
+    values: &Verifiers,
+) -> Result<(), String> {
+    let rules = document.get_mut("rules").and_then(Value::as_array_mut);
+    for rule in rules.into_iter().flatten() {
+        let name = rule.get("name").and_then(Value::as_str).unwrap_or_default();
+        let label = format!("{label}: rules: {name}");
+        if let Some(route) = rule.get_mut("route") {
+            resolve(&label, route, values)?;
+        }
     }
-    let entries = list
-        .iter()
-        .map(|e| resolver.entry(e.login.as_ref(), &e.rest));
-    entries.collect()
+    Ok(())
 }
 
-struct Resolver<'a> {
-    label: &'a str,
-    values: &'a Verifiers,
-}
-
-impl Resolver<'_> {
-    fn entry(&self, login: Option<&PolicyLogin>, rest: &Fields) -> Result<Value, String> {
-        let mut fields = rest.clone();
-        if let Some(login) = login {
-            fields.insert("login".to_owned(), self.login(login)?);
-        }
-        match fields.get("mx") {
-            None => Ok(json!(fields)),
-            Some(Value::Bool(true)) if fields.len() == 1 => Ok(json!("mx")),
-            Some(_) => Err(format!(
-                "{}: route.mx: write {{ mx: true }} without other fields",
-                self.label
-            )),
-        }
-    }
-
-    fn login(&self, login: &PolicyLogin) -> Result<Value, String> {
-        let mut fields = login.rest.clone();
-        let password = (&login.password, &login.password_secret_ref);
-        fields.extend(self.secret("route.login", "password", password)?);
-        if let Some(oauth) = &login.oauth {
-            let mut client = oauth.rest.clone();
-            for (name, given) in [
-                (
-                    "clientSecret",
-                    (&oauth.client_secret, &oauth.client_secret_secret_ref),
-                ),
-                (
-                    "refreshToken",
-                    (&oauth.refresh_token, &oauth.refresh_token_secret_ref),
-                ),
-            ] {
-                client.extend(self.secret("route.login.oauth", name, given)?);
-            }
-            fields.insert("oauth".to_owned(), json!(client));
-        }
-        Ok(json!(fields))
-    }
-
-    /// Returns the field `name` below `path` with the value from its Secret, if it names one. A
-    /// value that is written into the resource is refused.
-    fn secret(
-        &self,
-        path: &str,
-        name: &str,
-        (inline, reference): (&Option<String>, &Option<SecretKey>),
-    ) -> Result<Option<(String, Value)>, String> {
-        let label = self.label;
-        if inline.is_some() {
+/// Resolves one route. It also converts `{ list: [...] }` and `{ mx: true }`, which only a RelayPolicy has.
+pub(super) fn resolve(label: &str, route: &mut Value, values: &Verifiers) -> Result<(), String> {
+    let is_alone = route.as_object().is_some_and(|fields| fields.len() == 1);
+    if let Some(list) = route.get_mut("list") {
+        if !is_alone {
             return Err(format!(
-                "{label}: {path}.{name}: a RelayPolicy takes no {name}: everybody who may read it would have it. Name a Secret with {name}SecretRef"
+                "{label}: route.list: takes no other field beside it"
             ));
         }
-        let Some(reference) = reference else {
-            return Ok(None);
-        };
-        let field = format!("{path}.{name}SecretRef");
-        // A Secret created from a file usually ends with a newline, which is not part of the value.
-        let value = secret(label, &field, reference, self.values)?.trim_end_matches(['\r', '\n']);
-        if value.is_empty() {
-            return Err(format!("{label}: {field}: the Secret has no {name}"));
+        *route = list.take();
+    } else if let Some(mx) = route.get("mx") {
+        if !is_alone || *mx != true {
+            return Err(format!(
+                "{label}: route.mx: write {{ mx: true }} without other fields"
+            ));
         }
-        Ok(Some((name.to_owned(), json!(value))))
+        *route = json!("mx");
     }
+    if let Value::Array(entries) = route {
+        return entries
+            .iter_mut()
+            .try_for_each(|entry| resolve(label, entry, values));
+    }
+    let Some(login) = route.get_mut("login") else {
+        return Ok(());
+    };
+    fill_in(label, "route.login", "password", login, values)?;
+    if let Some(oauth) = login.get_mut("oauth") {
+        for name in ["clientSecret", "refreshToken"] {
+            fill_in(label, "route.login.oauth", name, oauth, values)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use crate::policy::{PolicyInput, Verifiers, difference, merge, wanted_secrets};
+    use crate::policy::{PolicyInput, Verifiers, convert, difference, merge, wanted_secrets};
+    use sealane_records::v1::document::Kind;
     use serde_json::{Value, json};
 
     /// Returns a RelayPolicy in which a Destination and a Flow rule have this route.
@@ -164,5 +124,53 @@ mod tests {
             assert_eq!(why.matches(expected).count(), 2, "{why}");
             assert!(!why.contains("s3cret"), "{why}");
         }
+    }
+
+    #[test]
+    fn every_form_of_a_policy_file_is_taken() {
+        for route in [
+            "mx",
+            "'a.example:2525'",
+            "[a.example, { socket: /run/lmtp }, mx]",
+        ] {
+            let file = format!(
+                "kind: Destination\nname: '*'\nroute: {route}\n---\n\
+                 kind: Flow\nname: f\nrules: [{{ name: r, route: {route} }}]\n"
+            );
+            let (expected, _) = sealane_policy::parse_with_passwords(&file, "t").unwrap();
+            let input = policy(&serde_saphyr::from_str(route).unwrap());
+            assert_eq!(
+                merge(&input, &Verifiers::new()).documents,
+                Some(expected),
+                "{route}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_password_of_a_rule_comes_from_a_secret_and_from_nowhere_else() {
+        let at = ("bulk".to_owned(), "password".to_owned());
+        let values = Verifiers::from([(at, Some("s3cret\n".to_owned()))]);
+        let read = |login: Value| {
+            let rules = json!([
+                { "name": "moved", "to": "ann@a.example", "route": "tenant.example:25" },
+                { "name": "shop", "route": { "host": "bulk.example", "login": login } },
+            ]);
+            let document = json!({ "kind": "Flow", "name": "office", "rules": rules });
+            convert(&serde_json::from_value(document).unwrap(), &values)
+        };
+        let secret = json!({ "name": "bulk", "key": "password" });
+        let wanted = [read(json!({ "username": "u", "passwordSecretRef": secret })).unwrap()];
+        let Some(Kind::Flow(flow)) = &wanted[0].kind else {
+            panic!("{wanted:?}")
+        };
+        let route = flow.rules[1].route.clone().unwrap();
+        assert_eq!(route.login.unwrap().password, "s3cret");
+        let mut live = wanted.clone();
+        sealane_policy::hide_passwords(&mut live);
+        assert!(difference(&live, &wanted).unwrap().only_secrets);
+
+        let why = read(json!({ "username": "u", "password": "s3cret" })).unwrap_err();
+        assert!(why.contains("rules: shop: route.login.password: a RelayPolicy takes no"));
     }
 }

@@ -41,6 +41,41 @@ pub(super) fn references_of(d: &PolicyDocument) -> Vec<SecretKey> {
     all.into_iter().map(reference).collect()
 }
 
+/// Fills in the credential `name` of `section` from its Secret, and returns whether it names one. A
+/// value in the open is refused. `path` is that of the section, for errors.
+pub(super) fn fill_in(
+    label: &str,
+    path: &str,
+    name: &str,
+    section: &mut Value,
+    values: &Verifiers,
+) -> Result<bool, String> {
+    let Value::Object(fields) = section else {
+        return Ok(false);
+    };
+    if fields.contains_key(name) {
+        return Err(format!(
+            "{label}: {path}.{name}: a RelayPolicy takes no {name}: everybody who may read it would have it. Name a Secret with {name}{SUFFIX}"
+        ));
+    }
+    let key = format!("{name}{SUFFIX}");
+    let (Some(given), field) = (fields.remove(&key), format!("{path}.{key}")) else {
+        return Ok(false);
+    };
+    let Some((_, reference)) = reference(&key, &given) else {
+        return Err(format!(
+            "{label}: {field}: write {{ name, key }} of a Secret"
+        ));
+    };
+    // A Secret created from a file usually ends with a newline, which is not part of the value.
+    let value = secret(label, &field, &reference, values)?.trim_end_matches(['\r', '\n']);
+    if value.is_empty() {
+        return Err(format!("{label}: {field}: the Secret has no {name}"));
+    }
+    fields.insert(name.to_owned(), json!(value));
+    Ok(true)
+}
+
 /// Replaces the Secret references in `value` with their values, and rejects inline private keys.
 /// `path_prefix` is the path prefix for errors, such as "sign.smime.".
 pub(super) fn resolve_references(

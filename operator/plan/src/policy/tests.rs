@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 use super::*;
 use proptest::prelude::*;
-use sealane_crd::{ClusterRef, DocumentKind, PolicyLogin, PolicyRoute, SecretKey};
+use sealane_crd::{ClusterRef, DocumentKind, SecretKey};
 use sealane_policy::hash_password;
 
 fn document(kind: DocumentKind, name: &str, rest: Value) -> PolicyDocument {
@@ -212,7 +212,7 @@ fn what_is_not_valid_is_named_with_document_and_field() {
 #[test]
 fn verifiers_come_from_secrets() {
     let mut app = document(DocumentKind::Submitter, "app", json!({}));
-    app.senders = Some(vec!["@a.example".to_owned()]);
+    app.senders = Some(json!(["@a.example"]));
     app.password_verifier_secret_ref = Some(SecretKey {
         name: "app".to_owned(),
         key: "verifier".to_owned(),
@@ -244,11 +244,11 @@ fn verifiers_come_from_secrets() {
 #[test]
 fn a_submitter_with_networks_needs_no_password() {
     let mut app = document(DocumentKind::Submitter, "app", json!({}));
-    app.senders = Some(vec!["*".to_owned()]);
-    app.networks = Some(vec!["10.0.8.0/24".to_owned()]);
+    app.senders = Some(json!(["*"]));
+    app.networks = Some(json!(["10.0.8.0/24"]));
     let m = merge(&[policy("p", 0, vec![app.clone()])], &Verifiers::new());
     assert_eq!(keys(&m), ["Submitter/app"]);
-    app.networks = Some(vec!["::/0".to_owned()]);
+    app.networks = Some(json!(["::/0"]));
     let m = merge(&[policy("p", 0, vec![app])], &Verifiers::new());
     let why = m.verdicts[0].invalid().unwrap();
     assert!(why.contains("Submitter \"app\": networks: "), "{why}");
@@ -257,8 +257,8 @@ fn a_submitter_with_networks_needs_no_password() {
 #[test]
 fn from_strict_reaches_the_cluster() {
     let mut app = document(DocumentKind::Submitter, "app", json!({ "from": "strict" }));
-    app.senders = Some(vec!["@a.example".to_owned()]);
-    app.networks = Some(vec!["10.0.8.0/24".to_owned()]);
+    app.senders = Some(json!(["@a.example"]));
+    app.networks = Some(json!("10.0.8.0/24"));
     let m = merge(&[policy("p", 0, vec![app])], &Verifiers::new());
     let yaml = sealane_policy::to_yaml(m.documents.as_ref().unwrap());
     assert!(yaml.contains("from: strict"), "{yaml}");
@@ -266,20 +266,9 @@ fn from_strict_reaches_the_cluster() {
 
 /// Returns a Destination whose route has a login, and the Secret key with its password.
 fn with_login() -> (PolicyDocument, (String, String)) {
-    let login = PolicyLogin {
-        password: None,
-        password_secret_ref: Some(SecretKey {
-            name: "provider".to_owned(),
-            key: "password".to_owned(),
-        }),
-        oauth: None,
-        rest: BTreeMap::from([("username".to_owned(), json!("relay"))]),
-    };
-    let route = PolicyRoute {
-        login: Some(login),
-        list: None,
-        rest: BTreeMap::from([("host".to_owned(), json!("smtp.example"))]),
-    };
+    let secret = json!({ "name": "provider", "key": "password" });
+    let login = json!({ "username": "relay", "passwordSecretRef": secret });
+    let route = json!({ "host": "smtp.example", "login": login });
     let d = PolicyDocument {
         route: Some(route),
         ..document(DocumentKind::Destination, "*", json!({}))
@@ -321,8 +310,7 @@ fn passwords_for_next_hops_come_from_secrets() {
         assert!(!why.contains("cret\""), "no password is repeated: {why}");
     }
     let mut plain = d;
-    let login = plain.route.as_mut().unwrap().login.as_mut().unwrap();
-    login.password = Some("s3cret".to_owned());
+    plain.route.as_mut().unwrap()["login"]["password"] = json!("s3cret");
     let why = merge(&[policy("p", 0, vec![plain])], &Verifiers::new()).verdicts[0]
         .invalid()
         .unwrap();

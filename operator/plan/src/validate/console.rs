@@ -1,40 +1,10 @@
 //! Validates `spec.console` as the console would. The Secrets that it names are never read.
-use super::{
-    Errors, config, object_name, pod_template,
-    programs::{Field, FieldType},
-    resources, url,
-};
+use super::{Errors, object_name, pod_template, programs, resources};
 use crate::file_reference::FileReference;
+use sealane_config::{ServiceUrl, console::ConsoleConfig};
 use sealane_crd::{Console, ConsoleGroup, ConsoleOidc};
 use sealane_types::{AccessScope, BaseUrl};
 use serde_json::json;
-
-/// Fields of the console's configuration that the operator sets.
-const OWNED: &[&str] = &[
-    "url",
-    "listen",
-    "certificate",
-    "controlPlane",
-    "identity",
-    "oidc",
-    "roles",
-    "metricsListen",
-    "telemetry",
-];
-
-/// The console's other configuration fields.
-const FIELDS: &[Field] = &[
-    ("", "hostnames", FieldType::Domains),
-    ("", "nameServer", FieldType::Address),
-    ("", "connections", FieldType::Number(1, 100_000)),
-    ("", "connectionsPerAddress", FieldType::Number(1, 100_000)),
-    (
-        "sessions",
-        "idleTimeout",
-        FieldType::Duration(1000, u64::MAX),
-    ),
-    ("sessions", "lifetime", FieldType::Duration(1000, u64::MAX)),
-];
 
 pub(super) fn check(e: &mut Errors, c: &Console) {
     e.check(
@@ -61,7 +31,7 @@ pub(super) fn check(e: &mut Errors, c: &Console) {
         "console.egressPorts",
         "a port must be 1 to 65535",
     );
-    config(e, "console.config", &c.config, OWNED, FIELDS);
+    programs::check::<ConsoleConfig>(e, "console.config", &c.config, &programs::console_owned());
     resources(e, "console", &c.resources);
     pod_template::check(e, &pod_template::CONSOLE, c.pod_template.as_ref());
 }
@@ -70,7 +40,7 @@ pub(super) fn check(e: &mut Errors, c: &Console) {
 fn is_plain_https(text: &str) -> bool {
     text.trim().starts_with("https://")
         && !text.contains(['?', '#'])
-        && url::port(text).is_ok_and(|port| port != 0)
+        && ServiceUrl::parse(text).is_ok_and(|url| url.port != 0)
 }
 
 fn oidc(e: &mut Errors, o: &ConsoleOidc) {

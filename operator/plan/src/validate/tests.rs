@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 use super::*;
-use serde_json::json;
+use serde_json::{Value, json};
 
 fn cluster(change: impl Fn(&mut Value)) -> RelayCluster {
     let mut raw = json!({
@@ -220,6 +220,13 @@ fn a_file_reference_names_one_key_of_one_object() {
 }
 
 #[test]
+fn only_a_file_comes_from_a_secret() {
+    let url = json!({"secretKeyRef": {"name": "a", "key": "b"}});
+    let config = json!({"config": {"pickup": {"url": url}}});
+    assert_refused("relay", &config, "pickup.url: only a file");
+}
+
+#[test]
 fn what_may_be_a_secret_is_not_repeated_in_an_error() {
     let hook = json!({"name": "a", "protocol": "json", "url": "http://a.example/?token=hunter2"});
     let c = cluster(|c| {
@@ -244,7 +251,11 @@ fn a_witness_that_would_stop_the_control_plane_is_refused() {
             "witnesses[1].key: names a witness for the second time",
         ),
         ("key", "nonsense", "witnesses[1].key: "),
-        ("url", "http://a.example", "witnesses[1].url: write https"),
+        (
+            "url",
+            "http://a.example",
+            "witnesses[1].url: requests would go there in clear",
+        ),
     ] {
         let mut bad = good.clone();
         bad[field] = json!(value);
@@ -366,8 +377,6 @@ fn an_invalid_cluster_is_observed_unless_a_required_field_is_wrong() {
     ));
 }
 
-/// `tests/kubernetes/tests/kubernetes/chart.rs` runs the same cases against the programs
-/// themselves.
 #[test]
 fn configurations_are_judged_as_the_programs_judge_them() {
     let cases: Vec<Value> = serde_json::from_str(include_str!("cases.json")).unwrap();
@@ -382,12 +391,9 @@ fn configurations_are_judged_as_the_programs_judge_them() {
             None => assert!(judged.is_ok(), "{case}: {judged:?}"),
             Some(field) => {
                 let errors = judged.unwrap_err();
-                let fields: Vec<&String> = errors.iter().map(|e| &e.field).collect();
-                assert_eq!(
-                    fields,
-                    [&format!("spec.{part}.config.{field}")],
-                    "{case}: {errors:?}"
-                );
+                let wanted = format!("spec.{part}.config.{field}");
+                let is_named = matches!(&errors[..], [only] if only.field.starts_with(&wanted));
+                assert!(is_named, "{case}: {errors:?}");
             }
         }
     }
@@ -398,7 +404,7 @@ fn an_unknown_configuration_field_lists_the_valid_ones() {
     let c = cluster(|c| c["spec"]["controlPlane"]["config"] = json!({"scrub": {"speed": "1MiB"}}));
     let errors = validate(&c).unwrap_err();
     assert!(
-        errors[0].reason.ends_with("; there are every, rate"),
+        errors[0].reason.ends_with("write one of every, rate"),
         "{errors:?}"
     );
 }

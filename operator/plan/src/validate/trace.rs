@@ -1,6 +1,7 @@
 //! Validates `spec.controlPlane.trace`.
-use super::{Errors, object_name, url};
+use super::{Errors, object_name};
 use crate::trace_log;
+use sealane_config::ServiceUrl;
 use sealane_crd::RelayClusterSpec;
 use sealane_evidence::{KeyError, witness};
 
@@ -13,7 +14,7 @@ pub(super) fn check(e: &mut Errors, spec: &RelayClusterSpec) {
             let is_word = !word.is_empty() && !word.contains(char::is_whitespace);
             e.check(is_word, &format!("{}.{name}", field(n)), "must be one word");
         }
-        if let Err(why) = url::port(&w.url) {
+        if let Err(why) = ServiceUrl::confidential(&w.url) {
             e.check(false, &format!("{}.url", field(n)), why);
         }
     }
@@ -23,9 +24,6 @@ pub(super) fn check(e: &mut Errors, spec: &RelayClusterSpec) {
         e.check(false, &format!("{}.key", field(line - 1)), why);
     }
 
-    if let Some(Err(why)) = trace_log::timestamps(spec).map(url::port_with_any_scheme) {
-        e.check(false, "controlPlane.config.trace.timestamps", why);
-    }
     if let Some(publication) = trace_log::publication(spec) {
         let field = "controlPlane.trace.publish.certificate.secretName";
         object_name(e, field, &publication.certificate.secret_name);

@@ -1,6 +1,5 @@
 //! The quoted-printable transfer encoding (RFC 2045 section 6.7).
-use super::lines_starting_with;
-use sealane_message::Header;
+use sealane_message::{Header, multipart::lines_starting_with};
 
 /// Decodes a text. An equals sign that begins neither an escape nor a soft line break is kept.
 pub(super) fn decode(text: &[u8]) -> Vec<u8> {

@@ -2,8 +2,11 @@
 //! 5321 section 2.3.8), and everything else in base64. Senders may encrypt binary parts (RFC 8551
 //! section 3.1.2), and few hosts offer BINARYMIME.
 use super::{push_base64, push_field};
-use crate::mime::{Entity, MAX_DEPTH, MAX_PARTS, lines_starting_with};
-use sealane_message::{Fields, Header};
+use crate::mime::{Entity, MAX_DEPTH, MAX_PARTS};
+use sealane_message::{
+    Fields, Header,
+    multipart::{Delimiter, delimiters},
+};
 
 /// Converts an entity with any line ends. `is_signed` means that a signature covers all of it.
 ///
@@ -93,20 +96,10 @@ fn push_parts(
     parts: &mut usize,
     out: &mut Vec<u8>,
 ) -> Option<()> {
-    let delimiter = format!("--{boundary}");
     // The preamble and the epilogue are treated as text.
     let (mut from, mut in_part) = (0, false);
-    for at in lines_starting_with(body, &delimiter) {
-        if at < from {
-            continue;
-        }
-        let tail = &body[at + delimiter.len()..];
-        let length = memchr::memchr(b'\n', tail).map_or(tail.len(), |n| n + 1);
-        let tail = tail[..length].trim_ascii_end();
-        if !matches!(tail, b"" | b"--") {
-            continue;
-        }
-        let before = &body[from..at];
+    for (line, kind) in delimiters(body, boundary) {
+        let before = &body[from..line.start];
         let stripped = before.strip_suffix(end).or(before.strip_suffix(b"\n"));
         let content = stripped.unwrap_or(before);
         if in_part {
@@ -117,13 +110,9 @@ fn push_parts(
         if stripped.is_some() {
             out.extend_from_slice(b"\r\n");
         }
-        from = at + delimiter.len() + length;
+        (from, in_part) = (line.end, kind == Delimiter::Opening);
         // Keep the delimiter's padding and add no line end, because it may be within a signed part.
-        push_text(&body[at..from], out)?;
-        in_part = tail.is_empty();
-        if !in_part {
-            break;
-        }
+        push_text(&body[line], out)?;
     }
     if in_part {
         push(&body[from..], is_signed, depth, parts, out)

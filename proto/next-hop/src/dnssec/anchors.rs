@@ -4,21 +4,9 @@ use hickory_resolver::proto::{
     rr::Name,
     serialize::txt::trust_anchor::{Entry, Parser},
 };
-use sealane_types::DomainName;
 
 /// The flags of a key-signing key: Zone Key and Secure Entry Point (RFC 4034 section 2.1.1).
 const KEY_SIGNING_KEY: u16 = 257;
-
-/// Zones that are used for private names only, and so are not validated by default.
-pub const PRIVATE_ZONES: [&str; 4] = ["local", "internal", "lan", "home.arpa"];
-
-/// Parses the name of an insecure zone.
-pub fn zone(text: &str) -> Result<DomainName, String> {
-    let name = DomainName::parse(text).ok();
-    name.filter(|name| name.literal().is_none()).ok_or_else(|| {
-        format!("{text:?} is no zone: write a name such as corp.example, which covers all names below it")
-    })
-}
 
 /// The keys that are trusted without a signature, each with its zone. The default is the root's.
 #[derive(Debug, Clone)]

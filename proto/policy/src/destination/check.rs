@@ -5,7 +5,6 @@ use crate::{
     egress, route,
 };
 use sealane_records::v1::{self, tls_requirement::Level};
-use sealane_types::DomainName;
 
 /// The largest allowed value of a destination limit.
 const MAX_LIMIT: u32 = 1_000_000;
@@ -78,14 +77,5 @@ fn tls(t: &v1::TlsRequirement) -> Result<(), FieldError> {
     if level == Level::Fingerprint && t.pins.is_empty() {
         return err("tls.pins", "fingerprint needs at least one pin");
     }
-    if t.pins.iter().any(|p| p.len() != 32) {
-        return err(
-            "tls.pins",
-            "a pin is the SHA-256 of the public key: 64 hexadecimal digits",
-        );
-    }
-    for n in &t.names {
-        DomainName::parse(n).or_else(|e| err("tls.names", format!("{n:?}: {e}")))?;
-    }
-    Ok(())
+    crate::server_tls::check_names_and_pins(&t.names, &t.pins)
 }

@@ -3,7 +3,8 @@ use super::providers;
 use crate::{
     egress::YamlEgress,
     route::YamlRoute,
-    yaml::{ConversionError, KindName, each, ms, names::stored_domain, span, words::Words, wrong},
+    server_tls,
+    yaml::{ConversionError, KindName, ms, names::stored_domain, span, words::Words, wrong},
 };
 use schemars::JsonSchema;
 use sealane_records::v1::{self, tls_requirement::Level};
@@ -131,11 +132,7 @@ impl YamlDestination {
                 level: level_name(t.level()).to_owned(),
                 names: Words::of(&t.names),
                 roots_pem: t.roots_pem.clone(),
-                pins: t
-                    .pins
-                    .iter()
-                    .map(|p| data_encoding::HEXLOWER.encode(p))
-                    .collect(),
+                pins: server_tls::readable_pins(&t.pins),
             }),
             retry: x
                 .retry
@@ -183,18 +180,10 @@ impl YamlTls {
                 );
             }
         };
-        let mut pins = Vec::new();
-        for p in self.pins.into_texts() {
-            let clean = p.replace(':', "").to_ascii_lowercase();
-            let pin = data_encoding::HEXLOWER.decode(clean.as_bytes());
-            pins.push(
-                pin.or_else(|e| wrong("tls.pins", format!("{p:?}: {e}")))?
-                    .into(),
-            );
-        }
+        let v1::ServerIdentity { names, pins } = server_tls::identity(self.names, self.pins)?;
         Ok(v1::TlsRequirement {
             level: level.into(),
-            names: each("tls.names", self.names, stored_domain)?,
+            names,
             roots_pem: self.roots_pem,
             pins,
         })

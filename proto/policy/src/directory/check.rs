@@ -36,6 +36,7 @@ pub(crate) fn check(x: &v1::DirectoryDocument) -> Result<(), FieldError> {
         text("bind.dn", &bind.dn)?;
         text("bind.password", &bind.password)?;
     }
+    crate::server_tls::check(&x.roots_pem, x.server_identity.as_ref())?;
     filter("filters.recipients", &x.recipient_filter)?;
     filter("filters.logins", &x.login_filter)?;
     attributes("attributes.addresses", x.address_attributes.as_ref(), 1)?;

@@ -1,6 +1,7 @@
 //! The YAML form of a Directory document, and of a Domain's `recipients`, which may name one.
 use crate::{
     content::{name_of, parse_keyword},
+    server_tls::YamlServerTls,
     yaml::{
         ConversionError, KindName, ms,
         names::written_local_part,
@@ -39,7 +40,7 @@ pub(crate) struct YamlDirectory {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     bind: Option<DirectoryBind>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    tls: Option<DirectoryTls>,
+    tls: Option<YamlServerTls>,
     #[serde(default, skip_serializing_if = "is_default")]
     filters: DirectoryFilters,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -57,12 +58,6 @@ struct DirectoryBind {
     /// It is never shown again. If omitted, the stored one is kept.
     #[serde(default, skip_serializing)]
     password: Option<String>,
-}
-
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct DirectoryTls {
-    roots_pem: String,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -113,13 +108,15 @@ impl YamlDirectory {
             Some(v1::DirectoryAttributes { names })
         };
         let span = |field, given: Option<String>| given.map(|text| span(field, &text)).transpose();
+        let (roots_pem, server_identity) = self.tls.unwrap_or_default().into_wire()?;
         Ok(v1::DirectoryDocument {
             name: self.name,
             urls: self.url.into_texts(),
             schema: parse_keyword("schema", &self.schema.0, SCHEMAS)?.into(),
             base: self.base,
             bind: self.bind.map(DirectoryBind::into_wire).transpose()?,
-            roots_pem: self.tls.map(|tls| tls.roots_pem).unwrap_or_default(),
+            roots_pem,
+            server_identity,
             recipient_filter: stored_filter(&self.filters.recipients),
             login_filter: stored_filter(&self.filters.logins),
             address_attributes: names(self.attributes.addresses),
@@ -145,9 +142,7 @@ impl YamlDirectory {
                 dn: bind.dn.clone(),
                 password: None,
             }),
-            tls: (!x.roots_pem.is_empty()).then(|| DirectoryTls {
-                roots_pem: x.roots_pem.clone(),
-            }),
+            tls: YamlServerTls::readable(&x.roots_pem, x.server_identity.as_ref()),
             filters: DirectoryFilters {
                 recipients: x.recipient_filter.clone(),
                 logins: x.login_filter.clone(),

@@ -2,6 +2,7 @@
 use super::{event_words, url};
 use crate::{
     content::{name_of, parse_keyword},
+    server_tls::YamlServerTls,
     yaml::{
         ConversionError, KindName,
         words::{Word, Words},
@@ -37,14 +38,7 @@ pub(crate) struct YamlWebhook {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     format: Option<Word>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    tls: Option<WebhookTls>,
-}
-
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct WebhookTls {
-    /// The CAs that are trusted in place of the public ones.
-    roots_pem: String,
+    tls: Option<YamlServerTls>,
 }
 
 impl YamlWebhook {
@@ -67,6 +61,7 @@ impl YamlWebhook {
             Some(Word(word)) => parse_keyword("format", &word.to_ascii_lowercase(), FORMATS)?,
             None => WebhookFormat::Ses,
         };
+        let (roots_pem, server_identity) = self.tls.unwrap_or_default().into_wire()?;
         Ok(v1::WebhookDocument {
             name: self.name,
             url,
@@ -75,7 +70,8 @@ impl YamlWebhook {
             events,
             submitters: filter("submitters", self.submitters)?,
             format: format.into(),
-            roots_pem: self.tls.map(|tls| tls.roots_pem).unwrap_or_default(),
+            roots_pem,
+            server_identity,
         })
     }
 
@@ -93,9 +89,7 @@ impl YamlWebhook {
             events: words(&x.events),
             submitters: words(&x.submitters),
             format: (x.format() != WebhookFormat::Ses).then(|| Word(name_of(x.format(), FORMATS))),
-            tls: (!x.roots_pem.is_empty()).then(|| WebhookTls {
-                roots_pem: x.roots_pem.clone(),
-            }),
+            tls: YamlServerTls::readable(&x.roots_pem, x.server_identity.as_ref()),
         }
     }
 }

@@ -5,10 +5,11 @@
 mod tests;
 mod variables;
 
-use super::{Endpoint, Protocol, Signal, TelemetryConfig, config::is_ratio, pairs};
+use super::{Endpoint, Protocol, Signal, TelemetryConfig, pairs};
 use http::HeaderMap;
 use opentelemetry::KeyValue;
 use opentelemetry_sdk::{Resource, resource::TelemetryResourceDetector, trace::Sampler};
+use sealane_config::telemetry::is_ratio;
 use std::{path::PathBuf, time::Duration};
 use variables::{Environment, Variables};
 

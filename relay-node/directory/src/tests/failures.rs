@@ -39,6 +39,30 @@ async fn a_wrong_setting_is_a_failure_with_its_cause_and_never_an_answer() {
 }
 
 #[tokio::test]
+async fn a_certificate_without_names_is_trusted_if_it_is_listed_or_its_key_is_pinned() {
+    let certificates = Certificates::with_names(&[]);
+    let own = certificates.certificate.clone();
+    let manual = "printf %s \"$0\" | openssl x509 -noout -pubkey | openssl pkey -pubin -outform DER | sha256sum";
+    let pin = std::process::Command::new("sh")
+        .args(["-c", manual, &own])
+        .output();
+    let pin = String::from_utf8(pin.unwrap().stdout).unwrap()[..64].to_owned();
+    let slapd = Slapd::presenting(certificates, "");
+    let ca = format!("rootsPem: {:?}", slapd.ca);
+    for url in [&slapd.ldaps, &slapd.ldap] {
+        for (tls, expected) in [
+            (ca.clone(), "Unavailable"),
+            (format!("rootsPem: {own:?}"), "ann"),
+            (format!("pins: '{pin}'"), "ann"),
+            (format!("pins: '{}'", "0".repeat(64)), "Unavailable"),
+        ] {
+            let yaml = document("corp", &[url], &slapd.ca, OPENLDAP).replace(&ca, &tls);
+            assert_eq!(Fixture::new(&yaml).behind("ann").await, expected, "{yaml}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_entry_that_cannot_be_resolved_fails_alone() {
     let slapd = Slapd::start("");
     let fixture = Fixture::new(&slapd.document(OPENLDAP));

@@ -30,7 +30,7 @@ impl Inspector {
         let ChecksConfig {
             senders, timeout, ..
         } = config.checks;
-        let hooks = config.checks.hooks(config.roots()?)?.into_iter();
+        let hooks = crate::config::hooks(config)?.into_iter();
         let hooks = hooks.zip(&config.checks.hooks);
         let hooks = hooks.map(|(hook, config)| ConfiguredHook {
             hook,

@@ -1,6 +1,6 @@
 //! The next batch of refusals, and the limits on what enters it.
-use crate::auth::throttle::host;
 use prost::Message;
+use sealane_runtime::accept::host;
 use sealane_wire::v1::RefusalRecord;
 use std::{collections::HashMap, mem, net::IpAddr, time::Duration};
 use tokio::time::Instant;

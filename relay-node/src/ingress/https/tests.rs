@@ -3,6 +3,7 @@ use super::*;
 use crate::resolve::sts::{Mode, StsPolicy};
 use rustls::{ClientConfig, RootCertStore};
 use sealane_policy::{PolicySnapshot, parse_yaml};
+use sealane_runtime::https::server::HEADER_TIMEOUT;
 use sealane_runtime::identity;
 use tokio::{io::AsyncReadExt, sync::watch};
 use tokio_rustls::{TlsConnector, client};
@@ -36,8 +37,8 @@ async fn start() -> Fixture {
         router: crate::web::router(receiver, None),
         api: None,
         proxies: vec!["127.0.0.0/8".parse().unwrap()],
-        permits: Arc::new(Semaphore::new(10)),
-        per_address: PerAddress::new(1),
+        max_connections: 10,
+        per_address: PerAddress::except_loopback(1),
         handshake_timeout: Duration::from_secs(30),
     };
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();

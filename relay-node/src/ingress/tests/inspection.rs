@@ -179,6 +179,7 @@ async fn filter() -> SocketAddr {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hook_decides_before_the_250_and_sees_submissions_only_if_configured() {
     let hook = HookConfig {
+        tls: crate::config::HookTls::default(),
         name: "rspamd".into(),
         url: format!("http://{}/checkv2", filter().await),
         protocol: HookProtocol::Rspamd,

@@ -2,6 +2,7 @@ use super::*;
 use crate::tls::server_name;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use sealane_runtime::identity;
+use sealane_runtime::pem;
 use std::time::Duration;
 
 /// A certificate from `openssl req -x509 -newkey ec -subj /CN=mail.partner.example -days 36500`. It

@@ -5,7 +5,8 @@
 //! quadratic time for some multiparts and field values.
 use super::Limit;
 use mail_parser::{MessageParser, MimeHeaders, parsers::MessageStream};
-use std::{borrow::Cow, iter};
+use sealane_message::multipart;
+use std::borrow::Cow;
 
 /// Maximum bytes of a parsed field. The longest real ones hold two domain names and a report id.
 const MAX_FIELD_BYTES: usize = 2 << 10;
@@ -79,16 +80,9 @@ impl<'a> Entity<'a> {
         }
     }
 
-    /// Returns the parts of a multipart, each with its last line end. The closing delimiter may be
-    /// missing.
+    /// Returns the parts of a multipart. The closing delimiter may be missing.
     pub(super) fn parts(&self) -> impl Iterator<Item = &'a [u8]> {
-        let boundary = self.header.boundary.trim_end().as_bytes();
-        let (_preamble, mut rest) = split_at_delimiter(self.body, boundary);
-        iter::from_fn(move || {
-            let part;
-            (part, rest) = split_at_delimiter(rest?, boundary);
-            Some(part)
-        })
+        multipart::parts(self.body, self.header.boundary.trim_end()).map(|(part, _)| part)
     }
 }
 
@@ -116,26 +110,4 @@ impl Header {
             encoding: lower(parsed.content_transfer_encoding()),
         })
     }
-}
-
-fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    text.split_inclusive(|b| *b == b'\n')
-}
-
-/// Returns what precedes the next delimiter line, and what follows it if another part begins there.
-fn split_at_delimiter<'a>(text: &'a [u8], boundary: &[u8]) -> (&'a [u8], Option<&'a [u8]>) {
-    let mut offset = 0;
-    for line in lines(text) {
-        let (before, rest) = text.split_at(offset);
-        let tail = line.strip_prefix(b"--");
-        match tail
-            .and_then(|t| t.strip_prefix(boundary))
-            .map(<[u8]>::trim_ascii)
-        {
-            Some(b"") => return (before, rest.get(line.len()..)),
-            Some(b"--") => return (before, None),
-            _ => offset += line.len(),
-        }
-    }
-    (text, None)
 }

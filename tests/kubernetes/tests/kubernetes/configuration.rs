@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use sealane_kubernetes_tests::manifests::{items, text};
 use sealane_kubernetes_tests::{Cluster, assets};
 use sealane_plan::build::{Apis, BuildInput, build};
-use sealane_plan::validate::{control_config_fields, relay_config_fields, validate};
+use sealane_plan::validate::validate;
 use sealane_tests::{tls, tools};
 use serde_json::{Value, json};
 
@@ -157,11 +157,8 @@ fn fields_of(program: &str) -> BTreeSet<String> {
 fn every_configuration_field_has_a_way_into_the_resource() {
     let definition = json!(sealane_crd::crds()[0]);
     let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-    for (program, in_config, own) in [
-        ("control-plane", control_config_fields(), CONTROL_PLANE),
-        ("relay-node", relay_config_fields(), RELAY_NODE),
-    ] {
-        let mut reachable = BTreeSet::from_iter(in_config);
+    for (program, own) in [("control-plane", CONTROL_PLANE), ("relay-node", RELAY_NODE)] {
+        let mut reachable = BTreeSet::new();
         for (field, source) in COMMON.iter().chain(own) {
             match source {
                 Spec(path) => {
@@ -175,12 +172,16 @@ fn every_configuration_field_has_a_way_into_the_resource() {
             }
             assert!(reachable.insert((*field).to_owned()), "{field} twice");
         }
-        let real = fields_of(program);
+        // `config` takes every field of the sections that the operator does not set.
+        let section = |field: &String| field.split('.').next().map(str::to_owned);
+        let owned: BTreeSet<_> = reachable.iter().map(section).collect();
+        let mut real = fields_of(program);
+        real.retain(|field| owned.contains(&section(field)));
         let missing: Vec<_> = real.difference(&reachable).collect();
         assert!(
             missing.is_empty(),
-            "a RelayCluster cannot set {missing:?} of {program}: add them to \
-             operator/plan/src/validate/programs.rs, or to the spec and to the tables of this test"
+            "a RelayCluster cannot set {missing:?} of {program}: add them to the spec, and to the \
+             tables of this test"
         );
         let stale: Vec<_> = reachable.difference(&real).collect();
         assert!(stale.is_empty(), "{program} does not have {stale:?}");

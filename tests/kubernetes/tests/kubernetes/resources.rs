@@ -197,11 +197,16 @@ fn wrong_policies() -> Vec<(Value, &'static [&'static str])> {
         (
             json!([{ "kind": "Destination", "name": "*", "route":
                 { "host": "a.example", "login": { "username": "a", "password": "secret" } } }]),
-            &["password", "takes no password", "passwordSecretRef"],
+            &["route.login.password", "Too long"],
         ),
         (
-            json!([{ "kind": "Domain", "name": "a.example", "senders": ["*"] }]),
-            &["senders", "only a Submitter"],
+            json!([{ "kind": "Destination", "name": "*", "route": ["mx",
+                { "host": "a.example", "login": { "oauth": { "clientSecret": "secret" } } }] }]),
+            &["route[1].login.oauth.clientSecret", "Too long"],
+        ),
+        (
+            json!([{ "kind": "Domain", "name": "a.example", "passwordVerifier": "x" }]),
+            &["passwordVerifier", "only a Submitter"],
         ),
         (
             json!([{ "kind": "Domain", "name": "a.example" }, { "kind": "Domain", "name": "a.example" }]),
@@ -223,6 +228,44 @@ async fn refused(cluster: &Cluster, object: Value, words: &[&str]) -> Result<()>
             printed_text.contains(word),
             "no {word:?} in: {printed_text}\nfor {object}"
         );
+    }
+    Ok(())
+}
+
+/// Checks that the API server stores the policy documents of the manual unchanged, unless they hold a
+/// password or a client secret.
+async fn takes_the_manual(cluster: &Cluster) -> Result<()> {
+    let mut policies = Vec::new();
+    for page in std::fs::read_dir(assets::clone()?.join("docs"))? {
+        let page = std::fs::read_to_string(page?.path()).unwrap_or_default();
+        let blocks = page.split("```").filter_map(|b| b.strip_prefix("yaml\n"));
+        for text in blocks.flat_map(|block| block.split("---\n")) {
+            let has_secret = text.contains("password:") || text.contains("clientSecret:");
+            if text.starts_with("kind: ") && !has_secret {
+                let document: Value = serde_saphyr::from_str(text)?;
+                policies.push(json!({
+                    "apiVersion": "sealane.io/v1alpha1",
+                    "kind": "RelayPolicy",
+                    "metadata": { "name": format!("manual-{}", policies.len()), "namespace": NAMESPACE },
+                    "spec": { "clusterRef": { "name": "none" }, "documents": [document] },
+                }));
+            }
+        }
+    }
+    ensure!(policies.len() > 35, "vacuous: {}", policies.len());
+    cluster.apply(&policies).await?;
+    let all = format!("/apis/sealane.io/v1alpha1/namespaces/{NAMESPACE}/relaypolicies");
+    for policy in &policies {
+        let path = format!("{all}/{}", text(policy, "/metadata/name"));
+        let stored = cluster.api.get(&path).await?;
+        ensure!(
+            stored["spec"]["documents"] == policy["spec"]["documents"],
+            "{stored}"
+        );
+        (cluster
+            .api
+            .delete_now(&path, text(&stored, "/metadata/uid")))
+        .await?;
     }
     Ok(())
 }
@@ -424,6 +467,7 @@ async fn resources_explain_refuse_and_scale_as_promised() -> Result<()> {
     })
     .await?;
     explained(&cluster).await?;
+    takes_the_manual(&cluster).await?;
 
     for (change, words) in wrong_clusters() {
         refused(&cluster, cluster_with(&change), words).await?;

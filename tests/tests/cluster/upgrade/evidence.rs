@@ -18,8 +18,6 @@ pub(super) struct SavedEvidence {
     pub(super) letter: PathBuf,
     pub(super) keys: PathBuf,
     pub(super) proof: PathBuf,
-    /// Whether its log entry joins the batches of all shards, which needs cluster version 4.
-    pub(super) is_joined: bool,
 }
 
 /// Returns the id in a message's trace field. A relay that has no key yet writes no such field.
@@ -77,7 +75,6 @@ impl SavedEvidence {
             letter: save("eml", &message)?,
             keys: save("keys", &keys.stdout)?,
             proof: save("json", shown["log"].to_string().as_bytes())?,
-            is_joined: shown["log"]["shard"] == 0,
             id,
         })
     }
@@ -103,8 +100,7 @@ impl SavedEvidence {
         self.verify_page(cluster, build)
     }
 
-    /// Writes the proof page with this build's `sealane`, and verifies it with the new one. The old
-    /// build, in either role, signs only the statement, which is exit code 4.
+    /// Writes the proof page with this build's `sealane`, and verifies it with the new one.
     fn verify_page(&self, cluster: &Cluster, build: Build) -> Result<()> {
         let folder = tempfile::tempdir()?;
         let page = folder.path().join("proof.html");
@@ -118,7 +114,7 @@ impl SavedEvidence {
         verify.args(["proof", "verify", "--keys"]);
         verify.arg(&self.keys).arg(&page);
         let output = verify.arg("--message").arg(&self.letter).output()?;
-        ensure!(matches!(output.status.code(), Some(0 | 4)), "{output:?}");
+        ensure!(output.status.success(), "{output:?}");
         Ok(())
     }
 }

@@ -1,97 +1,122 @@
-//! What a script sees of `sealane`: exit codes, and the names and types of JSON fields.
+//! What a script sees of `sealane`: exit codes and JSON.
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
 use sealane_tests::cluster::Cluster;
-use sealane_tests::ports;
+use sealane_tests::{ports, tools};
 use serde_json::Value;
 
 use super::{Build, NODES, RELAYS, SavedEvidence};
 
-/// Command lines with their exit codes. [`run`] replaces the words in capitals.
-const COMMANDS: &[(&str, i32)] = &[
-    ("cluster status", 0),
-    ("cluster status --control NOBODY", 69),
-    ("cluster no-such-command", 2),
-    ("node list", 0),
-    ("node remove 999", 1),
-    ("doctor --no-dns --control-plane NODE --relay-node RELAY", 0),
-    ("queue hold QUEUED --reason script", 0),
-    ("queue summary", 0),
-    ("queue list", 0),
-    ("queue show QUEUED", 0),
-    ("queue show DELIVERED", 1),
-    ("queue headers QUEUED", 0),
-    ("queue retry QUEUED", 0),
-    ("message show DELIVERED", 0),
-    ("message proof DELIVERED --to page.html", 0),
-    ("policy lint POLICY", 0),
-    ("policy lint wrong.yaml", 64),
-    ("policy apply -f POLICY", 0),
-    ("policy get", 0),
-    ("policy history", 0),
-    ("policy show 1", 0),
-    ("policy explain --from a@a.example --to b@served.example", 0),
-    ("policy explain --from a@a.example --to b@b.example", 0),
-    ("trace keys", 0),
-    ("trace show DELIVERED", 0),
-    ("trace verify LETTER --keys KEYS --proof PROOF", 0),
-    ("trace verify POLICY --keys KEYS", 2),
-    ("trace verify missing.eml --keys KEYS", 64),
-    ("certified list", 0),
-    ("tls report", 0),
-    ("tls refused", 0),
-    ("audit", 0),
-    ("backup create --to backup", 0),
-    ("backup create --to backup", 1),
-    ("backup inspect backup", 0),
-    ("pki init --cluster other --dir pki", 0),
-    ("pki issue --role viewer --name ann --dir pki", 0),
-];
+/// Results that have been corrected since the old build: the command, the JSON path or `exit code`,
+/// and the reason.
+const CORRECTED: &[(&str, &str, &str)] = &[];
 
-/// The JSON fields that each of [`COMMANDS`] printed, such as `.nodes[].name: string`.
-pub(super) struct Fields(Vec<BTreeSet<String>>);
+/// Makes the files that the commands read.
+const FILES: &str = "
+echo 'kind: Nonsense' > wrong.yaml
+echo 'a passphrase that is long enough' > passphrase
+mkdir postfix
+printf 'myhostname = mx.example.org\nrelay_domains = example.org\n' > postfix/main.cf
+openssl req -x509 -newkey rsa:2048 -nodes -keyout smime.key -out smime.crt -subj /CN=a \
+  -addext subjectAltName=email:a@a.example -addext basicConstraints=CA:false
+cat smime.crt smime.key > smime.pem
+printf 'Content-Type: text/plain\r\n\r\ntext\r\n' |
+  openssl cms -sign -signer smime.pem -from a@a.example -out signed.eml
+cat > more.yaml <<END
+{ kind: Submitter, name: shop, networks: 192.0.2.1, senders: '@shop.example', suppress: true }
+---
+{ kind: DkimKey, name: shop.example, keys: [{ selector: a, algorithm: ed25519 }] }
+---
+{ kind: Destination, name: routed.example, route: '127.0.0.1:1' }
+---
+{ kind: Webhook, name: app, url: 'https://127.0.0.1:1/', submitters: shop, secret: whsec_$(printf %044d 0) }
+END
+";
 
-/// Adds `path` and all paths below it. A field that is `null` may later have any type.
-fn add_fields(path: &str, value: &Value, fields: &mut BTreeSet<String>) {
-    fields.insert(path.to_owned());
-    let json_type = match value {
-        Value::Null => return,
-        Value::Bool(_) => "boolean",
-        Value::Number(_) => "number",
-        Value::String(_) => "string",
-        Value::Array(items) => {
-            for item in items {
-                add_fields(&format!("{path}[]"), item, fields);
-            }
-            "array"
-        }
-        Value::Object(members) => {
-            for (name, member) in members {
-                add_fields(&format!("{path}.{name}"), member, fields);
-            }
-            "object"
-        }
-    };
-    fields.insert(format!("{path}: {json_type}"));
+fn lines() -> impl Iterator<Item = &'static str> {
+    let all = include_str!("commands.txt").lines();
+    all.filter(|line| !line.starts_with('#'))
 }
 
-/// Runs all [`COMMANDS`] with this build's `sealane`, and checks their exit codes.
+/// What one command line has given.
+struct Outcome {
+    line: String,
+    /// The exit code, and the JSON paths with their types, such as `.nodes[].name: string`.
+    shape: BTreeSet<String>,
+    /// The JSON paths with their values, such as `.nodes[0].name = "a"`.
+    values: BTreeSet<String>,
+}
+
+impl Outcome {
+    fn new(line: String, code: Option<i32>, stdout: &[u8]) -> Self {
+        let mut outcome = Self {
+            line,
+            shape: BTreeSet::from([format!("exit code {code:?}")]),
+            values: BTreeSet::new(),
+        };
+        let printed = serde_json::Deserializer::from_slice(stdout).into_iter();
+        for (n, value) in printed.map_while(Result::ok).enumerate() {
+            outcome.add("", &format!("{n}:"), &value);
+        }
+        outcome
+    }
+
+    /// Adds a value and all below it. A field that is `null` may later have any type.
+    fn add(&mut self, path: &str, indexed: &str, value: &Value) {
+        self.shape.insert(path.to_owned());
+        let json_type = match value {
+            Value::Null => return,
+            Value::Bool(_) => "boolean",
+            Value::Number(_) => "number",
+            Value::String(_) => "string",
+            Value::Array(items) => {
+                for (n, item) in items.iter().enumerate() {
+                    self.add(&format!("{path}[]"), &format!("{indexed}[{n}]"), item);
+                }
+                "array"
+            }
+            Value::Object(members) => {
+                for (name, member) in members {
+                    self.add(
+                        &format!("{path}.{name}"),
+                        &format!("{indexed}.{name}"),
+                        member,
+                    );
+                }
+                "object"
+            }
+        };
+        self.shape.insert(format!("{path}: {json_type}"));
+        if !value.is_array() && !value.is_object() {
+            self.values.insert(format!("{indexed} = {value}"));
+        }
+    }
+}
+
+/// The outcomes of all command lines, each as it stands, and with no node that answers.
+pub(super) struct Outcomes(Vec<Outcome>);
+
+/// Runs all command lines with this build's `sealane`.
 pub(super) fn run(
     cluster: &Cluster,
     build: Build,
     delivered: &SavedEvidence,
     queued: &str,
-) -> Result<Fields> {
+) -> Result<Outcomes> {
     let folder = tempfile::tempdir()?;
-    fs::write(folder.path().join("wrong.yaml"), "kind: Nonsense\n")?;
+    tools::run(Command::new("sh").args(["-ec", FILES]).current_dir(&folder))?;
     let nobody = ports::free()?.to_string();
-    let (mut all, mut faults) = (Vec::new(), Vec::new());
-    for (line, code) in COMMANDS {
+    let mut all = Vec::new();
+    let unreachable = lines().map(|line| format!("--control NOBODY {line}"));
+    for line in lines().map(str::to_owned).chain(unreachable) {
+        let (arguments, file) = line.split_once(" > ").unwrap_or((&line, "output"));
         let mut command = build.admin(cluster)?;
-        for word in line.split(' ') {
+        for word in arguments.split(' ') {
             match word {
                 "NOBODY" => command.arg(&nobody),
                 "NODE" => command.arg(cluster.layout.config(NODES[0])),
@@ -105,48 +130,91 @@ pub(super) fn run(
                 word => command.arg(word),
             };
         }
-        let output = command.current_dir(folder.path()).output()?;
-        if output.status.code() != Some(*code) {
-            let printed = [&output.stderr[..], &output.stdout].concat();
-            let (status, printed) = (output.status, String::from_utf8_lossy(&printed));
-            faults.push(format!("`{line}` ended with {status}: {printed}"));
-        }
-        let mut fields = BTreeSet::new();
-        if let Ok(value) = serde_json::from_slice(&output.stdout) {
-            add_fields("", &value, &mut fields);
-        }
-        all.push(fields);
+        command.env("XDG_CONFIG_HOME", folder.path());
+        command.env("EDITOR", "true").env_remove("VISUAL");
+        let output = command.current_dir(&folder).stdin(Stdio::null()).output()?;
+        fs::write(folder.path().join(file), &output.stdout)?;
+        all.push(Outcome::new(line, output.status.code(), &output.stdout));
     }
-    let faults = faults.join("\n");
-    ensure!(faults.is_empty(), "the {build:?} sealane:\n{faults}");
-    let count: usize = all.iter().map(BTreeSet::len).sum();
-    println!("the {build:?} sealane printed {count} field names and types");
-    ensure!(count > COMMANDS.len(), "vacuous: hardly any output is JSON");
-    Ok(Fields(all))
+    let successes = all.iter().filter(|o| o.shape.contains("exit code Some(0)"));
+    let (successes, values) = (successes.count(), all.iter().map(|o| o.values.len()));
+    let values: usize = values.sum();
+    println!(
+        "the {build:?} sealane: {} lines, {successes} succeed, {values} values",
+        all.len()
+    );
+    ensure!(
+        successes > lines().count() / 2,
+        "vacuous: most commands fail"
+    );
+    Ok(Outcomes(all))
 }
 
-/// Checks that every command has printed at least the `expected` fields.
-pub(super) fn check(expected: &Fields, found: &Fields) -> Result<()> {
-    let mut faults = Vec::new();
-    for (((line, _), expected), found) in COMMANDS.iter().zip(&expected.0).zip(&found.0) {
-        let missing = expected.difference(found);
-        faults.extend(missing.map(|field| format!("`{line}` lacks {field}")));
+/// Returns what two runs of the old build agree on, and `found` lacks. `part` selects the shape or the
+/// values. What changes by itself, such as a time or a counter, thus does not count.
+fn differences(
+    [before, after]: [&Outcomes; 2],
+    found: &Outcomes,
+    part: fn(&Outcome) -> &BTreeSet<String>,
+) -> Vec<String> {
+    let mut all = Vec::new();
+    for ((before, after), found) in before.0.iter().zip(&after.0).zip(&found.0) {
+        let line = &found.line;
+        let is_corrected = |item: &str| {
+            let mut corrected = CORRECTED.iter();
+            corrected.any(|(command, path, _)| line.contains(command) && item.contains(path))
+        };
+        let lost = part(before).intersection(part(after));
+        let lost = lost.filter(|item| !part(found).contains(*item) && !is_corrected(item));
+        all.extend(lost.map(|item| format!("`{line}` lacks {item}")));
     }
-    ensure!(faults.is_empty(), "{faults:#?}");
+    all
+}
+
+/// Returns the exit codes, fields and types of the `old` runs that `found` lacks.
+pub(super) fn lost_shapes(old: [&Outcomes; 2], found: &Outcomes) -> Vec<String> {
+    differences(old, found, |outcome| &outcome.shape)
+}
+
+/// Like [`lost_shapes`], and also the values, for a run between the `old` ones on the same cluster.
+pub(super) fn lost_results(old: [&Outcomes; 2], found: &Outcomes) -> Vec<String> {
+    let values = differences(old, found, |outcome| &outcome.values);
+    [lost_shapes(old, found), values].concat()
+}
+
+/// Checks that every command of `program` below `path` has a line.
+pub(super) fn check_coverage(program: &Path, path: &[&str]) -> Result<()> {
+    let help = tools::run(Command::new(program).args(path).arg("-h"))?;
+    let help = String::from_utf8(help.stdout)?;
+    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let listed = listed.take_while(|line| !line.is_empty());
+    for name in listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()) {
+        if !matches!(name, "" | "help") {
+            check_coverage(program, &[path, &[name]].concat())?;
+        }
+    }
+    let command = path.join(" ");
+    ensure!(
+        lines().any(|line| line.starts_with(&command)),
+        "commands.txt lacks `{command}`"
+    );
     Ok(())
 }
 
 #[test]
-fn a_field_may_be_added_but_neither_removed_nor_given_another_type() -> Result<()> {
-    let fields = |json: &str| {
-        let mut fields = BTreeSet::new();
-        add_fields("", &serde_json::from_str(json)?, &mut fields);
-        anyhow::Ok(Fields(vec![fields]))
-    };
-    let old = fields(r#"{"a": [{"b": 1}], "c": null}"#)?;
-    check(&old, &fields(r#"{"a": [{"b": 2, "d": 3}], "c": "x"}"#)?)?;
-    for broken in [r#"{"a": [{"b": "1"}], "c": null}"#, r#"{"a": [{"b": 1}]}"#] {
-        ensure!(check(&old, &fields(broken)?).is_err(), "{broken}");
+fn a_field_may_be_added_but_no_steady_result_may_change() {
+    let run =
+        |code, json: &str| Outcomes(vec![Outcome::new("a".into(), Some(code), json.as_bytes())]);
+    let before = run(0, r#"{"a": [{"b": 1}], "c": null, "time": 1}"#);
+    let after = run(0, r#"{"a": [{"b": 1}], "c": null, "time": 3}"#);
+    for (code, json, is_kept) in [
+        (0, r#"{"a": [{"b": 1, "d": 3}], "c": "x", "time": 2}"#, true),
+        (1, r#"{"a": [{"b": 1}], "c": null, "time": 2}"#, false),
+        (0, r#"{"a": [{"b": 2}], "c": null, "time": 2}"#, false),
+        (0, r#"{"a": [{"b": 1}], "c": null, "time": "2"}"#, false),
+        (0, r#"{"a": [{"b": 1}], "time": 2}"#, false),
+    ] {
+        let lost = lost_results([&before, &after], &run(code, json));
+        assert_eq!(lost.is_empty(), is_kept, "{json}: {lost:?}");
     }
-    Ok(())
 }

@@ -306,10 +306,10 @@ fn mail_without_a_submitter_counts_for_the_domain_that_it_is_from_however_that_i
         if let Some(envelope) = &mut m.record.envelope {
             envelope.reverse_path = reverse_path.into();
         }
-        sender(&m)
+        sender::key(&m)
     };
     assert_eq!(from("", "a@Example.ORG"), from("", "b@example.org"));
-    assert_eq!(submitter(&from("", "a@example.org")), "");
+    assert_eq!(sender::submitter(&from("", "a@example.org")), "");
     assert_eq!(from("App", "a@example.org"), "App");
 }
 
@@ -478,8 +478,11 @@ fn a_suspect_keeps_its_submitter() {
         ..Default::default()
     });
     assert_eq!(
-        submitter(&suspects::marked("shop".into(), &suspect)),
+        sender::submitter(&suspects::marked("shop".into(), &suspect)),
         "shop"
     );
-    assert_eq!(submitter(&suspects::marked(sender(&suspect), &suspect)), "");
+    assert_eq!(
+        sender::submitter(&suspects::marked(sender::key(&suspect), &suspect)),
+        ""
+    );
 }

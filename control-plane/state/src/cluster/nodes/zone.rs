@@ -1,14 +1,12 @@
 //! Recording the zone of a node that has already joined.
 use crate::{
-    cluster::{
-        placement::MAX_ZONE_BYTES,
-        registry::{Registry, allocated},
-    },
+    cluster::registry::{Registry, allocated},
     records::get,
     step::{ApplyContext, audit, refused},
     tables::{Table, TableError, WriteTables},
 };
 use sealane_records::v1::{self, command_reply::Result as Answer, node_record::State};
+use sealane_types::MAX_ZONE_BYTES;
 
 /// Returns the refusal of a zone name that is too long to be stored.
 pub(super) fn refuse_zone(zone: &str) -> Option<Answer> {

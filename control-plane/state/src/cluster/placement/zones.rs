@@ -2,9 +2,6 @@
 use sealane_records::v1;
 use std::collections::BTreeMap;
 
-/// Maximum length of a zone's name, in bytes. It is that of a Kubernetes label value.
-pub const MAX_ZONE_BYTES: usize = 63;
-
 /// The zones of nodes. A node without a zone is assumed to fail independently of all others, so it
 /// counts as a zone of its own.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,50 +1,7 @@
 //! Maps a person's groups to a role and its limits.
-use super::check;
-use sealane_runtime::{config::ConfigError, identity::Role};
+use sealane_config::console::{GroupRole, PersonalRole};
+use sealane_runtime::identity::Role;
 use sealane_types::{AccessScope, ScopeError};
-use serde::{Deserialize, Deserializer};
-
-/// One entry of `roles`.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct GroupRole {
-    group: String,
-    role: PersonalRole,
-    #[serde(default, deserialize_with = "limits")]
-    domains: Vec<String>,
-    #[serde(default, deserialize_with = "limits")]
-    submitters: Vec<String>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum PersonalRole {
-    Admin,
-    Viewer,
-    Helpdesk,
-}
-
-/// Refuses an empty list. Its author means "no mail", and it would grant all mail.
-fn limits<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
-    let names = Vec::<String>::deserialize(deserializer)?;
-    if names.is_empty() {
-        let reason = "the list is empty: name at least one, or remove the field";
-        return Err(serde::de::Error::custom(reason));
-    }
-    Ok(names)
-}
-
-pub(super) fn validate(roles: &[GroupRole]) -> Result<(), ConfigError> {
-    check(!roles.is_empty(), "roles", "give at least one group a role")?;
-    for entry in roles {
-        check(!entry.group.is_empty(), "roles", "a group has no name")?;
-        if let Err(error) = AccessScope::new(&entry.domains, &entry.submitters) {
-            let reason = format!("group {:?}: {error}", entry.group);
-            return Err(ConfigError::field("roles", reason));
-        }
-    }
-    Ok(())
-}
 
 /// Returns the role of the first entry that names one of the `groups`, or `None` if none does. The
 /// scope is the union of all their entries with that role.

@@ -13,9 +13,9 @@ fn example(pki: &Pki) -> String {
 #[test]
 fn the_example_in_the_manual_is_valid_and_a_secret_is_read_however_it_was_saved() {
     let pki = Pki::new();
-    let config: ConsoleConfig = config::parse(&example(&pki), "f").unwrap();
+    let config = config::parse(&example(&pki), "f", |_| Ok(()), check_files).unwrap();
     pki.write("client-secret", "\u{feff}s3cret\r\n");
-    let secret = config.oidc.client_secret().unwrap().unwrap();
+    let secret = client_secret(&config.oidc).unwrap().unwrap();
     assert_eq!(secret.secret(), "s3cret");
 }
 
@@ -43,7 +43,7 @@ fn a_mistake_is_named() {
         ("roles:", "connections: 0\nroles:", "connections"),
     ] {
         let text = example(&pki).replace(right, wrong);
-        let error = config::parse::<ConsoleConfig>(&text, "f").unwrap_err();
+        let error = config::parse(&text, "f", |_| Ok(()), check_files).unwrap_err();
         assert!(error.to_string().contains(expected), "{wrong}: {error}");
     }
 }

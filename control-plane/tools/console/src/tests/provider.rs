@@ -1,13 +1,6 @@
 //! An OpenID provider on loopback, with a certificate from a private CA.
 use super::pki::Pki;
-use crate::{
-    ConsoleConfig,
-    config::CertificateFiles,
-    page::Form,
-    secret::digest,
-    server::{Server, tls},
-    session::lock,
-};
+use crate::{ConsoleConfig, config::certificate, page::Form, secret::digest, session::lock};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use axum::{
     Router,
@@ -58,16 +51,18 @@ impl Provider {
             issuer: format!("https://{}", listener.local_addr().unwrap()),
             authorization: String::new(),
         }));
-        let files = CertificateFiles {
+        let files = sealane_config::PublicCertificate {
             certificate: pki.path("https.crt"),
             key: pki.path("https.key"),
         };
-        let server = Server {
+        let server = sealane_runtime::https::server::WebServer {
             router: Router::new().fallback(answer).with_state(behaviour.clone()),
-            tls: Some(tls::load(&files, CertificateMetrics::default()).unwrap()),
+            tls: Some(certificate(&files, CertificateMetrics::default()).unwrap()),
             max_connections: 16,
             max_connections_per_address: 16,
+            max_lifetime: crate::router::MAX_CONNECTION_LIFETIME,
         };
+        let listener = sealane_runtime::world::Listener::Tcp(listener);
         tokio::spawn(server.run(vec![listener], CancellationToken::new()));
         Self { pki, behaviour }
     }

@@ -49,7 +49,7 @@ async fn the_service_is_ready_without_its_provider_and_stops_when_asked() {
     let [https, probes] = free.map(|listener| listener.local_addr().unwrap());
     let mut config = provider.config();
     (config.listen, config.metrics_listen) = (https, Some(probes));
-    let client = Client::with_roots(config.oidc.roots().unwrap());
+    let client = Client::with_roots(crate::config::provider_roots(&config.oidc).unwrap());
     let (identity, stop) = (provider.pki.identity("web"), CancellationToken::new());
     let running = tokio::spawn(Box::pin(service::serve(config, identity, stop.clone())));
     for (address, route, path, expected) in [

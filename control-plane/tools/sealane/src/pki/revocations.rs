@@ -145,13 +145,14 @@ async fn revoke(
         c.revoke(request.clone()).await
     });
     let revocation = reply.await?.revocation.unwrap_or_default();
+    connection.note_revocation(&revocation.identity, Some(&revocation));
     print(output, &to_json(&revocation), || {
         let identity = &revocation.identity;
         if !request.except.is_empty() {
             return format!("{identity} is revoked, except for the new certificate");
         }
         let advice = if identity.starts_with("control/") {
-            "\nThat node may still answer with outdated data: remove its address from --control or your context."
+            "\nCommands no longer use that node. Replace it with: sealane node replace NAME"
         } else {
             ""
         };
@@ -170,6 +171,7 @@ async fn reinstate(file: &Path, connection: &Connection, output: Output) -> anyh
         c.reinstate(request.clone()).await
     });
     let revocation = reply.await?.revocation.unwrap_or_default();
+    connection.note_revocation(&revocation.identity, Some(&revocation));
     print(output, &to_json(&revocation), || {
         let (identity, file) = (&revocation.identity, file.display());
         format!("{identity} is accepted with {file}; its old certificates stay revoked")
@@ -183,6 +185,7 @@ async fn unrevoke(name: &str, connection: &Connection, output: Output) -> anyhow
         c.unrevoke(v1::UnrevokeRequest { name }).await
     });
     let identity = reply.await?.identity;
+    connection.note_revocation(&identity, None);
     print(output, &json!({ "identity": identity }), || {
         format!("{identity} is no longer revoked: all its certificates are valid again")
     });

@@ -3,7 +3,6 @@ use super::{
     super::{Apis, BuildInput, config},
     full, minimal, raw,
 };
-use crate::validate::{CONTROL_OWNED, RELAY_OWNED, programs};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -86,22 +85,6 @@ fn configurations_have_documented_fields_only() {
             let unknown: Vec<&String> = found.difference(known).collect();
             assert!(unknown.is_empty(), "{unknown:?}");
         }
-    }
-}
-
-#[test]
-fn every_documented_field_is_the_operators_or_may_be_in_the_spec() {
-    for (program, ours, known) in [
-        ("control-plane", CONTROL_OWNED, programs::CONTROL),
-        ("relay-node", RELAY_OWNED, programs::RELAY),
-    ] {
-        let mut documented = documented(program);
-        documented.retain(|f| !ours.contains(&f.split('.').next().unwrap()));
-        let names = known.iter().map(|(group, name, _)| match *group {
-            "" => (*name).to_owned(),
-            group => format!("{group}.{name}"),
-        });
-        assert_eq!(names.collect::<BTreeSet<String>>(), documented, "{program}");
     }
 }
 

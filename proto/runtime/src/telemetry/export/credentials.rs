@@ -1,7 +1,7 @@
 //! The header fields, CAs and client certificate with which we call a collector.
 use crate::{
-    identity::provider,
     pem::PemFile,
+    server_trust::{Roots, ServerTrust},
     telemetry::{
         pairs,
         settings::{Headers, Target},
@@ -9,7 +9,7 @@ use crate::{
 };
 use anyhow::Context;
 use http::HeaderMap;
-use rustls::{ClientConfig, RootCertStore, sign::SingleCertAndKey};
+use rustls::{ClientConfig, sign::SingleCertAndKey};
 use std::sync::Arc;
 
 /// A snapshot of the files that a target names.
@@ -70,19 +70,12 @@ impl Credentials {
     }
 
     pub(super) fn tls(&self) -> anyhow::Result<ClientConfig> {
-        let mut roots = RootCertStore::empty();
-        match &self.ca {
-            Some(file) => {
-                for certificate in file.certificates()? {
-                    let name = || file.path().display().to_string();
-                    roots.add(certificate).with_context(name)?;
-                }
-            }
-            None => roots.roots = webpki_roots::TLS_SERVER_ROOTS.to_vec(),
-        }
-        let builder = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots);
+        let roots = match &self.ca {
+            Some(file) => (Roots::default().with(file.certificates()?))
+                .with_context(|| file.path().display().to_string())?,
+            None => Roots::public(),
+        };
+        let builder = ServerTrust::from(roots).builder(rustls::DEFAULT_VERSIONS);
         Ok(match &self.client {
             Some((certificate, key)) => {
                 let pair = SingleCertAndKey::from(certificate.with_key(key)?);

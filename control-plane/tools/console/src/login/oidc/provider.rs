@@ -61,7 +61,7 @@ impl Provider {
         Ok(Self {
             issuer: IssuerUrl::new(config.issuer.clone())?,
             redirect: RedirectUrl::from_url(redirect),
-            transport: Transport::new(config.roots()?),
+            transport: Transport::new(crate::config::provider_roots(&config)?),
             metadata: Mutex::default(),
             config,
         })
@@ -98,7 +98,7 @@ impl Provider {
             }
             _ => AuthType::BasicAuth,
         };
-        let secret = self.config.client_secret()?;
+        let secret = crate::config::client_secret(&self.config)?;
         let client = Client::from_provider_metadata(metadata.clone(), self.client_id(), secret);
         let client = client.set_redirect_uri(self.redirect.clone());
         Ok(Box::new(client.set_auth_type(auth_type)))

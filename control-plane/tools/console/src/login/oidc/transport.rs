@@ -4,8 +4,10 @@ use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, header::HOST};
 use http_body_util::Full;
 use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
-use rustls::RootCertStore;
-use sealane_runtime::https::{Client, Route, Server};
+use sealane_runtime::{
+    https::{Client, Route, Server},
+    server_trust::Roots,
+};
 use std::time::Duration;
 use tokio::{sync::Semaphore, time::timeout};
 
@@ -30,7 +32,7 @@ pub(super) struct TransportError {
 }
 
 impl Transport {
-    pub(super) fn new(roots: RootCertStore) -> Self {
+    pub(super) fn new(roots: Roots) -> Self {
         Self {
             client: Client::with_roots(roots),
             turns: Semaphore::new(MAX_REQUESTS),

@@ -1,5 +1,5 @@
 //! The name of a node's zone.
-use sealane_state::placement::MAX_ZONE_BYTES;
+use sealane_types::MAX_ZONE_BYTES;
 use serde::Deserialize;
 use std::str::FromStr;
 

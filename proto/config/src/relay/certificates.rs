@@ -1,6 +1,6 @@
 //! The `certificate` setting: one certificate and key pair, a list of them, or `acme`.
-use super::{AcmeConfig, PublicCertificate, RelayNodeConfig};
-use sealane_runtime::{config::ConfigError, identity, reload::CertificateMetrics};
+use super::AcmeConfig;
+use crate::PublicCertificate;
 use serde::{
     Deserialize, Deserializer,
     de::{Error, MapAccess, SeqAccess, Visitor, value::MapAccessDeserializer},
@@ -18,26 +18,11 @@ pub enum Certificates {
 
 impl Certificates {
     /// Returns the pairs of files. With ACME there are none.
-    pub(crate) fn files(&self) -> &[PublicCertificate] {
+    pub fn files(&self) -> &[PublicCertificate] {
         match self {
             Self::Files(files) => files,
             Self::Acme(_) => &[],
         }
-    }
-
-    pub(super) fn validate(&self, config: &RelayNodeConfig) -> Result<(), ConfigError> {
-        if let Self::Acme(acme) = self {
-            return acme.validate(config);
-        }
-        for shown in self.files() {
-            identity::certificates(&shown.certificate)
-                .map_err(|e| ConfigError::field("certificate.certificate", format!("{e:#}")))?;
-            identity::private_key(&shown.key)
-                .map_err(|e| ConfigError::field("certificate.key", format!("{e:#}")))?;
-        }
-        crate::ingress::public_tls(self.files(), CertificateMetrics::default())
-            .map(drop)
-            .map_err(|e| ConfigError::field("certificate.certificate", format!("{e:#}")))
     }
 }
 

@@ -1,12 +1,8 @@
 //! The configuration of sender authentication and external filters (hooks).
-use rustls::{ClientConfig, RootCertStore};
-use sealane_mail_checks::{Hook, Protocol, Sent, Settings};
-use sealane_runtime::{
-    config::{ConfigError, ConfigSpan},
-    identity,
-};
+use crate::{ConfigError, ConfigSpan, ServiceUrl, blame, check};
+use sealane_types::{DomainName, KeyPin, MilterAddress};
 use serde::Deserialize;
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 /// The `checks` section of the configuration. The policy decides what is done with the SPF and DKIM
 /// results.
@@ -64,9 +60,24 @@ pub struct HookConfig {
     /// false for the other protocols.
     #[serde(default)]
     pub edit: Option<bool>,
+    /// How the certificate of an `https` hook is checked. Default: as that of any other server.
+    #[serde(default)]
+    pub tls: HookTls,
 }
 
-/// The configuration form of [`Protocol`].
+/// The options for a hook's certificate. They are those of `tls` in the policy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct HookTls {
+    /// A file with the only CAs to trust, or with the hook's own certificate.
+    pub ca: Option<PathBuf>,
+    /// The names for which the certificate may be valid. Default: the host in the URL.
+    pub names: Vec<String>,
+    /// The public keys that are accepted, whatever their certificate says.
+    pub pins: Vec<KeyPin>,
+}
+
+/// The protocol that a hook speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HookProtocol {
@@ -78,7 +89,7 @@ pub enum HookProtocol {
     Milter,
 }
 
-/// The configuration form of [`Sent`].
+/// How much of a message is sent to a JSON hook. The others always receive the whole message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HookSend {
@@ -106,48 +117,33 @@ fn yes() -> bool {
 }
 
 impl HookConfig {
-    fn settings(&self) -> Settings {
-        // A milter is often a virus scanner, which a message that is slow to scan must not avoid.
-        let (timeout, on_failure) = match self.protocol {
-            HookProtocol::Milter => (Duration::from_secs(60), OnFailure::Tempfail),
-            HookProtocol::Rspamd | HookProtocol::Json => {
-                (Duration::from_secs(10), OnFailure::Accept)
+    fn validate(&self) -> Result<(), ConfigError> {
+        let is_https = match self.protocol {
+            HookProtocol::Milter => {
+                blame("checks.hooks.url", self.url.parse::<MilterAddress>())?;
+                false
             }
+            _ => blame("checks.hooks.url", ServiceUrl::confidential(&self.url))?.is_tls,
         };
-        Settings {
-            name: self.name.clone(),
-            url: self.url.clone(),
-            protocol: match self.protocol {
-                HookProtocol::Rspamd => Protocol::Rspamd,
-                HookProtocol::Json => Protocol::Json,
-                HookProtocol::Milter => Protocol::Milter,
-            },
-            sent: match self.send {
-                HookSend::Envelope => Sent::Envelope,
-                HookSend::Header => Sent::Header,
-                HookSend::Content => Sent::Content,
-            },
-            timeout: self.timeout.map_or(timeout, |span| span.0),
-            fails_open: self.on_failure.unwrap_or(on_failure) == OnFailure::Accept,
-            edits: self.edit.unwrap_or(self.protocol == HookProtocol::Milter),
+        let HookTls { ca, names, pins } = &self.tls;
+        let why = "needs a hook whose url is https";
+        check(
+            is_https || self.tls == HookTls::default(),
+            "checks.hooks.tls",
+            why,
+        )?;
+        let why = "a pinned key is accepted with any certificate: remove ca and names";
+        let is_unambiguous = pins.is_empty() || (ca.is_none() && names.is_empty());
+        check(is_unambiguous, "checks.hooks.tls.pins", why)?;
+        for name in names {
+            blame("checks.hooks.tls.names", DomainName::parse(name))?;
         }
+        let why = "the hook would check no mail: set submissions: true, or remove it";
+        check(self.mx || self.submissions, "checks.hooks.mx", why)
     }
 }
 
 impl ChecksConfig {
-    /// Builds the hooks, in their order. `roots` are the trust anchors for HTTPS.
-    pub(crate) fn hooks(&self, roots: RootCertStore) -> Result<Vec<Hook>, ConfigError> {
-        let wrong = |e: String| ConfigError::field("checks.hooks.url", e);
-        let tls = ClientConfig::builder_with_provider(identity::provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|e| wrong(e.to_string()))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let tls = Arc::new(tls);
-        let hook = |hook: &HookConfig| Hook::new(hook.settings(), tls.clone()).map_err(wrong);
-        self.hooks.iter().map(hook).collect()
-    }
-
     /// Validates the section. The error names the first invalid field.
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         let spans = self
@@ -175,10 +171,6 @@ impl ChecksConfig {
             };
             return Err(ConfigError::field("checks.hooks.name", reason));
         }
-        if self.hooks.iter().any(|hook| !hook.mx && !hook.submissions) {
-            let reason = "the hook would check no mail: set submissions: true, or remove it";
-            return Err(ConfigError::field("checks.hooks.mx", reason));
-        }
-        self.hooks(RootCertStore::empty()).map(drop)
+        self.hooks.iter().try_for_each(HookConfig::validate)
     }
 }

@@ -1,6 +1,5 @@
 //! The configuration of authentication by client certificate and by token.
-use sealane_runtime::{config::ConfigError, identity};
-use sealane_sasl::{Algorithm, KeySet};
+use crate::ConfigError;
 use serde::Deserialize;
 use std::path::PathBuf;
 
@@ -35,6 +34,32 @@ pub struct TokenIssuer {
     pub claim: String,
 }
 
+/// The signature algorithms that an issuer may use (RFC 7518 section 3.1, RFC 8037). Algorithms
+/// with a shared secret (HMAC) are not supported.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Algorithm {
+    /// RSASSA-PKCS1-v1_5 with SHA-256.
+    Rs256,
+    /// RSASSA-PKCS1-v1_5 with SHA-384.
+    Rs384,
+    /// RSASSA-PKCS1-v1_5 with SHA-512.
+    Rs512,
+    /// RSASSA-PSS with SHA-256.
+    Ps256,
+    /// RSASSA-PSS with SHA-384.
+    Ps384,
+    /// RSASSA-PSS with SHA-512.
+    Ps512,
+    /// ECDSA with P-256 and SHA-256.
+    Es256,
+    /// ECDSA with P-384 and SHA-384.
+    Es384,
+    /// EdDSA with Ed25519.
+    #[serde(rename = "EdDSA")]
+    EdDsa,
+}
+
 fn usual() -> Vec<Algorithm> {
     vec![Algorithm::Rs256, Algorithm::Es256]
 }
@@ -43,24 +68,9 @@ fn subject() -> String {
     "sub".to_owned()
 }
 
-impl TokenIssuer {
-    /// Reads the issuer's key file. The error names the file.
-    pub(crate) fn read_keys(&self) -> Result<KeySet, String> {
-        let json = std::fs::read(&self.keys);
-        let json = json.map_err(|e| format!("{}: {e}", self.keys.display()))?;
-        KeySet::parse(&json).map_err(|e| format!("{} {e}", self.keys.display()))
-    }
-}
-
 impl LoginConfig {
     /// Validates the section. The error names the first invalid field.
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
-        if let Some(path) = &self.client_ca {
-            let wrong = |e: anyhow::Error| ConfigError::field("login.clientCa", format!("{e:#}"));
-            let roots = identity::certificates(path).map_err(wrong)?;
-            crate::auth::check_client_ca(&roots)
-                .map_err(|e| wrong(e.context(path.display().to_string())))?;
-        }
         for i in &self.issuers {
             for (field, text) in [
                 ("login.issuers.issuer", &i.issuer),
@@ -75,8 +85,6 @@ impl LoginConfig {
                 let reason = "names none: no token could be right";
                 return Err(ConfigError::field("login.issuers.algorithms", reason));
             }
-            i.read_keys()
-                .map_err(|e| ConfigError::field("login.issuers.keys", e))?;
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Retention of the event log. Events name senders and recipients, so by default they follow the
 //! history, which an operator may have shortened for privacy.
 use super::HistoryConfig;
-use sealane_runtime::config::{ConfigError, ConfigSpan};
+use crate::{ConfigError, ConfigSpan};
 use serde::Deserialize;
 use std::time::Duration;
 
@@ -32,12 +32,12 @@ impl EventsConfig {
     }
 
     /// Returns how long an event is kept that no consumer needs.
-    pub(crate) fn max_age(&self, history: &HistoryConfig) -> Duration {
+    pub fn max_age(&self, history: &HistoryConfig) -> Duration {
         self.keep.unwrap_or(history.keep).0.max(MIN_KEEP)
     }
 
     /// Returns the number of events that all shards together keep.
-    pub(crate) fn max_count(&self, history: &HistoryConfig) -> u64 {
+    pub fn max_count(&self, history: &HistoryConfig) -> u64 {
         let default = history.messages.saturating_mul(EVENTS_PER_MESSAGE);
         self.count.unwrap_or(default)
     }

@@ -5,12 +5,13 @@ use std::{fmt, net::IpAddr, str::FromStr};
 /// password or a query never reaches the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
-    pub(super) is_tls: bool,
+    /// Whether the scheme is `https`.
+    pub is_tls: bool,
     /// A name or an address. An IPv6 address has its brackets.
     host: String,
     port: Option<u16>,
     /// The path, which begins with a slash.
-    pub(super) path: String,
+    pub path: String,
 }
 
 /// The text is no URL of a collector. The error does not quote it, because it may hold a password.
@@ -54,16 +55,17 @@ impl Endpoint {
     }
 
     /// Returns the name or address, without brackets.
-    pub(super) fn host(&self) -> &str {
+    pub fn host(&self) -> &str {
         self.host.trim_matches(['[', ']'])
     }
 
-    pub(super) fn port(&self) -> u16 {
+    /// Returns the port in the URL, or that of its scheme.
+    pub fn port(&self) -> u16 {
         self.port.unwrap_or(if self.is_tls { 443 } else { 80 })
     }
 
     /// Returns the value of the Host field.
-    pub(super) fn authority(&self) -> String {
+    pub fn authority(&self) -> String {
         match self.port {
             Some(port) => format!("{}:{port}", self.host),
             None => self.host.clone(),
@@ -71,12 +73,12 @@ impl Endpoint {
     }
 
     /// Returns `host:port`, for a socket.
-    pub(super) fn socket_address(&self) -> String {
+    pub fn socket_address(&self) -> String {
         format!("{}:{}", self.host, self.port())
     }
 
     /// Appends `relative` to the path.
-    pub(super) fn join(mut self, relative: &str) -> Self {
+    pub fn join(mut self, relative: &str) -> Self {
         self.path = format!("{}/{relative}", self.path.trim_end_matches('/'));
         self
     }

@@ -1,9 +1,11 @@
 //! The section `telemetry` of a configuration file.
-use super::Endpoint;
-use crate::config::ConfigError;
+mod endpoint;
+
+pub use endpoint::{Endpoint, InvalidEndpoint};
+
+use crate::ConfigError;
 use serde::Deserialize;
 use std::path::PathBuf;
-use tracing_subscriber::{EnvFilter, filter::ParseError};
 
 /// The telemetry settings of a process. An absent field of the export falls back on its `OTEL_*`
 /// variable.
@@ -33,11 +35,8 @@ pub struct TelemetryConfig {
 }
 
 impl TelemetryConfig {
-    /// Checks the fields, but not the files that they name: a fault in those only stops the export.
+    /// Checks all fields but `logFilter`, whose syntax is that of the logging library.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        self.filter()
-            .map(drop)
-            .map_err(|e| ConfigError::field("telemetry.logFilter", e))?;
         let endpoint = self.otlp_endpoint.as_deref().map(str::parse::<Endpoint>);
         let endpoint = endpoint
             .transpose()
@@ -57,14 +56,10 @@ impl TelemetryConfig {
         }
         Ok(())
     }
-
-    pub(super) fn filter(&self) -> Result<EnvFilter, ParseError> {
-        let filter = self.log_filter.as_deref();
-        EnvFilter::try_new(filter.unwrap_or("info,openraft=error,opentelemetry=off"))
-    }
 }
 
-pub(super) fn is_ratio(number: f64) -> bool {
+/// Whether a number can be a `sampleRatio`.
+pub fn is_ratio(number: f64) -> bool {
     (0.0..=1.0).contains(&number)
 }
 
@@ -104,9 +99,11 @@ pub enum Signal {
 }
 
 impl Signal {
-    pub(super) const ALL: [Self; 3] = [Self::Traces, Self::Metrics, Self::Logs];
+    /// All signals.
+    pub const ALL: [Self; 3] = [Self::Traces, Self::Metrics, Self::Logs];
 
-    pub(super) fn as_str(self) -> &'static str {
+    /// Returns the name in the configuration.
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Traces => "traces",
             Self::Metrics => "metrics",
@@ -138,8 +135,6 @@ mod tests {
             assert_eq!(validate(good), Ok(()), "{good}");
         }
         for (bad, field) in [
-            ("logFilter: sealane=loud", "logFilter"),
-            ("logFilter: info,=debug", "logFilter"),
             ("otlpEndpoint: collector:4317", "otlpEndpoint"),
             ("otlpEndpoint: ''", "otlpEndpoint"),
             ("{otlpEndpoint: 'http://c', otlpCa: a}", "otlpEndpoint"),

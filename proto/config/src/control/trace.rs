@@ -1,12 +1,6 @@
 //! Configuration of the evidence log of signed traces: retention, public listener, witnesses and
 //! time stamps.
-use crate::evidence::{Authority, Timestamper, witnesses};
-use sealane_evidence::witness::{self, Witness};
-use sealane_runtime::{
-    config::{ConfigError, ConfigSpan},
-    public_files,
-    reload::CertificateMetrics,
-};
+use crate::{ConfigError, ConfigSpan, PublicCertificate, ServiceUrl, blame, check};
 use serde::Deserialize;
 use std::{net::SocketAddr, ops::RangeInclusive, path::PathBuf, time::Duration};
 
@@ -42,54 +36,27 @@ pub struct TraceConfig {
 
 impl TraceConfig {
     /// Returns how long a certified delivery is kept after its last change.
-    pub(crate) fn certified(&self) -> Duration {
+    pub fn certified(&self) -> Duration {
         self.retention.map_or(CERTIFIED, |span| span.0)
     }
 
-    /// Returns the address, certificate file and key file of the public listener, if it is
-    /// configured.
-    pub(crate) fn listener(&self) -> Option<(SocketAddr, PathBuf, PathBuf)> {
-        Some((self.listen?, self.certificate.clone()?, self.key.clone()?))
+    /// Returns the address and the files of the public listener, if it is configured.
+    pub fn listener(&self) -> Option<(SocketAddr, PublicCertificate)> {
+        let (certificate, key) = (self.certificate.clone()?, self.key.clone()?);
+        Some((self.listen?, PublicCertificate { certificate, key }))
     }
 
-    /// Reads and validates the witness file. Returns an empty list if none is configured.
-    pub(crate) fn witnesses(&self) -> Result<Vec<Witness>, ConfigError> {
-        let Some(path) = &self.witnesses else {
-            return Ok(Vec::new());
-        };
-        let wrong = |why: String| {
-            ConfigError::field("trace.witnesses", format!("{}: {why}", path.display()))
-        };
-        let file = std::fs::read_to_string(path).map_err(|e| wrong(e.to_string()))?;
-        let witnesses = witness::parse(&file).map_err(|e| wrong(e.to_string()))?;
-        witnesses
-            .iter()
-            .try_for_each(witnesses::check)
-            .map_err(wrong)?;
-        Ok(witnesses)
+    /// Parses the URL of the time-stamping authority. HTTP is allowed, because many authorities offer
+    /// nothing else: a request has only a hash, and the reply is signed.
+    pub fn authority(&self) -> Result<Option<ServiceUrl>, ConfigError> {
+        let url = self.timestamps.as_deref().map(ServiceUrl::parse);
+        blame("trace.timestamps", url.transpose())
     }
 
-    /// Validates the settings for time stamps, and returns what acts on them.
-    pub(crate) fn timestamper(&self) -> Result<Timestamper, ConfigError> {
-        let authority = self.timestamps.as_deref().map(Authority::new).transpose();
-        let authority = authority.map_err(|why| ConfigError::field("trace.timestamps", why))?;
-        let interval = self
-            .timestamp_interval
-            .map_or(TIMESTAMP_INTERVAL, |span| span.0);
-        if !TIMESTAMP_INTERVALS.contains(&interval) {
-            let why = "must be between 1s and 1d";
-            return Err(ConfigError::field("trace.timestampInterval", why));
-        }
-        Ok(Timestamper::new(authority, interval))
-    }
-
-    /// Checks that the certificate, key and witness files can be loaded.
-    pub(super) fn check_files(&self) -> Result<(), ConfigError> {
-        if let Some((_, certificate, key)) = self.listener() {
-            public_files::load(certificate, key, CertificateMetrics::default())
-                .map_err(|e| ConfigError::field("trace.certificate", format!("{e:#}")))?;
-        }
-        self.witnesses().map(drop)
+    /// Returns the minimum time between two time stamps.
+    pub fn timestamp_interval(&self) -> Duration {
+        self.timestamp_interval
+            .map_or(TIMESTAMP_INTERVAL, |span| span.0)
     }
 
     /// Checks the settings for consistency. `history` is the retention period of the message
@@ -113,7 +80,13 @@ impl TraceConfig {
                 );
             }
         }
-        self.timestamper().map(drop)
+        self.authority()?;
+        let is_in_range = TIMESTAMP_INTERVALS.contains(&self.timestamp_interval());
+        check(
+            is_in_range,
+            "trace.timestampInterval",
+            "must be between 1s and 1d",
+        )
     }
 }
 

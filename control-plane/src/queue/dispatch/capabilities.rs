@@ -9,7 +9,7 @@ use std::{
 
 /// What the connected relays have reported about their versions and source addresses.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Addresses {
+pub(super) struct Capabilities {
     /// For each relay, the number of the stream that reported them, and its source addresses.
     had: BTreeMap<String, (u64, BTreeSet<String>)>,
     was_any: bool,
@@ -20,7 +20,7 @@ pub(super) struct Addresses {
     spent: BTreeMap<[String; 3], u64>,
 }
 
-impl Addresses {
+impl Capabilities {
     pub(super) fn version(&self, relay: &str) -> u32 {
         let known = self.versions.get(relay);
         known.map_or(UNANNOUNCED_RELAY_VERSION, |(_, version)| *version)
@@ -60,6 +60,10 @@ impl Addresses {
         self.had.insert(relay.to_owned(), (session, addresses));
     }
 
+    pub(super) fn learn_version(&mut self, relay: &str, session: u64, version: u32) {
+        self.versions.insert(relay.to_owned(), (session, version));
+    }
+
     pub(super) fn spend(&mut self, relay: &str, address: &str, domain: &str, until_ms: u64) {
         let key = [relay, address, domain].map(str::to_owned);
         self.spent.insert(key, until_ms);
@@ -67,13 +71,13 @@ impl Addresses {
 }
 
 impl Dispatch {
-    pub(super) fn addresses(&self) -> Arc<Addresses> {
-        let addresses = self.0.addresses.lock().expect("no panic while held");
-        addresses.clone()
+    pub(super) fn capabilities(&self) -> Arc<Capabilities> {
+        let known = self.0.capabilities.lock().expect("no panic while held");
+        known.clone()
     }
 
-    fn change_addresses(&self, change: impl FnOnce(&mut Addresses)) {
-        let mut known = self.0.addresses.lock().expect("no panic while held");
+    fn change_capabilities(&self, change: impl FnOnce(&mut Capabilities)) {
+        let mut known = self.0.capabilities.lock().expect("no panic while held");
         change(Arc::make_mut(&mut known));
         drop(known);
         // Some mail may have been waiting for a relay with these addresses.
@@ -83,20 +87,18 @@ impl Dispatch {
 
     /// Returns the cluster version of a connected relay.
     pub(crate) fn relay_version(&self, relay: &str) -> u32 {
-        self.addresses().version(relay)
+        self.capabilities().version(relay)
     }
 
     /// Records the cluster version that a relay announced on stream `session`.
     pub(super) fn learn_version(&self, relay: &str, session: u64, version: u32) {
-        self.change_addresses(|known| {
-            known.versions.insert(relay.to_owned(), (session, version));
-        });
+        self.change_capabilities(|known| known.learn_version(relay, session, version));
     }
 
     /// Records the source addresses that a relay reported on stream `session`.
     pub(crate) fn learn_addresses(&self, relay: &str, session: u64, addresses: Vec<String>) {
         let addresses = addresses.into_iter().collect();
-        self.change_addresses(|known| known.learn(relay, session, addresses));
+        self.change_capabilities(|known| known.learn(relay, session, addresses));
     }
 
     /// Records that a relay returned a lease because a warming address reached its daily limit, so
@@ -104,7 +106,7 @@ impl Dispatch {
     pub(crate) fn learn_spent(&self, relay: &str, spent: &v1::SpentAddress) {
         let now = self.steady_ms();
         let until = now.saturating_add(spent.for_ms);
-        self.change_addresses(|known| {
+        self.change_capabilities(|known| {
             known.spent.retain(|_, until| now < *until);
             known.spend(relay, &spent.address, &spent.destination, until);
         });
@@ -112,8 +114,8 @@ impl Dispatch {
 
     /// Forgets a relay's version and addresses when its stream ends, unless another of its streams
     /// has reported them since.
-    pub(super) fn forget_addresses(&self, relay: &str, session: u64) {
-        self.change_addresses(|known| {
+    pub(super) fn forget_capabilities(&self, relay: &str, session: u64) {
+        self.change_capabilities(|known| {
             if known.had.get(relay).is_some_and(|(of, _)| *of == session) {
                 known.had.remove(relay);
             }

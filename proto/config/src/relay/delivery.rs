@@ -1,11 +1,11 @@
 //! Limits and timeouts of outbound delivery.
-use sealane_runtime::config::{ConfigError, ConfigSpan};
+use crate::{ConfigError, ConfigSpan};
 use serde::Deserialize;
 use std::time::Duration;
 
 const DEFAULT_CREDITS: u32 = 100;
 /// The time after which a connection or transaction counts as stalled by its host.
-pub(super) const STALL_THRESHOLD: Duration = Duration::from_secs(10);
+pub const STALL_THRESHOLD: Duration = Duration::from_secs(10);
 /// The time after which a transaction is presumed to be mostly waiting for its host, which costs
 /// the relay nothing.
 const SLOW_THRESHOLD: Duration = Duration::from_millis(100);

@@ -1,5 +1,5 @@
 //! The `pickup` setting.
-use sealane_runtime::config::ConfigError;
+use crate::ConfigError;
 use sealane_types::BaseUrl;
 use serde::Deserialize;
 
@@ -13,7 +13,8 @@ pub struct PickupConfig {
 }
 
 impl PickupConfig {
-    pub(crate) fn url(&self) -> Result<Option<BaseUrl>, ConfigError> {
+    /// Parses the URL.
+    pub fn url(&self) -> Result<Option<BaseUrl>, ConfigError> {
         let url = self.url.as_deref().map(str::parse::<BaseUrl>).transpose();
         url.map_err(|e| ConfigError::field("pickup.url", e))
     }

@@ -1,8 +1,5 @@
 //! The `certificate.acme` setting.
-use super::RelayNodeConfig;
-use hyper::Uri;
-use rustls::RootCertStore;
-use sealane_runtime::{config::ConfigError, identity};
+use crate::{ConfigError, ServiceUrl};
 use sealane_types::{DomainName, Mailbox};
 use serde::Deserialize;
 use std::path::PathBuf;
@@ -25,25 +22,10 @@ pub struct AcmeConfig {
 }
 
 impl AcmeConfig {
-    /// Returns the trust anchors for connections to the CA.
-    pub(crate) fn roots(&self, config: &RelayNodeConfig) -> Result<RootCertStore, ConfigError> {
-        let wrong = |e: String| ConfigError::field("certificate.acme.ca", e);
-        let mut roots = config.roots()?;
-        if let Some(path) = &self.ca {
-            for certificate in identity::certificates(path).map_err(|e| wrong(format!("{e:#}")))? {
-                roots.add(certificate).map_err(|e| wrong(e.to_string()))?;
-            }
-        }
-        Ok(roots)
-    }
-
-    pub(super) fn validate(&self, config: &RelayNodeConfig) -> Result<(), ConfigError> {
-        if config.listeners.https.is_none() {
-            let why = "is needed with certificate.acme: the CA validates each name on port 443";
-            return Err(ConfigError::field("listeners.https", why));
-        }
-        let url = self.directory.parse::<Uri>();
-        if !url.is_ok_and(|url| url.scheme_str() == Some("https") && url.host().is_some()) {
+    /// Validates the setting. The error names the first invalid field.
+    pub fn validate(&self) -> Result<(), ConfigError> {
+        let url = ServiceUrl::parse(&self.directory);
+        if !url.is_ok_and(|url| url.is_tls) || self.directory.trim() != self.directory {
             let why = "write the https URL of the CA's directory";
             return Err(ConfigError::field("certificate.acme.directory", why));
         }
@@ -62,6 +44,6 @@ impl AcmeConfig {
                 return Err(ConfigError::field("certificate.acme.names", why));
             }
         }
-        self.roots(config).map(drop)
+        Ok(())
     }
 }

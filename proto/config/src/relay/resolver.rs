@@ -1,9 +1,8 @@
 //! The `resolver` section of the configuration.
-use crate::resolve::{self, Dnssec, PRIVATE_ZONES, TrustAnchors};
-use sealane_runtime::config::ConfigError;
+use crate::ConfigError;
 use sealane_types::DomainName;
 use serde::{Deserialize, Deserializer, de::Error as _};
-use std::{net::SocketAddr, path::PathBuf};
+use std::{net::SocketAddr, path::PathBuf, str::FromStr};
 
 /// The settings of DNS.
 #[derive(Debug, Clone, Deserialize)]
@@ -38,6 +37,53 @@ impl Default for ResolverConfig {
     }
 }
 
+/// Where DNSSEC signatures are validated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Dnssec {
+    /// In this process, once a probe shows that the name servers return signatures. Until then no
+    /// answer is secure.
+    #[default]
+    Auto,
+    /// Always in this process. If the name servers return no signatures, validated lookups fail.
+    Require,
+    /// In the name servers, which must all be on this machine.
+    Server,
+    /// Nowhere, so no answer is secure.
+    Ignore,
+}
+
+impl Dnssec {
+    /// The modes with their names in the configuration.
+    pub const NAMES: [(&'static str, Self); 4] = [
+        ("auto", Self::Auto),
+        ("require", Self::Require),
+        ("server", Self::Server),
+        ("ignore", Self::Ignore),
+    ];
+}
+
+impl FromStr for Dnssec {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = Self::NAMES.iter().find(|(name, _)| *name == text);
+        found
+            .map(|(_, mode)| *mode)
+            .ok_or_else(|| format!("{text:?}: write auto, require, server or ignore"))
+    }
+}
+
+/// Zones that are used for private names only, and so are not validated by default.
+pub const PRIVATE_ZONES: [&str; 4] = ["local", "internal", "lan", "home.arpa"];
+
+/// Parses the name of an insecure zone.
+pub fn zone(text: &str) -> Result<DomainName, String> {
+    let name = DomainName::parse(text).ok();
+    name.filter(|name| name.literal().is_none()).ok_or_else(|| {
+        format!("{text:?} is no zone: write a name such as corp.example, which covers all names below it")
+    })
+}
+
 fn dnssec<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Dnssec, D::Error> {
     let text = String::deserialize(deserializer)?;
     text.parse().map_err(D::Error::custom)
@@ -48,28 +94,13 @@ impl ResolverConfig {
         for name in &self.exchange_names {
             DomainName::parse(name).map_err(|e| ConfigError::field("resolver.exchangeNames", e))?;
         }
-        self.insecure_zones()?;
-        self.anchors().map(drop)
+        self.insecure_zones().map(drop)
     }
 
-    pub(crate) fn insecure_zones(&self) -> Result<Vec<DomainName>, ConfigError> {
-        let zones = self.insecure_zones.iter().map(|text| resolve::zone(text));
+    /// Parses the names of the insecure zones.
+    pub fn insecure_zones(&self) -> Result<Vec<DomainName>, ConfigError> {
+        let zones = self.insecure_zones.iter().map(|text| zone(text));
         let zones = zones.collect::<Result<_, _>>();
         zones.map_err(|e| ConfigError::field("resolver.insecureZones", e))
-    }
-
-    /// Returns the DNSSEC trust anchors: those of the configured file, or else the root keys.
-    pub(crate) fn anchors(&self) -> Result<TrustAnchors, ConfigError> {
-        let wrong = |why: String| ConfigError::field("resolver.trustAnchors", why);
-        let text = match &self.trust_anchors {
-            Some(path) => {
-                let text = std::fs::read_to_string(path);
-                Some(text.map_err(|e| wrong(format!("{}: {e}", path.display())))?)
-            }
-            None => None,
-        };
-        let file = self.trust_anchors.as_ref().map(|p| p.display().to_string());
-        resolve::anchors(text.as_deref())
-            .map_err(|e| wrong(format!("{} {e}", file.unwrap_or_default())))
     }
 }

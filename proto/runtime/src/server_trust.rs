@@ -1,0 +1,282 @@
+//! The check of a server's certificate, for every peer that an operator configures: next hops,
+//! directories, webhooks, hooks, collectors and identity providers.
+//!
+//! A certificate is accepted in one of three ways:
+//!
+//! - It chains to one of the [`Roots`], and is valid for one of the expected names.
+//! - It is itself listed among the roots. Only its validity period is then checked (RFC 6125
+//!   sections 1.8 and 6.6.2), so it needs no subjectAltName. This grants nothing extra: as a root,
+//!   its key could sign a certificate for any name.
+//! - Its public key is pinned.
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
+
+use crate::{identity, pem};
+use anyhow::Context;
+use rustls::{
+    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
+    SignatureScheme, SupportedProtocolVersion,
+    client::{
+        WantsClientCert,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_cert_signed_by_trust_anchor, verify_server_name,
+    },
+    crypto::{
+        WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+        verify_tls13_signature_with_raw_key,
+    },
+    pki_types::{CertificateDer, DnsName, ServerName, SubjectPublicKeyInfoDer, UnixTime},
+    server::ParsedCertificate,
+};
+use sealane_records::v1;
+use sha2::{Digest, Sha256};
+use std::{
+    net::IpAddr,
+    path::Path,
+    sync::{Arc, LazyLock},
+};
+use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate, X509Version};
+
+static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
+    LazyLock::new(|| identity::provider().signature_verification_algorithms);
+
+/// Trust anchors. The default trusts nobody.
+#[derive(Debug, Clone)]
+pub struct Roots {
+    store: Arc<RootCertStore>,
+    /// The anchors that were configured for this peer, which may be its own certificates.
+    listed: Vec<CertificateDer<'static>>,
+}
+
+impl Default for Roots {
+    fn default() -> Self {
+        RootCertStore::empty().into()
+    }
+}
+
+impl From<RootCertStore> for Roots {
+    fn from(store: RootCertStore) -> Self {
+        let (store, listed) = (Arc::new(store), Vec::new());
+        Self { store, listed }
+    }
+}
+
+impl Roots {
+    /// Returns Mozilla's roots.
+    pub fn public() -> Self {
+        RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()).into()
+    }
+
+    /// Adds CAs, or a server's own certificates.
+    pub fn with(mut self, certificates: Vec<CertificateDer<'static>>) -> anyhow::Result<Self> {
+        for (n, certificate) in (1..).zip(certificates) {
+            let added = Arc::make_mut(&mut self.store).add(certificate.clone());
+            added.with_context(|| format!("certificate number {n}"))?;
+            self.listed.push(certificate);
+        }
+        Ok(self)
+    }
+
+    /// Adds the certificates of a file.
+    pub fn with_file(self, path: &Path) -> anyhow::Result<Self> {
+        let added = self.with(identity::certificates(path)?);
+        added.with_context(|| path.display().to_string())
+    }
+
+    /// Returns the certificates that were added.
+    pub fn listed(&self) -> &[CertificateDer<'static>] {
+        &self.listed
+    }
+
+    /// Returns the first of `names` for which the server's `own` certificate is accepted.
+    pub fn verify<'a, 'n>(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        names: &'a [ServerName<'n>],
+        now: UnixTime,
+    ) -> Result<&'a ServerName<'n>, Error> {
+        let mut error = CertificateError::NotValidForName.into();
+        if self.listed.contains(own) {
+            let (from, until) = pem::validity(own).map_err(|_| CertificateError::BadEncoding)?;
+            return match i64::try_from(now.as_secs()).unwrap_or(i64::MAX) {
+                now if now < from => Err(CertificateError::NotValidYet.into()),
+                now if now > until => Err(CertificateError::Expired.into()),
+                _ => names.first().ok_or(error),
+            };
+        }
+        let own = ParsedCertificate::try_from(own)?;
+        verify_server_cert_signed_by_trust_anchor(
+            &own,
+            &self.store,
+            intermediates,
+            now,
+            ALGORITHMS.all,
+        )?;
+        for name in names {
+            match verify_server_name(&own, name) {
+                Ok(()) => return Ok(name),
+                Err(mismatch) => error = mismatch,
+            }
+        }
+        Err(error)
+    }
+}
+
+/// Returns whether the public key of a certificate has one of the SHA-256 digests in `pins`, or `None`
+/// if the certificate is malformed.
+pub fn is_pinned(own: &CertificateDer<'_>, pins: &[impl AsRef<[u8]>]) -> Option<bool> {
+    let (_, parsed) = X509Certificate::from_der(own).ok()?;
+    let digest = Sha256::digest(parsed.tbs_certificate.subject_pki.raw);
+    Some(pins.iter().any(|pin| *pin.as_ref() == digest[..]))
+}
+
+/// What a TLS client requires of its server's certificate during the handshake.
+#[derive(Debug, Clone)]
+pub enum ServerTrust {
+    /// The roots accept it for one of the names or, without names, for the host that is called.
+    Roots(Roots, Vec<ServerName<'static>>),
+    /// Its key is pinned.
+    Pins(Vec<Vec<u8>>),
+    /// Only that its key has signed the handshake. The caller checks it before it sends anything.
+    CheckedAfterHandshake,
+}
+
+impl From<Roots> for ServerTrust {
+    fn from(roots: Roots) -> Self {
+        Self::Roots(roots, Vec::new())
+    }
+}
+
+impl ServerTrust {
+    /// Combines validated options. If there are `pins`, they alone decide.
+    pub fn new(roots: Roots, names: &[String], pins: &[impl AsRef<[u8]>]) -> Self {
+        if !pins.is_empty() {
+            return Self::Pins(pins.iter().map(|pin| pin.as_ref().to_vec()).collect());
+        }
+        match names.iter().map(|name| server_name(name)).collect() {
+            Some(names) => Self::Roots(roots, names),
+            None => Roots::default().into(),
+        }
+    }
+
+    /// Combines the `tls` options of a policy document. `usual` applies if it lists no roots.
+    pub fn of_document(
+        roots_pem: &str,
+        identity: Option<&v1::ServerIdentity>,
+        usual: &Roots,
+    ) -> Self {
+        let mut roots = usual.clone();
+        if !roots_pem.trim().is_empty() {
+            // They were checked when the document was applied. Without any, no server is trusted.
+            let (listed, _) = pem::readable_certificates(roots_pem.as_bytes());
+            let mut store = RootCertStore::empty();
+            store.add_parsable_certificates(listed.iter().cloned());
+            roots = Roots {
+                listed,
+                ..store.into()
+            };
+        }
+        let identity = identity.cloned().unwrap_or_default();
+        Self::new(roots, &identity.names, &identity.pins)
+    }
+
+    /// Begins the configuration of a client.
+    pub fn builder(
+        self,
+        versions: &[&'static SupportedProtocolVersion],
+    ) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+        ClientConfig::builder_with_provider(identity::provider())
+            .with_protocol_versions(versions)
+            .expect("the provider supports TLS 1.2 and 1.3")
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(self))
+    }
+
+    /// Returns the configuration of a client that has no certificate of its own.
+    pub fn client_config(self) -> Arc<ClientConfig> {
+        Arc::new(self.builder(rustls::DEFAULT_VERSIONS).with_no_client_auth())
+    }
+}
+
+/// Converts a host name or IP address to a rustls `ServerName`. Returns `None` if it is neither.
+pub fn server_name(host: &str) -> Option<ServerName<'static>> {
+    match host.parse::<IpAddr>() {
+        Ok(ip) => Some(ServerName::IpAddress(ip.into())),
+        Err(_) => DnsName::try_from(host.trim_end_matches('.').to_owned())
+            .ok()
+            .map(ServerName::DnsName),
+    }
+}
+
+impl ServerCertVerifier for ServerTrust {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        match self {
+            Self::Roots(roots, names) if names.is_empty() => {
+                roots.verify(own, intermediates, std::slice::from_ref(host), now)?;
+            }
+            Self::Roots(roots, names) => {
+                roots.verify(own, intermediates, names, now)?;
+            }
+            Self::Pins(pins) if is_pinned(own, pins) != Some(true) => {
+                return Err(Error::General(
+                    "the server's public key is not in tls.pins".into(),
+                ));
+            }
+            Self::Pins(_) | Self::CheckedAfterHandshake => {}
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, cert, dss, &ALGORITHMS).or_else(|error| {
+            let Some(key) = old_key(cert) else {
+                return Err(error);
+            };
+            let (key, signature) = (&key.subject_public_key.data, dss.signature());
+            let all = ALGORITHMS.mapping.iter();
+            let mut fitting = all
+                .filter(|(scheme, _)| *scheme == dss.scheme)
+                .flat_map(|(_, algorithms)| *algorithms);
+            if fitting.any(|a| a.verify_signature(key, message, signature).is_ok()) {
+                Ok(HandshakeSignatureValid::assertion())
+            } else {
+                Err(error)
+            }
+        })
+    }
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, cert, dss, &ALGORITHMS).or_else(|error| {
+            let key = old_key(cert).ok_or(error)?;
+            let key = SubjectPublicKeyInfoDer::from(key.raw);
+            verify_tls13_signature_with_raw_key(message, &key, dss, &ALGORITHMS)
+        })
+    }
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        ALGORITHMS.supported_schemes()
+    }
+}
+
+/// Returns the public key of an X.509 version 1 or 2 certificate, which rustls cannot parse but
+/// some servers still use. Such a certificate has no valid chain, but it can be pinned or listed.
+fn old_key<'a>(certificate: &'a CertificateDer<'_>) -> Option<SubjectPublicKeyInfo<'a>> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    (parsed.version() != X509Version::V3).then_some(parsed.tbs_certificate.subject_pki)
+}

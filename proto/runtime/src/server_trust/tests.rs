@@ -1,0 +1,63 @@
+use super::*;
+use crate::testing::Authority;
+use rcgen::{CertificateParams, IsCa, KeyPair, PublicKeyData};
+
+const NO_PINS: &[&[u8]] = &[];
+
+fn accepts(trust: &ServerTrust, certificate: &str, host: &str) -> bool {
+    let own = pem::certificates(certificate.as_bytes()).unwrap().remove(0);
+    let host = server_name(host).unwrap();
+    let verdict = trust.verify_server_cert(&own, &[], &host, &[], UnixTime::now());
+    verdict.is_ok()
+}
+
+/// Returns a certificate as `openssl req -x509` makes it, with the CA flag and only a common name,
+/// and the pin of its key.
+fn self_signed(until: i32) -> (String, Vec<u8>) {
+    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.not_after = rcgen::date_time_ymd(until, 1, 1);
+    let pin = Sha256::digest(key.subject_public_key_info()).to_vec();
+    (params.self_signed(&key).unwrap().pem(), pin)
+}
+
+#[test]
+fn a_listed_certificate_needs_no_name_but_must_not_have_expired() {
+    let [(own, _), (expired, _), (other, _)] = [2090, 2001, 2090].map(self_signed);
+    let trust = ServerTrust::of_document(&format!("{own}{expired}"), None, &Roots::public());
+    let verdicts = [own, expired, other].map(|c| accepts(&trust, &c, "dc.example"));
+    assert_eq!(verdicts, [true, false, false]);
+}
+
+#[test]
+fn a_pin_alone_decides() {
+    let (authority, (own, pin)) = (Authority::new(), self_signed(2001));
+    let identity = v1::ServerIdentity {
+        pins: vec![pin.into()],
+        ..Default::default()
+    };
+    let trust = ServerTrust::of_document(&authority.pem, Some(&identity), &Roots::public());
+    assert!(accepts(&trust, &own, "dc.example"));
+    let issued = authority.issue_for("dc.example").certificate;
+    assert!(!accepts(&trust, &issued, "dc.example"));
+}
+
+#[test]
+fn names_replace_the_host_and_a_malformed_one_trusts_nobody() {
+    let authority = Authority::new();
+    let issued = authority.issue_for("dc.example").certificate;
+    let roots = Roots::default().with(pem::certificates(authority.pem.as_bytes()).unwrap());
+    let roots = roots.unwrap();
+    for (names, host, expected) in [
+        (&[][..], "dc.example", true),
+        (&[], "192.0.2.1", false),
+        (&["a.example", "dc.example"], "192.0.2.1", true),
+        (&["a.example"], "dc.example", false),
+        (&["no name"], "dc.example", false),
+    ] {
+        let names: Vec<String> = names.iter().map(ToString::to_string).collect();
+        let trust = ServerTrust::new(roots.clone(), &names, NO_PINS);
+        assert_eq!(accepts(&trust, &issued, host), expected, "{names:?} {host}");
+    }
+    assert!(!accepts(&Roots::public().into(), &issued, "dc.example"));
+}
