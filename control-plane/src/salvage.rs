@@ -110,6 +110,7 @@ fn write_backup(
         replicas: cluster.replicas,
         created_at_ms: world::now_ms(),
         software: env!("CARGO_PKG_VERSION").to_owned(),
+        cluster_version: sealane_state::cluster_version::CLUSTER_VERSION,
     };
     let mut writer = Writer::new(out, &header)?;
     for id in (0..=cluster.shards).map(GroupId) {

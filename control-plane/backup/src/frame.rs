@@ -1,12 +1,13 @@
 //! Checksummed frames, which make up the whole file after its 12-byte preamble.
 use crate::BackupError;
 use bytes::Bytes;
+use sealane_state::cluster_version::CLUSTER_VERSION;
 use std::io::{ErrorKind, Read};
 
 /// The magic number at the start of a backup file.
 pub(crate) const MAGIC: &[u8; 8] = b"SEALBKUP";
-/// Version of the file format.
-pub(crate) const VERSION: u32 = 1;
+/// The highest cluster version whose backups have the format version 1.
+const LAST_OF_FORMAT_1: u32 = 8;
 /// Maximum size of a frame's payload, in bytes.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;
 /// Size of the frame header (type and length), in bytes.
@@ -116,10 +117,18 @@ fn fill(input: &mut impl Read, raw: &mut Vec<u8>, want: usize) -> Result<(), Bac
 }
 
 /// Returns the first 12 bytes of a backup: the magic number and the format version.
-pub(crate) fn preamble() -> [u8; 12] {
+///
+/// The layout is the same in all versions. But a program restores only the fields that it knows, and
+/// would silently drop a revoked key or the plan of a message. So the format version of newer data is
+/// its cluster version, which older programs refuse.
+pub(crate) fn preamble(cluster_version: u32) -> [u8; 12] {
+    let version = match cluster_version {
+        ..=LAST_OF_FORMAT_1 => 1,
+        newer => newer,
+    };
     let mut out = [0; 12];
     out[..8].copy_from_slice(MAGIC);
-    out[8..].copy_from_slice(&VERSION.to_be_bytes());
+    out[8..].copy_from_slice(&version.to_be_bytes());
     out
 }
 
@@ -134,7 +143,8 @@ pub(crate) fn read_preamble(input: &mut impl Read) -> Result<[u8; 12], BackupErr
         .try_into()
         .map_err(|_| damaged(8, "it ends within its version"))?;
     match u32::from_be_bytes([raw[8], raw[9], raw[10], raw[11]]) {
-        VERSION => Ok(raw),
+        1 => Ok(raw),
+        version if (LAST_OF_FORMAT_1 + 1..=CLUSTER_VERSION).contains(&version) => Ok(raw),
         other => Err(BackupError::Version(other)),
     }
 }

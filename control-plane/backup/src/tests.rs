@@ -19,6 +19,7 @@ fn header(shards: u32) -> v1::BackupHeader {
         replicas: 3,
         created_at_ms: 5,
         software: "0.1.0".into(),
+        cluster_version: 0,
     }
 }
 
@@ -213,7 +214,7 @@ fn frames_that_were_moved_lost_or_repeated_are_refused() {
 
 #[test]
 fn an_oversized_frame_a_wrong_magic_and_a_newer_version_are_refused() {
-    let mut bytes = frame::preamble().to_vec();
+    let mut bytes = frame::preamble(0).to_vec();
     bytes.push(1);
     bytes.extend_from_slice(&u32::MAX.to_be_bytes());
     assert!(matches!(
@@ -227,6 +228,15 @@ fn an_oversized_frame_a_wrong_magic_and_a_newer_version_are_refused() {
     let mut newer = small();
     newer[11] = 2;
     assert_eq!(read(&newer), Err(BackupError::Version(2)));
+    let ours = sealane_state::cluster_version::CLUSTER_VERSION;
+    for (cluster_version, expected) in [
+        (8, Ok(1)),
+        (ours, Ok(ours)),
+        (ours + 1, Err(BackupError::Version(ours + 1))),
+    ] {
+        let read = frame::read_preamble(&mut &frame::preamble(cluster_version)[..]);
+        assert_eq!(read.map(|raw| u32::from(raw[11])), expected);
+    }
 }
 
 #[test]
@@ -351,7 +361,7 @@ proptest! {
     #[test]
     fn garbage_is_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
         prop_assert!(read(&bytes).is_err());
-        let framed = [frame::preamble().to_vec(), bytes].concat();
+        let framed = [frame::preamble(0).to_vec(), bytes].concat();
         prop_assert!(read(&framed).is_err());
     }
 }

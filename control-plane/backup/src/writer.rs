@@ -53,7 +53,7 @@ impl<W: Write> Writer<W> {
             shards: header.shards,
             group: None,
         };
-        writer.put(&frame::preamble())?;
+        writer.put(&frame::preamble(header.cluster_version))?;
         writer.frame(FrameKind::Header, &header.encode_to_vec())?;
         Ok(writer)
     }

@@ -94,6 +94,15 @@ fn refusal(older: &[String], silent: &[String]) -> Option<String> {
     Some(format!("{} {why}", nodes.join(", ")))
 }
 
+impl super::Groups {
+    /// Returns the cluster version that the log of group 0 has reached, or 0 if that is not known here.
+    pub(crate) fn recorded_version(&self) -> u32 {
+        let meta = self.group(GroupId::META);
+        meta.and_then(|meta| meta.recorded_version().ok())
+            .unwrap_or(0)
+    }
+}
+
 impl Group {
     /// Removes the optional fields that some member does not understand from an encoded command.
     /// Fails with [`ProposeError::Older`] if the command cannot be expressed without them.

@@ -152,6 +152,7 @@ impl AdminService for AdminRpc {
         use v1::node_info::Kind;
         let registry = self.groups.registry();
         let number = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+        let cluster_version = self.groups.recorded_version();
         let mut nodes: Vec<v1::NodeInfo> = registry
             .nodes
             .values()
@@ -173,6 +174,7 @@ impl AdminService for AdminRpc {
                     shard_leads: number(leads),
                     wanted_shard_leads: number(wanted_leads),
                     zone: n.zone.clone(),
+                    cluster_version,
                     ..Default::default()
                 }
             })

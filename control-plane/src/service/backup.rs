@@ -120,6 +120,7 @@ impl BackupRpc {
             replicas: self.groups.replicas(),
             created_at_ms: self.groups.clock().wall_ms(),
             software: env!("CARGO_PKG_VERSION").to_owned(),
+            cluster_version: self.groups.recorded_version(),
         }
     }
 

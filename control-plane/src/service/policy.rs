@@ -6,7 +6,7 @@ mod readers;
 mod relays;
 mod revoked;
 
-use super::{caller::actor, dkim_keys};
+use super::{caller::actor, dkim_keys, queue::relay_version};
 use crate::{
     members::proposer::Proposer,
     policy_view::{PolicyRevision, PolicyView},
@@ -55,9 +55,9 @@ impl PolicyService for PolicyRpc {
         &self,
         request: Request<v1::PolicyWatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let reader = role(&request);
+        let (reader, version) = (role(&request), relay_version(&request));
         let r = request.into_inner();
-        let stream = sets(&self.view, &r, reader);
+        let stream = sets(&self.view, &r, reader, version);
         let stream = self.view.watchers.watch(r.watcher, stream);
         // End the stream when this node is removed, since it gets no more updates. The watcher then
         // connects to another node.

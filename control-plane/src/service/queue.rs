@@ -39,7 +39,7 @@ fn relay_name<T>(request: &Request<T>) -> Result<String, Status> {
 }
 
 /// Returns the cluster version that a relay announces.
-fn relay_version<T>(request: &Request<T>) -> u32 {
+pub(super) fn relay_version<T>(request: &Request<T>) -> u32 {
     let announced = request.metadata().get(RELAY_VERSION_KEY);
     let announced = announced.and_then(|value| value.to_str().ok()?.parse().ok());
     announced.unwrap_or(UNANNOUNCED_RELAY_VERSION)

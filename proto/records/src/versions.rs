@@ -110,7 +110,9 @@ impl Schema {
             }
             if let Some(inner) = rule.inner.filter(|_| depth > 0) {
                 let found = inner.newest_within(field.content, depth - 1);
-                if found.version > newest.version {
+                // Of two equally new fields, the inner one is what a policy file names.
+                let is_more_exact = found.version == newest.version && !found.name.is_empty();
+                if found.version > newest.version || (is_more_exact && newest.name == name) {
                     newest = found;
                 }
             }

@@ -221,15 +221,15 @@ impl ServerCertVerifier for ServerTrust {
     ) -> Result<ServerCertVerified, Error> {
         match self {
             Self::Roots(roots, names) if names.is_empty() => {
-                roots.verify(own, intermediates, std::slice::from_ref(host), now)?;
+                let verified = roots.verify(own, intermediates, std::slice::from_ref(host), now);
+                verified.map_err(|error| explained(error, own))?;
             }
             Self::Roots(roots, names) => {
-                roots.verify(own, intermediates, names, now)?;
+                let verified = roots.verify(own, intermediates, names, now);
+                verified.map_err(|error| explained(error, own))?;
             }
             Self::Pins(pins) if is_pinned(own, pins) != Some(true) => {
-                return Err(Error::General(
-                    "the server's public key is not in tls.pins".into(),
-                ));
+                return Err(refusal("its public key is not in tls.pins"));
             }
             Self::Pins(_) | Self::CheckedAfterHandshake => {}
         }
@@ -272,6 +272,24 @@ impl ServerCertVerifier for ServerTrust {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         ALGORITHMS.supported_schemes()
     }
+}
+
+/// Names the cause if a certificate is self-signed. The verifier would only complain of its CA flag,
+/// which `openssl req -x509` sets, or of its version.
+fn explained(error: Error, own: &CertificateDer<'_>) -> Error {
+    let is_self_signed = X509Certificate::from_der(own)
+        .is_ok_and(|(_, parsed)| parsed.issuer().as_raw() == parsed.subject().as_raw());
+    match error {
+        Error::InvalidCertificate(CertificateError::Other(_)) if is_self_signed => {
+            refusal("it is self-signed. To trust it, list it as a root")
+        }
+        other => other,
+    }
+}
+
+fn refusal(why: &str) -> Error {
+    let text = format!("invalid peer certificate: {why}");
+    Error::Other(rustls::OtherError(Arc::new(std::io::Error::other(text))))
 }
 
 /// Returns the public key of an X.509 version 1 or 2 certificate, which rustls cannot parse but

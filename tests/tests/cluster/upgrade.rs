@@ -4,16 +4,17 @@
 mod evidence;
 mod scripts;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use sealane_tests::chaos::replicas;
-use sealane_tests::cluster::{Builder, Cluster, number};
+use sealane_tests::cluster::{Builder, Cluster, http_ok, number};
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, ListenerKind, Load};
+use sealane_tests::smtp::Client;
 use sealane_tests::{tools, wait};
 
 use evidence::SavedEvidence;
@@ -170,7 +171,6 @@ async fn check_relay_left_behind(cluster: &mut Cluster, name: &str) -> Result<()
     })
     .await?;
     Build::Old.start(cluster, name)?;
-    cluster.ready(name, TIMEOUT).await?;
     wait::until("the doctor's finding", TIMEOUT, || async {
         let output = Build::New
             .admin(cluster)?
@@ -185,22 +185,12 @@ async fn check_relay_left_behind(cluster: &mut Cluster, name: &str) -> Result<()
         Ok(())
     })
     .await?;
-    let (old, own) = (
-        cluster.targets(ListenerKind::Submission)[1],
-        Arc::new(Ledger::default()),
-    );
-    let sending = load::start(
-        Load::new(vec![old], 1).pause(Duration::from_millis(200)),
-        &own,
-    );
-    wait::until("a deferral", TIMEOUT, || async {
-        let verdict = own.settle(cluster.sink.store(), Duration::ZERO).await?;
-        ensure!(verdict.temporary > 0, "{verdict}");
-        Ok(())
-    })
-    .await?;
-    sending.stop().await;
-    ensure!(own.accepted() == 0, "the old relay has accepted mail");
+    let old = &cluster.layout.relays[1];
+    let readiness = http_ok(old.metrics, "/readyz").await;
+    ensure!(readiness.is_err(), "the old relay is ready");
+    let (mut client, _) = Client::starttls(old.mx).await?;
+    let reply = client.command("MAIL FROM:<a@client.example>").await?;
+    ensure!((400..500).contains(&reply.code), "{reply}");
     Ok(())
 }
 

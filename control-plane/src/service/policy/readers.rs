@@ -46,12 +46,28 @@ fn watched(
 }
 
 /// Returns a stream of the current policy and each later revision, without revoked secrets.
+///
+/// A relay does not get a revision that is too new for its `relay_version`. It would ask a directory
+/// without checking its pin, for example, even though it cannot queue the message afterwards.
 pub(super) fn sets(
     view: &PolicyView,
     request: &v1::PolicyWatchRequest,
     reader: Option<Role>,
+    relay_version: u32,
 ) -> Sets {
-    let sets = WatchStream::new(view.subscribe());
+    let watcher = request.watcher.clone();
+    let sets = WatchStream::new(view.subscribe()).filter(move |r| {
+        let objection = r.needed.objection(relay_version);
+        let objection = objection.filter(|_| reader == Some(Role::Relay));
+        if let Some(why) = &objection {
+            tracing::warn!(
+                relay = watcher,
+                why,
+                "policy withheld from a relay node: upgrade it"
+            );
+        }
+        objection.is_none()
+    });
     let knows_webhooks = request.webhooks;
     let documents = move |r: PolicyRevision| {
         r.documents().filter_map(move |mut document| {

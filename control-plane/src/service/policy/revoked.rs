@@ -26,7 +26,7 @@ pub(super) fn revocation(
             .map_err(|e| Status::not_found(e.to_string())),
         ("", id) => match current.revoked_api_keys.unrevoke(id, current.documents()) {
             None => Err(Status::not_found(
-                "unrevoke_api_key: no revoked API key has this id: `sealane api-key list --revoked` shows the ids",
+                "no revoked API key has this id: `sealane api-key list --revoked` shows the ids",
             )),
             found => Ok(found),
         },
