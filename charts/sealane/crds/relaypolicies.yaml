@@ -64,7 +64,7 @@ spec:
                   The policy documents, in the format of `sealane policy`. Each has a kind, a
                   name, and the fields described in docs/policy.md.
                 items:
-                  description: "One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access, Flow: order, rules. Directory: url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem}, filters, attributes, timeout, cache. Webhook: url or urlSecretRef, secretSecretRef, events, submitters, format, tls {rootsPem}. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key."
+                  description: "One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}. Content: from, to, signed, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt. Access, Flow: order, rules. Directory: url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem, names, pins}, filters, attributes, timeout, cache. Webhook: url or urlSecretRef, secretSecretRef, events, submitters, format, tls {rootsPem, names, pins}. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key."
                   properties:
                     kind:
                       description: "Domain: a domain whose mail is accepted on port 25. Submitter: a user or application that may submit mail. Destination: how mail is delivered to a domain. Content: which mail must be signed or encrypted. Protection: what the relays sign, encrypt and decrypt for a domain. Access: which clients are rejected, throttled or admitted. Flow: which mail is copied, edited, held or routed. Directory: an LDAP directory that knows recipients and users. Webhook: an HTTP endpoint to which events are posted."
@@ -87,13 +87,7 @@ spec:
                       type: string
                     networks:
                       description: "Submitter: TLS clients from these networks are authenticated as this submitter without a password. Examples: 10.0.8.0/24, 2001:db8::/32."
-                      items:
-                        maxLength: 64
-                        minLength: 1
-                        type: string
-                      maxItems: 1000
-                      minItems: 1
-                      type: array
+                      x-kubernetes-preserve-unknown-fields: true
                     password:
                       description: Not allowed. Use passwordVerifierSecretRef.
                       maxLength: 1024
@@ -121,201 +115,85 @@ spec:
                       - name
                       type: object
                     route:
-                      description: "Domain, Destination: the next hop: {host, port, implicitTls, lmtp, login}, {socket}, {mx: true}, or {list} with several of these."
+                      description: "Domain, Destination: the next hop: host:port, mx, {host, port, implicitTls, lmtp, login}, {socket}, or a list of these. A login takes its secrets from passwordSecretRef, or in oauth from clientSecretSecretRef and refreshTokenSecretRef."
+                      items:
+                        description: One next hop in a list.
+                        properties:
+                          login:
+                            description: The credentials with which the relay authenticates to the next hop.
+                            properties:
+                              oauth:
+                                description: The OAuth 2 client whose access tokens take the place of a password.
+                                properties:
+                                  clientSecret:
+                                    description: Not allowed. Use clientSecretSecretRef.
+                                    maxLength: 0
+                                    type: string
+                                  refreshToken:
+                                    description: Not allowed. Use refreshTokenSecretRef.
+                                    maxLength: 0
+                                    type: string
+                                x-kubernetes-preserve-unknown-fields: true
+                              password:
+                                description: Not allowed. Use passwordSecretRef.
+                                maxLength: 0
+                                type: string
+                            x-kubernetes-preserve-unknown-fields: true
+                        x-kubernetes-preserve-unknown-fields: true
                       properties:
                         list:
                           description: >-
                             Several next hops, which are tried in order. A route with a list has no other
                             field.
                           items:
-                            description: "One next hop in a list: {host, port, implicitTls, lmtp, login}, {socket} or {mx: true}."
+                            description: One next hop in a list.
                             properties:
                               login:
-                                description: The credentials with which the relay authenticates to this next hop.
+                                description: The credentials with which the relay authenticates to the next hop.
                                 properties:
                                   oauth:
-                                    description: "The OAuth 2 client whose access tokens take the place of a password: {tokenUrl, clientId, clientSecretSecretRef, scope, refreshTokenSecretRef}."
+                                    description: The OAuth 2 client whose access tokens take the place of a password.
                                     properties:
                                       clientSecret:
                                         description: Not allowed. Use clientSecretSecretRef.
+                                        maxLength: 0
                                         type: string
-                                      clientSecretSecretRef:
-                                        description: The Secret in this namespace that holds the client secret.
-                                        properties:
-                                          key:
-                                            description: The key within the Secret.
-                                            maxLength: 253
-                                            minLength: 1
-                                            type: string
-                                          name:
-                                            description: Name of the Secret.
-                                            maxLength: 253
-                                            minLength: 1
-                                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                                            type: string
-                                        required:
-                                        - key
-                                        - name
-                                        type: object
                                       refreshToken:
                                         description: Not allowed. Use refreshTokenSecretRef.
+                                        maxLength: 0
                                         type: string
-                                      refreshTokenSecretRef:
-                                        description: The Secret in this namespace that holds the refresh token.
-                                        properties:
-                                          key:
-                                            description: The key within the Secret.
-                                            maxLength: 253
-                                            minLength: 1
-                                            type: string
-                                          name:
-                                            description: Name of the Secret.
-                                            maxLength: 253
-                                            minLength: 1
-                                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                                            type: string
-                                        required:
-                                        - key
-                                        - name
-                                        type: object
-                                    type: object
                                     x-kubernetes-preserve-unknown-fields: true
-                                    x-kubernetes-validations:
-                                    - message: "clientSecret, refreshToken: a RelayPolicy takes no secret: everybody who may read it would have it. Put it in a Secret and name that with clientSecretSecretRef or refreshTokenSecretRef"
-                                      reason: FieldValueForbidden
-                                      rule: "!has(self.clientSecret) && !has(self.refreshToken)"
                                   password:
                                     description: Not allowed. Use passwordSecretRef.
-                                    maxLength: 1024
+                                    maxLength: 0
                                     type: string
-                                  passwordSecretRef:
-                                    description: The Secret in this namespace that holds the password.
-                                    properties:
-                                      key:
-                                        description: The key within the Secret.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                      name:
-                                        description: Name of the Secret.
-                                        maxLength: 253
-                                        minLength: 1
-                                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                                        type: string
-                                    required:
-                                    - key
-                                    - name
-                                    type: object
-                                type: object
                                 x-kubernetes-preserve-unknown-fields: true
-                                x-kubernetes-validations:
-                                - fieldPath: .password
-                                  message: "password: a RelayPolicy takes no password: everybody who may read it, and every backup of Kubernetes, would have it. Put it in a Secret and name that with passwordSecretRef"
-                                  reason: FieldValueForbidden
-                                  rule: "!has(self.password)"
-                                - message: "passwordSecretRef: a login needs a Secret that has its password"
-                                  rule: has(self.password) || has(self.passwordSecretRef) || has(self.oauth)
-                            type: object
                             x-kubernetes-preserve-unknown-fields: true
-                          maxItems: 10
-                          minItems: 1
                           type: array
                         login:
-                          description: "The credentials with which the relay authenticates to the next hop: {username, passwordSecretRef} or {username, oauth}."
+                          description: The credentials with which the relay authenticates to the next hop.
                           properties:
                             oauth:
-                              description: "The OAuth 2 client whose access tokens take the place of a password: {tokenUrl, clientId, clientSecretSecretRef, scope, refreshTokenSecretRef}."
+                              description: The OAuth 2 client whose access tokens take the place of a password.
                               properties:
                                 clientSecret:
                                   description: Not allowed. Use clientSecretSecretRef.
+                                  maxLength: 0
                                   type: string
-                                clientSecretSecretRef:
-                                  description: The Secret in this namespace that holds the client secret.
-                                  properties:
-                                    key:
-                                      description: The key within the Secret.
-                                      maxLength: 253
-                                      minLength: 1
-                                      type: string
-                                    name:
-                                      description: Name of the Secret.
-                                      maxLength: 253
-                                      minLength: 1
-                                      pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                                      type: string
-                                  required:
-                                  - key
-                                  - name
-                                  type: object
                                 refreshToken:
                                   description: Not allowed. Use refreshTokenSecretRef.
+                                  maxLength: 0
                                   type: string
-                                refreshTokenSecretRef:
-                                  description: The Secret in this namespace that holds the refresh token.
-                                  properties:
-                                    key:
-                                      description: The key within the Secret.
-                                      maxLength: 253
-                                      minLength: 1
-                                      type: string
-                                    name:
-                                      description: Name of the Secret.
-                                      maxLength: 253
-                                      minLength: 1
-                                      pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                                      type: string
-                                  required:
-                                  - key
-                                  - name
-                                  type: object
-                              type: object
                               x-kubernetes-preserve-unknown-fields: true
-                              x-kubernetes-validations:
-                              - message: "clientSecret, refreshToken: a RelayPolicy takes no secret: everybody who may read it would have it. Put it in a Secret and name that with clientSecretSecretRef or refreshTokenSecretRef"
-                                reason: FieldValueForbidden
-                                rule: "!has(self.clientSecret) && !has(self.refreshToken)"
                             password:
                               description: Not allowed. Use passwordSecretRef.
-                              maxLength: 1024
+                              maxLength: 0
                               type: string
-                            passwordSecretRef:
-                              description: The Secret in this namespace that holds the password.
-                              properties:
-                                key:
-                                  description: The key within the Secret.
-                                  maxLength: 253
-                                  minLength: 1
-                                  type: string
-                                name:
-                                  description: Name of the Secret.
-                                  maxLength: 253
-                                  minLength: 1
-                                  pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                                  type: string
-                              required:
-                              - key
-                              - name
-                              type: object
-                          type: object
                           x-kubernetes-preserve-unknown-fields: true
-                          x-kubernetes-validations:
-                          - fieldPath: .password
-                            message: "password: a RelayPolicy takes no password: everybody who may read it, and every backup of Kubernetes, would have it. Put it in a Secret and name that with passwordSecretRef"
-                            reason: FieldValueForbidden
-                            rule: "!has(self.password)"
-                          - message: "passwordSecretRef: a login needs a Secret that has its password"
-                            rule: has(self.password) || has(self.passwordSecretRef) || has(self.oauth)
-                      type: object
                       x-kubernetes-preserve-unknown-fields: true
                     senders:
                       description: "Submitter: the allowed sender addresses: user@domain, @domain, @.domain, or \"*\" for any."
-                      items:
-                        maxLength: 320
-                        minLength: 1
-                        type: string
-                      maxItems: 1000
-                      minItems: 1
-                      type: array
+                      x-kubernetes-preserve-unknown-fields: true
                   required:
                   - kind
                   - name
@@ -326,10 +204,10 @@ spec:
                     message: "password: a RelayPolicy takes no password: everybody who may read it, and every backup of Kubernetes, would have it. Put its argon2id verifier (PHC form) in a Secret and name that with passwordVerifierSecretRef"
                     reason: FieldValueForbidden
                     rule: "!has(self.password)"
-                  - message: "senders, networks, passwordVerifier, passwordVerifierSecretRef: only a Submitter has them"
+                  - message: "passwordVerifier, passwordVerifierSecretRef: only a Submitter has them"
                     rule: >-
                       self.kind == 'Submitter' || !(has(self.passwordVerifierSecretRef) ||
-                      has(self.passwordVerifier) || has(self.networks) || has(self.senders))
+                      has(self.passwordVerifier))
                   - message: "passwordVerifierSecretRef: give either passwordVerifierSecretRef or passwordVerifier, not both"
                     rule: "!(has(self.passwordVerifierSecretRef) && has(self.passwordVerifier))"
                 maxItems: 1000

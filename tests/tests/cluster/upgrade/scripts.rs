@@ -14,7 +14,28 @@ use super::{Build, NODES, RELAYS, SavedEvidence};
 
 /// Results that have been corrected since the old build: the command, the JSON path or `exit code`,
 /// and the reason.
-const CORRECTED: &[(&str, &str, &str)] = &[];
+const CORRECTED: &[(&str, &str, &str)] = &[
+    (
+        "policy schema",
+        "DirectoryTls",
+        "It shares one definition with the other kinds, which takes all that it took.",
+    ),
+    (
+        "policy schema",
+        "WebhookTls",
+        "The same holds for a Webhook.",
+    ),
+    (
+        "policy schema",
+        "apiKeys.description",
+        "An empty list removes keys, and revokes none.",
+    ),
+    (
+        "doctor",
+        "replicas of each group",
+        "The text goes on to say how many nodes may fail.",
+    ),
+];
 
 /// Makes the files that the commands read.
 const FILES: &str = "
