@@ -46,201 +46,78 @@ pub(crate) const WATCHED: usize = 100;
 /// that was not revoked, and a message missing from the delivery index.
 pub(crate) const WATCHDOG_KINDS: [&str; 3] = ["expired", "lease_over", "unindexed"];
 
-/// The metrics of one node.
-#[derive(Debug)]
-pub(crate) struct Metrics {
-    enqueues: Family<OutcomeLabel, Counter>,
-    enqueue_seconds: Histogram,
-    enqueues_repeated: Counter,
-    results: Family<OutcomeLabel, Counter>,
-    leases: Counter,
-    leases_expired: Counter,
-    dsns: Counter,
-    pub(crate) submitters: SubmitterMetrics,
-    watchdog: Family<KindLabel, Counter>,
-    queue_depth: Family<ShardLabel, Gauge>,
-    queue_oldest_seconds: Family<ShardLabel, Gauge>,
-    leads: Family<ShardLabel, Gauge>,
-    replicas: replicas::ReplicaMetrics,
-    relays: Gauge,
-    coordinator: Gauge,
-    quota_requests: Counter,
-    quota_destinations: Gauge,
-    clock_wrong: Gauge,
-    clock_unconfirmed: Gauge,
-    expiring: Gauge,
-    disk_full: Gauge,
-    scrubbed: Counter,
-    scrub_passes: Counter,
-    pub(crate) webhooks: webhooks::WebhookMetrics,
-    pub(crate) suppressions_dropped: Counter,
-    encrypted: Gauge,
-    converted: Counter,
-    erased_until: Gauge,
-    watched_messages: Family<DestinationLabel, Gauge>,
-    watched_oldest_seconds: Family<DestinationLabel, Gauge>,
+sealane_runtime::metric_set! {
+    /// The metrics of one node.
+    #[derive(Debug)]
+    pub(crate) struct Metrics {
+        /// Enqueue requests by outcome
+        "sealane_enqueue" => enqueues: Family<OutcomeLabel, Counter>,
+        /// From enqueue frame to answer
+        "sealane_enqueue_seconds" => enqueue_seconds: Histogram = Histogram::new(exponential_buckets(0.0005, 2.0, 16)),
+        /// Questions about messages that were durable already: their first answer was lost
+        "sealane_enqueues_repeated" => enqueues_repeated: Counter,
+        /// Recorded recipient results by outcome
+        "sealane_recipient_results" => results: Family<OutcomeLabel, Counter>,
+        /// Leases granted
+        "sealane_leases" => leases: Counter,
+        /// Leases taken back because their holder went silent
+        "sealane_leases_expired" => leases_expired: Counter,
+        /// Reports to senders enqueued
+        "sealane_dsns" => dsns: Counter,
+        /// Messages that nobody looked after, by what was wrong; anything but 0 is worth a report
+        "sealane_watchdog_findings" => watchdog: Family<KindLabel, Counter>,
+        /// Messages in a shard that this node leads
+        "sealane_queue_depth" => queue_depth: Family<ShardLabel, Gauge>,
+        /// Age of the oldest message in a shard that this node leads
+        "sealane_queue_oldest_age_seconds" => queue_oldest_seconds: Family<ShardLabel, Gauge>,
+        /// 1 if this node leads the shard
+        "sealane_shard_leader" => leads: Family<ShardLabel, Gauge>,
+        /// Relay nodes with a delivery stream to this node
+        "sealane_relays_connected" => relays: Gauge,
+        /// 1 if this node deals the shares of destinations
+        "sealane_shares_dealer" => coordinator: Gauge,
+        /// Questions for shares answered by this node
+        "sealane_shares_questions" => quota_requests: Counter,
+        /// Destinations in use whose shares this node deals
+        "sealane_shares_destinations" => quota_destinations: Gauge,
+        /// How far this machine's clock is from what most nodes' clocks show; 0: it is gone by
+        "sealane_clock_wrong_milliseconds" => clock_wrong: Gauge,
+        /// 1 while the clock has jumped and this node goes by its old time
+        "sealane_clock_unconfirmed" => clock_unconfirmed: Gauge,
+        /// Certificates, lists and keys of the policy that are expired, or will be within 30 days
+        "sealane_policy_expiring" => expiring: Gauge,
+        /// 1 if this node takes no new mail for want of disk space
+        "sealane_disk_full" => disk_full: Gauge,
+        /// Bytes of the volume that were read in search of damage
+        "sealane_scrubbed_octets" => scrubbed: Counter,
+        /// Passes over the whole volume that found no damage
+        "sealane_scrub_passes" => scrub_passes: Counter,
+        /// Bounces and complaints that were not listed, because a suppression list is full
+        "sealane_suppressions_dropped" => pub(crate) suppressions_dropped: Counter,
+        /// 1 if every value on the volume is encrypted
+        "sealane_volume_encrypted" => encrypted: Gauge,
+        /// Bytes that the encryption of existing data has gone through
+        "sealane_volume_converted_bytes" => converted: Counter,
+        /// Unix time before which deleted data is gone from the volume's files; 0 until the first
+        /// erasure
+        "sealane_volume_erased_until_seconds" => erased_until: Gauge,
+        /// Messages that wait for a watched destination, in shards that this node leads
+        "sealane_watched_messages" => watched_messages: Family<DestinationLabel, Gauge>,
+        /// Age of the oldest of them; 0: there is none
+        "sealane_watched_oldest_age_seconds" => watched_oldest_seconds: Family<DestinationLabel, Gauge>,
+    } with {
+        pub(crate) submitters: SubmitterMetrics,
+        replicas: replicas::ReplicaMetrics,
+        pub(crate) webhooks: webhooks::WebhookMetrics,
+    }
 }
 
 impl Metrics {
     pub(crate) fn new(registry: &mut Registry) -> Self {
-        let m = Self {
-            enqueues: Family::default(),
-            enqueue_seconds: Histogram::new(exponential_buckets(0.0005, 2.0, 16)),
-            enqueues_repeated: Counter::default(),
-            results: Family::default(),
-            leases: Counter::default(),
-            leases_expired: Counter::default(),
-            dsns: Counter::default(),
-            submitters: SubmitterMetrics::default(),
-            watchdog: Family::default(),
-            queue_depth: Family::default(),
-            queue_oldest_seconds: Family::default(),
-            leads: Family::default(),
-            replicas: replicas::ReplicaMetrics::new(registry),
-            relays: Gauge::default(),
-            coordinator: Gauge::default(),
-            quota_requests: Counter::default(),
-            quota_destinations: Gauge::default(),
-            clock_wrong: Gauge::default(),
-            clock_unconfirmed: Gauge::default(),
-            expiring: Gauge::default(),
-            disk_full: Gauge::default(),
-            scrubbed: Counter::default(),
-            scrub_passes: Counter::default(),
-            webhooks: webhooks::WebhookMetrics::default(),
-            suppressions_dropped: Counter::default(),
-            encrypted: Gauge::default(),
-            converted: Counter::default(),
-            erased_until: Gauge::default(),
-            watched_messages: Family::default(),
-            watched_oldest_seconds: Family::default(),
-        };
-        let r = registry.sub_registry_with_prefix("sealane");
-        r.register("enqueue", "Enqueue requests by outcome", m.enqueues.clone());
-        r.register(
-            "enqueue_seconds",
-            "From enqueue frame to answer",
-            m.enqueue_seconds.clone(),
-        );
-        r.register(
-            "enqueues_repeated",
-            "Questions about messages that were durable already: their first answer was lost",
-            m.enqueues_repeated.clone(),
-        );
-        r.register(
-            "recipient_results",
-            "Recorded recipient results by outcome",
-            m.results.clone(),
-        );
-        m.webhooks.register(r);
-        r.register(
-            "suppressions_dropped",
-            "Bounces and complaints that were not listed, because a suppression list is full",
-            m.suppressions_dropped.clone(),
-        );
-        r.register("leases", "Leases granted", m.leases.clone());
-        r.register(
-            "leases_expired",
-            "Leases taken back because their holder went silent",
-            m.leases_expired.clone(),
-        );
-        r.register("dsns", "Reports to senders enqueued", m.dsns.clone());
-        m.submitters.register(r);
-        r.register(
-            "watchdog_findings",
-            "Messages that nobody looked after, by what was wrong; anything but 0 is worth a report",
-            m.watchdog.clone(),
-        );
-        // Create the series at zero, or an alert on an increase would miss the first finding.
+        let m = Self::register(registry);
         for kind in WATCHDOG_KINDS {
             m.watchdog.get_or_create(&KindLabel { kind }).inc_by(0);
         }
-        r.register(
-            "queue_depth",
-            "Messages in a shard that this node leads",
-            m.queue_depth.clone(),
-        );
-        r.register(
-            "queue_oldest_age_seconds",
-            "Age of the oldest message in a shard that this node leads",
-            m.queue_oldest_seconds.clone(),
-        );
-        r.register(
-            "shard_leader",
-            "1 if this node leads the shard",
-            m.leads.clone(),
-        );
-        r.register(
-            "relays_connected",
-            "Relay nodes with a delivery stream to this node",
-            m.relays.clone(),
-        );
-        r.register(
-            "shares_dealer",
-            "1 if this node deals the shares of destinations",
-            m.coordinator.clone(),
-        );
-        r.register(
-            "shares_questions",
-            "Questions for shares answered by this node",
-            m.quota_requests.clone(),
-        );
-        r.register(
-            "shares_destinations",
-            "Destinations in use whose shares this node deals",
-            m.quota_destinations.clone(),
-        );
-        r.register(
-            "policy_expiring",
-            "Certificates, lists and keys of the policy that are expired, or will be within 30 days",
-            m.expiring.clone(),
-        );
-        r.register(
-            "clock_wrong_milliseconds",
-            "How far this machine's clock is from what most nodes' clocks show; 0: it is gone by",
-            m.clock_wrong.clone(),
-        );
-        r.register(
-            "clock_unconfirmed",
-            "1 while the clock has jumped and this node goes by its old time",
-            m.clock_unconfirmed.clone(),
-        );
-        r.register(
-            "disk_full",
-            "1 if this node takes no new mail for want of disk space",
-            m.disk_full.clone(),
-        );
-        r.register(
-            "scrubbed_octets",
-            "Bytes of the volume that were read in search of damage",
-            m.scrubbed.clone(),
-        );
-        r.register(
-            "scrub_passes",
-            "Passes over the whole volume that found no damage",
-            m.scrub_passes.clone(),
-        );
-        r.register(
-            "volume_encrypted",
-            "1 if every value on the volume is encrypted",
-            m.encrypted.clone(),
-        );
-        r.register(
-            "volume_converted_bytes",
-            "Bytes that the encryption of existing data has gone through",
-            m.converted.clone(),
-        );
-        r.register("volume_erased_until_seconds", "Unix time before which deleted data is gone from the volume's files; 0 until the first erasure", m.erased_until.clone());
-        r.register(
-            "watched_messages",
-            "Messages that wait for a watched destination, in shards that this node leads",
-            m.watched_messages.clone(),
-        );
-        r.register(
-            "watched_oldest_age_seconds",
-            "Age of the oldest of them; 0: there is none",
-            m.watched_oldest_seconds.clone(),
-        );
         m
     }
 

@@ -127,7 +127,7 @@ pub async fn serve_on(
     let mut registry = Registry::default();
     let metrics = Arc::new(Metrics::new(&mut registry));
     store.register(&mut registry);
-    identity.figures().register(&mut registry);
+    identity.figures().add_to(&mut registry);
     let registry = telemetry::publish(registry);
 
     let (ready_tx, ready) = watch::channel(false);

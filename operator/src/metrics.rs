@@ -8,7 +8,6 @@ use prometheus_client::{
         gauge::Gauge,
         histogram::{Histogram, exponential_buckets},
     },
-    registry::Registry,
 };
 use std::time::Duration;
 
@@ -58,71 +57,30 @@ impl Outcome {
     }
 }
 
-/// All metrics of the operator.
-#[derive(Debug)]
-pub(crate) struct Metrics {
-    passes: Family<OutcomeLabel, Counter>,
-    pass_seconds: Histogram,
-    steps: Family<KindLabel, Counter>,
-    certificates: Family<KindLabel, Counter>,
-    policies_applied: Counter,
-    control_plane_errors: Family<CallLabel, Counter>,
-    conditions: Family<ConditionLabel, Gauge>,
-    leads: Gauge,
+sealane_runtime::metric_set! {
+    /// All metrics of the operator.
+    #[derive(Debug)]
+    pub(crate) struct Metrics {
+        /// Passes over a RelayCluster by outcome
+        "sealane_operator_passes" => passes: Family<OutcomeLabel, Counter>,
+        /// Length of a pass
+        "sealane_operator_pass_seconds" => pass_seconds: Histogram = Histogram::new(exponential_buckets(0.01, 2.0, 12)),
+        /// Disruptive steps that were taken, by kind
+        "sealane_operator_steps" => steps: Family<KindLabel, Counter>,
+        /// Certificates that were issued, by kind
+        "sealane_operator_certificates_issued" => certificates: Family<KindLabel, Counter>,
+        /// Policy revisions that were made from RelayPolicies
+        "sealane_operator_policies_applied" => policies_applied: Counter,
+        /// Calls of control-plane nodes that failed, by call
+        "sealane_operator_control_plane_errors" => control_plane_errors: Family<CallLabel, Counter>,
+        /// Conditions of each RelayCluster: 1 True, 0 False, -1 Unknown
+        "sealane_operator_condition" => conditions: Family<ConditionLabel, Gauge>,
+        /// 1 if this process holds the lease
+        "sealane_operator_leader" => leads: Gauge,
+    }
 }
 
 impl Metrics {
-    pub(crate) fn new(registry: &mut Registry) -> Self {
-        let m = Self {
-            passes: Family::default(),
-            pass_seconds: Histogram::new(exponential_buckets(0.01, 2.0, 12)),
-            steps: Family::default(),
-            certificates: Family::default(),
-            policies_applied: Counter::default(),
-            control_plane_errors: Family::default(),
-            conditions: Family::default(),
-            leads: Gauge::default(),
-        };
-        let r = registry.sub_registry_with_prefix("sealane_operator");
-        r.register(
-            "passes",
-            "Passes over a RelayCluster by outcome",
-            m.passes.clone(),
-        );
-        r.register("pass_seconds", "Length of a pass", m.pass_seconds.clone());
-        r.register(
-            "steps",
-            "Disruptive steps that were taken, by kind",
-            m.steps.clone(),
-        );
-        r.register(
-            "certificates_issued",
-            "Certificates that were issued, by kind",
-            m.certificates.clone(),
-        );
-        r.register(
-            "policies_applied",
-            "Policy revisions that were made from RelayPolicies",
-            m.policies_applied.clone(),
-        );
-        r.register(
-            "control_plane_errors",
-            "Calls of control-plane nodes that failed, by call",
-            m.control_plane_errors.clone(),
-        );
-        r.register(
-            "condition",
-            "Conditions of each RelayCluster: 1 True, 0 False, -1 Unknown",
-            m.conditions.clone(),
-        );
-        r.register(
-            "leader",
-            "1 if this process holds the lease",
-            m.leads.clone(),
-        );
-        m
-    }
-
     pub(crate) fn pass(&self, outcome: Outcome, length: Duration) {
         let outcome = outcome.as_str();
         self.passes.get_or_create(&OutcomeLabel { outcome }).inc();

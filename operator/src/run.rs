@@ -47,7 +47,7 @@ async fn serve(args: RunArgs, instance: &str, stop: CancellationToken) -> anyhow
         .context("neither a service account of a cluster nor a kubeconfig can be used")?;
     let client = client(config).context("what is said about the API server cannot be used")?;
     let mut registry = Registry::default();
-    let metrics = Metrics::new(&mut registry);
+    let metrics = Metrics::register(&mut registry);
     let listener = TcpListener::bind(args.metrics_listen)
         .await
         .with_context(|| format!("--metrics-listen {}", args.metrics_listen))?;

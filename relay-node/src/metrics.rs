@@ -7,7 +7,6 @@ use prometheus_client::{
         gauge::Gauge,
         histogram::{Histogram, exponential_buckets},
     },
-    registry::Registry,
 };
 use std::time::Duration;
 
@@ -95,81 +94,34 @@ impl Refusal {
     }
 }
 
-/// The metrics of inbound mail. Clones share the same values.
-#[derive(Debug, Clone)]
-pub struct IngressMetrics {
-    accepted: Family<ListenerLabel, Counter>,
-    accepted_bytes: Family<ListenerLabel, Counter>,
-    refused: Family<RefusalLabel, Counter>,
-    sessions: Family<ListenerLabel, Counter>,
-    open_sessions: Family<ListenerLabel, Gauge>,
-    auth_failures: Family<ListenerLabel, Counter>,
-    unknown: Counter,
-    enqueue_seconds: Histogram,
-    body_bytes: Gauge,
-    checks: Family<CheckLabel, Counter>,
+sealane_runtime::metric_set! {
+    /// The metrics of inbound mail. Clones share the same values.
+    #[derive(Debug, Clone)]
+    pub struct IngressMetrics {
+        /// Messages that got 250
+        "sealane_relay_accepted" => accepted: Family<ListenerLabel, Counter>,
+        /// Bytes of accepted messages
+        "sealane_relay_accepted_bytes" => accepted_bytes: Family<ListenerLabel, Counter>,
+        /// Commands and messages refused, by reason
+        "sealane_relay_refused" => refused: Family<RefusalLabel, Counter>,
+        /// SMTP connections accepted
+        "sealane_relay_sessions" => sessions: Family<ListenerLabel, Counter>,
+        /// SMTP connections open now
+        "sealane_relay_open_sessions" => open_sessions: Family<ListenerLabel, Gauge>,
+        /// Failed authentications
+        "sealane_relay_auth_failures" => auth_failures: Family<ListenerLabel, Counter>,
+        /// Connections closed without a reply because nobody knew whether the message is durable
+        "sealane_relay_unknown_outcomes" => unknown: Counter,
+        /// From the final dot to the reply
+        "sealane_relay_enqueue_seconds" => enqueue_seconds: Histogram = Histogram::new(exponential_buckets(0.0005, 2.0, 17)),
+        /// Bytes of the budget for incoming bodies in use
+        "sealane_relay_body_bytes" => body_bytes: Gauge,
+        /// Results of SPF, DKIM, DMARC, ARC and of hooks
+        "sealane_relay_checks" => checks: Family<CheckLabel, Counter>,
+    }
 }
 
 impl IngressMetrics {
-    /// Creates the metrics, and registers them under the prefix `sealane_relay`.
-    pub fn register(registry: &mut Registry) -> Self {
-        let m = Self {
-            accepted: Family::default(),
-            accepted_bytes: Family::default(),
-            refused: Family::default(),
-            sessions: Family::default(),
-            open_sessions: Family::default(),
-            auth_failures: Family::default(),
-            unknown: Counter::default(),
-            enqueue_seconds: Histogram::new(exponential_buckets(0.0005, 2.0, 17)),
-            body_bytes: Gauge::default(),
-            checks: Family::default(),
-        };
-        let r = registry.sub_registry_with_prefix("sealane_relay");
-        r.register("accepted", "Messages that got 250", m.accepted.clone());
-        r.register(
-            "accepted_bytes",
-            "Bytes of accepted messages",
-            m.accepted_bytes.clone(),
-        );
-        r.register(
-            "refused",
-            "Commands and messages refused, by reason",
-            m.refused.clone(),
-        );
-        r.register("sessions", "SMTP connections accepted", m.sessions.clone());
-        r.register(
-            "open_sessions",
-            "SMTP connections open now",
-            m.open_sessions.clone(),
-        );
-        r.register(
-            "auth_failures",
-            "Failed authentications",
-            m.auth_failures.clone(),
-        );
-        r.register(
-            "unknown_outcomes",
-            "Connections closed without a reply because nobody knew whether the message is durable",
-            m.unknown.clone(),
-        );
-        r.register(
-            "enqueue_seconds",
-            "From the final dot to the reply",
-            m.enqueue_seconds.clone(),
-        );
-        r.register(
-            "body_bytes",
-            "Bytes of the budget for incoming bodies in use",
-            m.body_bytes.clone(),
-        );
-        r.register(
-            "checks",
-            "Results of SPF, DKIM, DMARC, ARC and of hooks",
-            m.checks.clone(),
-        );
-        m
-    }
     pub(crate) fn accepted(&self, listener: &'static str, bytes: u64, took: Duration) {
         self.accepted
             .get_or_create(&ListenerLabel { listener })

@@ -87,7 +87,7 @@ async fn serve(
     let directory_metrics = DirectoryMetrics::register(&mut registry);
     sealane_runtime::panics::register(&mut registry);
     let figures = identity.figures().clone();
-    figures.register(&mut registry);
+    figures.add_to(&mut registry);
     let (tls, acme) = match &config.certificate {
         Certificates::Files(files) => (ingress::public_tls(files, figures), None),
         Certificates::Acme(acme) => (

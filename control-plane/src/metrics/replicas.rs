@@ -4,7 +4,6 @@ use crate::raft::Groups;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{family::Family, gauge::Gauge},
-    registry::Registry,
 };
 use sealane_wire::v1;
 use std::{sync::Arc, time::Duration};
@@ -18,29 +17,17 @@ struct GroupLabel {
     group: u32,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct ReplicaMetrics {
-    out_of_sync: Family<GroupLabel, Gauge>,
-    tolerated_failures: Family<GroupLabel, Gauge>,
+sealane_runtime::metric_set! {
+    #[derive(Debug)]
+    pub(super) struct ReplicaMetrics {
+        /// Voting replicas that are not in sync, in a group that this node leads
+        "sealane_replicas_out_of_sync" => out_of_sync: Family<GroupLabel, Gauge>,
+        /// How many more nodes of a group that this node leads may fail
+        "sealane_tolerated_failures" => tolerated_failures: Family<GroupLabel, Gauge>,
+    }
 }
 
 impl ReplicaMetrics {
-    pub(super) fn new(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        let registry = registry.sub_registry_with_prefix("sealane");
-        registry.register(
-            "replicas_out_of_sync",
-            "Voting replicas that are not in sync, in a group that this node leads",
-            metrics.out_of_sync.clone(),
-        );
-        registry.register(
-            "tolerated_failures",
-            "How many more nodes of a group that this node leads may fail",
-            metrics.tolerated_failures.clone(),
-        );
-        metrics
-    }
-
     /// Sets a group's series. Without a quorum it removes them, because another node may lead.
     fn set(&self, status: &v1::GroupStatus) {
         let label = GroupLabel {

@@ -2,7 +2,6 @@
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
-    registry::Registry,
 };
 use sealane_wire::v1::BookAccount;
 
@@ -17,13 +16,19 @@ struct OutcomeLabel {
     outcome: &'static str,
 }
 
-/// The mail of each submitter in the shards that this node leads.
-#[derive(Debug, Default)]
-pub(crate) struct SubmitterMetrics {
-    recipients: Family<OutcomeLabel, Counter>,
-    waiting_recipients: Family<SubmitterLabel, Gauge>,
-    waiting_messages: Family<SubmitterLabel, Gauge>,
-    waiting_bytes: Family<SubmitterLabel, Gauge>,
+sealane_runtime::metric_set! {
+    /// The mail of each submitter in the shards that this node leads.
+    #[derive(Debug)]
+    pub(crate) struct SubmitterMetrics {
+        /// Recipients of a submitter that were accepted, delivered, bounced or deleted
+        "sealane_submitter_recipients" => recipients: Family<OutcomeLabel, Counter>,
+        /// Recipients of a submitter without a final result, in shards that this node leads
+        "sealane_submitter_waiting_recipients" => waiting_recipients: Family<SubmitterLabel, Gauge>,
+        /// Queued messages of a submitter, in shards that this node leads
+        "sealane_submitter_waiting_messages" => waiting_messages: Family<SubmitterLabel, Gauge>,
+        /// Size of the queued messages of a submitter, in shards that this node leads
+        "sealane_submitter_waiting_bytes" => waiting_bytes: Family<SubmitterLabel, Gauge>,
+    }
 }
 
 fn outcomes(name: &str, account: &BookAccount) -> [(OutcomeLabel, u64); 4] {
@@ -40,29 +45,6 @@ fn outcomes(name: &str, account: &BookAccount) -> [(OutcomeLabel, u64); 4] {
 }
 
 impl SubmitterMetrics {
-    pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register(
-            "submitter_recipients",
-            "Recipients of a submitter that were accepted, delivered, bounced or deleted",
-            self.recipients.clone(),
-        );
-        registry.register(
-            "submitter_waiting_recipients",
-            "Recipients of a submitter without a final result, in shards that this node leads",
-            self.waiting_recipients.clone(),
-        );
-        registry.register(
-            "submitter_waiting_messages",
-            "Queued messages of a submitter, in shards that this node leads",
-            self.waiting_messages.clone(),
-        );
-        registry.register(
-            "submitter_waiting_bytes",
-            "Size of the queued messages of a submitter, in shards that this node leads",
-            self.waiting_bytes.clone(),
-        );
-    }
-
     /// Adds the outcomes in `account` to the submitter's counters, and sets its waiting mail.
     pub(crate) fn update(&self, name: &str, account: &BookAccount) {
         for (label, count) in outcomes(name, account) {

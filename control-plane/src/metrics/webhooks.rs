@@ -2,7 +2,6 @@
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
-    registry::Registry,
 };
 use sealane_webhook::Outcome;
 
@@ -32,38 +31,21 @@ fn attempt_labels(webhook: &str, outcome: &'static str) -> AttemptLabels {
     AttemptLabels { webhook, outcome }
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct WebhookMetrics {
-    attempts: Family<AttemptLabels, Counter>,
-    lost: Family<WebhookLabel, Counter>,
-    backlog: Family<WebhookLabel, Gauge>,
-    oldest_seconds: Family<WebhookLabel, Gauge>,
+sealane_runtime::metric_set! {
+    #[derive(Debug)]
+    pub(crate) struct WebhookMetrics {
+        /// Attempts to post an event to a webhook, by outcome
+        "sealane_webhook_attempts" => attempts: Family<AttemptLabels, Counter>,
+        /// Events that were given up, or left the log before they reached the webhook
+        "sealane_webhook_lost_events" => lost: Family<WebhookLabel, Counter>,
+        /// Events that wait for a webhook, in shards that this node leads
+        "sealane_webhook_backlog" => backlog: Family<WebhookLabel, Gauge>,
+        /// Age of the oldest of them; 0: there is none
+        "sealane_webhook_oldest_age_seconds" => oldest_seconds: Family<WebhookLabel, Gauge>,
+    }
 }
 
 impl WebhookMetrics {
-    pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register(
-            "webhook_attempts",
-            "Attempts to post an event to a webhook, by outcome",
-            self.attempts.clone(),
-        );
-        registry.register(
-            "webhook_lost_events",
-            "Events that were given up, or left the log before they reached the webhook",
-            self.lost.clone(),
-        );
-        registry.register(
-            "webhook_backlog",
-            "Events that wait for a webhook, in shards that this node leads",
-            self.backlog.clone(),
-        );
-        registry.register(
-            "webhook_oldest_age_seconds",
-            "Age of the oldest of them; 0: there is none",
-            self.oldest_seconds.clone(),
-        );
-    }
-
     /// Creates the counters of a webhook at zero, so that an alert notices their first increase.
     pub(crate) fn add(&self, webhook: &str) {
         for outcome in OUTCOMES {

@@ -88,16 +88,6 @@ impl PlanStep {
             Self::RecreateStatefulSet => "RecreateStatefulSet",
         }
     }
-
-    /// Whether applying the StatefulSet built from this plan is all that the step needs.
-    pub fn is_applied(&self) -> bool {
-        matches!(
-            self,
-            Self::CreateControlPlane { .. }
-                | Self::RaiseReplicas { .. }
-                | Self::LowerReplicas { .. }
-        )
-    }
 }
 
 /// Describes the step for `status.step` and Events.

@@ -10,7 +10,7 @@ const CLUSTER: &str = "/apis/sealane.io/v1alpha1/namespaces/ns/relayclusters/mai
 fn context(api: &Arc<FakeApi>) -> Arc<Context> {
     let client = api.client();
     let events = Events::new(client.clone(), "test");
-    let metrics = Metrics::new(&mut Registry::default());
+    let metrics = Metrics::register(&mut Registry::default());
     Arc::new(Context::new(
         client,
         events,

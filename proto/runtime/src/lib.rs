@@ -12,6 +12,7 @@ pub mod grpc;
 pub mod http;
 pub mod https;
 pub mod identity;
+mod metric_set;
 pub mod panics;
 pub mod pem;
 pub mod process;

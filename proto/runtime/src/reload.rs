@@ -11,7 +11,6 @@ use crate::{blocking, pem::PemFile};
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
-    registry::Registry,
 };
 use sha2::{Digest, Sha256};
 use std::{
@@ -29,35 +28,20 @@ struct CertificateLabel {
     certificate: &'static str,
 }
 
-/// The metrics for a process's certificates. Clones are cheap and share the values.
-#[derive(Debug, Clone, Default)]
-pub struct CertificateMetrics {
-    not_after: Family<CertificateLabel, Gauge>,
-    reloads: Family<CertificateLabel, Counter>,
-    failures: Family<CertificateLabel, Counter>,
+crate::metric_set! {
+    /// The metrics for a process's certificates. Clones are cheap and share the values.
+    #[derive(Debug, Clone)]
+    pub struct CertificateMetrics {
+        /// When the certificate in use ends, seconds since the epoch; of a CA bundle the first to end
+        "sealane_certificate_not_after_seconds" => not_after: Family<CertificateLabel, Gauge>,
+        /// Times that changed certificate files were taken into use
+        "sealane_certificate_reloads" => reloads: Family<CertificateLabel, Counter>,
+        /// Looks at certificate files that could not be used: the old ones stay in use
+        "sealane_certificate_reload_failures" => failures: Family<CertificateLabel, Counter>,
+    }
 }
 
 impl CertificateMetrics {
-    /// Registers the metrics. Call it once per process.
-    pub fn register(&self, registry: &mut Registry) {
-        let r = registry.sub_registry_with_prefix("sealane");
-        r.register(
-            "certificate_not_after_seconds",
-            "When the certificate in use ends, seconds since the epoch; of a CA bundle the first to end",
-            self.not_after.clone(),
-        );
-        r.register(
-            "certificate_reloads",
-            "Times that changed certificate files were taken into use",
-            self.reloads.clone(),
-        );
-        r.register(
-            "certificate_reload_failures",
-            "Looks at certificate files that could not be used: the old ones stay in use",
-            self.failures.clone(),
-        );
-    }
-
     /// Returns the expiry time of the named certificate in seconds since 1970, or 0 if there is
     /// none.
     pub fn not_after(&self, certificate: &'static str) -> i64 {

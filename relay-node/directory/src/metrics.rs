@@ -3,7 +3,6 @@ use crate::failure::Failure;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family},
-    registry::Registry,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -19,31 +18,18 @@ struct FailureLabels {
     cause: &'static str,
 }
 
-/// The metrics of all directories. Clones share the same values.
-#[derive(Debug, Clone, Default)]
-pub struct DirectoryMetrics {
-    lookups: Family<LookupLabels, Counter>,
-    failures: Family<FailureLabels, Counter>,
+sealane_runtime::metric_set! {
+    /// The metrics of all directories. Clones share the same values.
+    #[derive(Debug, Clone)]
+    pub struct DirectoryMetrics {
+        /// Recipients and logins that were looked up in directories, by result
+        "sealane_relay_directory_lookups" => lookups: Family<LookupLabels, Counter>,
+        /// Failures of directories and their servers, by cause
+        "sealane_relay_directory_failures" => failures: Family<FailureLabels, Counter>,
+    }
 }
 
 impl DirectoryMetrics {
-    /// Creates the metrics, and registers them under the prefix `sealane_relay`.
-    pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        let registry = registry.sub_registry_with_prefix("sealane_relay");
-        registry.register(
-            "directory_lookups",
-            "Recipients and logins that were looked up in directories, by result",
-            metrics.lookups.clone(),
-        );
-        registry.register(
-            "directory_failures",
-            "Failures of directories and their servers, by cause",
-            metrics.failures.clone(),
-        );
-        metrics
-    }
-
     pub(crate) fn looked_up(&self, directory: &str, kind: &'static str, result: &'static str) {
         let labels = LookupLabels {
             directory: directory.to_owned(),

@@ -1,30 +1,18 @@
 //! Prometheus metrics of the ACME certificate.
-use prometheus_client::{metrics::gauge::Gauge, registry::Registry};
+use prometheus_client::metrics::gauge::Gauge;
 
-/// The metrics, which only relays that use ACME export.
-#[derive(Debug, Default)]
-pub(crate) struct AcmeMetrics {
-    failed_orders: Gauge,
-    missing_names: Gauge,
+sealane_runtime::metric_set! {
+    /// The metrics, which only relays that use ACME export.
+    #[derive(Debug)]
+    pub(crate) struct AcmeMetrics {
+        /// Consecutive certificate orders of the cluster that failed
+        "sealane_relay_acme_failed_orders" => failed_orders: Gauge,
+        /// Names that this relay needs, and for which it has no certificate from the CA
+        "sealane_relay_acme_missing_names" => missing_names: Gauge,
+    }
 }
 
 impl AcmeMetrics {
-    pub(crate) fn register(registry: &mut Registry) -> Self {
-        let m = Self::default();
-        let r = registry.sub_registry_with_prefix("sealane_relay");
-        r.register(
-            "acme_failed_orders",
-            "Consecutive certificate orders of the cluster that failed",
-            m.failed_orders.clone(),
-        );
-        r.register(
-            "acme_missing_names",
-            "Names that this relay needs, and for which it has no certificate from the CA",
-            m.missing_names.clone(),
-        );
-        m
-    }
-
     pub(super) fn failed_orders(&self, count: u32) {
         self.failed_orders.set(count.into());
     }

@@ -2,24 +2,38 @@
 use prometheus_client::{
     encoding::{EncodeLabelSet, EncodeLabelValue},
     metrics::{counter::Counter, family::Family, gauge::Gauge},
-    registry::Registry,
 };
 
-/// Prometheus counters; every label has a closed set of values.
-#[derive(Debug, Clone, Default)]
-pub struct DeliveryMetrics {
-    attempts: Counter,
-    recipients: Family<OutcomeLabel, Counter>,
-    connections: Family<ConnectionLabel, Counter>,
-    tls_sessions: Family<TlsLabel, Counter>,
-    socket_sessions: Counter,
-    leases_lost: Counter,
-    body_bytes: Gauge,
-    slots: Gauge,
-    slot_waits: Counter,
-    given_back: Counter,
-    quota_requests: Family<GrantedLabel, Counter>,
-    unsigned: Family<UnsignedLabel, Counter>,
+sealane_runtime::metric_set! {
+    /// Prometheus counters; every label has a closed set of values.
+    #[derive(Debug, Clone)]
+    pub struct DeliveryMetrics {
+        /// Leases worked on
+        "sealane_delivery_attempts" => attempts: Counter,
+        /// Recipients by outcome of an attempt
+        "sealane_delivery_recipients" => recipients: Family<OutcomeLabel, Counter>,
+        /// Connections to other servers
+        "sealane_delivery_connections" => connections: Family<ConnectionLabel, Counter>,
+        /// TLS sessions to other servers by version
+        "sealane_delivery_tls_sessions" => tls_sessions: Family<TlsLabel, Counter>,
+        /// LMTP sessions on Unix sockets, which have no TLS
+        "sealane_delivery_unix_socket_sessions" => socket_sessions: Counter,
+        /// Leases lost before the content was sent
+        "sealane_delivery_leases_lost" => leases_lost: Counter,
+        /// Bytes of the budget for outgoing bodies in use
+        "sealane_delivery_body_bytes" => body_bytes: Gauge,
+        /// Connections that this relay may have open, over all destinations in use
+        "sealane_delivery_places" => slots: Gauge,
+        /// Attempts that waited for their turn at a destination
+        "sealane_delivery_place_waits" => slot_waits: Counter,
+        /// Leases given back because their destination had no place in time, there was no memory for
+        /// the content, or the relay stops
+        "sealane_delivery_given_back" => given_back: Counter,
+        /// Questions for shares of destinations
+        "sealane_delivery_share_questions" => quota_requests: Family<GrantedLabel, Counter>,
+        /// Deliveries without the DKIM signature that they should have, by cause
+        "sealane_delivery_unsigned" => unsigned: Family<UnsignedLabel, Counter>,
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -102,71 +116,6 @@ enum TlsVersion {
 }
 
 impl DeliveryMetrics {
-    /// Registers `sealane_delivery_*`.
-    pub fn register(registry: &mut Registry) -> Self {
-        let m = Self::default();
-        registry.register(
-            "sealane_delivery_attempts",
-            "Leases worked on",
-            m.attempts.clone(),
-        );
-        registry.register(
-            "sealane_delivery_recipients",
-            "Recipients by outcome of an attempt",
-            m.recipients.clone(),
-        );
-        registry.register(
-            "sealane_delivery_connections",
-            "Connections to other servers",
-            m.connections.clone(),
-        );
-        registry.register(
-            "sealane_delivery_tls_sessions",
-            "TLS sessions to other servers by version",
-            m.tls_sessions.clone(),
-        );
-        registry.register(
-            "sealane_delivery_unix_socket_sessions",
-            "LMTP sessions on Unix sockets, which have no TLS",
-            m.socket_sessions.clone(),
-        );
-        registry.register(
-            "sealane_delivery_leases_lost",
-            "Leases lost before the content was sent",
-            m.leases_lost.clone(),
-        );
-        registry.register(
-            "sealane_delivery_body_bytes",
-            "Bytes of the budget for outgoing bodies in use",
-            m.body_bytes.clone(),
-        );
-        registry.register(
-            "sealane_delivery_places",
-            "Connections that this relay may have open, over all destinations in use",
-            m.slots.clone(),
-        );
-        registry.register(
-            "sealane_delivery_place_waits",
-            "Attempts that waited for their turn at a destination",
-            m.slot_waits.clone(),
-        );
-        registry.register(
-            "sealane_delivery_given_back",
-            "Leases given back because their destination had no place in time, there was no memory for the content, or the relay stops",
-            m.given_back.clone(),
-        );
-        registry.register(
-            "sealane_delivery_share_questions",
-            "Questions for shares of destinations",
-            m.quota_requests.clone(),
-        );
-        registry.register(
-            "sealane_delivery_unsigned",
-            "Deliveries without the DKIM signature that they should have, by cause",
-            m.unsigned.clone(),
-        );
-        m
-    }
     /// Returns the gauge of bytes in use in the memory budget for outbound bodies.
     pub(crate) fn body_bytes(&self) -> &Gauge {
         &self.body_bytes

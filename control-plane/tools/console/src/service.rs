@@ -31,7 +31,7 @@ pub(crate) async fn serve(
 ) -> anyhow::Result<()> {
     let mut registry = Registry::default();
     panics::register(&mut registry);
-    identity.figures().register(&mut registry);
+    identity.figures().add_to(&mut registry);
     let tls = crate::config::certificate(&config.certificate, identity.figures().clone())
         .context("certificate")?;
     let console = console(&config, &identity, stop.clone())?;
