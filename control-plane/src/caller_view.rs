@@ -152,8 +152,9 @@ impl CallerView {
         let recipients = Recipients { visible, hidden };
 
         recipients.retain(&mut envelope.recipients);
-        // Both refer to recipients by their stored numbers.
+        // These refer to recipients by their stored numbers.
         envelope.flow = None;
+        envelope.plan = None;
         envelope.srs.clear();
         for recipient in &mut envelope.recipients {
             // It may be an alias in the domain of another team.

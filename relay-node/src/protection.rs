@@ -6,7 +6,8 @@
 //!                 └─► 550 or 451                  └─► bounced or deferred
 //! ```
 //!
-//! The queue stores each message as it was received. The signed, encrypted or decrypted form exists
+//! The planner in `sealane-policy` says what each recipient is owed, and this module finds the keys
+//! for it. The queue stores each message as it was received. The signed, encrypted or decrypted form exists
 //! only for the duration of one delivery attempt.
 mod addressee;
 mod demands;
@@ -17,17 +18,17 @@ mod plan;
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
-pub(crate) use addressee::Addressee;
 pub(crate) use finder::{DiscoveredKeys, KeyFinder};
 pub(crate) use plan::{
     MessageFacts, OutboundMessage, Plan, ProtectionFailure, RecipientKeys, RewrittenContent,
 };
 
 use crate::{body_cache::BodyCache, budget::Reservation};
+use addressee::Addressee;
 use keys::{KeyCache, Keys};
 use sealane_content::{MAX_MESSAGE_BYTES, NotDecrypted, ProtectError};
 use sealane_evidence::{SigningKey, reseal};
-use sealane_policy::{PolicySnapshot, ProtectionRule};
+use sealane_policy::{Mail, PolicySnapshot, ProtectionRule};
 use sealane_types::{DomainName, MessageId};
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
@@ -160,9 +161,39 @@ impl Protector {
         let rule = policy.protection(&letter.domain);
         let rule = rule.filter(|rule| rule.document().pickup);
         let keys = rule.and_then(|rule| self.keys(policy, rule).ok());
-        keys.map_or_else(BTreeSet::new, |keys| {
-            letter.pickups(&keys, discovered, policy, now)
-        })
+        keys.map_or_else(BTreeSet::new, |keys| letter.pickups(&keys, discovered, now))
+    }
+
+    /// Whether [`Self::parts`] may split `letter`. This needs no content.
+    pub(crate) fn may_split(
+        &self,
+        policy: &PolicySnapshot,
+        letter: &OutboundMessage,
+        discovered: &DiscoveredKeys,
+        now: u64,
+    ) -> bool {
+        let keys = self.usable_keys(policy, letter);
+        keys.is_some_and(|keys| letter.may_have_encrypted_blind_copies(&keys, discovered, now))
+    }
+
+    /// Splits `letter`, so that each encrypted blind copy is a message of its own.
+    pub(crate) fn parts(
+        &self,
+        policy: &PolicySnapshot,
+        letter: &OutboundMessage,
+        facts: &MessageFacts,
+        discovered: &DiscoveredKeys,
+        now: u64,
+    ) -> Vec<OutboundMessage> {
+        match self.usable_keys(policy, letter) {
+            Some(keys) => letter.apart_from_blind_copies(&keys, facts, discovered, now),
+            None => vec![letter.clone()],
+        }
+    }
+
+    /// Returns the keys for `letter`, or `None` if [`Self::plan`] has none either.
+    fn usable_keys(&self, policy: &PolicySnapshot, letter: &OutboundMessage) -> Option<Arc<Keys>> {
+        self.keys(policy, policy.protection(&letter.domain)?).ok()
     }
 
     /// Decides how a message is signed and encrypted for the recipients of `letter`.
@@ -175,7 +206,7 @@ impl Protector {
         now: u64,
     ) -> Result<Plan, ProtectionFailure> {
         let Some(rule) = policy.protection(&letter.domain) else {
-            return Ok(Plan::default());
+            return letter.plan_without_keys(facts);
         };
         let keys = self.keys(policy, rule)?;
         let unusable = |e| Self::unusable(letter.domain.as_str(), &e);
@@ -236,19 +267,18 @@ impl Protector {
         rule.is_some_and(|rule| rule.document().decrypt) && policy.serves(domain)
     }
 
-    /// Returns how a message to these recipients of a domain was encrypted, and the decrypted
+    /// Returns how a message to recipients in one domain was encrypted, and the decrypted
     /// message. Returns `None` if it has to stay as it is, and logs why if it is encrypted.
     pub(crate) fn decrypt(
         &self,
         id: MessageId,
         policy: &PolicySnapshot,
         domain: &DomainName,
-        mut recipients: Vec<Addressee>,
+        mail: &Mail<'_>,
         message: &[u8],
     ) -> Option<(&'static str, Vec<u8>)> {
         let keys = self.keys(policy, policy.protection(domain)?).ok()?;
-        Addressee::apply_rules(&mut recipients, policy, &[]);
-        let names: Vec<_> = recipients.iter().map(Addressee::own_names).collect();
+        let names = policy.key_owners(mail);
         let (kind, decrypted) = match keys.decrypt(message, &names) {
             Ok(decrypted) => decrypted,
             Err(NotDecrypted::NotMimeEncrypted) => return None,

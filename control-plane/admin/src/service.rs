@@ -104,10 +104,11 @@ impl ClusterAdmin for ClusterAdminRpc {
         &self,
         request: Request<v1::ChangeQueueRequest>,
     ) -> Reply<Self::ChangeQueueStream> {
-        let role = Peer::of(request.extensions())?.workload.role;
+        let caller = Peer::of(request.extensions())?;
+        let (role, scope) = (caller.workload.role, caller.scope().clone());
         let (cluster, request) = self.parts(request)?;
         let change = change(&request)?;
-        access::check_action(role, change.action)?;
+        access::check_action(role, &scope, change.action)?;
         let selection = if request.ids.is_empty() {
             cluster.select(&change).await?
         } else {
@@ -247,7 +248,7 @@ fn change(request: &v1::ChangeQueueRequest) -> Result<Change, Status> {
         _ if selectors.into_iter().filter(|given| *given).count() != 1 => {
             "ids, destination, all: give exactly one of them"
         }
-        Action::Unspecified => "action: HOLD, RELEASE, RETRY, RETURN or DELETE",
+        Action::Unspecified => "action: HOLD, RELEASE, RETRY, RETURN, DELETE or UNPROTECT",
         Action::Hold if request.reason.trim().is_empty() => "reason: say why it is held",
         action => {
             return Ok(Change {

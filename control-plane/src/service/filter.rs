@@ -22,6 +22,7 @@ pub(super) struct Filter {
     message_id: String,
     /// A substring of the reason for which the message is held.
     hold: String,
+    held_copies: bool,
     /// The latest creation time of a matching message, in Unix milliseconds.
     pub(super) until_ms: Option<u64>,
     reason: Option<Reason>,
@@ -55,6 +56,7 @@ impl Filter {
             to,
             message_id: id,
             hold: r.hold.clone(),
+            held_copies: r.held_copies,
             until_ms: (r.older_than_ms > 0).then(|| now_ms.saturating_sub(r.older_than_ms)),
             reason: Some(r.reason()).filter(|r| *r != Reason::Unspecified),
         }
@@ -68,7 +70,7 @@ impl Filter {
             &self.message_id,
             &self.hold,
         ];
-        texts.into_iter().all(String::is_empty) && self.reason.is_none()
+        texts.into_iter().all(String::is_empty) && self.reason.is_none() && !self.held_copies
     }
 
     /// Returns the messages of a shard that may match, if this node has the shard's delivery index.
@@ -97,6 +99,7 @@ impl Filter {
         };
         from_fits
             && m.record.hold.contains(&self.hold)
+            && (!self.held_copies || m.recipients.iter().any(v1::RecipientRecord::is_held_copy))
             && (self.message_id.is_empty()
                 || entry.is_some_and(|e| e.message_id == self.message_id))
     }

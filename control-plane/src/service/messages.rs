@@ -213,7 +213,7 @@ impl AdminRpc {
         actor: &str,
         view: &CallerView,
     ) -> Result<v1::ChangeMessagesReply, Status> {
-        access::check_action(view.role, r.action())?;
+        access::check_action(view.role, &view.scope, r.action())?;
         if r.ids.is_empty() || r.ids.len() > MAX_CHANGED_MESSAGES {
             return Err(Status::invalid_argument(format!(
                 "ids: needs 1 to {MAX_CHANGED_MESSAGES} of them"
@@ -450,6 +450,7 @@ fn operation(
     let reason = sealane_types::sanitize(reason.as_bytes(), MAX_REASON_BYTES);
     let steer = match action {
         Action::Delete => Some(Steer::Delete),
+        Action::Unprotect => Some(Steer::Retry),
         _ if destination.is_empty() && spared.is_empty() => None,
         Action::Hold => Some(Steer::Hold),
         Action::Release => Some(Steer::Release),
@@ -464,6 +465,7 @@ fn operation(
             reason,
             actor,
             spared,
+            unprotect: action == Action::Unprotect,
         }));
     }
     Ok(match action {
@@ -475,9 +477,9 @@ fn operation(
         }),
         Action::Return => Op::Expire(v1::ExpireOp { ids, actor }),
         Action::Retry => Op::Retry(v1::RetryOp { ids, actor }),
-        Action::Delete | Action::Unspecified => {
+        Action::Delete | Action::Unprotect | Action::Unspecified => {
             return Err(Status::invalid_argument(
-                "action: HOLD, RELEASE, RETRY, RETURN or DELETE",
+                "action: HOLD, RELEASE, RETRY, RETURN, DELETE or UNPROTECT",
             ));
         }
     })
@@ -512,6 +514,7 @@ pub(super) fn queued(
             reason,
             reason_kind: kind.into(),
             expires_at_ms,
+            owed: (envelope.plan.as_ref()).and_then(|plan| plan.owed(u32::try_from(n).ok()?)),
         }
     });
     v1::QueuedMessage {

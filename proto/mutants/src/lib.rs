@@ -88,6 +88,18 @@ pub enum Mutant {
     OmitsResultEvent = 32,
     /// A leader ignores the acknowledgements of a member for which it no longer keeps the log.
     IgnoresReturnedReplica = 33,
+    /// A rule protects a recipient only if it names the final mailbox, and not an alias on the way.
+    PlansFinalAddressOnly = 34,
+    /// Delivery goes by the present policy alone, and ignores the stored plan.
+    IgnoresStoredPlan = 35,
+    /// Mail that a submitter only forwards is signed as its author's.
+    SignsForwardedMail = 36,
+    /// An unauthenticated client may send to any domain.
+    RelaysForAnybody = 37,
+    /// A login succeeds with any password.
+    AcceptsAnyPassword = 38,
+    /// Every role may call every method.
+    IgnoresRoles = 39,
 }
 
 /// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.

@@ -1,7 +1,7 @@
 //! The one form in which rules compare addresses, and the lists of patterns that they compare with.
 use crate::{PolicySnapshot, domain::aliases};
 use sealane_types::{DomainName, Mailbox};
-use std::{borrow::Cow, collections::HashSet};
+use std::collections::HashSet;
 use unicode_normalization::UnicodeNormalization;
 
 /// An address without quotes, in lower case and NFC, with its domain in A-labels. Rules match only
@@ -73,17 +73,6 @@ impl PolicySnapshot {
     pub fn addresses_behind(&self, named: &Mailbox) -> Vec<CanonicalAddress> {
         let all = aliases::reachable(self.domains(), named);
         all.iter().map(|m| self.canonical(m)).collect()
-    }
-
-    /// Returns the aliases that mail for `named` passes, each with the mailboxes that it stands for.
-    pub fn aliases_behind(&self, named: &Mailbox) -> Vec<(CanonicalAddress, HashSet<Mailbox>)> {
-        let all = aliases::reachable(self.domains(), named).into_iter();
-        let all = all.filter(|mailbox| aliases::is_alias(self.domains(), mailbox));
-        let expanded = |alias: Cow<'_, Mailbox>| {
-            let mailboxes = self.mailboxes(&alias).unwrap_or_default();
-            (self.canonical(&alias), mailboxes.into_iter().collect())
-        };
-        all.map(expanded).collect()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Relay control: which senders and recipients a client may use, with the SMTP reply for a refusal.
 //! Relays and `sealane policy explain` both use it.
 use crate::{PolicySnapshot, RecipientRefusal};
+use sealane_mutants::mutant;
 use sealane_types::{Mailbox, Reply, ReversePath};
 
 /// The role of the listener that a client connected to. The mail of a submitter that relays on port
@@ -66,7 +67,7 @@ impl PolicySnapshot {
     ) -> Result<AcceptedRecipient, Reply> {
         let unknown = || Reply::new(550, (5, 1, 1), "No such mailbox here");
         let named = self.qualified(mailbox).ok_or_else(unknown)?;
-        if listener_role == ListenerRole::Mx {
+        if listener_role == ListenerRole::Mx && !mutant!(RelaysForAnybody) {
             self.accepts(&named).map_err(|why| match why {
                 RecipientRefusal::Unknown => unknown(),
                 RecipientRefusal::Relaying => Reply::new(550, (5, 7, 1), "Relaying denied"),

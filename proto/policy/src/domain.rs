@@ -86,6 +86,15 @@ impl ServedDomains {
         iter::successors(Some(Cow::Borrowed(mailbox)), next).take(MAX_PATH)
     }
 
+    /// Returns `domain`, and then the domains that it is an alias of.
+    pub(crate) fn with_targets<'a>(
+        &'a self,
+        domain: &'a DomainName,
+    ) -> impl Iterator<Item = &'a DomainName> {
+        let target = |from: &&'a DomainName| self.get(from.as_str())?.alias_of.as_ref();
+        iter::successors(Some(domain), target).take(MAX_PATH)
+    }
+
     /// Returns the last address of the [path](Self::path) of `mailbox`.
     pub(crate) fn follow<'m>(&self, mailbox: &'m Mailbox) -> Cow<'m, Mailbox> {
         self.path(mailbox).last().unwrap_or(Cow::Borrowed(mailbox))

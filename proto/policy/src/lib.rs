@@ -5,7 +5,7 @@
 //! allow plaintext delivery: `tls.level` has no `none` and no `may`.
 //!
 //! Each kind of document has a module with its YAML form, its checks and its look-ups. `route` and
-//! `egress` are parts that several kinds share.
+//! `egress` are parts that several kinds share, and `plan` combines them for one message.
 #![forbid(unsafe_code)]
 
 mod access;
@@ -20,6 +20,7 @@ mod domain;
 mod egress;
 mod explain;
 mod flow;
+mod plan;
 mod protection;
 mod route;
 mod secrets;
@@ -57,6 +58,7 @@ pub use explain::{
 pub use flow::{
     Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided,
 };
+pub use plan::{FinalRecipient, Mail, Owed, ProtectionPlan};
 pub use protection::{Encryption, ProtectionRule, SmimeEntry, smime_entries};
 pub use secrets::{hide_passwords, hide_private_keys, hide_verifiers, logins::keep_passwords};
 pub use set::{

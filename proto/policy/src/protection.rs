@@ -6,7 +6,6 @@ pub(crate) use private_keys::keep_key;
 pub use smime::{SmimeEntry, smime_entries};
 
 use crate::{
-    PolicySnapshot,
     address::{AddressPatterns, CanonicalAddress},
     content::{addresses, check_addresses, parse_keyword},
     document::{FieldError, err},
@@ -18,8 +17,8 @@ use crate::{
     },
 };
 use schemars::JsonSchema;
-use sealane_records::v1::{self, OpenpgpKey, ProtectionDocument};
-use sealane_types::{DomainName, Mailbox, ReversePath};
+use sealane_records::v1::{OpenpgpKey, ProtectionDocument};
+use sealane_types::DomainName;
 use serde::{Deserialize, Serialize};
 use smime::YamlSmime;
 
@@ -239,9 +238,10 @@ pub struct ProtectionRule {
 }
 
 /// Whether mail to a recipient is encrypted, ordered from the weakest setting to the strictest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Encryption {
     /// The mail is not encrypted.
+    #[default]
     Never,
     /// The mail is encrypted if the recipient has a key.
     Preferred,
@@ -273,39 +273,15 @@ impl ProtectionRule {
         &self.document
     }
 
-    /// Returns the strictest setting for any of the addresses of one recipient.
-    pub fn encryption(&self, to: &[CanonicalAddress]) -> Encryption {
-        let named = |patterns: &AddressPatterns| to.iter().any(|to| patterns.matches(to));
-        match (named(&self.require), named(&self.prefer)) {
-            (true, _) => Encryption::Required,
-            (false, true) => Encryption::Preferred,
-            (false, false) => Encryption::Never,
+    /// Returns the setting for one address.
+    pub(crate) fn encryption(&self, to: &CanonicalAddress) -> Encryption {
+        if self.require.matches(to) {
+            Encryption::Required
+        } else if self.prefer.matches(to) {
+            Encryption::Preferred
+        } else {
+            Encryption::Never
         }
-    }
-}
-
-impl PolicySnapshot {
-    /// Whether the relay must encrypt this message for at least one recipient: the sender's domain
-    /// requires it, or prefers it and a Content rule requires encrypted mail.
-    pub fn has_to_be_encrypted(&self, envelope: &v1::Envelope) -> bool {
-        let Ok(from) = ReversePath::parse(&envelope.reverse_path) else {
-            return false;
-        };
-        let domain = from.mailbox().and_then(Mailbox::domain);
-        let Some(rule) = domain.and_then(|domain| self.protection(domain)) else {
-            return false;
-        };
-        let is_demanded = |to: &Mailbox| {
-            let mut rules = self.content_rules(&from, to);
-            rules.any(|rule| !rule.document().encrypted.is_empty())
-        };
-        let recipients = envelope.recipients.iter();
-        let mut recipients = recipients.filter_map(|r| Mailbox::parse(&r.mailbox).ok());
-        recipients.any(|to| match rule.encryption(&[self.canonical(&to)]) {
-            Encryption::Required => true,
-            Encryption::Preferred => is_demanded(&to),
-            Encryption::Never => false,
-        })
     }
 }
 

@@ -60,6 +60,7 @@ pub struct PolicySnapshot {
     protections: BTreeMap<String, ProtectionRule>,
     /// Whether a Protection document has `encrypt.otherwise: pickup`.
     has_pickup: bool,
+    requires_encryption: bool,
     dkim_keys: BTreeMap<String, v1::DkimKeyDocument>,
     /// The source IP addresses that egress settings name.
     egress_addresses: BTreeSet<String>,
@@ -99,6 +100,7 @@ impl PolicySnapshot {
                 }
                 Some(Kind::Protection(x)) => {
                     out.has_pickup |= x.pickup;
+                    out.requires_encryption |= !x.require.is_empty();
                     drop(
                         out.protections
                             .insert(x.name.clone(), ProtectionRule::new(x)),
@@ -333,14 +335,34 @@ impl PolicySnapshot {
         self.protections.get(domain.as_str())
     }
 
+    /// Returns the Content rule with this name.
+    pub fn content(&self, name: &str) -> Option<&ContentRule> {
+        self.contents.get(name)
+    }
+
+    /// Whether there is any Protection document.
+    pub fn has_protections(&self) -> bool {
+        !self.protections.is_empty()
+    }
+
+    /// Whether any domain has `encrypt.require`.
+    pub fn requires_encryption(&self) -> bool {
+        self.requires_encryption
+    }
+
     /// Whether any domain keeps mail for pick-up if it cannot be encrypted.
     pub fn has_pickup(&self) -> bool {
         self.has_pickup
     }
 
+    /// Returns all Protection rules, in name order.
+    pub(crate) fn protections(&self) -> impl Iterator<Item = &ProtectionRule> {
+        self.protections.values()
+    }
+
     /// Returns the Protection rules for mail with a null reverse-path: those of every domain that
     /// the submitter may send from, in name order.
-    pub fn protections_without_sender(&self, submitter: &str) -> Vec<&ProtectionRule> {
+    pub(crate) fn protections_without_sender(&self, submitter: &str) -> Vec<&ProtectionRule> {
         let all = self.protections.iter();
         let own = all.filter(|(domain, _)| self.may_send_from(submitter, domain));
         own.map(|(_, rule)| rule).collect()

@@ -91,6 +91,7 @@ fn main() -> Result<()> {
         .boxed(".sealane.v1.DomainDocument.letters")
         // Most mail has none of these, and then pays for a pointer only.
         .boxed(".sealane.v1.Envelope.flow")
+        .boxed(".sealane.v1.Envelope.plan")
         .boxed(".sealane.v1.Enqueue.idempotency_key")
         .boxed(".sealane.v1.EnqueueOp.idempotency_key")
         .boxed(".sealane.v1.EntryRecord.manifest")
@@ -98,6 +99,7 @@ fn main() -> Result<()> {
         .boxed(".sealane.v1.EntryRecord.labels")
         .boxed(".sealane.v1.EventMail.labels")
         .boxed(".sealane.v1.Lease.flow")
+        .boxed(".sealane.v1.Lease.plan")
         .boxed(".sealane.v1.MessageHistoryReply.refusal")
         .boxed(".sealane.v1.FoundMessages.refusal")
         .skip_debug(debug::redacted(&pool).map(|message| format!(".{}", message.full_name())))

@@ -23,6 +23,22 @@ impl v1::Envelope {
     }
 }
 
+impl v1::Reply {
+    /// Whether the relay itself, and no next hop, has found that the delivery cannot succeed.
+    pub fn is_own_permanent_failure(&self) -> bool {
+        self.code == 0 && self.enhanced.starts_with("5.")
+    }
+}
+
+impl v1::RecipientRecord {
+    /// Whether this is a copy that is held because it cannot be delivered. Any other recipient would
+    /// have failed with such a reply.
+    pub fn is_held_copy(&self) -> bool {
+        self.state() == v1::recipient_record::State::Held
+            && (self.last_reply.as_ref()).is_some_and(v1::Reply::is_own_permanent_failure)
+    }
+}
+
 impl v1::EntryRecord {
     /// Returns the Flow rules that acted on the message, as "document/rule".
     pub fn flow_rules(&self) -> &[String] {

@@ -23,12 +23,17 @@ pub mod v1 {
 /// message, and `sealane doctor` searches for it, so it cannot change.
 pub const RELAY_DEATH_HOLD: &str = "died while delivering it";
 
+/// The start of the reason that `queue list` gives for a copy that cannot be delivered. `sealane
+/// doctor` searches for it.
+pub const COPY_HOLD: &str = "held because this copy cannot be delivered";
+
 pub mod access;
 mod books;
 mod convert;
 mod events;
 mod flow;
 mod pickup;
+mod plan;
 mod redundancy;
 mod revocations;
 mod route;

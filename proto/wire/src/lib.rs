@@ -22,5 +22,7 @@ pub mod v1 {
 }
 
 pub use sealane_records::{AccountHolder, Redundancy, Secret, Secrets, versions};
-pub use sealane_records::{DESCRIPTORS, FieldError, RELAY_DEATH_HOLD, domain_of, message_id};
+pub use sealane_records::{
+    COPY_HOLD, DESCRIPTORS, FieldError, RELAY_DEATH_HOLD, domain_of, message_id,
+};
 pub use sealane_records::{PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};

@@ -21,6 +21,7 @@ mod inspector;
 mod mail_auth;
 mod manifest;
 mod own_results;
+mod plan;
 mod queue_space;
 mod quota;
 mod relay;
@@ -156,6 +157,7 @@ ordered_checks! {
     // Flow rules edit first, so that Content rules judge the message as it will leave.
     flow: flow::FlowRules,
     srs: srs::SrsAuthors,
+    plan: plan::Planning,
     content: content::ContentRules,
     // The manifest follows all edits, so that it describes the message that is queued.
     manifest: manifest::RecordManifest,

@@ -2,7 +2,7 @@
 use super::{
     Client, IdempotencyKey, Refused, RefusingRule, checks::admitting_rule, header::Summary,
 };
-use sealane_policy::{DirectoryPaths, PolicySnapshot, Postponed};
+use sealane_policy::{DirectoryPaths, FinalRecipient, Mail, PolicySnapshot, Postponed};
 use sealane_smtp::{MailParameters, RcptParameters, xtext};
 use sealane_types::{DomainName, MAX_RECIPIENTS, Mailbox, Returned, ReversePath};
 use sealane_wire::v1;
@@ -60,7 +60,9 @@ pub(super) struct Envelope {
     srs: BTreeMap<DomainName, Vec<u32>>,
     /// The accepted recipients as the client gave them, before aliases are expanded.
     pub(super) original_recipients: Vec<String>,
-    /// The addresses that directories put behind those recipients.
+    /// Those of them that led to other mailboxes, and that the ORCPT of some such mailbox does not name.
+    named_aliases: BTreeSet<String>,
+    /// The addresses that directories put behind the recipients.
     pub(super) paths: DirectoryPaths,
     /// The first accepted recipient, as the client named it.
     first: Option<Mailbox>,
@@ -93,6 +95,7 @@ impl Envelope {
             known: HashSet::new(),
             srs: BTreeMap::new(),
             original_recipients: Vec::new(),
+            named_aliases: BTreeSet::new(),
             paths: DirectoryPaths::default(),
             first: None,
             several: false,
@@ -118,6 +121,7 @@ impl Envelope {
             accepting_rule,
             ..
         } = recipient;
+        let (is_alias, count) = (mailboxes.iter().ne([&named]), mailboxes.len());
         let mailboxes = mailboxes.into_iter();
         let mut new: Vec<_> = mailboxes.map(|m| (self.policy.identity(&m), m)).collect();
         new.retain(|(identity, _)| !self.known.contains(identity));
@@ -125,6 +129,13 @@ impl Envelope {
             return Err(Refused::send_separately(
                 "Too many recipients behind aliases, send to this one separately",
             ));
+        }
+        let has_other_orcpt = || {
+            !asked.orcpt.is_empty()
+                && xtext::original_address(&asked.orcpt).as_deref() != Some(named.as_given())
+        };
+        if is_alias && (new.len() < count || has_other_orcpt()) {
+            self.named_aliases.insert(named.to_string());
         }
         self.postponed = postponed;
         if self.access_rules.len() < MAX_ACCESS_RULES {
@@ -175,11 +186,43 @@ impl Envelope {
         self.srs.keys()
     }
 
+    /// Whether the message may be an outsider's that a submitter passes on.
+    fn may_be_forwarded(&self) -> bool {
+        let submitter = self.client.submitter.as_deref();
+        submitter.is_some_and(|name| self.policy.may_be_forwarded(name, &self.reverse_path))
+    }
+
     /// Whether the header's requests for a priority and for weaker TLS are a submitter's own. In mail
     /// that it forwards, they come from an outsider.
     fn trusts_header(&self) -> bool {
+        self.client.submitter.is_some() && !self.may_be_forwarded()
+    }
+
+    /// Returns the part of the message's plan that the envelope decides, or `None` if it is empty.
+    fn plan(&self) -> Option<Box<v1::DeliveryPlan>> {
+        let forwarded = self.may_be_forwarded();
+        (forwarded || !self.named_aliases.is_empty()).then(|| {
+            Box::new(v1::DeliveryPlan {
+                forwarded,
+                named: self.named_aliases.iter().cloned().collect(),
+                ..Default::default()
+            })
+        })
+    }
+
+    /// Whether the envelope alone makes the relay sign or encrypt the message.
+    pub(super) fn is_protected(&self) -> bool {
         let submitter = self.client.submitter.as_deref();
-        submitter.is_some_and(|name| !self.policy.may_be_forwarded(name, &self.reverse_path))
+        let Some(submitter) = submitter.filter(|_| self.policy.has_protections()) else {
+            return false;
+        };
+        let (plan, recipients) = (self.plan(), FinalRecipient::all(&self.recipients));
+        let mail = Mail {
+            paths: &self.paths,
+            stored: plan.as_deref(),
+            ..Mail::new(submitter, &self.reverse_path, recipients)
+        };
+        self.policy.plan_protection(&mail).is_some()
     }
 
     /// The recipient that the client named, if it named only one.
@@ -231,6 +274,7 @@ impl Envelope {
         v1::Envelope {
             reverse_path: self.reverse_path.to_string(),
             srs: self.srs.iter().map(forward).collect(),
+            plan: self.plan(),
             recipients: self.recipients.clone(),
             body_type: body_type.into(),
             envid: asked.envid.clone(),

@@ -2,6 +2,7 @@
 //! take a connection slot → connect → converse → report. A domain that may have a provider is
 //! resolved first, because its hosts decide where it waits.
 mod acceptance;
+mod blind_copies;
 mod counts;
 mod entries;
 mod form;

@@ -1,6 +1,7 @@
 //! A lease from the control plane, validated and converted from its wire form.
 use super::EarlySignatures;
 use crate::protection::RewrittenContent;
+use sealane_policy::{FinalRecipient, Mail};
 use sealane_types::{
     DomainName, MAX_RECIPIENTS, Mailbox, MessageId, Notify, Returned, ReversePath, TraceContext,
 };
@@ -76,6 +77,8 @@ pub struct Lease {
     pub(crate) early_signatures: Option<Arc<EarlySignatures>>,
     /// The routes, copies and author that Flow rules chose. `None` if they chose none.
     pub(crate) flow: Option<Arc<v1::FlowDelivery>>,
+    /// What acceptance has decided about the message. `None` if there was nothing to store.
+    pub(crate) plan: Option<Arc<v1::DeliveryPlan>>,
     /// The recipients of the message that get an SRS address as their sender.
     pub(crate) srs: Vec<v1::SrsForward>,
     /// The SRS address that replaces `reverse_path` in MAIL FROM, for a part of such recipients.
@@ -150,6 +153,7 @@ impl Lease {
             made: None,
             early_signatures: None,
             flow: None,
+            plan: None,
             srs: Vec::new(),
             srs_sender: None,
             certified: CertifiedMail::Unspecified,
@@ -164,6 +168,17 @@ impl Lease {
     /// before it is relayed.
     pub(crate) fn is_certified(&self) -> bool {
         self.certified != CertifiedMail::Unspecified
+    }
+
+    /// Describes the message to the planner.
+    pub(crate) fn mail(&self) -> Mail<'_> {
+        let recipients = self.recipients.iter();
+        let recipients =
+            recipients.map(|r| FinalRecipient::new(r.number, r.mailbox.clone(), &r.orcpt));
+        Mail {
+            stored: self.plan.as_deref(),
+            ..Mail::new(&self.submitter, &self.reverse_path, recipients.collect())
+        }
     }
 
     /// The number of this attempt, from 1.
@@ -244,6 +259,7 @@ impl TryFrom<v1::Lease> for Lease {
             made: None,
             early_signatures: None,
             flow: l.flow.map(Arc::from),
+            plan: l.plan.map(Arc::from),
             srs: l.srs,
             srs_sender: None,
             assumed_provider: (!l.provider_is_settled).then_some(l.provider),

@@ -7,8 +7,7 @@ use super::{
     survey::read,
 };
 use crate::protection::{
-    Addressee, DiscoveredKeys, MessageFacts, OutboundMessage, ProtectionFailure, Protector,
-    RewrittenContent,
+    DiscoveredKeys, MessageFacts, OutboundMessage, ProtectionFailure, Protector, RewrittenContent,
 };
 use bytes::Bytes;
 use sealane_content::{MAX_MESSAGE_BYTES, may_be_encrypted};
@@ -25,8 +24,7 @@ type Rewrite = (Vec<u8>, Vec<(u32, String)>);
 
 /// Returns whether the policy may have the content signed or encrypted for the sender's domain.
 pub(super) fn may_be_rewritten(lease: &Lease, policy: &PolicySnapshot) -> bool {
-    let (sender, submitter) = (&lease.reverse_path, &lease.submitter);
-    OutboundMessage::new(policy, sender, submitter, addressees(lease)).is_some()
+    policy.plan_protection(&lease.mail()).is_some()
 }
 
 impl<C: ControlPlane> DeliveryEngine<C> {
@@ -42,12 +40,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         if lease.is_callout {
             return Ok(None);
         }
-        let letter = OutboundMessage::new(
-            policy,
-            &lease.reverse_path,
-            &lease.submitter,
-            addressees(lease),
-        );
+        let letter = OutboundMessage::new(policy, &lease.mail());
         let decrypts = Protector::decrypts(policy, &lease.destination);
         if letter.is_none() && !decrypts {
             return Ok(None);
@@ -180,13 +173,6 @@ pub(super) fn note(lease: &Lease, outcomes: &mut [RecipientOutcome]) {
     }
 }
 
-pub(super) fn addressees(lease: &Lease) -> Vec<Addressee> {
-    let recipients = lease.recipients.iter();
-    recipients
-        .map(|r| Addressee::new(r.mailbox.clone(), &r.orcpt))
-        .collect()
-}
-
 fn decrypt(
     protector: &Protector,
     policy: &PolicySnapshot,
@@ -197,7 +183,7 @@ fn decrypt(
         lease.key.id,
         policy,
         &lease.destination,
-        addressees(lease),
+        &lease.mail(),
         message,
     )?;
     tracing::info!(message_id = %lease.key.id, destination = %lease.destination, kind, "decrypted for its domain");

@@ -117,7 +117,7 @@ impl Signing {
     /// Returns the signers of the first author whose domain has active keys, or `None` if there is
     /// no such author. Unless the cluster generated the message, the submitter must be allowed to
     /// send from the domains of all authors, or a Flow rule must have written the author. Mail that
-    /// the submitter only forwards is signed only in the latter case, because otherwise an outsider
+    /// the submitter may only be forwarding is signed only in the latter case, because otherwise an outsider
     /// chose its From address.
     fn choose_signers(
         &self,
@@ -136,7 +136,8 @@ impl Signing {
         let Some(document) = documents.find(|d| d.keys.iter().any(in_use)) else {
             return Ok(None);
         };
-        let is_forwarded = policy.is_forwarded(&lease.submitter, &lease.reverse_path);
+        let (sender, plan) = (&lease.reverse_path, lease.plan.as_deref());
+        let is_forwarded = policy.is_outsiders_mail(&lease.submitter, sender, plan);
         let allowed = |d: &DomainName| {
             (!is_forwarded && policy.may_send_from(&lease.submitter, d.as_str()))
                 || flow::is_author_domain(lease, d)

@@ -4,11 +4,7 @@
 use super::addressee::Addressee;
 use sealane_content::{ContentFormat, Encrypted, Finding};
 use sealane_policy::{ContentRule, PolicySnapshot};
-use sealane_types::ReversePath;
-use sealane_wire::v1::{
-    ContentDocument,
-    content_document::{Otherwise, Protection},
-};
+use sealane_wire::v1::{ContentDocument, content_document::Protection};
 
 /// A rule that rejects or holds mail, and a recipient to whom it applies.
 #[derive(Debug, Clone, Copy)]
@@ -18,20 +14,20 @@ pub(super) struct Demand<'a> {
 }
 
 impl<'a> Demand<'a> {
-    /// Returns the rules that apply to each recipient. A rule for an alias also applies to the
-    /// mailboxes that it expands to.
-    pub(super) fn all(
-        policy: &'a PolicySnapshot,
-        from: &ReversePath,
-        recipients: &'a [Addressee],
-    ) -> Vec<Self> {
-        let from = from.mailbox().map(|from| policy.canonical(from));
+    /// Returns the rules that the plan has for each recipient.
+    pub(super) fn all(policy: &'a PolicySnapshot, recipients: &'a [Addressee]) -> Vec<Self> {
         let mut all = Vec::new();
         for to in recipients {
-            let applies = |rule: &&ContentRule| rule.applies(from.as_ref(), &to.addresses);
-            let rules = policy.contents().filter(applies).map(ContentRule::document);
-            let rules = rules.filter(|rule| rule.otherwise() != Otherwise::Tag);
-            all.extend(rules.map(|rule| Self { rule, to }));
+            let rules = to
+                .owed
+                .content_rules
+                .iter()
+                .filter_map(|name| policy.content(name));
+            all.extend(
+                rules
+                    .map(ContentRule::document)
+                    .map(|rule| Self { rule, to }),
+            );
         }
         all
     }

@@ -51,6 +51,13 @@ impl KeyCache {
 }
 
 impl Keys {
+    /// Whether the document has a certificate or key of `recipient` that is valid at `now`.
+    pub(super) fn has_key_of(&self, recipient: &super::Addressee, now: u64) -> bool {
+        recipient.key_names().any(|name| {
+            self.certificates.find(&name, now).is_some() || self.keyring.find(&name, now).is_some()
+        })
+    }
+
     fn read(rule: &v1::ProtectionDocument) -> Result<Self, ProtectError> {
         let default = rule.smime.as_ref().map(|smime| {
             Identity::from_pem(smime.certificate_pem.as_bytes(), smime.key_pem.as_bytes())

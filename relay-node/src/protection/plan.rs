@@ -1,4 +1,5 @@
 //! Decides how a message is signed and encrypted for its recipients. It does no I/O.
+mod blind_copies;
 mod pickup;
 
 use super::{
@@ -13,18 +14,22 @@ use sealane_content::{
     Author, ContentFormat, Finding, ProtectError, RecipientKey, Trust, encrypt, encrypt_openpgp,
 };
 use sealane_mutants::mutant;
-use sealane_policy::{Encryption, PolicySnapshot, ProtectionRule};
+use sealane_policy::{Encryption, Mail, PolicySnapshot, ProtectionPlan, ProtectionRule};
 use sealane_types::{DomainName, Mailbox, ReversePath};
 use sealane_wire::v1::content_document::Otherwise;
-use std::{cmp::Reverse, collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt};
+
+/// The end of the text of a failure that is due to the stored plan, and not to the present policy.
+const OWED_SINCE_ACCEPTANCE: &str = "The policy asked for that when the message was accepted";
 
 /// The sender and recipients of a message from a protected domain. All these recipients get the
 /// same content.
 #[derive(Debug, Clone)]
 pub(crate) struct OutboundMessage {
     pub(crate) domain: DomainName,
-    from: ReversePath,
     submitter: String,
+    /// Whether an outsider may have chosen the From field, so that no signature may vouch for it.
+    is_outsiders_mail: bool,
     pub(crate) recipients: Vec<Addressee>,
 }
 
@@ -139,8 +144,10 @@ pub(crate) struct Plan {
     pub(crate) encryption: Option<RecipientKeys>,
     /// The source of each recipient's key, in the order of the recipients.
     pub(crate) sources: Vec<Source>,
-    /// The failure to report at delivery if a Content rule would reject the message for lack of a
-    /// signature. During acceptance it is ignored, because the rule gives its own reply.
+    /// The numbers of the recipients for whom a Content rule relies on this encryption.
+    pub(crate) encrypted_for_rules: Vec<u32>,
+    /// The failure to report at delivery if the message lacks a signature that it is owed, or that a
+    /// Content rule demands. During acceptance it is ignored, because the rule gives its own reply.
     pub(super) unsigned: Option<ProtectionFailure>,
 }
 
@@ -160,58 +167,64 @@ impl fmt::Debug for RewrittenContent {
 }
 
 impl OutboundMessage {
-    /// Returns `None` if there is nothing to protect: the message is not a submission, or no
-    /// Protection document asks to sign or encrypt it.
-    pub(crate) fn new(
-        policy: &PolicySnapshot,
-        from: &ReversePath,
-        submitter: &str,
-        mut recipients: Vec<Addressee>,
-    ) -> Option<Self> {
-        let rules = match from.mailbox() {
-            _ if submitter.is_empty() => return None,
-            Some(sender) if !policy.is_forwarded(submitter, from) => {
-                vec![policy.protection(sender.domain()?)?]
-            }
-            // The null sender has no domain, so use the submitter's domains. Otherwise `MAIL
-            // FROM:<>` would bypass their protection, and so would the sender of forwarded mail.
-            _ => policy.protections_without_sender(submitter),
-        };
-        Addressee::apply_rules(&mut recipients, policy, &rules);
-        // Only one domain's keys can be used. If they do not serve a recipient for whom another
-        // domain requires encryption, the message is refused.
-        let strictest = |rule: &&ProtectionRule| {
-            let each = recipients.iter().map(|r| rule.encryption(&r.addresses));
-            Reverse(each.max())
-        };
-        let rule = rules.into_iter().min_by_key(strictest)?;
-        let domain = DomainName::parse(&rule.document().name).ok()?;
-        let stays = |r: &Addressee| r.encryption == Encryption::Never;
-        if !rule.signs() && recipients.iter().all(stays) {
-            return None;
+    /// Plans the protection of `mail`. Returns `None` if there is nothing to protect.
+    pub(crate) fn new(policy: &PolicySnapshot, mail: &Mail<'_>) -> Option<Self> {
+        Some(Self::planned(policy, mail, policy.plan_protection(mail)?))
+    }
+
+    /// Creates the message from the `plan` that was made for `mail`.
+    pub(crate) fn planned(policy: &PolicySnapshot, mail: &Mail<'_>, plan: ProtectionPlan) -> Self {
+        let recipients = mail.recipients.iter().zip(plan.owed);
+        Self {
+            domain: plan.domain,
+            submitter: mail.submitter.to_owned(),
+            is_outsiders_mail: policy.is_outsiders_mail(mail.submitter, mail.sender, mail.stored),
+            recipients: recipients
+                .map(|(r, owed)| Addressee::new(policy, r, owed))
+                .collect(),
         }
-        Some(Self {
-            domain,
-            from: from.clone(),
-            submitter: submitter.to_owned(),
+    }
+
+    /// Returns the same message for other recipients.
+    fn to(&self, recipients: Vec<Addressee>) -> Self {
+        Self {
+            domain: self.domain.clone(),
+            submitter: self.submitter.clone(),
+            is_outsiders_mail: self.is_outsiders_mail,
             recipients,
-        })
+        }
     }
 
     /// Splits the recipients by domain, as delivery does.
-    pub(crate) fn by_destination(self) -> Vec<Self> {
+    pub(crate) fn by_destination(mut self) -> Vec<Self> {
         let mut parts: BTreeMap<Option<String>, Vec<Addressee>> = BTreeMap::new();
-        for recipient in self.recipients {
+        for recipient in std::mem::take(&mut self.recipients) {
             let domain = recipient.mailbox.domain().map(ToString::to_string);
             parts.entry(domain).or_default().push(recipient);
         }
-        let letter = |recipients| Self {
-            domain: self.domain.clone(),
-            from: self.from.clone(),
-            submitter: self.submitter.clone(),
-            recipients,
+        parts.into_values().map(|part| self.to(part)).collect()
+    }
+
+    /// Plans a message whose Protection document has left the policy. It waits if it is owed anything.
+    pub(super) fn plan_without_keys(
+        &self,
+        facts: &MessageFacts,
+    ) -> Result<Plan, ProtectionFailure> {
+        let lacks = |r: &Addressee| match r.owed.encryption {
+            Encryption::Required if !facts.is_encrypted => Some("encrypted"),
+            _ => r.owed.signature.then_some("signed"),
         };
-        parts.into_values().map(letter).collect()
+        let Some((to, what)) = self
+            .recipients
+            .iter()
+            .find_map(|r| Some((&r.named, lacks(r)?)))
+        else {
+            return Ok(Plan::default());
+        };
+        Err(ProtectionFailure::temporary(format!(
+            "Protection of {}: mail to {to} has to be {what}, and the document is gone. {OWED_SINCE_ACCEPTANCE}",
+            self.domain
+        )))
     }
 
     /// Returns the addresses whose keys must be looked up, because the policy has none. If `all` is
@@ -220,7 +233,7 @@ impl OutboundMessage {
         if !rule.looks_up() {
             return Vec::new();
         }
-        let wanted = |r: &&Addressee| match r.encryption {
+        let wanted = |r: &&Addressee| match r.owed.encryption {
             Encryption::Required => true,
             Encryption::Preferred => all,
             Encryption::Never => false,
@@ -246,10 +259,13 @@ impl OutboundMessage {
         now: u64,
     ) -> Result<Plan, ProtectionFailure> {
         let mut plan = Plan::default();
-        let demands = Demand::all(policy, &self.from, &self.recipients);
+        let demands = Demand::all(policy, &self.recipients);
         if !facts.is_encrypted {
             (plan.encryption, plan.sources) =
                 self.encryption(&demands, keys, facts, discovered, now)?;
+            let demanding = demands.iter().filter(|d| d.lacks_encryption(&facts.signed));
+            let demanding = demanding.filter(|_| plan.encryption.is_some());
+            plan.encrypted_for_rules = demanding.map(|d| d.to.number).collect();
         }
         if facts.is_protected {
             return Ok(plan);
@@ -257,10 +273,8 @@ impl OutboundMessage {
         let signs = policy
             .protection(&self.domain)
             .is_some_and(ProtectionRule::signs);
-        // An outsider chose the From field of forwarded mail, so no signature may vouch for it.
-        let is_forwarded = policy.may_be_forwarded(&self.submitter, &self.from);
         if signs
-            && !is_forwarded
+            && !self.is_outsiders_mail
             && let Err(why) = &facts.from
         {
             return Err(ProtectionFailure {
@@ -278,7 +292,7 @@ impl OutboundMessage {
             |kind: &Option<ContentFormat>| demands.iter().all(|d| d.accepts_signed(*kind));
         let kind = [usual].into_iter().chain(others).find(is_taken);
         let kind = kind.unwrap_or(usual);
-        plan.sign = kind.filter(|_| !is_forwarded && self.may_sign(policy, facts));
+        plan.sign = kind.filter(|_| !self.is_outsiders_mail && self.may_sign(policy, facts));
         // Only rejecting rules count here. Unsigned mail that a rule held may be delivered once an
         // operator has released it.
         let mut rejecting = (demands.iter()).filter(|d| d.rule.otherwise() == Otherwise::Reject);
@@ -289,6 +303,13 @@ impl OutboundMessage {
                 d.rule.name, d.to.named, self.domain
             ))
         });
+        let owed = self.recipients.iter().find(|r| r.owed.signature);
+        if let Some(to) = owed.filter(|_| plan.sign.is_none() && plan.unsigned.is_none()) {
+            plan.unsigned = Some(ProtectionFailure::temporary(format!(
+                "Protection of {}: mail to {} has to be signed, and no key may sign it. {OWED_SINCE_ACCEPTANCE}",
+                self.domain, to.named
+            )));
+        }
         Ok(plan)
     }
 
@@ -317,14 +338,14 @@ impl OutboundMessage {
         now: u64,
     ) -> Result<(Option<RecipientKeys>, Vec<Source>), ProtectionFailure> {
         let demands = || demands.iter().filter(|d| d.lacks_encryption(&facts.signed));
-        let wishes = || self.recipients.iter().map(|r| (r, r.encryption));
+        let wishes = || self.recipients.iter().map(|r| (r, r.owed.encryption));
         let clear = Ok((None, Vec::new()));
         let Some((strictest, wish)) = wishes().max_by_key(|(_, wish)| *wish) else {
             return clear;
         };
         // If a Content rule demands encryption, it is required even where the domain only prefers
         // it.
-        let demanded = demands().find(|d| d.to.encryption == Encryption::Preferred);
+        let demanded = demands().find(|d| d.to.owed.encryption == Encryption::Preferred);
         let demanded = demanded.filter(|_| wish == Encryption::Preferred);
         let wish = demanded.map_or(wish, |_| Encryption::Required);
         let is_mixed = wishes().any(|(_, w)| w == Encryption::Never);
@@ -340,6 +361,12 @@ impl OutboundMessage {
                 None => (format!("Protection of {}", self.domain), strictest),
             };
             let text = format!("{who}: mail to {} has to be encrypted, and {why}", to.named);
+            // The operator who has changed the policy decides what becomes of such mail.
+            let mut required = wishes().filter(|(_, wish)| *wish == Encryption::Required);
+            if demanded.is_none() && required.all(|(r, _)| r.owed.is_required_by_plan_only) {
+                let text = format!("{text}. {OWED_SINCE_ACCEPTANCE}");
+                return Err(ProtectionFailure::temporary(text));
+            }
             Err(ProtectionFailure { is_permanent, text })
         };
         let (mut certificates, mut openpgp) = (Vec::new(), Vec::new());
@@ -378,10 +405,15 @@ impl OutboundMessage {
             openpgp.extend(key);
         }
         // An encrypted message names all its recipients' keys, which would reveal Bcc recipients.
-        let is_hidden = |r: &Addressee| !facts.shows(r);
-        if self.recipients.len() > 1 && self.recipients.iter().any(is_hidden) {
+        let hidden: Vec<_> = self.recipients.iter().filter(|r| !facts.shows(r)).collect();
+        if self.recipients.len() > 1 && !hidden.is_empty() {
+            // One who is owed encryption is here only if the key was not found a moment ago. The next
+            // attempt makes a separate copy.
+            let is_permanent = hidden
+                .iter()
+                .any(|r| r.owed.encryption == Encryption::Never);
             let why = "others would learn of blind copies. Send these separately";
-            return without(true, why.to_owned());
+            return without(is_permanent, why.to_owned());
         }
         let all = self.recipients.len();
         let refusing = |kind| demands().find(|d| !d.accepts_encrypted(kind));
@@ -409,10 +441,12 @@ impl OutboundMessage {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+    use sealane_policy::{FinalRecipient, Owed};
 
     #[test]
     fn readers_see_whole_addresses_however_the_client_wrote_them() {
         let facts = MessageFacts::of(b"To: Joann <Joann+x@b.example>,bob@b.example\r\n\r\n");
+        let policy = PolicySnapshot::new(1, []).unwrap();
         for (mailbox, orcpt, shown) in [
             ("bob@b.example", "", true),
             ("joann+x@b.example", "rfc822;joann+2Bx@b.example", true),
@@ -421,24 +455,9 @@ mod tests {
             ("bob@b.exam", "", false),
             ("eve@b.example", "", false),
         ] {
-            let recipient = Addressee::new(Mailbox::parse(mailbox).unwrap(), orcpt);
+            let recipient = FinalRecipient::new(0, Mailbox::parse(mailbox).unwrap(), orcpt);
+            let recipient = Addressee::new(&policy, &recipient, Owed::default());
             assert_eq!(facts.shows(&recipient), shown, "{mailbox} {orcpt}");
         }
-    }
-
-    #[test]
-    fn a_domain_protects_what_its_users_send_without_a_sender_too() {
-        let yaml = "kind: Submitter\nname: shop\nnetworks: 10.0.0.1\nsenders: '@law.example'\n---\n\
-                    kind: Protection\nname: law.example\nencrypt: {require: ['*']}\n";
-        let documents = sealane_policy::parse_yaml(yaml, "t", &mut || [9; 16]).unwrap();
-        let documents = documents.iter().map(|d| d.wire().clone());
-        let policy = PolicySnapshot::new(1, documents).unwrap();
-        let letter = |from: &str, submitter| {
-            let to = Addressee::new(Mailbox::parse("bob@b.example").unwrap(), "");
-            let from = ReversePath::parse(from).unwrap();
-            OutboundMessage::new(&policy, &from, submitter, vec![to]).is_some()
-        };
-        assert!(letter("ann@law.example", "shop") && letter("", "shop"));
-        assert!(!letter("", "") && !letter("ann@b.example", "shop"));
     }
 }

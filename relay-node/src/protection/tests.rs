@@ -1,11 +1,10 @@
 //! Tests of how a message is protected at delivery, when keys and permissions may have changed
 //! since it was accepted.
 use super::{
-    Addressee, DiscoveredKeys, MessageFacts, OutboundMessage, ProtectionFailure, Protector,
-    RecipientKeys,
+    DiscoveredKeys, MessageFacts, OutboundMessage, ProtectionFailure, Protector, RecipientKeys,
 };
 use sealane_content::{ContentFormat, Recipients, SigningKey, encrypt, sign};
-use sealane_policy::PolicySnapshot;
+use sealane_policy::{FinalRecipient, Mail, PolicySnapshot};
 use sealane_types::{DomainName, Mailbox, ReversePath};
 
 const CLERK: &str = "clerk@law.example";
@@ -49,9 +48,9 @@ fn leaves(
     known: &DiscoveredKeys,
     now: u64,
 ) -> Result<(Option<ContentFormat>, Option<ContentFormat>), ProtectionFailure> {
-    let to = Addressee::new(Mailbox::parse(CLERK).unwrap(), orcpt);
+    let to = FinalRecipient::new(0, Mailbox::parse(CLERK).unwrap(), orcpt);
     let from = ReversePath::parse("ann@shop.example").unwrap();
-    let letter = OutboundMessage::new(policy, &from, "shop", vec![to]).unwrap();
+    let letter = OutboundMessage::new(policy, &Mail::new("shop", &from, vec![to])).unwrap();
     let protector = Protector::without_key_discovery("relay.example");
     let plan = protector.plan(policy, &letter, &MessageFacts::of(message), known, now)?;
     protector.make(policy, &letter.domain, &plan, message.to_vec(), now)?;
@@ -103,10 +102,11 @@ fn a_rule_for_a_group_of_a_directory_applies_to_its_members_but_its_key_does_not
         &format!("encrypt: {{require: board@ad.example}}\n{served}"),
         "",
     );
-    let to = Addressee::new(Mailbox::parse(CLERK).unwrap(), "rfc822;Board@ad.example");
+    let to = FinalRecipient::new(0, Mailbox::parse(CLERK).unwrap(), "rfc822;Board@ad.example");
     let from = ReversePath::parse("ann@shop.example").unwrap();
-    let letter = OutboundMessage::new(&policy, &from, "shop", vec![to]).unwrap();
-    assert_eq!(letter.recipients[0].own_names(), [CLERK]);
+    let mail = Mail::new("shop", &from, vec![to]);
+    assert!(OutboundMessage::new(&policy, &mail).is_some());
+    assert_eq!(policy.key_owners(&mail), [[CLERK]]);
 }
 
 #[test]
@@ -191,9 +191,9 @@ fn no_spelling_of_sender_or_recipient_lets_required_mail_leave_in_clear() {
             ("teller@bank.example", "", false),
             ("clerk@court.example", "rfc822;bank@b.example", false),
         ] {
-            let to = Addressee::new(Mailbox::parse(mailbox).unwrap(), orcpt);
+            let to = FinalRecipient::new(0, Mailbox::parse(mailbox).unwrap(), orcpt);
             let from = ReversePath::parse(from).unwrap();
-            let letter = OutboundMessage::new(&policy, &from, "shop", vec![to]);
+            let letter = OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![to]));
             assert_eq!(letter.is_some(), is_required, "{from} {mailbox} {orcpt}");
             if let Some(letter) = letter {
                 let plan = protector.plan(
@@ -233,8 +233,9 @@ fn a_given_key_is_found_for_every_spelling_of_its_mailbox() {
             ("clerk+x@law.example", Some(kind)),
             ("clerks@law.example", None),
         ] {
-            let recipient = Addressee::new(Mailbox::parse(to).unwrap(), "");
-            let letter = OutboundMessage::new(&policy, &from, "shop", vec![recipient]).unwrap();
+            let recipient = FinalRecipient::new(0, Mailbox::parse(to).unwrap(), "");
+            let letter =
+                OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![recipient])).unwrap();
             let plan = protector.plan(
                 &policy,
                 &letter,
@@ -269,8 +270,9 @@ async fn a_published_key_is_found_for_every_spelling_of_its_mailbox() {
             policy(&documents, ""),
             Protector::without_key_discovery("relay.example"),
         );
-        let recipient = Addressee::new(Mailbox::parse(to).unwrap(), "");
-        let letters = [OutboundMessage::new(&policy, &from, "shop", vec![recipient]).unwrap()];
+        let recipient = FinalRecipient::new(0, Mailbox::parse(to).unwrap(), "");
+        let letters =
+            [OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![recipient])).unwrap()];
         let known = protector.look_up(&policy, &letters, true).await;
         let known = known.with_published(&owner, CLERKS_KEY.as_bytes());
         let plan = protector.plan(&policy, &letters[0], &MessageFacts::of(PLAIN), &known, NOW);
@@ -370,7 +372,8 @@ fn the_key_of_a_user_decrypts_for_nobody_else() {
         let message = encrypt(PLAIN, &[certificate]).unwrap();
         let recipients = mailboxes.iter().map(|name| {
             let mailbox = Mailbox::parse(&format!("{name}@shop.example")).unwrap();
-            Addressee::new(
+            FinalRecipient::new(
+                0,
                 mailbox,
                 &format!("rfc822;{}@shop.example", named.replace('+', "+2B")),
             )
@@ -379,7 +382,7 @@ fn the_key_of_a_user_decrypts_for_nobody_else() {
             sealane_types::MessageId::from_slice(&[1; 16]).unwrap(),
             &policy,
             &domain,
-            recipients.collect(),
+            &Mail::new("", &ReversePath::parse("").unwrap(), recipients.collect()),
             &message,
         );
         assert_eq!(opened.is_some(), expected, "{owner} {mailboxes:?} {named}");
@@ -393,9 +396,9 @@ fn only_recipients_whose_missing_key_would_stop_the_message_pick_it_up() {
         let protection = format!("encrypt: {{{fields}, certificates: {certificate:?}}}");
         let policy = policy(&protection, rule);
         let to = [CLERK, "bob@law.example", "eve@law.example"];
-        let to = to.map(|to| Addressee::new(Mailbox::parse(to).unwrap(), ""));
+        let to = to.map(|to| FinalRecipient::new(0, Mailbox::parse(to).unwrap(), ""));
         let from = ReversePath::parse("ann@shop.example").unwrap();
-        let letter = OutboundMessage::new(&policy, &from, "shop", to.to_vec()).unwrap();
+        let letter = OutboundMessage::new(&policy, &Mail::new("shop", &from, to.to_vec())).unwrap();
         let protector = Protector::without_key_discovery("relay.example");
         Vec::from_iter(protector.pickups(&policy, &letter, &known, now))
     };

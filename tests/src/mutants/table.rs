@@ -83,8 +83,9 @@ const BUSY_LOOP: &str = "a task goes round without time passing";
 /// All mutants. M1 to M15 are the classic mistakes of a durable relay, and M16 to M20 concern
 /// unknown outcomes and leases. M21 to M26 reintroduce bugs that the simulation found
 /// (`tests/sim/regressions.seeds`). M27 to M29 concern signatures and encryption, M30 to M32
-/// idempotency keys and events, and M33 the return of redundancy.
-pub(super) const MUTANTS: [Mutant; 33] = [
+/// idempotency keys and events, M33 the return of redundancy, M34 to M36 the plan of a message, and
+/// M37 to M39 who may do what.
+pub(super) const MUTANTS: [Mutant; 39] = [
     Mutant {
         name: "M1",
         breaks: "250 is said before the entry is committed",
@@ -348,5 +349,53 @@ pub(super) const MUTANTS: [Mutant; 33] = [
         name: "M33",
         breaks: "a replica that returns after a purge never counts again",
         caught_by: &[simulation("I12: ")],
+    },
+    Mutant {
+        name: "M34",
+        breaks: "a rule for an alias does not protect its members",
+        caught_by: &[test(
+            "sealane_policy",
+            "plan::tests::model::generated_mail_is_owed_what_any_path_and_either_policy_asks_for",
+        )],
+    },
+    Mutant {
+        name: "M35",
+        breaks: "a later policy loosens the plan of queued mail",
+        caught_by: &[test(
+            "sealane_policy",
+            "plan::tests::model::generated_mail_is_owed_what_any_path_and_either_policy_asks_for",
+        )],
+    },
+    Mutant {
+        name: "M36",
+        breaks: "an outsider's mail is signed as its author's",
+        caught_by: &[test(
+            "sealane_policy",
+            "plan::tests::forwarded_mail_stays_an_outsiders_when_forwarding_is_switched_off",
+        )],
+    },
+    Mutant {
+        name: "M37",
+        breaks: "anybody may relay",
+        caught_by: &[test(
+            "sealane_policy",
+            "domain::tests::a_domain_for_subdomains_serves_neither_its_parent_nor_a_similar_name",
+        )],
+    },
+    Mutant {
+        name: "M38",
+        breaks: "any password logs in",
+        caught_by: &[test(
+            "sealane_policy",
+            "submitter::password::tests::only_the_right_password_verifies",
+        )],
+    },
+    Mutant {
+        name: "M39",
+        breaks: "any role may call any method",
+        caught_by: &[test(
+            "sealane_runtime",
+            "grpc::access::tests::a_limited_caller_needs_the_role_and_a_method_that_knows_limits",
+        )],
     },
 ];

@@ -18,6 +18,7 @@ mod lenient_clients;
 mod log;
 mod machines;
 mod pickup;
+mod plans;
 mod policy_history;
 mod proofs;
 mod protected;

@@ -89,7 +89,7 @@ impl Ability {
 /// Whether a caller with this role and scope has `ability`, for the mail in that scope.
 pub fn may(role: Role, scope: &AccessScope, ability: Ability) -> bool {
     let is_action_allowed = match ability {
-        Ability::Change(action) => check_action(role, action).is_ok(),
+        Ability::Change(action) => check_action(role, scope, action).is_ok(),
         // A list belongs to a submitter, so limits that name only domains reach none.
         Ability::SeeSuppressions | Ability::ChangeSuppressions => {
             !scope.is_limited() || scope.submitters().next().is_some()
@@ -106,8 +106,14 @@ pub fn may_call(role: Role, scope: &AccessScope, path: &str) -> bool {
     TABLE.check(path, role, scope).is_ok()
 }
 
-/// Refuses an action on queued messages to a role that may call the method, but not with it.
-pub fn check_action(role: Role, action: Action) -> Result<(), Status> {
+/// Refuses an action on queued messages to a caller that may call the method, but not with it.
+pub fn check_action(role: Role, scope: &AccessScope, action: Action) -> Result<(), Status> {
+    // It overrules a past policy, so it takes the right to change the policy.
+    if action == Action::Unprotect && (role != Role::Admin || scope.is_limited()) {
+        return Err(Status::permission_denied(
+            "only an admin without limits may drop the protection that mail is owed",
+        ));
+    }
     if role == Role::Helpdesk && !matches!(action, Action::Retry | Action::Release) {
         return Err(Status::permission_denied(
             "role helpdesk may only retry and release mail: to hold, bounce or delete it, use an identity with the role admin",

@@ -180,6 +180,7 @@ fn applies_to(action: Action, m: &v1::QueuedMessage) -> bool {
             let paused = |r: &v1::QueuedRecipient| r.reason_kind() == Reason::Paused;
             is(RecipientState::Deferred) || m.recipients.iter().any(paused)
         }
+        Action::Unprotect => m.recipients.iter().any(|r| r.owed.is_some()),
         _ => true,
     }
 }

@@ -81,12 +81,12 @@ impl ResultRecorder {
         let envelope = message.record.envelope.as_ref();
         // Never return the body of mail that must be encrypted: the queue holds it in clear, and so
         // would the DSN.
-        let is_secret = envelope.is_some_and(|e| policy.has_to_be_encrypted(e))
-            || message
-                .recipients
-                .iter()
-                .any(v1::RecipientRecord::awaits_pickup);
-        let whole = (!is_secret && is_returned_whole(&message.record, outcomes))
+        let is_secret = || {
+            let submitter = message.record.entry.as_ref().map_or("", |e| &e.submitter);
+            envelope.is_some_and(|e| policy.has_to_be_encrypted(e, submitter))
+                || (message.recipients.iter()).any(v1::RecipientRecord::awaits_pickup)
+        };
+        let whole = (is_returned_whole(&message.record, outcomes) && !is_secret())
             .then(|| self.content(group, message, usize::MAX));
         let notification = sealane_dsn::build(&sealane_dsn::Dsn {
             id,

@@ -160,7 +160,11 @@ impl ResultRecorder {
                 continue;
             };
             let mut result = as_reported(r);
-            if r.outcome() == Outcome::Deferred {
+            if envelope.is_some_and(|e| is_lost_copy(e, r)) {
+                result.outcome = Outcome::Deferred.into();
+                result.hold = true;
+            }
+            if result.outcome() == Outcome::Deferred {
                 keep_pickup(stored, &mut result);
                 let schedule = policy.retry(&given.domain());
                 let lifetime = if r.tls_caused {
@@ -383,6 +387,14 @@ fn has_flow_route(group: &Group, id: MessageId, report: &v1::Report) -> bool {
     first.is_some_and(|(flow, r)| flow.route_of(r.recipient).is_some())
 }
 
+/// Whether the relay has given up a copy that no next hop has refused. Nobody gets a bounce for a copy,
+/// so it is held for an operator, who can supply a key or correct a route.
+fn is_lost_copy(envelope: &v1::Envelope, report: &v1::RecipientReport) -> bool {
+    report.outcome() == Outcome::Failed
+        && (envelope.flow.as_ref()).is_some_and(|flow| flow.is_copy(report.recipient))
+        && (report.reply.as_ref()).is_some_and(v1::Reply::is_own_permanent_failure)
+}
+
 /// Keeps the mark of a recipient that awaits pick-up through a deferral that lacks it, such as that
 /// after a panic. Without the mark, its page would be closed and a later attempt might send by mail.
 fn keep_pickup(stored: &v1::RecipientRecord, deferral: &mut v1::RecipientResult) {
@@ -445,6 +457,7 @@ fn as_reported(r: &v1::RecipientReport) -> v1::RecipientResult {
         retry_at_ms: 0,
         expired: false,
         dsn_passed_on: r.dsn_passed_on,
+        hold: false,
     }
 }
 

@@ -285,6 +285,7 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
         certified: envelope.certified,
         relay_trace: entry.relay_trace,
         flow: envelope.flow,
+        plan: envelope.plan,
         srs: envelope.srs,
         provider: offer.item.provider.unwrap_or_default(),
         provider_is_settled: offer.item.provider_is_settled,

@@ -202,7 +202,8 @@ pub(crate) fn end<T: WriteTables>(
         steps: (recipients.iter()).any(|r| r.state() != State::Delivered || r.attempts != 1),
     };
     let history = v1::MessageHistory {
-        envelope: m.envelope,
+        // The plan has served its purpose, and has addresses that `message forget` would not find.
+        envelope: m.envelope.map(|e| v1::Envelope { plan: None, ..e }),
         entry: m.entry,
         trace: m.trace,
         size: m.size,

@@ -185,7 +185,12 @@ fn record_result(
         Outcome::Failed if result.expired => r.set_state(State::Expired),
         Outcome::Failed => r.set_state(State::Failed),
         // `is_current` has already rejected `Unspecified`.
-        Outcome::Deferred | Outcome::Unspecified => wait(m, r, result.retry_at_ms.max(now)),
+        Outcome::Deferred | Outcome::Unspecified => {
+            wait(m, r, result.retry_at_ms.max(now));
+            if result.hold {
+                r.set_state(State::Held);
+            }
+        }
     }
     // The relay reported a result, so the run of silent or dead lease holders has ended.
     r.lost_holders = 0;

@@ -35,6 +35,7 @@ pub(crate) fn steer<T: WriteTables>(
         Action::Hold if o.reason.is_empty() => return Ok(refused("steer.reason", "missing")),
         Action::Hold => "hold",
         Action::Release => "release",
+        Action::Retry if o.unprotect => "unprotect",
         Action::Retry => "retry",
         Action::Delete => "delete",
         Action::Unspecified => return Ok(refused("steer.action", "missing or unknown")),
@@ -92,6 +93,12 @@ fn one<T: WriteTables>(
     let (concerned, whole) = (open(true), !open(false));
     if !concerned {
         return Ok(false);
+    }
+    if let Some(plan) = m.envelope.as_mut().and_then(|e| e.plan.as_mut())
+        && o.action() == Action::Retry
+        && o.unprotect
+    {
+        plan.unprotect(|n| usize::try_from(n).is_ok_and(|n| there.get(n) == Some(&true)));
     }
     if o.action() == Action::Delete {
         let numbered = (0u32..).zip(all.iter().zip(&there));

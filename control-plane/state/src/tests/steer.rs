@@ -22,7 +22,7 @@ fn steer(log: &mut Log, action: Action, n: u8, destination: &str) -> u32 {
         destination: destination.into(),
         reason: "look first".into(),
         actor: "ann".into(),
-        spared: Vec::new(),
+        ..Default::default()
     });
     match log.commit(op, 0) {
         Answer::Counted(c) => c.effective,
@@ -161,4 +161,36 @@ fn a_destination_is_held_until_it_is_released() {
     assert_eq!(hold(a, ""), (names(&[a]), names(&[b])));
     assert_eq!(hold(a, ""), (names(&[]), names(&[b])));
     assert_eq!(hold("", ""), (names(&[b]), names(&[])));
+}
+
+#[test]
+fn unprotect_changes_the_plan_only_for_recipients_of_the_domain() {
+    let mut log = Log::default();
+    let Op::Enqueue(mut o) = enqueue(1, 2, 5, 0) else {
+        panic!()
+    };
+    let envelope = o.envelope.as_mut().unwrap();
+    envelope.recipients[1].mailbox = "r@other.example".into();
+    let plan = |owed: &[u32]| {
+        Some(Box::new(v1::DeliveryPlan {
+            forwarded: true,
+            encryption_required: owed.to_vec(),
+            signature_required: owed.to_vec(),
+            ..Default::default()
+        }))
+    };
+    envelope.plan = plan(&[0, 1]);
+    log.commit(Op::Enqueue(o), 5);
+    let stored = |log: &Log| log.message(1).unwrap().record.envelope.unwrap().plan;
+    steer(&mut log, Action::Retry, 1, "other.example");
+    assert_eq!(stored(&log), plan(&[0, 1]));
+    let op = v1::SteerOp {
+        action: Action::Retry.into(),
+        ids: vec![raw(1)],
+        destination: "other.example".into(),
+        unprotect: true,
+        ..Default::default()
+    };
+    log.commit(Op::Steer(op), 0);
+    assert_eq!(stored(&log), plan(&[0]));
 }

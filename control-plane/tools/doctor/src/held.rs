@@ -1,56 +1,100 @@
-//! Checks for messages that are held because relay nodes died while delivering them.
+//! Checks for mail that the cluster itself has put on hold.
 use super::{Finding, warn};
 use sealane_admin::{Cluster, NODE_TIMEOUT};
 use sealane_wire::{
-    RELAY_DEATH_HOLD,
+    COPY_HOLD, RELAY_DEATH_HOLD,
     v1::{self, queued_recipient::Reason},
 };
 
-/// Maximum number of held messages that are listed individually.
+/// Maximum number of held messages that are listed individually for one cause.
 const MAX_LISTED_MESSAGES: usize = 20;
 const SUBJECT: &str = "held mail";
 const LIST: &str = "sealane queue list --reason held";
 
-/// Returns a warning for each of the oldest messages that are held because of relay deaths, and
-/// what the search did not reach.
-pub(super) async fn check(cluster: &Cluster) -> (Vec<Finding>, Option<v1::Gaps>) {
-    let filter = v1::ListQueueRequest {
-        reason: Reason::Held.into(),
-        hold: RELAY_DEATH_HOLD.to_owned(),
-        ..Default::default()
-    };
-    // Filter here as well, because older nodes ignore the `hold` filter.
-    let search = cluster.find_queued(&filter, MAX_LISTED_MESSAGES + 1, is_held_for_deaths);
-    // Allow twice the per-node timeout, because the search may spend one on an unresponsive node.
-    let why = match tokio::time::timeout(2 * NODE_TIMEOUT, search).await {
-        Ok(Ok(reply)) => return (evaluate(&reply.messages), reply.gaps),
-        Ok(Err(e)) => e.to_string(),
-        Err(_) => "no answer".to_owned(),
-    };
-    let finding = warn(SUBJECT, format!("not checked: {why}"), LIST);
-    (vec![finding], None)
+/// Why the cluster holds mail.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum HoldCause {
+    /// Relay nodes died while delivering the message.
+    RelayDeaths,
+    /// A copy cannot be delivered.
+    Copy,
 }
 
-fn is_held_for_deaths(message: &v1::QueuedMessage) -> bool {
-    reason(message).is_some()
-}
+impl HoldCause {
+    fn filter(self) -> v1::ListQueueRequest {
+        v1::ListQueueRequest {
+            reason: Reason::Held.into(),
+            hold: match self {
+                Self::RelayDeaths => RELAY_DEATH_HOLD.to_owned(),
+                Self::Copy => String::new(),
+            },
+            held_copies: self == Self::Copy,
+            ..Default::default()
+        }
+    }
 
-/// Why the message is held, if that is because of relay deaths.
-fn reason(message: &v1::QueuedMessage) -> Option<&str> {
-    let mut reasons = message.recipients.iter().map(|r| r.reason.as_str());
-    reasons.find(|reason| reason.contains(RELAY_DEATH_HOLD))
-}
+    /// Returns a recipient of the message that is held for this cause.
+    fn recipient(self, message: &v1::QueuedMessage) -> Option<&v1::QueuedRecipient> {
+        message.recipients.iter().find(|r| match self {
+            Self::RelayDeaths => r.reason.contains(RELAY_DEATH_HOLD),
+            Self::Copy => r.reason.starts_with(COPY_HOLD),
+        })
+    }
 
-fn evaluate(messages: &[v1::QueuedMessage]) -> Vec<Finding> {
-    let mut held = messages.iter().filter_map(|m| Some((m, reason(m)?)));
-    let named = held.by_ref().take(MAX_LISTED_MESSAGES).map(|(message, reason)| {
+    fn finding(self, message: &v1::QueuedMessage) -> Option<Finding> {
         let (id, from) = (&message.id, &message.reverse_path);
-        let help = format!(
-            "it may crash relay nodes: read their logs. To send it again: sealane queue release {id}"
-        );
-        warn(SUBJECT, format!("{id} from <{from}> is {reason}"), help)
-    });
-    let mut findings: Vec<Finding> = named.collect();
+        let v1::QueuedRecipient {
+            mailbox, reason, ..
+        } = self.recipient(message)?;
+        let (text, advice) = match self {
+            Self::RelayDeaths => (
+                format!("{id} from <{from}> is {reason}"),
+                "it may crash relay nodes: read their logs",
+            ),
+            Self::Copy => (
+                format!("{id} to <{mailbox}> is {reason}"),
+                "correct the cause before the message expires",
+            ),
+        };
+        let help = format!("{advice}. To send it again: sealane queue release {id}");
+        Some(warn(SUBJECT, text, help))
+    }
+}
+
+/// Returns a warning for each of the oldest messages that the cluster holds, and what the search did
+/// not reach.
+pub(super) async fn check(cluster: &Cluster) -> (Vec<Finding>, Option<v1::Gaps>) {
+    let (deaths, copies) = tokio::join!(
+        search(cluster, HoldCause::RelayDeaths),
+        search(cluster, HoldCause::Copy)
+    );
+    match (deaths, copies) {
+        (Ok((deaths, gaps)), Ok((copies, _))) => (deaths.into_iter().chain(copies).collect(), gaps),
+        (Err(why), _) | (_, Err(why)) => {
+            let finding = warn(SUBJECT, format!("not checked: {why}"), LIST);
+            (vec![finding], None)
+        }
+    }
+}
+
+async fn search(
+    cluster: &Cluster,
+    cause: HoldCause,
+) -> Result<(Vec<Finding>, Option<v1::Gaps>), String> {
+    // Filter here as well, because older nodes ignore the conditions on the hold.
+    let (filter, is_held) = (cause.filter(), |m: &_| cause.recipient(m).is_some());
+    let search = cluster.find_queued(&filter, MAX_LISTED_MESSAGES + 1, is_held);
+    // Allow twice the per-node timeout, because the search may spend one on an unresponsive node.
+    match tokio::time::timeout(2 * NODE_TIMEOUT, search).await {
+        Ok(Ok(reply)) => Ok((evaluate(cause, &reply.messages), reply.gaps)),
+        Ok(Err(e)) => Err(e.to_string()),
+        Err(_) => Err("no answer".to_owned()),
+    }
+}
+
+fn evaluate(cause: HoldCause, messages: &[v1::QueuedMessage]) -> Vec<Finding> {
+    let mut held = messages.iter().filter_map(|m| cause.finding(m));
+    let mut findings: Vec<Finding> = held.by_ref().take(MAX_LISTED_MESSAGES).collect();
     if held.next().is_some() {
         findings.push(warn(SUBJECT, "more are held for this reason", LIST));
     }
@@ -77,7 +121,10 @@ mod tests {
 
     #[test]
     fn a_message_is_named_only_if_relay_deaths_hold_it() {
-        let findings = evaluate(&[message("A", "held by an operator"), message("B", DEATHS)]);
+        let findings = evaluate(
+            HoldCause::RelayDeaths,
+            &[message("A", "held by an operator"), message("B", DEATHS)],
+        );
         assert_eq!(findings.len(), 1);
         assert_eq!(
             findings[0].text,
@@ -90,10 +137,10 @@ mod tests {
     fn a_long_list_ends_with_the_command_that_shows_all() {
         let many = vec![message("A", DEATHS); MAX_LISTED_MESSAGES + 5];
         assert_eq!(
-            evaluate(&many[..MAX_LISTED_MESSAGES]).len(),
+            evaluate(HoldCause::RelayDeaths, &many[..MAX_LISTED_MESSAGES]).len(),
             MAX_LISTED_MESSAGES
         );
-        let findings = evaluate(&many);
+        let findings = evaluate(HoldCause::RelayDeaths, &many);
         assert_eq!(findings.len(), MAX_LISTED_MESSAGES + 1);
         assert_eq!(findings[MAX_LISTED_MESSAGES].help, LIST);
     }

@@ -68,6 +68,18 @@ pub(crate) enum QueueCommand {
         #[arg(long)]
         yes: bool,
     },
+    /// Drop the encryption and the signature that messages were owed when they were accepted, and
+    /// retry them.
+    ///
+    /// They then get only the protection that the present policy asks for, and may leave in clear.
+    /// This is audited, and cannot be undone.
+    Unprotect {
+        #[command(flatten)]
+        which: Selection,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 /// The selection of messages that a command acts on.
@@ -118,6 +130,10 @@ pub(crate) async fn run(
         QueueCommand::Delete { which, yes } => change::Change {
             confirm_first: !yes,
             ..change(Action::Delete, which)
+        },
+        QueueCommand::Unprotect { which, yes } => change::Change {
+            confirm_first: !yes,
+            ..change(Action::Unprotect, which)
         },
     };
     change.run(connection, output).await

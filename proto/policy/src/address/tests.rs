@@ -257,7 +257,8 @@ const KINDS: &[(&str, bool, Applies)] = &[
 fn encryption(policy: &PolicySnapshot, to: &str) -> Encryption {
     let rule = policy.protection(&DomainName::parse("law.example").unwrap());
     let to = policy.addresses_behind(&Mailbox::parse(to).unwrap());
-    rule.unwrap().encryption(&to)
+    let each = to.iter().map(|to| rule.unwrap().encryption(to));
+    each.max().unwrap()
 }
 
 #[test]

@@ -100,6 +100,7 @@ struct Walk<'a> {
     delivered: HashSet<String>,
     mailboxes: Vec<Mailbox>,
     path: Vec<CanonicalAddress>,
+    listings: Vec<(Mailbox, Listing)>,
 }
 
 impl PolicySnapshot {
@@ -127,6 +128,7 @@ impl PolicySnapshot {
             delivered: HashSet::new(),
             mailboxes: Vec::new(),
             path: Vec::new(),
+            listings: Vec::new(),
         };
         // 5.2.4 is "mailing list expansion problem" (RFC 3463 section 3.3).
         let unexpandable = |text| Reply::new(550, (5, 2, 4), text);
@@ -141,7 +143,7 @@ impl PolicySnapshot {
         if walk.mailboxes.is_empty() {
             return Err(unexpandable("This group has no member that receives mail"));
         }
-        let paths = DirectoryPaths::new(&taken.named, walk.path);
+        let paths = DirectoryPaths::new(&taken.named, walk.path, walk.listings);
         let mailboxes = walk.mailboxes;
         Ok(Expansion::Done { mailboxes, paths })
     }
@@ -220,7 +222,7 @@ impl<'a> Walk<'a> {
     /// Replaces `mailbox` by its listing. If that has the mailbox itself, its spelling and its
     /// extension are kept.
     fn replace(&mut self, mailbox: &Mailbox, listing: &Listing) -> Result<(), TooLarge> {
-        let policy = self.policy;
+        let (policy, passed) = (self.policy, self.path.len());
         let real = listing.groups.is_empty().then(|| mailbox.clone());
         self.visited.insert(policy.identity(mailbox), real);
         self.steps.push(Step::Leave(policy.identity(mailbox)));
@@ -238,6 +240,9 @@ impl<'a> Walk<'a> {
             if self.path.len() > MAX_VISITS {
                 return Err(TooLarge);
             }
+        }
+        if self.path.len() > passed {
+            self.listings.push((mailbox.clone(), listing.clone()));
         }
         Ok(())
     }

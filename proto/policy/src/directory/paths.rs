@@ -1,5 +1,5 @@
 //! What rules need to know of the expansions of a message's recipients.
-use crate::{CanonicalAddress, PolicySnapshot};
+use crate::{CanonicalAddress, Listing, PolicySnapshot};
 use sealane_types::{MAX_RECIPIENTS, Mailbox};
 use std::collections::BTreeMap;
 
@@ -11,6 +11,8 @@ const MAX_PATH_ADDRESSES: usize = 4 * MAX_RECIPIENTS;
 #[derive(Debug, Default)]
 pub struct DirectoryPaths {
     by_recipient: BTreeMap<String, Vec<CanonicalAddress>>,
+    /// The addresses that directories have replaced, each with its listing.
+    listings: Vec<(Mailbox, Listing)>,
     addresses: usize,
 }
 
@@ -18,11 +20,17 @@ impl DirectoryPaths {
     /// The paths of a message that passes no directory.
     pub const NONE: &Self = &Self {
         by_recipient: BTreeMap::new(),
+        listings: Vec::new(),
         addresses: 0,
     };
 
-    pub(super) fn new(named: &Mailbox, path: Vec<CanonicalAddress>) -> Self {
+    pub(super) fn new(
+        named: &Mailbox,
+        path: Vec<CanonicalAddress>,
+        listings: Vec<(Mailbox, Listing)>,
+    ) -> Self {
         Self {
+            listings,
             addresses: path.len(),
             by_recipient: [(named.to_string(), path)].into(),
         }
@@ -36,11 +44,16 @@ impl DirectoryPaths {
             return false;
         }
         self.addresses = addresses;
+        self.listings.extend(other.listings);
         // If the directory has changed between two mentions of a recipient, both answers count.
         for (recipient, path) in other.by_recipient {
             self.by_recipient.entry(recipient).or_default().extend(path);
         }
         true
+    }
+
+    pub(crate) fn listings(&self) -> &[(Mailbox, Listing)] {
+        &self.listings
     }
 
     /// Like [`PolicySnapshot::addresses_behind`], with the addresses from directories at the end.

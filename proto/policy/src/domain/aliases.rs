@@ -18,7 +18,7 @@ const MAX_MAILBOXES: usize = 1000;
 pub struct TooManyMailboxes;
 
 /// The name of a Domain document, and the local part of one of its aliases.
-type Name<'a> = (&'a str, &'a str);
+pub(crate) type Name<'a> = (&'a str, &'a str);
 
 /// An item on the work stack of the expansion.
 enum ExpansionStep<'a> {
@@ -119,7 +119,11 @@ pub(crate) fn is_alias(domains: &ServedDomains, mailbox: &Mailbox) -> bool {
     served.is_some_and(|d| d.alias(mailbox).is_some() || d.redirect(mailbox).is_some())
 }
 
-fn alias<'a>(domains: &'a ServedDomains, mailbox: &Mailbox) -> Option<(Name<'a>, &'a [Mailbox])> {
+/// Returns the name and the members of the alias that `mailbox` matches, if any.
+pub(crate) fn alias<'a>(
+    domains: &'a ServedDomains,
+    mailbox: &Mailbox,
+) -> Option<(Name<'a>, &'a [Mailbox])> {
     let served = domains.of(mailbox)?;
     let (local, mailboxes) = served.alias(mailbox)?;
     Some(((&served.name, local), mailboxes))

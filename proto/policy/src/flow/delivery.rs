@@ -3,7 +3,7 @@ use super::{Action, FlowRule, Match, secrets::has_secret};
 use crate::{Destination, PolicySnapshot};
 use sealane_records::v1;
 use sealane_types::Mailbox;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// The combined effect of the matching rules, apart from their header edits. Where rules route
 /// a mailbox differently, the last one wins.
@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, HashSet};
 pub struct FlowPlan<'a> {
     /// The mailboxes that get a copy, with aliases expanded. None is a recipient already.
     pub copies: Vec<(Mailbox, &'a FlowRule)>,
+    /// The aliases in `copyTo`.
+    pub copy_aliases: BTreeSet<String>,
     /// The reasons for holding the message.
     pub holds: Vec<String>,
     /// Whether a rule asks for certified delivery.
@@ -28,8 +30,14 @@ impl<'a> FlowPlan<'a> {
             for action in rule.actions() {
                 match action {
                     Action::CopyTo(addresses) => {
-                        let all = addresses.iter().flat_map(|a| expanded(policy, a));
-                        plan.copies.extend(all.map(|mailbox| (mailbox, rule)));
+                        for named in addresses.iter().flat_map(|a| Mailbox::parse(a)) {
+                            let all = expanded(policy, &named);
+                            if all.iter().ne([&named]) {
+                                plan.copy_aliases.insert(named.to_string());
+                            }
+                            plan.copies
+                                .extend(all.into_iter().map(|mailbox| (mailbox, rule)));
+                        }
                     }
                     Action::Certified => plan.is_certified = true,
                     Action::Hold(why) => plan.holds.push(format!("rule {}: {why}", rule.key())),
@@ -65,10 +73,8 @@ impl<'a> FlowPlan<'a> {
 
 /// Returns the mailboxes behind an address of `copyTo`. An alias that is too large to expand is
 /// passed on as it is, so that a fault of the copy does not refuse the message.
-fn expanded(policy: &PolicySnapshot, address: &str) -> Vec<Mailbox> {
-    let named = Mailbox::parse(address).into_iter();
-    let mailboxes = named.flat_map(|m| policy.mailboxes(&m).unwrap_or_else(|_| vec![m]));
-    mailboxes.collect()
+fn expanded(policy: &PolicySnapshot, named: &Mailbox) -> Vec<Mailbox> {
+    (policy.mailboxes(named)).unwrap_or_else(|_| vec![named.clone()])
 }
 
 /// A queued message needs a route with a login, which is no longer in the policy.

@@ -1,7 +1,7 @@
 //! Warnings about Flow rules that are valid but probably a mistake.
 use super::{Action, name_of};
-use crate::PolicySnapshot;
-use sealane_records::v1::{self, access_rule::Listener, tls_requirement::Level};
+use crate::{Encryption, PolicySnapshot};
+use sealane_records::v1::{self, tls_requirement::Level};
 use sealane_types::Mailbox;
 
 /// Returns warnings about the rules of one Flow document.
@@ -15,6 +15,13 @@ pub(crate) fn hints(document: &v1::FlowDocument, policy: &PolicySnapshot) -> Vec
         for name in rule.submitters.iter().filter(is_unknown) {
             hint(format!("submitter: there is no Submitter {name:?}"));
         }
+        if when.listener.is_empty() && when.from.iter().any(|from| is_own(from, policy)) {
+            hint(
+                "from: names our own senders, but a rule without `listener` does not apply to \
+                 submissions: write listener: submission, or listener: mx if that is meant"
+                    .to_owned(),
+            );
+        }
         for action in Action::all(rule) {
             for text in about(action, when, policy) {
                 hint(format!("{}: {text}", action.name()));
@@ -24,6 +31,13 @@ pub(crate) fn hints(document: &v1::FlowDocument, policy: &PolicySnapshot) -> Vec
     out
 }
 
+/// Whether a pattern of `from` names one of our domains, or its subdomains.
+fn is_own(pattern: &str, policy: &PolicySnapshot) -> bool {
+    let domain = pattern.rsplit_once('@').map_or("", |(_, domain)| domain);
+    let mailbox = Mailbox::parse(&format!("postmaster@{}", domain.trim_start_matches('.')));
+    mailbox.is_ok_and(|mailbox| !policy.is_outsider(&mailbox))
+}
+
 fn about(action: Action<'_>, when: &v1::AccessRule, policy: &PolicySnapshot) -> Vec<String> {
     match action {
         Action::CopyTo(addresses) => mailboxes(addresses)
@@ -31,11 +45,10 @@ fn about(action: Action<'_>, when: &v1::AccessRule, policy: &PolicySnapshot) -> 
             .collect(),
         Action::Route(route) => about_route(route, when, policy),
         Action::RemoveHeaders(names) => {
-            let at_mx = when.listener.is_empty() || when.listener().any(|l| l == Listener::Mx);
-            let is_received = |name: &String| name.eq_ignore_ascii_case("Received");
+            let removes = |field: &str| names.iter().any(|name| name.eq_ignore_ascii_case(field));
             let text =
-                "without Received, a mail loop is never detected: write listener: submission";
-            Vec::from_iter((at_mx && names.iter().any(is_received)).then(|| text.to_owned()))
+                "without Received and Relay-Trace, a mail loop is never detected: keep one of them";
+            Vec::from_iter((removes("Received") && removes("Relay-Trace")).then(|| text.to_owned()))
         }
         Action::AddHeaders(_)
         | Action::SubjectPrefix(_)
@@ -63,6 +76,19 @@ fn about_copy(mailbox: &Mailbox, policy: &PolicySnapshot) -> Vec<String> {
             out.push(format!(
                 "{mailbox} gets copies that have not met Content/{}",
                 content.name
+            ));
+        }
+    }
+    for rule in policy.protections() {
+        let protection = rule.document();
+        let has_keys =
+            !(protection.recipients_pem.is_empty() && protection.recipient_keys.is_empty());
+        let is_required = |address| rule.encryption(address) == Encryption::Required;
+        if !has_keys && !protection.pickup && behind.iter().any(is_required) {
+            out.push(format!(
+                "Protection/{} requires encryption for {mailbox}, and has no key for it: unless one \
+                 is published, its copies are held",
+                protection.name
             ));
         }
     }

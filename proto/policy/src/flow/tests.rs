@@ -280,10 +280,14 @@ fn likely_mistakes_get_a_warning() {
         "name: a, submitter: shopp, hold: x",
         "name: b, copyTo: eve@clinic.example",
         "name: c, to: ward@clinic.example, route: a.example",
-        "name: d, removeHeaders: received",
+        "name: d, removeHeaders: [received, relay-trace]",
         &format!("name: e, {LOGIN}"),
+        "name: f, from: '@.clinic.example', hold: x",
+        "name: g, from: '@clinic.example', listener: mx, removeHeaders: Received",
+        "name: h, copyTo: all@vault.example",
     ]);
-    let lax = "kind: Destination\nname: '*'\ntls: { level: encrypt }\n---\n";
+    let lax = "kind: Destination\nname: '*'\ntls: { level: encrypt }\n---\n\
+               kind: Protection\nname: clinic.example\nencrypt: { require: '@vault.example' }\n---\n";
     let hints = hints(&read(&format!("{SITE}{lax}{flow}")).unwrap());
     let expected = [
         "a: submitter: there is no",
@@ -291,6 +295,8 @@ fn likely_mistakes_get_a_warning() {
         "c: route: ward@clinic.example is an alias",
         "d: removeHeaders: without Received",
         "e: route: with tls.level encrypt",
+        "f: from: names our own senders",
+        "h: copyTo: Protection/clinic.example requires encryption",
     ];
     assert_eq!(hints.len(), expected.len(), "{hints:?}");
     for (hint, start) in hints.iter().zip(expected) {

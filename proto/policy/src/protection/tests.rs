@@ -1,7 +1,10 @@
 //! Protection documents in YAML, and the private keys in them.
 use super::*;
+use crate::PolicySnapshot;
 use crate::{hide_private_keys, keep_passwords, parse_yaml, to_yaml};
+use sealane_records::v1;
 use sealane_records::v1::document::Kind;
+use sealane_types::Mailbox;
 
 const LAW: &str = "kind: Protection\nname: law.example\nsign:\n  smime:\n    certificate: '-----BEGIN CERTIFICATE-----'\n    \
                    key: '-----BEGIN PRIVATE KEY----- secret'\nencrypt:\n  require: '@court.example'\n  prefer: '*'\n  \
@@ -99,7 +102,7 @@ fn the_strictest_encryption_setting_for_a_recipient_applies() {
         panic!("{documents:?}");
     };
     let (rule, policy) = (ProtectionRule::new(law.clone()), PolicySnapshot::default());
-    let wish = |to: &str| rule.encryption(&[policy.canonical(&Mailbox::parse(to).unwrap())]);
+    let wish = |to: &str| rule.encryption(&policy.canonical(&Mailbox::parse(to).unwrap()));
     assert_eq!(wish("clerk@court.example"), Encryption::Required);
     assert_eq!(wish("bob@other.example"), Encryption::Preferred);
 
@@ -123,7 +126,7 @@ fn the_strictest_encryption_setting_for_a_recipient_applies() {
             ..Default::default()
         };
         assert_eq!(
-            policy.has_to_be_encrypted(&envelope),
+            policy.has_to_be_encrypted(&envelope, "office"),
             expected,
             "{from} {to}"
         );

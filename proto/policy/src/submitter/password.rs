@@ -5,6 +5,7 @@ use argon2::{
     password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString},
 };
 use aws_lc_rs::digest;
+use sealane_mutants::mutant;
 use sealane_records::v1::{self, document::Kind};
 use std::{collections::BTreeMap, fmt};
 
@@ -46,8 +47,9 @@ pub(crate) fn parts(written: &str) -> (String, String) {
 
 /// Checks a password against an argon2id verifier. By design this takes about 20 ms and 19 MiB.
 pub fn verify_password(verifier: &str, password: &[u8]) -> bool {
-    PasswordHash::new(verifier)
-        .is_ok_and(|h| Argon2::default().verify_password(password, &h).is_ok())
+    PasswordHash::new(verifier).is_ok_and(|h| {
+        Argon2::default().verify_password(password, &h).is_ok() || mutant!(AcceptsAnyPassword)
+    })
 }
 
 /// A placeholder for a verifier that is not computed yet. It matches no password.

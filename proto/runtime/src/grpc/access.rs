@@ -1,4 +1,5 @@
 //! The rules that decide who may call a method.
+use sealane_mutants::mutant;
 use sealane_records::access::{LIMITS, Limited, ROLES, Role};
 use sealane_types::AccessScope;
 
@@ -41,7 +42,7 @@ impl AccessTable {
         }
         let rule = self.roles.iter().find(|(method, _)| *method == path);
         let roles = rule.map(|(_, roles)| *roles).unwrap_or_default();
-        if !roles.contains(&role) {
+        if !roles.contains(&role) && !mutant!(IgnoresRoles) {
             return Err(Denial::Role(roles));
         }
         if !scope.is_limited() {

@@ -5,6 +5,7 @@ use crate::accept::{
     envelope::{Envelope, Recipient},
     header::{Prefix, Summary},
 };
+use crate::protection::OutboundMessage;
 use bytes::Bytes;
 use sealane_mail_checks::{Facts, Finding};
 use sealane_types::MessageId;
@@ -155,6 +156,8 @@ pub(crate) struct Results {
     pub(super) sender: Option<Facts>,
     /// The details of those results, and the verdicts of hooks.
     pub(super) findings: Vec<Finding>,
+    /// The recipients that the client named, if the relay is to sign or encrypt the message.
+    pub(super) protection: Option<Box<OutboundMessage>>,
     /// The results of Content rules, as clauses of Authentication-Results.
     pub(super) content: Vec<String>,
     /// The Access rule, Content document or hook that has refused the message, if it was one.

@@ -1,6 +1,5 @@
 //! Checks that a message has the signatures and the encryption that Content documents require
-//! (INV-7), and that it can be protected as the Protection document of its sender's domain
-//! specifies.
+//! (INV-7), and that it can be protected as its plan says.
 //!
 //! The two are one check, because what the relay will sign or encrypt counts towards the rules. A
 //! message to which either applies is staged whole. Other messages are not examined.
@@ -20,7 +19,7 @@ use crate::{
     protection::DiscoveredKeys,
 };
 use bytes::Bytes;
-use protection::{Protected, Protection};
+use protection::{Promises, Protected, Protection};
 use sealane_policy::{ContentRule, PolicySnapshot};
 use sealane_runtime::blocking;
 use sealane_types::MessageId;
@@ -35,16 +34,11 @@ const MAX_CHECKS: usize = 32;
 pub(super) struct ContentRules {
     /// The names of the rules that apply to the message.
     demands: BTreeSet<String>,
-    protection: Option<Protection>,
 }
 
 impl ContentRules {
     fn has_rules(&self) -> bool {
         !self.demands.is_empty()
-    }
-
-    fn applies(&self) -> bool {
-        self.has_rules() || self.protection.is_some()
     }
 }
 
@@ -58,9 +52,8 @@ impl Check for ContentRules {
         Ok(())
     }
 
-    fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
-        self.protection = Protection::new(&cx.acceptor.protector, cx.envelope);
-        if self.applies() {
+    fn data(&mut self, _: Context<'_>, _: MessageId) -> Needs {
+        if self.has_rules() {
             Needs::WholeBody
         } else {
             Needs::Envelope
@@ -72,23 +65,22 @@ impl Check for ContentRules {
         cx: Context<'_>,
         message: &mut Message<'_>,
     ) -> Result<Verdict, Refused> {
-        if !self.applies() {
+        let letter = message.results.protection.take();
+        let letter = letter.filter(|_| message.staged.is_some());
+        let protection = letter.map(|letter| Protection::new(&cx.acceptor.protector, *letter));
+        if !self.has_rules() && protection.is_none() {
             return Ok(Verdict::Accept);
         }
         let staged = message.staged.as_ref().ok_or_else(Refused::unchecked)?;
         let (policy, cache) = (&cx.envelope.policy, &cx.acceptor.trust);
-        let keys = match &self.protection {
+        let keys = match &protection {
             Some(protection) => Box::pin(protection.look_up(policy, self.has_rules())).await,
             None => DiscoveredKeys::default(),
         };
-        let Self {
-            demands,
-            protection,
-        } = mem::take(self);
         let job = Job {
             policy: policy.clone(),
             cache: cache.clone(),
-            demands,
+            demands: mem::take(&mut self.demands),
             protection,
             keys,
             content: staged.bytes.clone(),
@@ -99,6 +91,9 @@ impl Check for ContentRules {
         if let Some((rule, refused)) = evaluation.rejection {
             message.results.refusing_rule = rule;
             return Err(refused);
+        }
+        if let Some(plan) = &mut message.envelope.plan {
+            evaluation.promises.add_to(plan);
         }
         message.entry.content = evaluation.checks;
         message.results.content = evaluation.results;
@@ -127,6 +122,7 @@ struct Evaluation {
     holds: Vec<String>,
     /// The findings for the entry record.
     checks: Vec<ContentCheck>,
+    promises: Promises,
 }
 
 impl Job {
@@ -134,7 +130,11 @@ impl Job {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let now = now.unwrap_or_default().as_secs();
         let has_rules = !self.demands.is_empty();
-        let Protected { signed, encrypted } = match &self.protection {
+        let Protected {
+            signed,
+            encrypted,
+            promises,
+        } = match &self.protection {
             Some(protection) => {
                 protection.apply(&self.policy, &self.keys, &self.content, has_rules, now)?
             }
@@ -179,6 +179,7 @@ impl Job {
             results,
             holds,
             checks,
+            promises,
         })
     }
 }

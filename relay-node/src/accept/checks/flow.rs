@@ -224,6 +224,11 @@ impl Run {
             }
         }
         let mut plan = FlowPlan::new(&cx.envelope.policy, &matches, &self.mailboxes);
+        forget_removed_requests(cx, &matches, &mut message.envelope);
+        if !plan.copy_aliases.is_empty() && cx.envelope.client.submitter.is_some() {
+            let stored = message.envelope.plan.get_or_insert_default();
+            stored.named.extend(std::mem::take(&mut plan.copy_aliases));
+        }
         let original_sender = self.rewrite_sender(&mut message.envelope);
         if plan.is_certified {
             certified::request_by_rule(&cx.envelope.policy, message)?;
@@ -252,6 +257,16 @@ impl Run {
         // The operator chose the new sender, so it needs no SRS address.
         envelope.srs.clear();
         Some(std::mem::replace(&mut envelope.reverse_path, author))
+    }
+}
+
+/// Takes from the envelope what header fields asked for, if the rules remove those fields.
+fn forget_removed_requests(cx: Context<'_>, matches: &[Match], envelope: &mut v1::Envelope) {
+    let edits = HeaderEdits::new(matches.iter().flat_map(|m| m.rule.actions()));
+    envelope.tls_optional &= !edits.removes_name("tls-required");
+    if envelope.priority_in_header && edits.removes_name("mt-priority") {
+        envelope.priority = cx.envelope.parameters.priority.unwrap_or(0).into();
+        envelope.priority_in_header = false;
     }
 }
 

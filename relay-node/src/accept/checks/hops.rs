@@ -18,7 +18,9 @@ impl Check for Hops {
     }
 
     async fn stream(&mut self, _: Context<'_>, chunk: &Chunk<'_>) -> Result<(), Refused> {
-        if chunk.summary.fields.count(Field::Received) > MAX_HOPS {
+        // A Flow rule may remove Received fields in every round, so our own trace fields count too.
+        let count = |field| chunk.summary.fields.count(field);
+        if count(Field::Received).max(count(Field::RelayTrace)) > MAX_HOPS {
             let text = "Too many hops";
             return Err(Refused::new(Refusal::Content, 554, (5, 4, 6), text));
         }

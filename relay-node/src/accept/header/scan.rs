@@ -16,6 +16,7 @@ const MAX_VALUE_BYTES: usize = 1000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Field {
     Received,
+    RelayTrace,
     Date,
     MessageId,
     DkimSignature,
@@ -27,8 +28,9 @@ pub(crate) enum Field {
     Subject,
 }
 
-const NAMES: [(&str, Field); 10] = [
+const NAMES: [(&str, Field); 11] = [
     ("Received", Field::Received),
+    (sealane_evidence::field::NAME, Field::RelayTrace),
     ("Date", Field::Date),
     ("Message-ID", Field::MessageId),
     ("DKIM-Signature", Field::DkimSignature),
@@ -172,7 +174,7 @@ impl Found {
         let count = &mut self.counts[field as usize];
         *count = count.saturating_add(1);
         self.current = match field {
-            Field::Received | Field::Date | Field::DkimSignature => None,
+            Field::Received | Field::RelayTrace | Field::Date | Field::DkimSignature => None,
             Field::MessageId | Field::Traceparent | Field::Subject if *count > 1 => None,
             Field::Subject if self.subject.is_none() => None,
             _ => Some(field),

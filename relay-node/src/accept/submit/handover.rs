@@ -114,6 +114,7 @@ fn expected_lease(submission: &Submission) -> Option<v1::Lease> {
         submitter: submission.entry.submitter.clone(),
         certified: envelope.certified,
         flow: envelope.flow.clone(),
+        plan: envelope.plan.clone(),
         srs: envelope.srs.clone(),
         relay_trace: submission.entry.relay_trace.clone(),
         ..Default::default()

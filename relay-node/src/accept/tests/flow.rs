@@ -257,3 +257,41 @@ async fn a_demanded_signature_over_the_header_keeps_its_subject() {
     let withheld = queued.entry.withheld_actions();
     assert_eq!(withheld, ["removeHeaders", "subjectPrefix"]);
 }
+
+#[tokio::test]
+async fn a_request_in_a_header_field_goes_with_the_field() {
+    let content = "TLS-Required: No\r\nMT-Priority: 4\r\n\r\ntext\r\n";
+    for (removed, expected) in [
+        ("X-A", (true, 4)),
+        ("tls-required", (false, 4)),
+        ("MT-Priority", (true, 0)),
+    ] {
+        let rule = format!("name: r, listener: submission, removeHeaders: {removed}");
+        let fixture = start(vec![flow(&[&rule])]).await;
+        let envelope = send(&fixture, submitter(), &["bob@b.example"], content)
+            .await
+            .envelope;
+        assert_eq!(
+            (envelope.tls_optional, envelope.priority),
+            expected,
+            "{removed}"
+        );
+        assert_eq!(envelope.plan, None, "plain mail stores no plan");
+    }
+}
+
+#[tokio::test]
+async fn a_loop_ends_although_every_round_removes_the_received_fields() {
+    let fixture = start(vec![flow(&["name: r, removeHeaders: Received"])]).await;
+    let mut content = "Subject: x\r\n\r\ntext\r\n".to_owned();
+    for _ in 0..=100 {
+        content = send(&fixture, mx_client(), &["bob@served.example"], &content)
+            .await
+            .content;
+    }
+    let mut transaction = fixture.mail(mx_client()).await;
+    assert_eq!(rcpt(&mut transaction, "bob@served.example").await, Ok(()));
+    transaction.data("ESMTPS").await.unwrap();
+    write(&mut transaction, content).await;
+    assert_eq!(finish(transaction).await, 554);
+}

@@ -1,5 +1,6 @@
 //! The delivery of a lease whose recipients cannot share a transaction, because Flow rules have
-//! given some of them another route or added them as copies, or because only some get an SRS sender.
+//! given some of them another route or added them as copies, because only some get an SRS sender, or
+//! because some get an encrypted blind copy.
 use super::{DeliveryEngine, Ended};
 use crate::{
     certified::Acceptance,
@@ -24,6 +25,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             let routed = if parts.is_empty() { whole } else { &parts };
             let split = |part| srs::parts(part, &policy, now);
             parts = routed.iter().flat_map(split).collect();
+        }
+        if lease.recipients.len() > 1 && !lease.submitter.is_empty() {
+            let policy = self.current_policy().await?;
+            if policy.has_protections() {
+                parts = Box::pin(self.split_blind_copies(lease, parts, clock, &policy)).await?;
+            }
         }
         let last = parts.pop();
         for part in &parts {

@@ -4,7 +4,6 @@ use super::{DeliveryEngine, Ended};
 use crate::{
     delivery::{
         ControlPlane, Lease, LeaseClock, LeasedRecipient, RecipientOutcome, converse::Ending, flow,
-        rewrite::addressees,
     },
     pickup::Pickups,
     protection::OutboundMessage,
@@ -70,8 +69,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         policy: &PolicySnapshot,
     ) -> Result<BTreeSet<usize>, Ending> {
         let size = usize::try_from(lease.size).unwrap_or(usize::MAX);
-        let (from, submitter) = (&lease.reverse_path, &lease.submitter);
-        let letter = OutboundMessage::new(policy, from, submitter, addressees(lease));
+        let letter = OutboundMessage::new(policy, &lease.mail());
         let Some(letter) = letter.filter(|l| l.allows_pickup(policy) && size <= MAX_MESSAGE_BYTES)
         else {
             return Ok(BTreeSet::new());

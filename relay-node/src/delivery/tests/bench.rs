@@ -322,6 +322,7 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
         made: None,
         early_signatures: None,
         flow: None,
+        plan: None,
         srs: Vec::new(),
         srs_sender: None,
         assumed_provider: None,

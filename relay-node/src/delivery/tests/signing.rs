@@ -106,9 +106,20 @@ fn by_app(lease: &mut Lease) {
 
 #[tokio::test]
 async fn forwarded_mail_is_not_signed_even_if_its_author_claims_to_be_ours() {
-    for (sender, is_signed) in [("ann@origin.example", true), ("eve@far.example", false)] {
+    for (submitter, sender, forwarded, is_signed) in [
+        ("exchange", "ann@origin.example", false, true),
+        ("exchange", "eve@far.example", false, false),
+        ("exchange", "", false, false),
+        ("app", "", false, true),
+        // The submitter had `forwards: true` when the message was accepted.
+        ("app", "eve@far.example", true, false),
+    ] {
         let by_exchange = |lease: &mut Lease| {
-            lease.submitter = "exchange".into();
+            lease.submitter = submitter.into();
+            lease.plan = Some(Arc::new(v1::DeliveryPlan {
+                forwarded,
+                ..Default::default()
+            }));
             lease.reverse_path = sealane_types::ReversePath::parse(sender).unwrap();
         };
         let got = sent(&format!("{ANN}hello\r\n"), by_exchange, &["8BITMIME"]).await;

@@ -1,8 +1,8 @@
 //! Decides which recipients pick a message up, because it cannot be encrypted for them.
 use super::OutboundMessage;
-use crate::protection::{Addressee, DiscoveredKeys, demands::Demand, keys::Keys};
+use crate::protection::{Addressee, DiscoveredKeys, keys::Keys};
 use sealane_policy::{Encryption, PolicySnapshot};
-use std::{collections::BTreeSet, slice};
+use std::collections::BTreeSet;
 
 impl OutboundMessage {
     /// Whether the sender's domain has `encrypt.otherwise: pickup`.
@@ -19,23 +19,19 @@ impl OutboundMessage {
         &self,
         keys: &Keys,
         discovered: &DiscoveredKeys,
-        policy: &PolicySnapshot,
         now: u64,
     ) -> BTreeSet<usize> {
-        let is_given = |name: String| {
-            keys.certificates.find(&name, now).is_some() || keys.keyring.find(&name, now).is_some()
-        };
         let may_pick_up = |r: &Addressee| {
             let published = discovered.first_valid(&r.lookup_addresses(), now);
-            !r.key_names().any(is_given)
+            !keys.has_key_of(r, now)
                 && matches!(published, Ok((None, None)))
-                && Demand::all(policy, &self.from, slice::from_ref(r)).is_empty()
+                && r.owed.content_rules.is_empty()
         };
         let all = self.recipients.iter().enumerate();
         let (keyless, others): (Vec<_>, Vec<_>) = all.partition(|(_, r)| may_pick_up(r));
         // The remaining recipients share one content. If one of them requires encryption, it cannot
         // be sent to anybody without a key.
-        let is_required = |r: &Addressee| r.encryption == Encryption::Required;
+        let is_required = |r: &Addressee| r.owed.encryption == Encryption::Required;
         let is_encrypted = others.iter().any(|(_, r)| is_required(r));
         let pickups = keyless.into_iter();
         let pickups = pickups.filter(|(_, r)| is_encrypted || is_required(r));

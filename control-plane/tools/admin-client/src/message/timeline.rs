@@ -97,6 +97,8 @@ pub struct Waiting {
     pub reason_kind: Reason,
     /// Why they wait or, if no node said so, their state in words.
     pub reason: String,
+    /// The content protection that they are owed, in words. Empty if there is none.
+    pub owed: String,
 }
 
 impl Timeline {
@@ -264,7 +266,7 @@ fn waiting(m: &v1::MessageHistory, queued: Option<&v1::QueuedMessage>) -> Vec<Wa
     let queued = queued.into_iter().flat_map(|message| &message.recipients);
     let queued: BTreeMap<&str, &v1::QueuedRecipient> =
         queued.map(|r| (r.mailbox.as_str(), r)).collect();
-    let mut by_reason: BTreeMap<(Reason, String), Vec<String>> = BTreeMap::new();
+    let mut by_reason: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for part in &m.recipients {
         let state = DeliveryState::of(m, part.state());
         if !matches!(
@@ -278,15 +280,18 @@ fn waiting(m: &v1::MessageHistory, queued: Option<&v1::QueuedMessage>) -> Vec<Wa
                 Some(r) if !r.reason.is_empty() => (r.reason_kind(), r.reason.clone()),
                 _ => (Reason::Unspecified, describe_state(m, part, None)),
             };
-            by_reason.entry(reason).or_default().push(address);
+            let owed = queued.get(address.as_str()).and_then(|r| r.owed.as_ref());
+            let owed = owed.map(v1::OwedProtection::text).unwrap_or_default();
+            by_reason.entry((reason, owed)).or_default().push(address);
         }
     }
     let groups = by_reason.into_iter();
     groups
-        .map(|((reason_kind, reason), recipients)| Waiting {
+        .map(|(((reason_kind, reason), owed), recipients)| Waiting {
             recipients,
             reason_kind,
             reason,
+            owed,
         })
         .collect()
 }

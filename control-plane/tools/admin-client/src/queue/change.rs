@@ -84,6 +84,7 @@ pub fn outcome_text(action: Action) -> &'static str {
         Action::Release => "released",
         Action::Retry => "due now",
         Action::Delete => "deleted",
+        Action::Unprotect => "is protected only as the present policy asks",
         Action::Return | Action::Unspecified => "returned",
     }
 }

@@ -1,4 +1,4 @@
-//! The queue commands that change messages: hold, release, retry, return and delete.
+//! The queue commands that change messages: hold, release, retry, return, delete and unprotect.
 use super::Selection;
 use crate::{
     Connection, Output,
@@ -48,7 +48,7 @@ impl Change {
         };
         report_gaps(Some(&selection.gaps));
         if self.confirm_first {
-            confirm(&selection)?;
+            confirm(self.action, &selection)?;
         }
         let done = queue::apply(&cluster, &change, &selection).await;
         let done = done.map_err(interrupted)?;
@@ -118,6 +118,7 @@ impl Change {
         let kind = match self.action {
             Action::Release => "held",
             Action::Retry => "deferred",
+            Action::Unprotect => "protected",
             _ => "waiting",
         };
         let scope = match destination {
@@ -141,7 +142,7 @@ fn interrupted(error: Interrupted) -> anyhow::Error {
     }
 }
 
-fn confirm(selection: &admin::Selection) -> anyhow::Result<()> {
+fn confirm(action: Action, selection: &admin::Selection) -> anyhow::Result<()> {
     let what = match (selection.ids().next(), selection.ids().count()) {
         (None, _) => return Ok(()),
         (Some(one), 1) => format!("message {one}"),
@@ -150,12 +151,22 @@ fn confirm(selection: &admin::Selection) -> anyhow::Result<()> {
     if !std::io::stdin().is_terminal() {
         bail!("cannot ask for confirmation without a terminal: add --yes");
     }
-    eprint!("Delete {what}, and tell neither senders nor recipients? [yes/no] ");
+    let (question, undone) = match action {
+        Action::Unprotect => (
+            format!("Let {what} leave unencrypted and unsigned, if the present policy allows that"),
+            "changed",
+        ),
+        _ => (
+            format!("Delete {what}, and tell neither senders nor recipients"),
+            "deleted",
+        ),
+    };
+    eprint!("{question}? [yes/no] ");
     std::io::stderr().flush()?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
     if answer.trim() != "yes" {
-        bail!("nothing was deleted");
+        bail!("nothing was {undone}");
     }
     Ok(())
 }

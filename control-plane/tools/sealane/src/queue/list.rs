@@ -88,6 +88,8 @@ pub(super) fn message_json(m: &v1::QueuedMessage) -> Value {
             "leaseHolder": r.lease_holder, "epoch": r.epoch, "silentRelays": r.silent_relays,
             "deadRelays": r.dead_relays,
             "reason": r.reason, "reasonKind": reason_name(r.reason_kind()), "expiresAt": date(r.expires_at_ms),
+            "owed": r.owed.as_ref().map(|o| json!({
+                "domain": o.domain, "encryption": o.encryption, "signature": o.signature })),
             "lastReply": r.last_reply.as_ref().map(|l| json!({
                 "code": l.code, "enhanced": l.enhanced, "text": l.text, "remote": l.remote,
                 "tlsRow": l.tls_row })),

@@ -143,7 +143,10 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
             last += &format!("\n{} relay nodes died with its lease", r.dead_relays);
         }
         recipients.add_row([
-            r.mailbox.clone(),
+            match &r.owed {
+                Some(owed) => format!("{}\n{}", r.mailbox, owed.text()),
+                None => r.mailbox.clone(),
+            },
             r.state.clone(),
             r.attempts.to_string(),
             reason,

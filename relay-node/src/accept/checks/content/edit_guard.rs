@@ -1,5 +1,4 @@
 //! What edits must leave alone, so that a message keeps the protection that the policy demands.
-use super::protection::Protection;
 use crate::accept::{Refused, checks::Context};
 use bytes::Bytes;
 use sealane_content::Signed;
@@ -63,11 +62,11 @@ pub(in crate::accept::checks) async fn demanded_signature(
     verified.await.map_err(|_| Refused::unchecked())
 }
 
-/// Whether the relay protects this message, but would not if it came from `sender`. Delivery finds
-/// the Protection document by the domain of the envelope sender.
+/// Whether the relay protects this message, but would not if it came from `sender`. The domain of the
+/// envelope sender chooses the Protection document.
 pub(in crate::accept::checks) fn would_lose_protection(cx: Context<'_>, sender: &str) -> bool {
     let (old, new) = (cx.envelope.reverse_path.mailbox(), Mailbox::parse(sender));
     old.zip(new.ok())
         .is_some_and(|(old, new)| old.domain() != new.domain())
-        && Protection::new(&cx.acceptor.protector, cx.envelope).is_some()
+        && cx.envelope.is_protected()
 }

@@ -1,18 +1,18 @@
-//! Checks, before a message is accepted, that delivery will be able to sign and encrypt it as the
-//! Protection document of its sender's domain requires.
+//! Checks, before a message is accepted, that delivery will be able to sign and encrypt it as its
+//! plan requires.
 use crate::{
-    accept::{Refused, envelope::Envelope},
+    accept::Refused,
     metrics::Refusal,
     protection::{
-        Addressee, DiscoveredKeys, MessageFacts, OutboundMessage, Plan, ProtectionFailure,
-        Protector, RecipientKeys,
+        DiscoveredKeys, MessageFacts, OutboundMessage, Plan, ProtectionFailure, Protector,
+        RecipientKeys,
     },
 };
 use sealane_content::{ContentFormat, Encrypted, Finding, Signed};
 use sealane_policy::PolicySnapshot;
-use sealane_types::{Mailbox, Reply};
+use sealane_types::Reply;
 use sealane_wire::v1;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// The protection that applies to one message.
 #[derive(Debug)]
@@ -29,6 +29,24 @@ pub(super) struct Protected {
     /// The finding that the relay will encrypt the message, if it does so in the same format for
     /// all recipients.
     pub(super) encrypted: Option<Finding>,
+    pub(super) promises: Promises,
+}
+
+/// What recipients are owed because of the message's content and the keys at hand, by their numbers.
+#[derive(Debug, Default)]
+pub(super) struct Promises {
+    signature: BTreeSet<u32>,
+    /// A Content rule has accepted the message for them because the relay will encrypt it.
+    encryption: BTreeSet<u32>,
+}
+
+impl Promises {
+    pub(super) fn add_to(mut self, plan: &mut v1::DeliveryPlan) {
+        plan.signature_required = self.signature.into_iter().collect();
+        (plan.encryption_preferred).retain(|number| !self.encryption.contains(number));
+        self.encryption.extend(&plan.encryption_required);
+        plan.encryption_required = self.encryption.into_iter().collect();
+    }
 }
 
 fn refused(failure: ProtectionFailure) -> Refused {
@@ -40,30 +58,11 @@ fn refused(failure: ProtectionFailure) -> Refused {
 }
 
 impl Protection {
-    /// Returns `None` if there is nothing to protect: the message is not a submission, or no
-    /// Protection document asks to sign or encrypt it.
-    pub(super) fn new(protector: &Arc<Protector>, envelope: &Envelope) -> Option<Self> {
-        let Envelope {
-            policy,
-            client,
-            reverse_path: from,
-            recipients,
-            ..
-        } = envelope;
-        let addressee = |r: &v1::Recipient| {
-            let mailbox = Mailbox::parse(&r.mailbox).ok()?;
-            Some(Addressee::new(mailbox, &r.orcpt))
-        };
-        let recipients = recipients.iter().filter_map(addressee).collect();
-        let submitter = client
-            .submitter
-            .as_deref()
-            .filter(|_| client.is_submission());
-        let submitter = submitter.unwrap_or_default();
-        Some(Self {
+    pub(super) fn new(protector: &Arc<Protector>, letter: OutboundMessage) -> Self {
+        Self {
             protector: protector.clone(),
-            letters: OutboundMessage::new(policy, from, submitter, recipients)?.by_destination(),
-        })
+            letters: letter.by_destination(),
+        }
     }
 
     /// Looks up the recipients' keys. `has_rules` is true if Content rules apply to the message, in
@@ -86,18 +85,29 @@ impl Protection {
     ) -> Result<Protected, Refused> {
         let facts = MessageFacts::of(message);
         // Recipients who will pick the message up need no key.
-        let sent = |letter: &OutboundMessage| {
-            let mut pickups = (self.protector).pickups(policy, letter, discovered, now);
+        let sent = |letter: OutboundMessage| {
+            let mut pickups = (self.protector).pickups(policy, &letter, discovered, now);
             if facts.is_encrypted {
                 pickups.clear();
             }
             letter.without(&pickups)
         };
-        let letters: Vec<_> = self.letters.iter().filter_map(sent).collect();
+        let parts = |letter| (self.protector).parts(policy, letter, &facts, discovered, now);
+        let letters: Vec<_> = self
+            .letters
+            .iter()
+            .flat_map(parts)
+            .filter_map(sent)
+            .collect();
         let plan = |letter| (self.protector).plan(policy, letter, &facts, discovered, now);
         let plans: Result<Vec<_>, _> = letters.iter().map(plan).collect();
         let plans = plans.map_err(refused)?;
         let mut out = Protected::default();
+        for (plan, letter) in plans.iter().zip(&letters) {
+            let signed = letter.recipients.iter().filter(|_| plan.sign.is_some());
+            out.promises.signature.extend(signed.map(|r| r.number));
+            out.promises.encryption.extend(&plan.encrypted_for_rules);
+        }
         let Some((first, letter)) = plans.first().zip(letters.first()).filter(|_| has_rules) else {
             return Ok(out);
         };

@@ -68,13 +68,18 @@ impl<'a> HeaderEdits<'a> {
         removal.into_iter().chain(prefix).map(Action::name)
     }
 
+    /// Whether fields with this name, which must be in lower case, are removed.
+    pub(super) fn removes_name(&self, name: &str) -> bool {
+        self.removed.contains(name)
+    }
+
     fn removes(&self, field: &Field<'_>) -> bool {
         if field.is_malformed() {
             let resembles = |name: &String| field.value_if_resembles(name).is_some();
             return self.removed.iter().any(resembles);
         }
         let name = String::from_utf8_lossy(field.name()).to_ascii_lowercase();
-        self.removed.contains(&name)
+        self.removes_name(&name)
     }
 
     /// Returns the edited message, or `None` if it stays as it is. `message` must begin with the

@@ -110,6 +110,7 @@ fn a_recipient_waits_for_the_reason_of_the_leader_or_else_shows_its_state() {
             recipients: vec!["b@x.example".to_owned()],
             reason_kind,
             reason: reason.to_owned(),
+            owed: String::new(),
         };
         assert_eq!(Timeline::new(&queued(), answer).waiting, [expected]);
     }

@@ -43,6 +43,7 @@ struct Wait {
     badge: Badge,
     recipients: String,
     reason: String,
+    owed: String,
 }
 
 struct Recipient {
@@ -76,6 +77,7 @@ impl History {
             badge: Badge::of_reason(waiting.reason_kind),
             recipients: abridged(&waiting.recipients),
             reason: waiting.reason,
+            owed: waiting.owed,
         });
         let entry = m.entry.clone().unwrap_or_default();
         let mut history = Self {

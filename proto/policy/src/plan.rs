@@ -1,0 +1,358 @@
+//! The planner: decides what content protection each final recipient of a message is owed.
+//!
+//! ```text
+//!  acceptance:  envelope, authors, answers of directories, policy ─► plan ─► stored with the message
+//!  delivery:    lease, stored plan, the policy of that moment     ─► plan
+//! ```
+//!
+//! A rule covers a recipient if it names any address on a path to it. Where several paths or rules
+//! meet, the strictest wins, and the stored plan counts as one of them. So a later policy can tighten
+//! a plan, and cannot loosen it.
+mod graph;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
+
+use crate::{CanonicalAddress, DirectoryPaths, Encryption, PolicySnapshot, ProtectionRule};
+use graph::AddressGraph;
+use sealane_mutants::mutant;
+use sealane_records::v1::{self, content_document::Otherwise};
+use sealane_smtp::xtext;
+use sealane_types::{DomainName, Mailbox, ReversePath};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The maximum number of Content rules that a stored plan names. They choose only between S/MIME and
+/// OpenPGP: that a recipient is owed encryption or a signature is stored in any case.
+const MAX_STORED_RULES: usize = 32;
+
+/// A mailbox that gets a message, after aliases and groups have been expanded.
+#[derive(Debug, Clone)]
+pub struct FinalRecipient {
+    /// Its index in the envelope.
+    pub number: u32,
+    pub mailbox: Mailbox,
+    /// The address in its ORCPT parameter. A client may have written anything there.
+    pub original: Option<Mailbox>,
+}
+
+impl FinalRecipient {
+    /// Creates a recipient. `orcpt` is its ORCPT parameter (RFC 3461), or empty if it has none.
+    pub fn new(number: u32, mailbox: Mailbox, orcpt: &str) -> Self {
+        let original = xtext::original_address(orcpt).and_then(|text| Mailbox::parse(&text).ok());
+        Self {
+            number,
+            mailbox,
+            original,
+        }
+    }
+
+    /// Returns the recipients of an envelope.
+    pub fn all(recipients: &[v1::Recipient]) -> Vec<Self> {
+        let parsed = |(number, r): (u32, &v1::Recipient)| {
+            Some(Self::new(
+                number,
+                Mailbox::parse(&r.mailbox).ok()?,
+                &r.orcpt,
+            ))
+        };
+        (0..).zip(recipients).filter_map(parsed).collect()
+    }
+
+    /// Returns the address by which the sender knows the recipient.
+    pub fn named(&self) -> &Mailbox {
+        self.original.as_ref().unwrap_or(&self.mailbox)
+    }
+}
+
+/// What the planner needs to know of a message.
+#[derive(Debug)]
+pub struct Mail<'a> {
+    /// The name of the submitter, or empty if the message came from another server.
+    pub submitter: &'a str,
+    pub sender: &'a ReversePath,
+    pub recipients: Vec<FinalRecipient>,
+    /// The domains in the From field. They are known only at acceptance.
+    pub authors: &'a [DomainName],
+    /// The answers of directories. They are known only at acceptance.
+    pub paths: &'a DirectoryPaths,
+    /// What has been decided so far.
+    pub stored: Option<&'a v1::DeliveryPlan>,
+}
+
+impl<'a> Mail<'a> {
+    /// Describes a message of which nothing but its envelope is known.
+    pub fn new(
+        submitter: &'a str,
+        sender: &'a ReversePath,
+        recipients: Vec<FinalRecipient>,
+    ) -> Self {
+        Self {
+            submitter,
+            sender,
+            recipients,
+            authors: &[],
+            paths: DirectoryPaths::NONE,
+            stored: None,
+        }
+    }
+}
+
+/// What one recipient is owed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Owed {
+    pub encryption: Encryption,
+    /// Whether only the stored plan requires encryption, and the present policy does not.
+    pub is_required_by_plan_only: bool,
+    /// Whether the message was accepted as one that the relay signs.
+    pub signature: bool,
+    /// The names of the Content rules that apply, except those that only tag.
+    pub content_rules: BTreeSet<Arc<str>>,
+}
+
+/// The content protection of a message.
+#[derive(Debug, Clone)]
+pub struct ProtectionPlan {
+    /// The name of the Protection document whose keys are used. If it comes from the stored plan, the
+    /// policy may no longer have it.
+    pub domain: DomainName,
+    /// What each of the [`Mail::recipients`] is owed, in their order.
+    pub owed: Vec<Owed>,
+}
+
+/// Why a Protection document concerns a message, which decides how much of it applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Concern {
+    /// It is the document of the envelope sender, so all of it applies.
+    Sender,
+    /// It is that of an author, or of the domain behind an alias domain. Its `require` applies.
+    Author,
+}
+
+impl PolicySnapshot {
+    /// Whether a submission may be an outsider's mail that the submitter only passes on, by the
+    /// present policy or by that of its acceptance. We never sign such mail as its author.
+    pub fn is_outsiders_mail(
+        &self,
+        submitter: &str,
+        sender: &ReversePath,
+        stored: Option<&v1::DeliveryPlan>,
+    ) -> bool {
+        let was_forwarded = stored.is_some_and(|plan| plan.forwarded);
+        (was_forwarded || self.may_be_forwarded(submitter, sender)) && !mutant!(SignsForwardedMail)
+    }
+
+    /// Plans the content protection of a message. Returns `None` if there is nothing to protect: it is
+    /// not a submission, or it is neither signed nor encrypted for any of its recipients.
+    pub fn plan_protection(&self, mail: &Mail<'_>) -> Option<ProtectionPlan> {
+        if mail.submitter.is_empty() {
+            return None;
+        }
+        let stored = mail.stored.filter(|_| !mutant!(IgnoresStoredPlan));
+        let stored_domain = stored.and_then(|plan| DomainName::parse(&plan.protecting_domain).ok());
+        let rules = self.protections_of(mail, stored_domain.as_ref());
+        if rules.is_empty() && stored_domain.is_none() {
+            return None;
+        }
+        let graph = AddressGraph::new(self, mail);
+        let mut owed = vec![Owed::default(); mail.recipients.len()];
+        let mut candidates = Vec::new();
+        for (rule, concern) in rules {
+            let strictest = apply(rule, concern, &graph, &mut owed);
+            if concern == Concern::Sender || strictest == Encryption::Required {
+                candidates.push((rule.document().name.as_str(), strictest));
+            }
+        }
+        if let Some(stored) = stored
+            && let Some(strictest) = apply_stored(stored, &mail.recipients, &mut owed)
+        {
+            candidates.insert(0, (&stored.protecting_domain, strictest));
+        }
+        // Only one domain's keys can be used. If they do not serve a recipient for whom another domain
+        // requires encryption, the message is refused.
+        let (name, _) =
+            (candidates.into_iter()).min_by_key(|(_, strictest)| Reverse(*strictest))?;
+        let domain = DomainName::parse(name).ok()?;
+        let least = match self.protection(&domain) {
+            Some(rule) if rule.signs() => Encryption::Never,
+            Some(_) => Encryption::Preferred,
+            None => Encryption::Required,
+        };
+        if !owed.iter().any(|o| o.signature || o.encryption >= least) {
+            return None;
+        }
+        self.add_content_rules(mail, &graph, &mut owed);
+        Some(ProtectionPlan { domain, owed })
+    }
+
+    /// Returns the Protection documents that concern a message, those of its sender first.
+    fn protections_of(
+        &self,
+        mail: &Mail<'_>,
+        stored_domain: Option<&DomainName>,
+    ) -> Vec<(&ProtectionRule, Concern)> {
+        let sender = mail.sender.mailbox().and_then(Mailbox::domain);
+        let mut own = Vec::from_iter(sender.and_then(|domain| self.protection(domain)));
+        // The null sender has no domain, so use the submitter's domains. Otherwise `MAIL FROM:<>`
+        // would bypass their protection, and so would the sender of forwarded mail.
+        if sender.is_none() || self.is_outsiders_mail(mail.submitter, mail.sender, mail.stored) {
+            own.extend(self.protections_without_sender(mail.submitter));
+        }
+        let others = (sender.into_iter().chain(mail.authors).chain(stored_domain))
+            .flat_map(|domain| self.domains().with_targets(domain))
+            .filter_map(|domain| self.protection(domain));
+        let all = (own.into_iter().map(|rule| (rule, Concern::Sender)))
+            .chain(others.map(|rule| (rule, Concern::Author)));
+        let mut seen = BTreeSet::new();
+        all.filter(|(rule, _)| seen.insert(&rule.document().name))
+            .collect()
+    }
+
+    fn add_content_rules(&self, mail: &Mail<'_>, graph: &AddressGraph, owed: &mut [Owed]) {
+        let sender = mail.sender.mailbox().map(|from| self.canonical(from));
+        for rule in self.contents() {
+            let document = rule.document();
+            if document.otherwise() == Otherwise::Tag {
+                continue;
+            }
+            let applies =
+                |to: &CanonicalAddress| rule.applies(sender.as_ref(), std::slice::from_ref(to));
+            let mut stored = mail.stored.iter().flat_map(|plan| &plan.content_rules);
+            let stored = stored.find(|covered| covered.rule == document.name);
+            let name: Arc<str> = document.name.as_str().into();
+            let each = mail.recipients.iter().zip(graph.covered(applies));
+            for (owed, (recipient, is_covered)) in owed.iter_mut().zip(each) {
+                let was_covered = |c: &v1::CoveredRecipients| {
+                    c.recipients.binary_search(&recipient.number).is_ok()
+                };
+                if is_covered || stored.is_some_and(was_covered) {
+                    owed.content_rules.insert(name.clone());
+                }
+            }
+        }
+    }
+
+    /// Adds a plan for `mail` to the record that is stored with it.
+    pub fn store_plan(
+        &self,
+        mail: &Mail<'_>,
+        plan: &ProtectionPlan,
+        record: &mut v1::DeliveryPlan,
+    ) {
+        record.protecting_domain = plan.domain.to_string();
+        let sender = mail.sender.mailbox().map(|from| self.canonical(from));
+        let mut covered: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
+        for (recipient, owed) in mail.recipients.iter().zip(&plan.owed) {
+            match owed.encryption {
+                Encryption::Required => record.encryption_required.push(recipient.number),
+                Encryption::Preferred => record.encryption_preferred.push(recipient.number),
+                Encryption::Never => {}
+            }
+            // Delivery finds the rules for the mailbox itself without help.
+            let own = [self.canonical(&recipient.mailbox)];
+            for name in &owed.content_rules {
+                if (self.content(name)).is_some_and(|rule| !rule.applies(sender.as_ref(), &own)) {
+                    covered.entry(name).or_default().push(recipient.number);
+                }
+            }
+        }
+        let covered = covered.into_iter().take(MAX_STORED_RULES);
+        let covered = covered.map(|(rule, recipients)| v1::CoveredRecipients {
+            rule: rule.to_owned(),
+            recipients,
+        });
+        record.content_rules = covered.collect();
+    }
+
+    /// Returns, for each recipient, the names whose keys may decrypt its mail: its own first, and then
+    /// those of the aliases that led to it.
+    pub fn key_owners(&self, mail: &Mail<'_>) -> Vec<Vec<String>> {
+        let graph = AddressGraph::new(self, mail);
+        let names = |index| {
+            let mut seen = BTreeSet::new();
+            let names = graph.addresses_before(index).into_iter();
+            let names = names.flat_map(CanonicalAddress::names);
+            names.filter(|name| seen.insert(name.clone())).collect()
+        };
+        (0..mail.recipients.len()).map(names).collect()
+    }
+
+    /// Whether a queued message leaves only encrypted for at least one of its recipients.
+    pub fn has_to_be_encrypted(&self, envelope: &v1::Envelope, submitter: &str) -> bool {
+        let Ok(sender) = ReversePath::parse(&envelope.reverse_path) else {
+            return false;
+        };
+        let mail = Mail {
+            stored: envelope.plan.as_deref(),
+            ..Mail::new(
+                submitter,
+                &sender,
+                FinalRecipient::all(&envelope.recipients),
+            )
+        };
+        let demands_encryption = |name: &Arc<str>| {
+            (self.content(name)).is_some_and(|rule| !rule.document().encrypted.is_empty())
+        };
+        let mut owed = self
+            .plan_protection(&mail)
+            .into_iter()
+            .flat_map(|plan| plan.owed);
+        owed.any(|owed| match owed.encryption {
+            Encryption::Required => true,
+            Encryption::Preferred => owed.content_rules.iter().any(demands_encryption),
+            Encryption::Never => false,
+        })
+    }
+}
+
+/// Tightens `owed` by one Protection document, and returns its strictest setting for any recipient.
+fn apply(
+    rule: &ProtectionRule,
+    concern: Concern,
+    graph: &AddressGraph,
+    owed: &mut [Owed],
+) -> Encryption {
+    let settings: &[_] = match concern {
+        Concern::Sender => &[Encryption::Preferred, Encryption::Required],
+        Concern::Author => &[Encryption::Required],
+    };
+    let mut strictest = Encryption::Never;
+    for &setting in settings {
+        let covered = graph.covered(|address| rule.encryption(address) == setting);
+        for (owed, _) in owed.iter_mut().zip(covered).filter(|(_, is)| *is) {
+            owed.encryption = owed.encryption.max(setting);
+            strictest = setting;
+        }
+    }
+    strictest
+}
+
+/// Tightens `owed` by a stored plan, and returns its strictest setting for any of the `recipients`.
+/// Returns `None` if it owes them nothing.
+fn apply_stored(
+    stored: &v1::DeliveryPlan,
+    recipients: &[FinalRecipient],
+    owed: &mut [Owed],
+) -> Option<Encryption> {
+    let mut strictest = None;
+    for (owed, &FinalRecipient { number, .. }) in owed.iter_mut().zip(recipients) {
+        let setting = if stored.requires_encryption(number) {
+            Encryption::Required
+        } else if stored.prefers_encryption(number) {
+            Encryption::Preferred
+        } else {
+            Encryption::Never
+        };
+        owed.signature = stored.requires_signature(number);
+        owed.is_required_by_plan_only =
+            setting == Encryption::Required && owed.encryption < setting;
+        owed.encryption = owed.encryption.max(setting);
+        if owed.signature || setting != Encryption::Never {
+            strictest = strictest.max(Some(setting));
+        }
+    }
+    strictest
+}

@@ -1,0 +1,209 @@
+mod model;
+
+use super::*;
+use crate::{DirectoryAnswer, DirectoryAnswers, Expansion, ListenerRole, Listing, parse_yaml};
+
+const SITE: &str = "
+kind: Submitter
+name: app
+networks: 10.0.0.1
+senders: ['@law.example', '@kanzlei.example', '@bounces.law.example']
+---
+kind: Domain
+name: kanzlei.example
+aliasOf: law.example
+";
+
+fn policy(documents: &str) -> PolicySnapshot {
+    let documents = parse_yaml(format!("{SITE}---\n{documents}"), "t", &mut || [9; 16]).unwrap();
+    PolicySnapshot::new(1, documents.iter().map(|d| d.wire().clone())).unwrap()
+}
+
+/// Returns a policy with these fields in the Domain and in `encrypt` of law.example.
+fn law(domain: &str, encrypt: &str) -> PolicySnapshot {
+    policy(&format!(
+        "kind: Domain\nname: law.example\n{domain}\n---\n\
+         kind: Protection\nname: law.example\nencrypt: {{ {encrypt} }}\n"
+    ))
+}
+
+fn mailbox(text: &str) -> Mailbox {
+    Mailbox::parse(text).unwrap()
+}
+
+fn path(text: &str) -> ReversePath {
+    ReversePath::parse(text).unwrap()
+}
+
+/// Returns recipients without ORCPT.
+fn to(mailboxes: &[&str]) -> Vec<FinalRecipient> {
+    let recipient = |(n, text): (u32, &&str)| FinalRecipient::new(n, mailbox(text), "");
+    (0..).zip(mailboxes).map(recipient).collect()
+}
+
+fn encryption(policy: &PolicySnapshot, mail: &Mail<'_>) -> Vec<Encryption> {
+    let plan = policy.plan_protection(mail);
+    let owed = plan.map_or(vec![Owed::default(); mail.recipients.len()], |plan| {
+        plan.owed
+    });
+    owed.iter().map(|owed| owed.encryption).collect()
+}
+
+fn stored(policy: &PolicySnapshot, mail: &Mail<'_>) -> v1::DeliveryPlan {
+    let mut record = mail.stored.cloned().unwrap_or_default();
+    if let Some(plan) = policy.plan_protection(mail) {
+        policy.store_plan(mail, &plan, &mut record);
+    }
+    record
+}
+
+#[test]
+fn a_rule_follows_an_alias_into_a_group_of_a_directory_and_out_of_it() {
+    let domain = "recipients: { directory: corp }\n\
+                  aliases: { top: [staff@law.example], ann: [ann@home.example] }";
+    let listing = Listing {
+        mailboxes: vec![mailbox("ann@law.example"), mailbox("bob@law.example")],
+        groups: vec![mailbox("staff@law.example"), mailbox("board@law.example")],
+        ..Listing::default()
+    };
+    let (yes, no) = (Encryption::Required, Encryption::Never);
+    for (required, expected) in [
+        ("top", [yes, yes, no]),
+        ("staff", [yes, yes, no]),
+        ("board", [yes, yes, no]),
+        ("ann", [yes, no, no]),
+        ("other", [no, no, no]),
+    ] {
+        let policy = law(domain, &format!("require: {required}@law.example"));
+        let role = ListenerRole::Submission;
+        let taken = policy
+            .admit_recipient(role, &mailbox("top@law.example"), 0)
+            .unwrap();
+        let mut answers = DirectoryAnswers::new();
+        let paths = loop {
+            match policy.expand_recipient(role, &taken, &answers).unwrap() {
+                Expansion::Done { paths, .. } => break paths,
+                Expansion::Needs(questions) => {
+                    let answer = DirectoryAnswer::Listed(Arc::new(listing.clone()));
+                    answers.extend(questions.into_iter().map(|q| (q, answer.clone())));
+                }
+            }
+        };
+        let base = v1::DeliveryPlan {
+            named: vec!["top@law.example".into()],
+            ..Default::default()
+        };
+        let sender = path("eve@law.example");
+        let recipients = to(&["ann@home.example", "bob@law.example", "kim@b.example"]);
+        let accepted = Mail {
+            paths: &paths,
+            stored: Some(&base),
+            ..Mail::new("app", &sender, recipients.clone())
+        };
+        let record = stored(&policy, &accepted);
+        let leased = Mail {
+            stored: Some(&record),
+            ..Mail::new("app", &sender, recipients)
+        };
+        assert_eq!(encryption(&policy, &leased), expected, "{required}");
+    }
+}
+
+#[test]
+fn the_requirement_of_the_author_and_of_the_domain_behind_an_alias_domain_applies() {
+    let policy = law("", "require: '@court.example', prefer: '*'");
+    let (yes, no) = (Encryption::Required, Encryption::Never);
+    for (sender, author, expected) in [
+        ("ann@law.example", "b.example", [yes, Encryption::Preferred]),
+        ("", "b.example", [yes, Encryption::Preferred]),
+        ("ann@kanzlei.example", "b.example", [yes, no]),
+        ("x@bounces.law.example", "law.example", [yes, no]),
+        ("x@bounces.law.example", "kanzlei.example", [yes, no]),
+        ("x@bounces.law.example", "b.example", [no, no]),
+    ] {
+        let (sender, authors) = (path(sender), [DomainName::parse(author).unwrap()]);
+        let mut mail = Mail::new(
+            "app",
+            &sender,
+            to(&["clerk@court.example", "bob@b.example"]),
+        );
+        mail.authors = &authors;
+        let record = stored(&policy, &mail);
+        (mail.authors, mail.stored) = (&[], Some(&record));
+        assert_eq!(encryption(&policy, &mail), expected, "{sender} {author}");
+        mail.submitter = "";
+        assert!(
+            policy.plan_protection(&mail).is_none(),
+            "it is no submission"
+        );
+    }
+}
+
+#[test]
+fn a_content_rule_for_an_alias_stays_with_a_member_who_has_left_it() {
+    let rule = "\n---\nkind: Content\nname: court\nto: team@law.example\nencrypted: openpgp";
+    let with = |member: &str| {
+        law(
+            &format!("aliases: {{ team: [{member}] }}{rule}"),
+            "prefer: '*'",
+        )
+    };
+    let sender = path("ann@law.example");
+    let member = FinalRecipient::new(0, mailbox("bob@b.example"), "rfc822;team@law.example");
+    let mut mail = Mail::new("app", &sender, vec![member]);
+    let record = stored(&with("bob@b.example"), &mail);
+    mail.stored = Some(&record);
+    let plan = with("kim@b.example").plan_protection(&mail).unwrap();
+    assert_eq!(plan.owed[0].content_rules, ["court".into()].into());
+}
+
+#[test]
+fn forwarded_mail_stays_an_outsiders_when_forwarding_is_switched_off() {
+    let forwarding = policy(
+        "kind: Submitter\nname: exchange\nnetworks: 10.0.0.2\n\
+                             senders: '@law.example'\nforwards: true\n---\n\
+                             kind: Domain\nname: law.example",
+    );
+    for (sender, expected) in [
+        ("eve@b.example", true),
+        ("", true),
+        ("ann@law.example", false),
+    ] {
+        let found = forwarding.is_outsiders_mail("exchange", &path(sender), None);
+        assert_eq!(found, expected, "{sender}");
+    }
+    let record = v1::DeliveryPlan {
+        forwarded: true,
+        ..Default::default()
+    };
+    let sender = path("eve@b.example");
+    assert!(!forwarding.is_outsiders_mail("app", &sender, None));
+    assert!(forwarding.is_outsiders_mail("app", &sender, Some(&record)));
+}
+
+#[test]
+fn the_memory_for_a_ring_of_aliases_grows_with_its_size() {
+    let allocated = |size: usize| {
+        let alias = |n| {
+            format!(
+                "a{n}: [a{}@law.example, m{}@b.example]",
+                (n + 1) % size,
+                n % 50
+            )
+        };
+        let aliases: Vec<_> = (0..size).map(alias).collect();
+        let policy = law(
+            &format!("aliases: {{ {} }}", aliases.join(", ")),
+            "require: a7@law.example",
+        );
+        let member = |n| {
+            let orcpt = format!("rfc822;a{n}@law.example");
+            FinalRecipient::new(n, mailbox(&format!("m{n}@b.example")), &orcpt)
+        };
+        let sender = path("ann@law.example");
+        let mail = Mail::new("app", &sender, (0..50).map(member).collect());
+        let planning = || assert_eq!(encryption(&policy, &mail), [Encryption::Required; 50]);
+        allocation_counter::measure(planning).bytes_total
+    };
+    assert!(allocated(1200) < 6 * allocated(300));
+}

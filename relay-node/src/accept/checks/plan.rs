@@ -1,0 +1,137 @@
+//! Plans the content protection of a submission, and stores the plan with its envelope (INV-14).
+//!
+//! The plan is made after all rewrites, so it covers the copies and the sender that Flow rules chose.
+//! The `content` check then finds out whether there are keys to carry it out.
+use super::check::{Check, Context, Message, Needs, Verdict};
+use crate::{accept::Refused, protection::OutboundMessage};
+use bytes::Bytes;
+use sealane_message::{Fields, address};
+use sealane_policy::{FinalRecipient, Mail};
+use sealane_runtime::blocking;
+use sealane_types::{DomainName, Mailbox, MessageId, ReversePath};
+
+/// The work of planning for one recipient, in bytes of linear work.
+const RECIPIENT_BYTES: usize = 1024;
+
+#[derive(Debug, Default)]
+pub(super) struct Planning {
+    /// Whether the From field can add to the plan.
+    reads_authors: bool,
+    authors: Vec<DomainName>,
+}
+
+impl Check for Planning {
+    fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
+        let envelope = cx.envelope;
+        self.reads_authors =
+            envelope.client.submitter.is_some() && envelope.policy.requires_encryption();
+        let work = envelope.recipients.len() * RECIPIENT_BYTES;
+        if blocking::if_large(work, || envelope.is_protected()) {
+            Needs::WholeBody
+        } else if self.reads_authors {
+            // Without the body the plan is stored all the same, and a missing key causes a bounce.
+            Needs::BodyIfItFits
+        } else {
+            Needs::Envelope
+        }
+    }
+
+    async fn header(&mut self, _: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
+        if self.reads_authors {
+            self.authors = blocking::if_large(staged.len(), || author_domains(staged));
+        }
+        Ok(Verdict::Accept)
+    }
+
+    async fn finish(
+        &mut self,
+        cx: Context<'_>,
+        message: &mut Message<'_>,
+    ) -> Result<Verdict, Refused> {
+        let policy = &cx.envelope.policy;
+        let submitter = cx.envelope.client.submitter.as_deref();
+        let Some(submitter) = submitter.filter(|_| policy.has_protections()) else {
+            return Ok(Verdict::Accept);
+        };
+        let envelope = &mut message.envelope;
+        let sender =
+            ReversePath::parse(&envelope.reverse_path).map_err(|_| Refused::unchecked())?;
+        let mail = Mail {
+            authors: &self.authors,
+            paths: &cx.envelope.paths,
+            stored: envelope.plan.as_deref(),
+            ..Mail::new(
+                submitter,
+                &sender,
+                FinalRecipient::all(&envelope.recipients),
+            )
+        };
+        let work = mail.recipients.len() * RECIPIENT_BYTES;
+        let Some(plan) = blocking::if_large(work, || policy.plan_protection(&mail)) else {
+            return Ok(Verdict::Accept);
+        };
+        let mut record = envelope.plan.clone().unwrap_or_default();
+        policy.store_plan(&mail, &plan, &mut record);
+        let mut letter = OutboundMessage::planned(policy, &mail, plan);
+        // A fault of a copy must not refuse the message, because the sender knows nothing of it.
+        if let Some(flow) = &envelope.flow {
+            letter.recipients.retain(|r| !flow.is_copy(r.number));
+        }
+        envelope.plan = Some(record);
+        message.results.protection = Some(Box::new(letter));
+        Ok(Verdict::Accept)
+    }
+}
+
+/// Returns the domains that a mail program could show as the author's. Of a field that cannot be
+/// parsed, that is whatever follows an at sign.
+fn author_domains(message: &[u8]) -> Vec<DomainName> {
+    let mut texts = Vec::new();
+    for value in Fields::new(message).filter_map(|field| field.value_if_resembles("From")) {
+        let text = String::from_utf8_lossy(value).replace(['\r', '\n'], "");
+        match address::parse(&text) {
+            Ok(list) => texts.extend(list.mailboxes.iter().map(ToString::to_string)),
+            Err(_) => texts.push(text),
+        }
+    }
+    let domain = |rest: &str| {
+        let is_end = |c: char| !c.is_alphanumeric() && !matches!(c, '.' | '-');
+        let name = rest.trim_start().split(is_end).next()?;
+        Mailbox::parse(&format!("x@{name}")).ok()?.domain().cloned()
+    };
+    let after_at_signs = texts.iter().flat_map(|text| text.split('@').skip(1));
+    after_at_signs.filter_map(domain).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_domain_that_a_reader_may_take_for_the_authors_is_found() {
+        for (header, expected) in [
+            ("From: Ann <ann@Law.Example>", "law.example"),
+            (
+                "from: \"ann@law.example via\"\r\n <list@b.example>",
+                "b.example",
+            ),
+            ("From: Lee, Ann <ann@law.example>", "law.example"),
+            (
+                "From: a@b.example, ann@law.example",
+                "b.example law.example",
+            ),
+            (
+                "From: a@b.example\r\nFrom : ann@law.example.",
+                "b.example law.example",
+            ),
+            ("From: <ann@law.example", "law.example"),
+            ("From: ann@b\u{fc}cher.example", "xn--bcher-kva.example"),
+            ("From: root\r\nTo: bob@b.example", ""),
+        ] {
+            let message = format!("{header}\r\n\r\nFrom: eve@c.example\r\n");
+            let found = author_domains(message.as_bytes());
+            let found: Vec<_> = found.iter().map(DomainName::as_str).collect();
+            assert_eq!(found.join(" "), expected, "{header}");
+        }
+    }
+}
