@@ -58,7 +58,7 @@ pub use explain::{
 pub use flow::{
     Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided,
 };
-pub use plan::{FinalRecipient, Mail, Owed, ProtectionPlan};
+pub use plan::{FinalRecipient, Mail, Owed, ProtectionPlan, RuleBudget};
 pub use protection::{Encryption, ProtectionRule, SmimeEntry, smime_entries};
 pub use secrets::{hide_passwords, hide_private_keys, hide_verifiers, logins::keep_passwords};
 pub use set::{

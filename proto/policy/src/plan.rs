@@ -8,10 +8,14 @@
 //! A rule covers a recipient if it names any address on a path to it. Where several paths or rules
 //! meet, the strictest wins, and the stored plan counts as one of them. So a later policy can tighten
 //! a plan, and cannot loosen it.
+mod budget;
 mod graph;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
+
+pub(crate) use budget::AddressCosts;
+pub use budget::RuleBudget;
 
 use crate::{CanonicalAddress, DirectoryPaths, Encryption, PolicySnapshot, ProtectionRule};
 use graph::AddressGraph;

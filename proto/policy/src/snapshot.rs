@@ -1,4 +1,5 @@
 //! One policy revision, ready for lookups.
+use crate::plan::AddressCosts;
 use crate::{
     access,
     content::ContentRule,
@@ -61,6 +62,7 @@ pub struct PolicySnapshot {
     /// Whether a Protection document has `encrypt.otherwise: pickup`.
     has_pickup: bool,
     requires_encryption: bool,
+    address_costs: AddressCosts,
     dkim_keys: BTreeMap<String, v1::DkimKeyDocument>,
     /// The source IP addresses that egress settings name.
     egress_addresses: BTreeSet<String>,
@@ -138,6 +140,7 @@ impl PolicySnapshot {
             let compile = |rule| Arc::new(FlowRule::new(&document, rule));
             out.flow.extend(rules.into_iter().map(compile));
         }
+        out.address_costs = AddressCosts::new(&out);
         // Iterate in name order, so that all relays agree on who owns a network that two submitters
         // list.
         for submitter in out.submitters.values() {
@@ -333,6 +336,10 @@ impl PolicySnapshot {
     /// Returns the Protection rule for mail submitted by senders of this domain.
     pub fn protection(&self, domain: &DomainName) -> Option<&ProtectionRule> {
         self.protections.get(domain.as_str())
+    }
+
+    pub(crate) fn address_costs(&self) -> AddressCosts {
+        self.address_costs
     }
 
     /// Returns the Content rule with this name.

@@ -49,11 +49,11 @@ impl v1::DeliveryPlan {
 }
 
 impl v1::OwedProtection {
-    /// Returns a text for operators, such as "encryption required, signature (Protection/a.example)".
+    /// Returns a text for operators, such as "encryption required (Protection/a.example)".
     pub fn text(&self) -> String {
         let encryption =
             (!self.encryption.is_empty()).then(|| format!("encryption {}", self.encryption));
-        let signature = self.signature.then(|| "signature".to_owned());
+        let signature = self.signature.then(|| "signature required".to_owned());
         let both: Vec<_> = encryption.into_iter().chain(signature).collect();
         format!("{} (Protection/{})", both.join(", "), self.domain)
     }

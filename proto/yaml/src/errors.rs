@@ -5,9 +5,15 @@ use serde_saphyr::{
     Error, ExternalMessageSource, MessageFormatter, UserMessageFormatter, granit_parser::ErrorKind,
 };
 
+/// The maximum number of scalars, lists and maps in a document. An alias with one member takes three, so
+/// a Domain reaches its size limit first.
+const MAX_NODES: usize = 1_000_000;
+
 /// Deserialises one document. Line numbers in errors are relative to `text`.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
-    serde_saphyr::from_str(text).map_err(|e| {
+    let budget = serde_saphyr::budget! { max_nodes: MAX_NODES, max_events: 2 * MAX_NODES };
+    let options = serde_saphyr::options! { budget: budget };
+    serde_saphyr::from_str_with_options(text, options).map_err(|e| {
         let at = e.location().map(|l| (l.line(), l.column()));
         let e = innermost(&e);
         let field = match e {

@@ -5,6 +5,7 @@
 //! list, and a row in ARCHITECTURE.md. What it shares between messages belongs in the `Acceptor`.
 mod access;
 mod authors;
+mod budget;
 mod callout;
 mod certified;
 mod check;
@@ -135,6 +136,7 @@ ordered_checks! {
     relay: relay::Relay,
     // Groups are expanded before any rule runs, because rules also cover their members.
     directory: directory::DirectoryCheck,
+    budget: budget::Budget,
     timing: timing::Timing,
     queue_space: queue_space::QueueSpace,
     quota: quota::SubmitterQuota,

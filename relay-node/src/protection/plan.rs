@@ -306,7 +306,7 @@ impl OutboundMessage {
         let owed = self.recipients.iter().find(|r| r.owed.signature);
         if let Some(to) = owed.filter(|_| plan.sign.is_none() && plan.unsigned.is_none()) {
             plan.unsigned = Some(ProtectionFailure::temporary(format!(
-                "Protection of {}: mail to {} has to be signed, and no key may sign it. {OWED_SINCE_ACCEPTANCE}",
+                "Protection of {}: mail to {} has to be signed, and the policy has no key for it, or its submitter may no longer use the From address. {OWED_SINCE_ACCEPTANCE}",
                 self.domain, to.named
             )));
         }

@@ -69,9 +69,10 @@ pub(crate) enum QueueCommand {
         yes: bool,
     },
     /// Drop the encryption and the signature that messages were owed when they were accepted, and
-    /// retry them.
+    /// retry those that are not held.
     ///
-    /// They then get only the protection that the present policy asks for, and may leave in clear.
+    /// They then get only the protection that the present policy asks for. So they may leave in clear,
+    /// or bounce if that policy requires encryption and has no key.
     /// This is audited, and cannot be undone.
     Unprotect {
         #[command(flatten)]

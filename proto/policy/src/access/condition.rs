@@ -71,6 +71,8 @@ pub(super) struct Condition {
     reads: BTreeSet<&'static str>,
     content: ContentReads,
     comparisons: Comparisons,
+    /// An upper bound on the steps of one evaluation.
+    steps: u64,
     /// The reason why the condition is too costly, if it is. Evaluating it then fails at once.
     excess: Option<String>,
 }
@@ -147,6 +149,7 @@ impl Condition {
             expression,
             reads: analysis.reads,
             content,
+            steps,
             excess,
         };
         if condition.excess.is_none() {
@@ -206,6 +209,12 @@ impl Condition {
 
     pub(super) fn content(&self) -> &ContentReads {
         &self.content
+    }
+
+    /// Returns the cost of one evaluation in a [`crate::RuleBudget`]. The fixed part also pays for the
+    /// address that a Flow rule keeps until the content has arrived.
+    pub(super) fn cost(&self) -> u64 {
+        50 + self.steps.min(MAX_STEPS) / 4
     }
 
     pub(super) fn comparisons(&self) -> Comparisons {

@@ -124,6 +124,15 @@ impl Rule {
         }
     }
 
+    /// Returns what the rule costs for each address behind a recipient, in a [`crate::RuleBudget`].
+    pub(crate) fn address_cost(&self, listener_role: ListenerRole) -> u64 {
+        if !self.is_for(listener_role) {
+            return 0;
+        }
+        let for_each_address = self.condition().filter(|c| c.comparisons().to);
+        1 + for_each_address.map_or(0, Condition::cost)
+    }
+
     pub(super) fn reads_certificates(&self) -> bool {
         let reads = |c: &Arc<Condition>| c.reads("certificate") || c.reads("certificateNames");
         !self.spec.certificate.is_empty() || self.condition.as_ref().is_some_and(reads)

@@ -102,6 +102,18 @@ impl Selector {
         })
     }
 
+    pub(crate) fn address_cost(&self, listener_role: ListenerRole) -> u64 {
+        self.0.address_cost(listener_role)
+    }
+
+    /// Returns the cost of one call of [`Self::holds`], in a [`crate::RuleBudget`].
+    pub(crate) fn cost(&self, pending: &Pending) -> u64 {
+        let both = self.0.condition().zip(pending.values.as_ref());
+        both.map_or(0, |(condition, values)| {
+            condition.cost() * values.address_count() as u64
+        })
+    }
+
     /// Evaluates `if`. `fields` has one value for each of [`Self::fields`].
     pub(crate) fn holds(
         &self,

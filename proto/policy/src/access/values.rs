@@ -102,6 +102,10 @@ impl Values {
         Ok(Reach::Behind(positions))
     }
 
+    pub(super) fn address_count(&self) -> usize {
+        self.to.len()
+    }
+
     /// Returns each name of the sender with each of `to`.
     fn pairs<'a>(&'a self, to: &'a [String]) -> impl Iterator<Item = Pair<'a>> {
         let with = move |from: &'a String| to.iter().map(move |to| (from.as_str(), to.as_str()));

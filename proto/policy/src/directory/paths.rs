@@ -52,6 +52,10 @@ impl DirectoryPaths {
         true
     }
 
+    pub(crate) fn address_count(&self) -> usize {
+        self.addresses
+    }
+
     pub(crate) fn listings(&self) -> &[(Mailbox, Listing)] {
         &self.listings
     }

@@ -357,3 +357,15 @@ fn lint_warns_of_lost_mail_and_of_backscatter() {
         assert!(hint.starts_with(start), "{hint}");
     }
 }
+
+#[test]
+fn a_domain_may_have_a_hundred_thousand_aliases() {
+    let aliases: String = (0..100_000)
+        .map(|n| format!("  u{n}: [u{n}@b.example]\n"))
+        .collect();
+    let yaml = format!("kind: Domain\nname: a.example\naliases:\n{aliases}");
+    let documents = crate::parse_yaml(yaml, "t", &mut || [1; 16]).unwrap();
+    let policy = PolicySnapshot::new(1, documents.iter().map(|d| d.wire().clone())).unwrap();
+    let found = policy.mailboxes(&mailbox("u99999@a.example"));
+    assert_eq!(found, Ok(vec![mailbox("u99999@b.example")]));
+}

@@ -1,7 +1,7 @@
 //! Finds the Flow rules that match a message: first by its envelope, then by its content.
 use super::{Action, FlowRule};
 use crate::{
-    CanonicalAddress, Facts, Findings, Lookup, PolicySnapshot,
+    CanonicalAddress, Facts, Findings, Lookup, PolicySnapshot, RuleBudget,
     access::{Addresses, Pending, comparable},
 };
 use sealane_types::{Mailbox, Reply};
@@ -105,6 +105,27 @@ impl Candidate {
     /// Returns the rule.
     pub fn rule(&self) -> &FlowRule {
         &self.rule
+    }
+
+    /// Refuses a message whose repeated fields would make its `candidates` cost too much to evaluate.
+    pub fn check_repetitions(
+        candidates: &[Self],
+        message: &ReceivedMessage,
+    ) -> Result<(), Undecided> {
+        let cost = |Self { rule, groups }: &Self| {
+            let values = rule
+                .fields()
+                .iter()
+                .filter_map(|name| message.fields.get(name));
+            let combinations =
+                values.fold(1, |n: u64, values| n.saturating_mul(values.len() as u64));
+            let once = groups
+                .iter()
+                .map(|(pending, _)| rule.selector.cost(pending));
+            (combinations - 1).saturating_mul(once.sum())
+        };
+        let total = candidates.iter().map(cost).fold(0, u64::saturating_add);
+        (RuleBudget::covers_repetitions(total).then_some(())).ok_or(Undecided::RepeatedFields)
     }
 
     /// Evaluates the rule's `if`, given check results such as `("spf", "fail")`. Where fields are

@@ -164,7 +164,11 @@ impl Run {
         let work = work.saturating_mul(MATCH_BYTES + self.field_bytes);
         let candidates = self.candidates.iter().filter(|c| wanted(c.rule()));
         let matches = candidates.filter_map(|c| c.evaluate(&self.message, results).transpose());
-        blocking::if_large(work, || matches.collect::<Result<_, Undecided>>()).map_err(|why| {
+        let evaluate = || {
+            Candidate::check_repetitions(&self.candidates, &self.message)?;
+            matches.collect::<Result<_, Undecided>>()
+        };
+        blocking::if_large(work, evaluate).map_err(|why| {
             let (reply, why) = (why.reply(), Refusal::Content);
             Refused { reply, why }
         })

@@ -295,3 +295,41 @@ async fn a_loop_ends_although_every_round_removes_the_received_fields() {
     write(&mut transaction, content).await;
     assert_eq!(finish(transaction).await, 554);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_alias_that_is_named_again_and_again_exhausts_only_its_own_budget() {
+    let rule =
+        |n| format!("name: r{n}, if: \"to == 'x{n}@b.example' && header('X') == 'x'\", hold: x");
+    let rules: Vec<_> = (0..10).map(rule).collect();
+    let all = v1::Alias {
+        local_part: "all".into(),
+        mailboxes: (0..1000).map(|n| format!("m{n}@b.example")).collect(),
+    };
+    let domain = Kind::Domain(v1::DomainDocument {
+        name: "list.example".into(),
+        recipient_delimiter: "+".into(),
+        aliases: vec![all],
+        ..Default::default()
+    });
+    let rules: Vec<_> = rules.iter().map(String::as_str).collect();
+    let fixture = start(vec![domain, flow(&rules)]).await;
+    let mut transaction = fixture.mail(mx_client()).await;
+    let mut replies = Vec::new();
+    for n in 0..30 {
+        replies.push(rcpt(&mut transaction, &format!("all+{n}@list.example")).await);
+    }
+    assert_eq!(replies[..18], [Ok(()); 18]);
+    assert_eq!(replies[18..], [Err(452); 12]);
+    assert_eq!(rcpt(&mut transaction, "ann@served.example").await, Ok(()));
+    transaction.data("ESMTPS").await.unwrap();
+    let repeated: String = (0..100).map(|n| format!("X: {n}\r\n")).collect();
+    write(&mut transaction, format!("{repeated}\r\n")).await;
+    assert_eq!(finish(transaction).await, 552);
+    send(
+        &fixture,
+        mx_client(),
+        &["all+30@list.example"],
+        "X: x\r\n\r\n",
+    )
+    .await;
+}

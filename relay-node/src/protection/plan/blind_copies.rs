@@ -16,7 +16,8 @@ impl OutboundMessage {
         recipients.len() > 1 && recipients.any(|r| is_encrypted_for(r, keys, discovered, now))
     }
 
-    /// Splits the message into one for each recipient of an encrypted blind copy, and one for all others.
+    /// Splits the message into one for each recipient of an encrypted blind copy, and one for the others.
+    /// The remaining blind copies are also set apart if they alone would leave that one in clear.
     pub(in crate::protection) fn apart_from_blind_copies(
         &self,
         keys: &Keys,
@@ -24,13 +25,25 @@ impl OutboundMessage {
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> Vec<Self> {
-        let is_apart = |r: &Addressee| {
-            !facts.is_encrypted && !facts.shows(r) && is_encrypted_for(r, keys, discovered, now)
-        };
+        if facts.is_encrypted {
+            return vec![self.clone()];
+        }
+        let is_encrypted = |r: &Addressee| is_encrypted_for(r, keys, discovered, now);
+        let is_apart = |r: &Addressee| !facts.shows(r) && is_encrypted(r);
         let (apart, others): (Vec<_>, Vec<_>) = self.recipients.iter().cloned().partition(is_apart);
-        let others = (!others.is_empty()).then(|| self.to(others));
-        let apart = apart.into_iter().map(|recipient| self.to(vec![recipient]));
-        others.into_iter().chain(apart).collect()
+        let is_only_preferred = others.iter().any(is_encrypted)
+            && others
+                .iter()
+                .all(|r| r.owed.encryption < Encryption::Required);
+        let (shared, in_clear) =
+            (others.into_iter()).partition(|r| !is_only_preferred || facts.shows(r));
+        let parts = [shared, in_clear]
+            .into_iter()
+            .chain(apart.into_iter().map(|r| vec![r]));
+        parts
+            .filter(|part: &Vec<_>| !part.is_empty())
+            .map(|part| self.to(part))
+            .collect()
     }
 }
 

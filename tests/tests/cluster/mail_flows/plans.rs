@@ -172,6 +172,12 @@ async fn no_path_to_a_recipient_and_no_sender_evades_encryption() -> Result<()> 
         let found = site.deliveries(&id).await?;
         ensure!(found == expected, "{sender} {recipients:?}: {found:?}");
     }
+    let id = site.send(SENDER, &blind, "bob@b.example").await?;
+    let found = site.deliveries(&id).await?;
+    ensure!(
+        found == ["bob: bob", "kim: anybody", "vault: vault"],
+        "{found:?}"
+    );
     let refused = site
         .submit("demo@served.example", &["<eve@b.example>"], "eve@b.example")
         .await?;
