@@ -84,10 +84,6 @@ pub fn purged_key(group: GroupId) -> (Family, Vec<u8>) {
 pub fn applied_key(group: GroupId) -> (Family, Vec<u8>) {
     (META, meta_key(group, MetaField::Applied).to_vec())
 }
-/// Returns the column family and key of a group's [`Record::Installing`].
-pub fn installing_key(group: GroupId) -> (Family, Vec<u8>) {
-    (META, meta_key(group, MetaField::Installing).to_vec())
-}
 /// Returns the column family and key of the volume's [`Record::Identity`].
 pub fn identity_key() -> (Family, Vec<u8>) {
     (META, meta_key(GroupId::META, MetaField::Identity).to_vec())

@@ -32,6 +32,7 @@ mod books;
 mod convert;
 mod events;
 mod flow;
+mod lease;
 mod pickup;
 mod plan;
 mod redundancy;

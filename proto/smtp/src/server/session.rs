@@ -215,14 +215,6 @@ impl ServerSession {
         }
     }
 
-    /// Returns whether [`Self::input`] can process more bytes now.
-    pub fn wants_input(&self) -> bool {
-        !matches!(
-            self.state,
-            State::Waiting(_) | State::Handshake | State::Closed
-        )
-    }
-
     /// Processes bytes received from the client. They are only buffered while the session waits for
     /// the driver, so the driver should not read more during that time.
     pub fn input(&mut self, mut bytes: &[u8]) {

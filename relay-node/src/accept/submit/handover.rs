@@ -84,9 +84,6 @@ fn expected_lease(submission: &Submission) -> Option<v1::Lease> {
     Some(v1::Lease {
         id: submission.id.as_bytes().to_vec().into(),
         destination,
-        reverse_path: envelope.reverse_path.clone(),
-        body_type: envelope.body_type,
-        envid: envelope.envid.clone(),
         recipients: recipients
             .map(|(r, n)| v1::LeasedRecipient {
                 recipient: n,
@@ -100,23 +97,8 @@ fn expected_lease(submission: &Submission) -> Option<v1::Lease> {
         size: submission.size,
         trace: Some(submission.trace.clone().into()),
         accepted_at_ms: submission.entry.accepted_at_ms,
-        since_ms: 0,
-        long_lines: envelope.long_lines,
-        require_tls: envelope.require_tls,
-        tls_optional: envelope.tls_optional,
-        smtputf8: envelope.smtputf8,
-        dsn_return: envelope.dsn_return,
-        binary: envelope.binary,
-        deliver_by: envelope.deliver_by,
-        priority: envelope.priority,
-        priority_in_header: envelope.priority_in_header,
-        needs_signature: envelope.needs_signature,
         submitter: submission.entry.submitter.clone(),
-        certified: envelope.certified,
-        flow: envelope.flow.clone(),
-        plan: envelope.plan.clone(),
-        srs: envelope.srs.clone(),
         relay_trace: submission.entry.relay_trace.clone(),
-        ..Default::default()
+        ..v1::Lease::of(envelope)
     })
 }
