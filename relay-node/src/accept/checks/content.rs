@@ -2,7 +2,8 @@
 //! (INV-7), and that it can be protected as its plan says.
 //!
 //! The two are one check, because what the relay will sign or encrypt counts towards the rules. A
-//! message to which either applies is staged whole. Other messages are not examined.
+//! message to which a rule applies is staged whole. For one with only a plan, the `plan` check decides
+//! that, and keys are checked only if it is.
 mod edit_guard;
 mod protection;
 mod trust;

@@ -3,7 +3,7 @@
 //! The plan is made after all rewrites, so it covers the copies and the sender that Flow rules chose.
 //! The `content` check then finds out whether there are keys to carry it out.
 use super::check::{Check, Context, Message, Needs, Verdict};
-use crate::{accept::Refused, protection::OutboundMessage};
+use crate::{accept::Refused, metrics::Refusal, protection::OutboundMessage};
 use bytes::Bytes;
 use sealane_message::{Fields, address};
 use sealane_policy::{FinalRecipient, Mail};
@@ -12,6 +12,9 @@ use sealane_types::{DomainName, Mailbox, MessageId, ReversePath};
 
 /// The work of planning for one recipient, in bytes of linear work.
 const RECIPIENT_BYTES: usize = 1024;
+/// The maximum size of all From fields together, in bytes. It bounds the authors, which are kept outside
+/// the memory budget.
+const MAX_FROM_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Planning {
@@ -38,7 +41,11 @@ impl Check for Planning {
 
     async fn header(&mut self, _: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
         if self.reads_authors {
-            self.authors = blocking::if_large(staged.len(), || author_domains(staged));
+            let authors = blocking::if_large(staged.len(), || author_domains(staged));
+            self.authors = authors.ok_or_else(|| {
+                let text = format!("The From field is longer than {} KiB", MAX_FROM_BYTES >> 10);
+                Refused::new(Refusal::Content, 552, (5, 3, 4), &text)
+            })?;
         }
         Ok(Verdict::Accept)
     }
@@ -84,10 +91,12 @@ impl Check for Planning {
 }
 
 /// Returns the domains that a mail program could show as the author's. Of a field that cannot be
-/// parsed, that is whatever follows an at sign.
-fn author_domains(message: &[u8]) -> Vec<DomainName> {
-    let mut texts = Vec::new();
+/// parsed, that is whatever follows an at sign. Returns `None` if the fields are too long.
+fn author_domains(message: &[u8]) -> Option<Vec<DomainName>> {
+    let (mut texts, mut room) = (Vec::new(), MAX_FROM_BYTES);
     for value in Fields::new(message).filter_map(|field| field.value_if_resembles("From")) {
+        // An empty field counts too.
+        room = room.checked_sub(value.len() + 1)?;
         let text = String::from_utf8_lossy(value).replace(['\r', '\n'], "");
         match address::parse(&text) {
             Ok(list) => texts.extend(list.mailboxes.iter().map(ToString::to_string)),
@@ -100,7 +109,7 @@ fn author_domains(message: &[u8]) -> Vec<DomainName> {
         Mailbox::parse(&format!("x@{name}")).ok()?.domain().cloned()
     };
     let after_at_signs = texts.iter().flat_map(|text| text.split('@').skip(1));
-    after_at_signs.filter_map(domain).collect()
+    Some(after_at_signs.filter_map(domain).collect())
 }
 
 #[cfg(test)]
@@ -130,8 +139,19 @@ mod tests {
         ] {
             let message = format!("{header}\r\n\r\nFrom: eve@c.example\r\n");
             let found = author_domains(message.as_bytes());
-            let found: Vec<_> = found.iter().map(DomainName::as_str).collect();
+            let found: Vec<_> = found.iter().flatten().map(DomainName::as_str).collect();
             assert_eq!(found.join(" "), expected, "{header}");
         }
+    }
+
+    #[test]
+    fn from_fields_are_bounded_in_size_and_in_number() {
+        let long = format!(
+            "From: {}\r\n\r\n",
+            "a@b.example, ".repeat(MAX_FROM_BYTES / 12)
+        );
+        let many = format!("{}\r\n", "From:\r\n".repeat(MAX_FROM_BYTES + 1));
+        assert_eq!(author_domains(long.as_bytes()), None);
+        assert_eq!(author_domains(many.as_bytes()), None);
     }
 }
