@@ -1,17 +1,16 @@
 //! Outbound delivery: from a lease to its delivery result.
 //!
 //! ```text
-//!  control plane ──lease──▶ run ──▶ engine: deliver ──result──▶ control plane
-//!                                     │ pick-up   keep what cannot be encrypted (crate::pickup)
-//!                                     │ resolve   find the next hop's addresses (crate::resolve)
-//!                                     │ slot      take a connection slot           [slots.rs]
-//!                                     │ decide    what TLS must prove (sealane_tls_policy)
-//!                                     │ rewrite   sign, encrypt or decrypt content [rewrite.rs]
-//!                                     │ trace     sign the trace over what is sent [trace.rs]
-//!                                     │ connect   TCP, STARTTLS, handshake, verify [connect.rs]
-//!                                     │ converse  MAIL RCPT DATA, final dot        [converse.rs]
-//!                                     ▼ report    one outcome per recipient        [result.rs]
+//!  control plane ──lease──▶ run ──▶ engine ──result──▶ control plane
+//!                                     │ plan      ask directories, split the lease, divert to pick-up
+//!                                     │ limits    wait for a turn, a source address and a connection slot
+//!                                     │ prepare   decrypt and inspect, protect, re-encode, trace, sign
+//!                                     │ send      connect, verify TLS, log in, MAIL RCPT DATA
+//!                                     ▼ report    one outcome per recipient
 //! ```
+//!
+//! The engine resolves the next hop with `crate::resolve`, and `sealane_tls_policy` decides what its TLS
+//! must prove.
 //!
 //! Invariants:
 //!
@@ -23,53 +22,22 @@
 //! - memory is bounded by `bodyBudget`: an attempt holds one piece of content at a time, which is
 //!   charged to the budget until it is sent.
 
-mod account;
-mod addresses;
 mod call_out;
-mod connect;
-mod connection;
-mod control;
-mod converse;
-mod dead_hosts;
-mod driver;
-mod egress;
 mod engine;
-mod extensions;
-mod facts;
-mod flow;
-mod lease;
-mod lease_clock;
-mod ledger;
-mod line_ends;
-mod login;
-mod metrics;
-mod oauth;
-mod outgoing;
-mod pieces;
-mod pool;
+mod limits;
+mod plan;
+mod prepare;
 mod queue_control;
-mod quota_task;
-mod result;
-mod rewrite;
+mod report;
 mod run;
-mod signing;
-mod slots;
-mod srs;
-mod survey;
+mod send;
 #[cfg(test)]
 mod tests;
-mod trace;
-mod warm_up;
 
 pub(crate) use call_out::{CalloutClient, CalloutResult};
-pub use control::{Body, BodyError, ControlPlane, Renewal};
 pub use engine::DeliveryEngine;
-pub use lease::{Lease, LeaseKey, LeasedRecipient};
-pub use lease_clock::LeaseClock;
-pub use metrics::{ConnectionKind, DeliveryMetrics, OutcomeKind};
+pub(crate) use prepare::signing::{EarlySignatures, EarlySigner, SigningJob};
 pub use queue_control::QueueControl;
-pub(crate) use result::HopFailure;
-pub use result::{DeliveryResult, RecipientOutcome};
+pub use report::metrics::{ConnectionKind, DeliveryMetrics};
 pub use run::{DeliveryContext, run};
 pub use sealane_config::relay::DeliveryOptions;
-pub(crate) use signing::{EarlySignatures, EarlySigner, SigningJob};

@@ -22,6 +22,7 @@ pub mod config;
 mod crl_answers;
 pub mod delivery;
 pub mod ingress;
+pub mod lease;
 pub mod metrics;
 pub mod node;
 mod pickup;

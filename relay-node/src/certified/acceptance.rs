@@ -8,7 +8,7 @@ use super::{
     keys,
     letters::{Addressing, mailer_daemon},
 };
-use crate::delivery::{ControlPlane, Lease, LeasedRecipient};
+use crate::lease::{ControlPlane, Lease, LeasedRecipient};
 use anyhow::{Context as _, ensure};
 use sealane_evidence::{
     certified::{Offer, read_offer},

@@ -6,7 +6,7 @@ use super::{
     letters::{Addressing, mailer_daemon},
     reply::{Reply, ReplyMeaning},
 };
-use crate::delivery::{ControlPlane, Lease};
+use crate::lease::{ControlPlane, Lease};
 use sealane_content::ContentFormat;
 use sealane_evidence::certified::{DomainAnswer, Offer, OfferDsn, answered, attachment};
 use sealane_letters::{AcceptedBy, AnswerFault, InvalidAnswer};

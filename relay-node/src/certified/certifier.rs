@@ -7,7 +7,7 @@ use super::{
     store::Cluster,
 };
 use crate::{
-    delivery::{ControlPlane, HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
+    lease::{ControlPlane, HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
     pickup::Pickups,
 };
 use anyhow::{Context as _, ensure};

@@ -1,9 +1,8 @@
 //! Callouts, which ask a domain's next hop whether it would accept mail for a mailbox. A callout is
 //! an ordinary delivery attempt, with the same route, TLS, credentials and limits, but it sends
 //! only MAIL, RCPT and RSET.
-use super::{
-    ControlPlane, DeliveryEngine, Lease, LeaseClock, ledger::Ledger, metrics::OutcomeKind,
-};
+use super::{DeliveryEngine, report::ledger::Ledger};
+use crate::lease::{ControlPlane, Lease, LeaseClock, OutcomeKind};
 use sealane_runtime::panics::{Scope, contain};
 use sealane_types::{EnhancedStatus, Mailbox, Reply};
 use std::{sync::Arc, time::Duration};

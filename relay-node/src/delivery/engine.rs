@@ -2,37 +2,38 @@
 //! take a connection slot → connect → converse → report. A domain that may have a provider is
 //! resolved first, because its hosts decide where it waits.
 mod acceptance;
-mod blind_copies;
 mod counts;
 mod entries;
-mod form;
 mod opening;
-mod parts;
-mod pickup;
-mod progress;
+pub(super) mod progress;
 mod provider;
 mod waits;
 
 use super::{
-    ControlPlane, DeliveryMetrics, DeliveryOptions, DeliveryResult, Lease, LeaseClock, Renewal,
-    account,
-    connect::{Connector, Requirement, Requirements},
-    connection::Connection,
-    converse::{Broken, Content, Ending, needs},
-    dead_hosts::DeadHosts,
-    extensions, flow,
-    ledger::Ledger,
-    login::{self, RefusedLogins},
-    oauth::AccessTokens,
-    pool::{Pool, PoolKey},
-    result::{HopFailure, RecipientOutcome},
-    rewrite,
-    signing::Signing,
-    slots::{Priority, SlotTable},
-    warm_up::WarmUps,
+    DeliveryMetrics, DeliveryOptions,
+    limits::{
+        slots::{Priority, SlotTable},
+        warm_up::WarmUps,
+    },
+    plan::{flow, pickup},
+    prepare::{form::Form, rewrite, signing::Signing},
+    report::{account, ledger::Ledger},
+    send::{
+        connect::{Connector, Requirement, Requirements},
+        connection::Connection,
+        converse::{Broken, Content, Ending, needs},
+        dead_hosts::DeadHosts,
+        extensions,
+        login::{self, RefusedLogins},
+        oauth::AccessTokens,
+        pool::{Pool, PoolKey},
+    },
 };
 use crate::{
     certified::Certifier,
+    lease::{
+        ControlPlane, DeliveryResult, HopFailure, Lease, LeaseClock, RecipientOutcome, Renewal,
+    },
     pickup::Pickups,
     protection::Protector,
     resolve::{Hop, ResolveError, Resolver},
@@ -40,7 +41,6 @@ use crate::{
     tls_reports::Sessions,
 };
 use entries::{ResolvedEntry, StsState};
-use form::Form;
 use progress::Progress;
 use sealane_config::relay::STALL_THRESHOLD;
 use sealane_policy::PolicySnapshot;
@@ -110,7 +110,7 @@ pub struct DeliveryEngine<C> {
 }
 
 /// The reason why an attempt ended without outcomes.
-pub(super) enum Ended {
+pub(crate) enum Ended {
     /// The lease expired before the content was sent, so there is nothing to report.
     LeaseLost,
     /// Nothing was tried, because the relay is stopping or no connection slot or memory became
@@ -272,7 +272,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     }
 
     /// Counts and logs outcomes, and reports them to the control plane.
-    async fn report_outcomes(
+    pub(super) async fn report_outcomes(
         &self,
         lease: &Lease,
         recipients: Vec<RecipientOutcome>,
@@ -315,7 +315,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     }
 
     /// The policy in force. Waits for the first one.
-    async fn current_policy(&self) -> Result<Arc<PolicySnapshot>, Ended> {
+    pub(super) async fn current_policy(&self) -> Result<Arc<PolicySnapshot>, Ended> {
         let mut policies = self.policy.clone();
         let policy = tokio::select! {
             biased;

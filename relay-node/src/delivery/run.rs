@@ -1,14 +1,20 @@
 //! The delivery task, which receives leases and spawns an attempt for each.
 use super::{
-    DeliveryEngine, DeliveryMetrics, DeliveryOptions, Lease, LeaseClock, QueueControl, addresses,
+    DeliveryEngine, DeliveryMetrics, DeliveryOptions, QueueControl,
     call_out::{self, CalloutRequest},
-    connection::Connection,
+    limits::{addresses, quota_task},
     queue_control::Memory,
-    quota_task,
+    send::connection::Connection,
 };
 use crate::{
-    body_cache::BodyCache, certified::Certifier, pickup::Pickups, protection::Protector,
-    resolve::Resolver, tls::TlsConnector, tls_reports::Sessions,
+    body_cache::BodyCache,
+    certified::Certifier,
+    lease::{Lease, LeaseClock},
+    pickup::Pickups,
+    protection::Protector,
+    resolve::Resolver,
+    tls::TlsConnector,
+    tls_reports::Sessions,
 };
 use sealane_client::{DeliverClient, LeasedWork, ShareClient, TransportClient};
 use sealane_policy::PolicySnapshot;

@@ -32,7 +32,7 @@ mod sts;
 mod tls;
 mod trace;
 
-use super::RecipientOutcome;
+use crate::lease::RecipientOutcome;
 use fake_server::{Authority, ServerCertificate};
 
 const BOB: &str = "bob@dest.example";

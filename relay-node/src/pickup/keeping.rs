@@ -6,7 +6,7 @@
 use super::{Pickups, Subject, link::new_secret};
 use crate::{
     certified::letters::mailer_daemon,
-    delivery::{HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
+    lease::{HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
 };
 use anyhow::Context as _;
 use sealane_letters::PickupNotice;

@@ -1,6 +1,6 @@
 //! The links with which certified offers are answered.
 use super::{Pickups, Subject, link::new_secret};
-use crate::delivery::Lease;
+use crate::lease::Lease;
 use sealane_client::PickupError;
 use sealane_evidence::certified::Offer;
 use sealane_types::MessageId;

@@ -6,9 +6,8 @@
 use super::{DeliveryEngine, Ended};
 use crate::{
     certified::Acceptance,
-    delivery::{
-        ControlPlane, HopFailure, Lease, LeaseClock, OutcomeKind, RecipientOutcome, ledger::Ledger,
-    },
+    delivery::report::ledger::Ledger,
+    lease::{ControlPlane, HopFailure, Lease, LeaseClock, OutcomeKind, RecipientOutcome},
 };
 use sealane_runtime::panics::{Scope, contain};
 use std::{pin::pin, time::Duration};
@@ -17,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 impl<C: ControlPlane> DeliveryEngine<C> {
     /// Makes an attempt. Also returns the acceptance that is owed, if it delivered an offer.
-    pub(super) async fn attempt_with_acceptance(
+    pub(crate) async fn attempt_with_acceptance(
         &self,
         lease: &Lease,
         clock: &LeaseClock,

@@ -2,7 +2,8 @@
 //! generated itself, such as those reports, are not counted (RFC 8460 section 5.3).
 use super::{DeliveryEngine, waits::AttemptContext};
 use crate::{
-    delivery::{ControlPlane, HopFailure, Lease, connect::Requirement},
+    delivery::send::connect::Requirement,
+    lease::{ControlPlane, HopFailure, Lease},
     resolve::{
         Hop, ReportedPolicy, ResolveError, Resolved,
         sts::{FetchFailure, Mode},

@@ -2,7 +2,8 @@
 //! A route that is not a list has one entry, and so has a domain without a route: its MX records.
 use super::{DeliveryEngine, progress::Progress, resolve_failure, waits::AttemptContext};
 use crate::{
-    delivery::{ControlPlane, HopFailure, Lease, OutcomeKind, connect::Requirements},
+    delivery::send::connect::Requirements,
+    lease::{ControlPlane, HopFailure, Lease, OutcomeKind},
     resolve::{Hop, HopSource, Resolved, StaticRoute, sts::Mode},
 };
 use sealane_policy::Destination;

@@ -2,9 +2,10 @@
 use super::{DeliveryEngine, HopEnd, resolve_failure, waits::AttemptContext};
 use crate::{
     delivery::{
-        ConnectionKind, ControlPlane, HopFailure, Lease, connect::Requirement,
-        connection::Connection, dead_hosts::Health, pool::PoolKey,
+        ConnectionKind,
+        send::{connect::Requirement, connection::Connection, dead_hosts::Health, pool::PoolKey},
     },
+    lease::{ControlPlane, HopFailure, Lease},
     resolve::{Hop, HopSource, ResolveError},
 };
 use sealane_shares::TokenKind;

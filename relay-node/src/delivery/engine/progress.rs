@@ -1,7 +1,7 @@
 //! The state of a delivery attempt: the remaining recipients, the remaining hosts and the replies
 //! so far. It does no I/O.
 use crate::{
-    delivery::{Lease, OutcomeKind, RecipientOutcome, result::HopFailure},
+    lease::{HopFailure, Lease, OutcomeKind, RecipientOutcome},
     resolve::{Hop, HopSource},
 };
 use sealane_seven_bit::ConversionError;
@@ -21,7 +21,7 @@ const MIN_ATTEMPT_TO_FAIL_ON_GREETING: u32 = 3;
 const MAX_DISCONNECTS: usize = 3;
 
 #[derive(Debug)]
-pub(super) struct Progress<'a> {
+pub(crate) struct Progress<'a> {
     /// The lease, reduced to the recipients that remain to be delivered to.
     lease: Cow<'a, Lease>,
     /// The positions of the route's entries that have not been begun.
@@ -164,12 +164,12 @@ impl<'a> Progress<'a> {
     }
 
     /// Returns the lease with only the remaining recipients.
-    pub(super) fn lease(&self) -> &Lease {
+    pub(crate) fn lease(&self) -> &Lease {
         &self.lease
     }
 
     /// Returns the hops that remain to be tried, in order.
-    pub(super) fn hops(&self) -> &[Hop] {
+    pub(crate) fn hops(&self) -> &[Hop] {
         &self.hops
     }
 
@@ -322,19 +322,19 @@ impl<'a> Progress<'a> {
     }
 
     /// Returns whether only hops that need 7-bit content are left.
-    pub(super) fn wants_seven_bit(&self) -> bool {
+    pub(crate) fn wants_seven_bit(&self) -> bool {
         self.hops.is_empty() && self.late.is_empty() && !self.seven_bit.is_empty()
     }
 
     /// Schedules the hops that need 7-bit content again, now that the content can be converted.
-    pub(super) fn retry_seven_bit_hops(&mut self) {
+    pub(crate) fn retry_seven_bit_hops(&mut self) {
         self.hops.append(&mut self.seven_bit);
     }
 
     /// Gives up the hops that need 7-bit content, because it cannot be converted. If a preferred MX
     /// host is unresolved, its DNS failure is reported instead, since it might accept the content
     /// unchanged.
-    pub(super) fn cannot_convert(&mut self, obstacle: ConversionError) {
+    pub(crate) fn cannot_convert(&mut self, obstacle: ConversionError) {
         self.seven_bit.clear();
         let Some(mut failure) = self.not_taken.take() else {
             return;

@@ -1,13 +1,15 @@
 //! The resources that an attempt waits for: its turn at the destination, a connection slot, a rate
 //! token and a permit to run.
 use super::DeliveryEngine;
-use crate::delivery::{
-    ControlPlane, Lease,
-    connect::Requirements,
-    ledger::Ledger,
-    slots::{Priority, Slot, Turn},
+use crate::{
+    delivery::{
+        limits::slots::{Priority, Slot, Turn},
+        report::ledger::Ledger,
+        send::connect::Requirements,
+    },
+    lease::{ControlPlane, Lease},
+    resolve::Egress,
 };
-use crate::resolve::Egress;
 use futures_util::FutureExt;
 use sealane_policy::{Destination, Limits};
 use sealane_shares::TokenKind;

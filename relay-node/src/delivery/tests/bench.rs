@@ -1,10 +1,13 @@
 //! A test bench that runs delivery attempts with a fake control plane.
 use crate::{
     delivery::{
-        Body, BodyError, ControlPlane, DeliveryEngine, DeliveryMetrics, DeliveryOptions,
-        DeliveryResult, Lease, LeaseClock, LeaseKey, LeasedRecipient, RecipientOutcome, Renewal,
-        pool::Pool,
-        slots::{Scope, SlotTable},
+        DeliveryEngine, DeliveryMetrics, DeliveryOptions,
+        limits::slots::{Scope, SlotTable},
+        send::pool::Pool,
+    },
+    lease::{
+        Body, BodyError, ControlPlane, DeliveryResult, Lease, LeaseClock, LeaseKey,
+        LeasedRecipient, RecipientOutcome, Renewal,
     },
     resolve::{Resolver, ResolverOptions},
     tls::{ClientCertificate, TlsConnector},

@@ -5,7 +5,10 @@ use super::{
     fake_server::{FakeServer, Farewell, Script, StartTls},
     valid,
 };
-use crate::delivery::{DeliveryOptions, OutcomeKind, metrics::ConnectionKind};
+use crate::{
+    delivery::{DeliveryOptions, report::metrics::ConnectionKind},
+    lease::OutcomeKind,
+};
 use sealane_runtime::config::ConfigSpan;
 use sealane_types::DomainName;
 use std::time::Duration;

@@ -5,7 +5,7 @@ use super::{
     fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
-use crate::delivery::{Lease, OutcomeKind, RecipientOutcome};
+use crate::lease::{Lease, OutcomeKind, RecipientOutcome};
 use sealane_runtime::world;
 use sealane_types::{Mailbox, Notify, ReversePath};
 use sealane_wire::v1;

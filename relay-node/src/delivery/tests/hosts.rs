@@ -6,7 +6,8 @@ use super::{
     status, valid,
 };
 use crate::{
-    delivery::{Lease, LeaseClock, OutcomeKind, metrics::ConnectionKind},
+    delivery::report::metrics::ConnectionKind,
+    lease::{Lease, LeaseClock, OutcomeKind},
     resolve::{
         ResolverOptions,
         testing::{dns_server, exchange_server, ip, mx},

@@ -7,9 +7,12 @@ use super::{
     fake_server::Authority,
     status,
 };
-use crate::delivery::{
-    CalloutResult, DeliveryMetrics, Lease,
-    OutcomeKind::{Deferred, Delivered, Failed},
+use crate::{
+    delivery::{CalloutResult, DeliveryMetrics},
+    lease::{
+        Lease,
+        OutcomeKind::{Deferred, Delivered, Failed},
+    },
 };
 use dovecot::Dovecot;
 use prometheus_client::{encoding::text::encode, registry::Registry};

@@ -5,7 +5,10 @@ use super::{
     fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
-use crate::delivery::{Body, OutcomeKind, RecipientOutcome, ledger::Ledger, result::HopFailure};
+use crate::{
+    delivery::report::ledger::Ledger,
+    lease::{Body, HopFailure, OutcomeKind, RecipientOutcome},
+};
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     body_cache::BodyCache,
-    delivery::{OutcomeKind, RecipientOutcome},
+    lease::{OutcomeKind, RecipientOutcome},
     protection::{KeyFinder, Protector},
     resolve::{AddressGuard, Resolver, ResolverOptions, sts::WebClient, testing::dns_server},
 };

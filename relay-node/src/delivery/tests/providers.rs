@@ -6,7 +6,8 @@ use super::{
     valid,
 };
 use crate::{
-    delivery::{Lease, OutcomeKind, slots::Scope},
+    delivery::limits::slots::Scope,
+    lease::{Lease, OutcomeKind},
     resolve::testing::{dns_server, ip, mx},
 };
 use hickory_resolver::proto::rr::RecordType;

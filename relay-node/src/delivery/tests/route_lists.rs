@@ -7,7 +7,7 @@ use super::{
     status, valid,
 };
 use crate::{
-    delivery::{
+    lease::{
         OutcomeKind::{Deferred, Delivered, Failed},
         RecipientOutcome,
     },

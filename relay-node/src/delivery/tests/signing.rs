@@ -6,7 +6,10 @@ use super::{
     fake_server::{FakeServer, Script, StartTls},
     valid,
 };
-use crate::delivery::{EarlySigner, Lease, OutcomeKind, metrics::UnsignedCause};
+use crate::{
+    delivery::{EarlySigner, report::metrics::UnsignedCause},
+    lease::{Lease, OutcomeKind},
+};
 use sealane_dkim::{Algorithm, Key, Reader, Signer};
 use sealane_policy::PolicySnapshot;
 use sealane_wire::v1::{self, document::Kind};

@@ -6,7 +6,7 @@ use super::{
     valid,
 };
 use crate::{
-    delivery::{Lease, OutcomeKind},
+    lease::{Lease, OutcomeKind},
     protection::Protector,
 };
 use sealane_evidence::{Covered, Hop, Keys, SigningKey, Status, field::Seal, hex, merkle, verify};

@@ -1,10 +1,9 @@
 //! Tests of sending and receiving TLS reports.
 use super::{Kind, Relay, policy, resolver};
 use crate::{
-    delivery::HopFailure,
-    resolve::ReportedPolicy,
+    lease::HopFailure,
     resolve::{
-        AddressGuard, Hop, HopSource,
+        AddressGuard, Hop, HopSource, ReportedPolicy,
         sts::{HTTPS, WebClient},
         testing::{dns_server, ip, txt, web_server},
     },

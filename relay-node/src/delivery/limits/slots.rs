@@ -1,0 +1,440 @@
+//! Connection slots and rate tokens: this relay's quota of each destination's cluster-wide limits.
+//!
+//! An attempt first waits for its [`Turn`]. It then reuses an idle connection, or takes a [`Slot`]
+//! and opens a new one. A slot belongs to its connection, idle or not, and is
+//! freed when that closes. If a rate is limited, each new connection or message also spends a rate
+//! token. A destination is a domain, or a provider for all its domains.
+//!
+//! Reusing a connection needs no request to the quota coordinator, because a separate task renews
+//! the quotas (`quota_task.rs`).
+mod precedence;
+
+pub(crate) use precedence::Priority;
+
+use crate::delivery::DeliveryMetrics;
+use precedence::{TokenWaiters, TurnQueue};
+use sealane_client::GrantedQuotas;
+use sealane_policy::Limits;
+use sealane_shares::{Grant, Need, Share, TokenCounts, TokenKind};
+use sealane_wire::v1;
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+use tokio::{
+    sync::{Notify, oneshot},
+    time::Instant,
+};
+
+/// This relay's quotas for all destinations. Clones share the same table.
+#[derive(Debug, Clone)]
+pub(crate) struct SlotTable(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    zero: Instant,
+    table: Mutex<HashMap<Arc<str>, Entry>>,
+    /// Wakes the quota task when a slot or token is lacking, or slots can be returned.
+    ask: Notify,
+    metrics: DeliveryMetrics,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    share: Share,
+    queue: TurnQueue<Turn>,
+    wanted: Wanted,
+    /// The destination's connection limit for the whole cluster.
+    limit: u32,
+    /// Notified when a slot is freed, or the quota coordinator has answered.
+    changed: Arc<Notify>,
+}
+
+/// The attempts that wait for a rate token of each kind.
+#[derive(Debug, Default)]
+struct Wanted {
+    connections: TokenWaiters,
+    messages: TokenWaiters,
+}
+
+impl Wanted {
+    fn of(&mut self, kind: TokenKind) -> &mut TokenWaiters {
+        match kind {
+            TokenKind::Connection => &mut self.connections,
+            TokenKind::Message => &mut self.messages,
+        }
+    }
+
+    fn counts(&self) -> TokenCounts {
+        TokenCounts {
+            connections: self.connections.count(),
+            messages: self.messages.count(),
+            leases: 0,
+        }
+    }
+}
+
+impl Entry {
+    fn waiting(&self) -> u32 {
+        u32::try_from(self.queue.len()).unwrap_or(u32::MAX)
+    }
+
+    fn wants_tokens(&self) -> bool {
+        self.wanted.counts() != TokenCounts::default()
+    }
+
+    /// Returns whether this destination belongs in a request of [`Scope::Urgent`].
+    fn is_urgent(&self, now: u64) -> bool {
+        let lacks = self.wants_tokens() || self.share.binds(self.waiting(), now);
+        lacks || self.share.is_unused() || self.share.holds_less_than_reserved(now)
+    }
+}
+
+/// The destinations that a quota request covers. The quota coordinator leaves the others unchanged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// All destinations, which renews all quotas.
+    All,
+    /// The destinations where the relay lacks a connection slot or a rate token, or has slots to
+    /// return.
+    Urgent,
+}
+
+/// A request to the quota coordinator. It is passed to [`SlotTable::answered`] together with the
+/// response.
+#[derive(Debug, Default)]
+pub(crate) struct QuotaRequest(Vec<(Arc<str>, Need)>);
+
+impl QuotaRequest {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the request in its wire form.
+    pub(crate) fn needs(&self) -> Vec<v1::ShareNeed> {
+        let of = |(name, need): &(Arc<str>, Need)| v1::ShareNeed::of(name, *need);
+        self.0.iter().map(of).collect()
+    }
+}
+
+impl SlotTable {
+    pub(crate) fn new(metrics: DeliveryMetrics) -> Self {
+        Self(Arc::new(Inner {
+            zero: Instant::now(),
+            table: Mutex::default(),
+            ask: Notify::new(),
+            metrics,
+        }))
+    }
+
+    /// Waits for a turn at `destination`. Waiters of one priority are served in order, and dropping
+    /// the turn releases it.
+    ///
+    /// # Cancel safety
+    /// A cancelled wait gives up its turn.
+    pub(crate) async fn enter(
+        &self,
+        destination: &str,
+        limits: &Limits,
+        priority: Priority,
+    ) -> Turn {
+        match self.begin(destination, limits, priority) {
+            Ok(turn) => turn,
+            Err(turn) => turn.await.expect("who waits stays in the table"),
+        }
+    }
+
+    fn begin(
+        &self,
+        destination: &str,
+        limits: &Limits,
+        priority: Priority,
+    ) -> Result<Turn, oneshot::Receiver<Turn>> {
+        let now = self.0.now_ms();
+        let mut table = self.0.lock();
+        let (name, entry) = match table.get_key_value(destination) {
+            Some((name, _)) => {
+                let name = Arc::clone(name);
+                (name, table.get_mut(destination))
+            }
+            None => {
+                let name: Arc<str> = destination.into();
+                table.insert(Arc::clone(&name), Entry::default());
+                let entry = table.get_mut(&name);
+                (name, entry)
+            }
+        };
+        let entry = entry.expect("it was found or inserted");
+        entry.limit = limits.connections;
+        entry.queue.remove_cancelled();
+        if entry.queue.is_empty() && entry.share.begin(now) {
+            return Ok(Turn {
+                inner: Some(Arc::clone(&self.0)),
+                destination: name,
+                priority,
+            });
+        }
+        let (tx, rx) = oneshot::channel();
+        let first = entry.queue.is_empty();
+        entry.queue.push(priority, tx);
+        entry.share.queued(entry.waiting(), now);
+        // If the last grant was too small, the quota task asks again soon anyway, and need not be
+        // woken.
+        let missing = entry.share.allowed(now) < entry.limit && !entry.share.is_short();
+        drop(table);
+        self.0.metrics.waited_for_slot();
+        if first && missing {
+            self.0.ask.notify_one();
+        }
+        Err(rx)
+    }
+
+    // The methods below serve the quota task (`quota_task.rs`).
+
+    /// Waits until a quota request should be sent ahead of schedule.
+    pub(crate) async fn asked(&self) {
+        self.0.ask.notified().await;
+    }
+
+    /// Builds a quota request with what this relay holds and needs at each destination in `scope`.
+    pub(crate) fn request(&self, scope: Scope) -> QuotaRequest {
+        let now = self.0.now_ms();
+        let mut table = self.0.lock();
+        let entries = table.iter_mut();
+        let named = entries.filter(|(_, entry)| scope == Scope::All || entry.is_urgent(now));
+        let needs = named.map(|(name, entry)| {
+            entry.queue.remove_cancelled();
+            let need = entry
+                .share
+                .need(entry.waiting(), entry.wanted.counts(), now);
+            (Arc::clone(name), need)
+        });
+        QuotaRequest(needs.collect())
+    }
+
+    /// Applies the quota coordinator's response, and gives turns to waiting attempts. Returns true
+    /// if demand is still unmet, so that the caller should ask again soon.
+    pub(crate) fn answered(&self, request: &QuotaRequest, granted: &GrantedQuotas) -> bool {
+        let now = self.0.now_ms();
+        let asked = millis(granted.asked.saturating_duration_since(self.0.zero));
+        let valid = millis(granted.valid);
+        let mut undone = Vec::new();
+        let (mut wanting, mut again) = (false, false);
+        let mut table = self.0.lock();
+        for ((name, need), share) in request.0.iter().zip(&granted.shares) {
+            let Some(entry) = table.get_mut(name) else {
+                continue;
+            };
+            entry.share.granted(asked, valid, *need, Grant::from(share));
+            self.0.serve(name, entry, now, &mut undone);
+            entry.changed.notify_waiters();
+            let allowed = entry.share.allowed(now);
+            let for_tokens = entry.wants_tokens();
+            let for_slots = !entry.queue.is_empty() || entry.share.is_short();
+            wanting |= for_tokens || for_slots && allowed < entry.limit;
+            again |= entry.share.holds_less_than_reserved(now);
+            if entry.share.is_gone() && entry.queue.is_empty() && !for_tokens {
+                table.remove(name);
+            }
+        }
+        let allowed = table.values().map(|entry| entry.share.allowed(now));
+        let held = allowed.fold(0, u32::saturating_add);
+        drop(table);
+        self.0.metrics.slots(held);
+        if again {
+            self.0.ask.notify_one();
+        }
+        wanting
+    }
+
+    /// Returns the destinations that have more open connections than the quota allows, each with
+    /// the number of connections to close.
+    pub(crate) fn excess(&self) -> Vec<(Arc<str>, u32)> {
+        let now = self.0.now_ms();
+        let table = self.0.lock();
+        let all = table
+            .iter()
+            .map(|(name, entry)| (Arc::clone(name), entry.share.excess(now)));
+        all.filter(|(_, excess)| *excess > 0).collect()
+    }
+
+    /// Returns whether more connections to `destination` are open than the quota allows, so that a
+    /// finished one must be closed instead of pooled.
+    pub(crate) fn exceeds(&self, destination: &str) -> bool {
+        let now = self.0.now_ms();
+        let table = self.0.lock();
+        let entry = table.get(destination);
+        entry.is_some_and(|e| e.share.excess(now) > 0)
+    }
+}
+
+fn millis(d: Duration) -> u64 {
+    u64::try_from(d.as_millis()).unwrap_or(u64::MAX)
+}
+
+impl Inner {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Arc<str>, Entry>> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn now_ms(&self) -> u64 {
+        millis(self.zero.elapsed())
+    }
+
+    /// Gives turns to waiting attempts, as far as the quota allows. Turns whose attempt was
+    /// cancelled go to `undone`, which the caller must drop after releasing the lock.
+    fn serve(
+        self: &Arc<Self>,
+        name: &Arc<str>,
+        entry: &mut Entry,
+        now: u64,
+        undone: &mut Vec<Turn>,
+    ) {
+        while let Some((priority, waiter)) = entry.queue.pop_if(|| entry.share.begin(now)) {
+            let turn = Turn {
+                inner: Some(Arc::clone(self)),
+                destination: Arc::clone(name),
+                priority,
+            };
+            if let Err(turn) = waiter.send(turn) {
+                undone.push(turn);
+            }
+        }
+    }
+
+    fn end(self: &Arc<Self>, name: &Arc<str>) {
+        let now = self.now_ms();
+        let mut undone = Vec::new();
+        if let Some(entry) = self.lock().get_mut(name) {
+            entry.share.end();
+            self.serve(name, entry, now, &mut undone);
+        }
+        drop(undone);
+    }
+
+    fn close(&self, name: &str) {
+        let now = self.now_ms();
+        let mut less = false;
+        if let Some(entry) = self.lock().get_mut(name) {
+            entry.share.close();
+            less = entry.share.holds_less_than_reserved(now);
+            entry.changed.notify_waiters();
+        }
+        if less {
+            self.ask.notify_one();
+        }
+    }
+}
+
+/// An attempt's admission to a destination. Dropping it lets the next waiting attempt proceed.
+#[derive(Debug)]
+pub(crate) struct Turn {
+    inner: Option<Arc<Inner>>,
+    destination: Arc<str>,
+    priority: Priority,
+}
+
+/// A connection slot: the right to have one connection to a destination open. Dropping it frees the
+/// slot.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    inner: Arc<Inner>,
+    destination: Arc<str>,
+}
+
+impl Turn {
+    fn inner(&self) -> &Arc<Inner> {
+        self.inner.as_ref().expect("there until it is dropped")
+    }
+
+    pub(crate) fn destination(&self) -> &str {
+        &self.destination
+    }
+
+    /// Returns the notifier that fires when a failed [`Self::open`] or [`Self::spend`] is worth
+    /// retrying.
+    pub(crate) fn changed(&self) -> Arc<Notify> {
+        let mut table = self.inner().lock();
+        let entry = table.entry(Arc::clone(&self.destination)).or_default();
+        Arc::clone(&entry.changed)
+    }
+
+    /// Takes a free connection slot. If there is none, the caller has to close an idle connection
+    /// or wait.
+    pub(crate) fn open(&self) -> Option<Slot> {
+        let now = self.inner().now_ms();
+        let mut table = self.inner().lock();
+        let entry = table.get_mut(&self.destination)?;
+        entry.share.open(now).then(|| Slot {
+            inner: Arc::clone(self.inner()),
+            destination: Arc::clone(&self.destination),
+        })
+    }
+
+    /// Spends a rate token of `kind`. Returns false if none is available, or if the next one belongs
+    /// to mail of the other priority.
+    pub(crate) fn spend(&self, kind: TokenKind) -> bool {
+        let now = self.inner().now_ms();
+        let mut table = self.inner().lock();
+        let entry = table.get_mut(&self.destination);
+        entry.is_some_and(|Entry { share, wanted, .. }| {
+            wanted
+                .of(kind)
+                .spend(self.priority, || share.spend(kind, now))
+        })
+    }
+
+    /// Registers demand for a rate token with the quota task, until the returned guard is dropped.
+    pub(crate) fn wants_token(&self, kind: TokenKind) -> WantsToken<'_> {
+        let mut table = self.inner().lock();
+        if let Some(entry) = table.get_mut(&self.destination) {
+            entry.wanted.of(kind).add(self.priority);
+        }
+        drop(table);
+        self.inner().ask.notify_one();
+        WantsToken(self, kind)
+    }
+}
+
+/// See [`Turn::wants_token`].
+#[derive(Debug)]
+pub(crate) struct WantsToken<'a>(&'a Turn, TokenKind);
+
+impl Drop for WantsToken<'_> {
+    fn drop(&mut self) {
+        let Self(turn, kind) = *self;
+        if let Some(entry) = turn.inner().lock().get_mut(&turn.destination) {
+            let wanted = entry.wanted.of(kind);
+            wanted.remove(turn.priority);
+            // Attempts of the other priority may have left tokens unspent for this one.
+            if wanted.has_rival(turn.priority) {
+                entry.changed.notify_waiters();
+            }
+        }
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        if let Some(inner) = self.inner.take() {
+            inner.end(&self.destination);
+        }
+    }
+}
+
+impl Slot {
+    pub(crate) fn is_at(&self, destination: &str) -> bool {
+        &*self.destination == destination
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.inner.close(&self.destination);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;

@@ -1,0 +1,109 @@
+//! Chooses the source address of a message, with IP warm-up. A new address sends only a limited
+//! number of messages per day to each domain while it builds a reputation, and the rest use another
+//! address. The control plane keeps the counts for all relays.
+use crate::{
+    cache,
+    delivery::{
+        DeliveryEngine,
+        send::egress::{of_policy, socket},
+    },
+    lease::{ControlPlane, Lease},
+    resolve::Egress,
+};
+use moka::sync::Cache;
+use sealane_policy::{PolicySnapshot, day_limit, source_of};
+use sealane_runtime::world;
+use sealane_wire::v1;
+use std::sync::Arc;
+
+const DAY_MS: u64 = 86_400_000;
+/// The milliseconds after which the control plane may lease such mail to this relay again, in case
+/// the policy has changed.
+const RETRY_AFTER_MS: u64 = 600_000;
+/// The capacity of the cache of exhausted warm-up limits.
+const MAX_EXHAUSTED_LIMITS: u64 = 10_000;
+
+/// A cache of the warm-up limits that the control plane reported as exhausted, so that it is not
+/// asked again. The key is the day, the limit, the source address and the domain.
+#[derive(Debug)]
+pub(crate) struct WarmUps(Cache<(u32, u32, String, String), ()>);
+
+impl Default for WarmUps {
+    fn default() -> Self {
+        Self(cache::lru(MAX_EXHAUSTED_LIMITS))
+    }
+}
+
+/// Returns whether this relay can use `egress`: it can bind the source address, or none is set, as
+/// with a proxy.
+fn is_here(egress: &v1::Egress) -> bool {
+    let address = &egress.address;
+    address.is_empty() || address.parse().is_ok_and(|ip| socket(ip).is_ok())
+}
+
+impl<C: ControlPlane> DeliveryEngine<C> {
+    /// Returns the egress for this message, or `None` to use the system's default source address.
+    /// An error means that only other relays have a suitable address.
+    pub(crate) async fn egress(
+        &self,
+        lease: &Lease,
+        policy: &PolicySnapshot,
+    ) -> Result<Option<Arc<Egress>>, v1::SpentAddress> {
+        let domain = lease.destination.as_str();
+        let Some(egress) = policy.egress(&lease.submitter, domain) else {
+            return Ok(None);
+        };
+        // A callout sends no mail, so it does not count against a warm-up limit and may use the
+        // default address.
+        if lease.is_callout && (egress.warm_up.is_some() || !is_here(egress)) {
+            return Ok(None);
+        }
+        let Some(warm_up) = &egress.warm_up else {
+            return Ok(Some(of_policy(egress)));
+        };
+        let here = is_here(egress);
+        if here && self.may_warm(egress, warm_up, domain).await {
+            return Ok(Some(of_policy(egress)));
+        }
+        match &warm_up.otherwise {
+            Some(otherwise) if is_here(otherwise) => Ok(Some(of_policy(otherwise))),
+            // With no alternative configured, use the default address, unless that could be the
+            // warming address itself. In that case another relay must send the message.
+            None if !here || egress.address.is_empty() => Ok(None),
+            _ => Err(v1::SpentAddress {
+                address: source_of(egress).to_owned(),
+                destination: domain.to_owned(),
+                for_ms: RETRY_AFTER_MS,
+            }),
+        }
+    }
+
+    async fn may_warm(&self, egress: &v1::Egress, warm_up: &v1::WarmUp, domain: &str) -> bool {
+        let day = u32::try_from(world::now_ms() / DAY_MS).unwrap_or(u32::MAX);
+        let most = match day_limit(warm_up, day) {
+            None => return true,
+            Some(0) => return false,
+            Some(most) => most,
+        };
+        let address = source_of(egress).to_owned();
+        let key = (day, most, address.clone(), domain.to_owned());
+        let refused = &self.warm_ups.0;
+        if refused.get(&key).is_some() {
+            return false;
+        }
+        let asked = v1::CountWarmUpRequest {
+            address,
+            destination: domain.to_owned(),
+            day,
+            most,
+        };
+        match self.control.count_warm_up(asked).await {
+            Some(true) => true,
+            Some(false) => {
+                refused.insert(key, ());
+                false
+            }
+            None => false,
+        }
+    }
+}

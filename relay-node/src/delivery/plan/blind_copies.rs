@@ -1,0 +1,86 @@
+//! The step of an attempt that gives each recipient of an encrypted blind copy a part of its own.
+use crate::{
+    delivery::{
+        engine::{DeliveryEngine, Ended},
+        send::converse::Ending,
+    },
+    lease::{ControlPlane, Lease, LeaseClock},
+    protection::{MessageFacts, OutboundMessage},
+};
+use sealane_content::MAX_MESSAGE_BYTES;
+use sealane_policy::PolicySnapshot;
+use sealane_runtime::{blocking, world};
+use std::{collections::HashMap, slice};
+
+impl<C: ControlPlane> DeliveryEngine<C> {
+    /// Splits the `parts` of a lease further. If there are none, the lease is one part.
+    pub(crate) async fn split_blind_copies(
+        &self,
+        lease: &Lease,
+        mut parts: Vec<Lease>,
+        clock: &LeaseClock,
+        policy: &PolicySnapshot,
+    ) -> Result<Vec<Lease>, Ended> {
+        if parts.is_empty() {
+            parts.push(lease.clone());
+        }
+        let mut all = Vec::new();
+        for mut part in parts {
+            let letters = match self.letters(&part, clock, policy).await {
+                Ok(letters) if letters.len() > 1 => letters,
+                // The attempt meets the same failure when it reads the content, and reports it.
+                Ok(_) | Err(Ending::Refused(_)) => {
+                    all.push(part);
+                    continue;
+                }
+                Err(Ending::LeaseOver) => return Err(Ended::LeaseLost),
+                Err(_) => return Err(Ended::NotStarted),
+            };
+            let recipients = part.recipients.drain(..);
+            let mut by_number: HashMap<_, _> = recipients.map(|r| (r.number, r)).collect();
+            for letter in letters {
+                let recipients = letter.recipients.iter();
+                all.push(Lease {
+                    recipients: recipients
+                        .filter_map(|r| by_number.remove(&r.number))
+                        .collect(),
+                    ..part.clone()
+                });
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the messages that a part becomes, or none if it stays whole. The content is read only
+    /// if it will be encrypted for somebody.
+    async fn letters(
+        &self,
+        part: &Lease,
+        clock: &LeaseClock,
+        policy: &PolicySnapshot,
+    ) -> Result<Vec<OutboundMessage>, Ending> {
+        let size = usize::try_from(part.size).unwrap_or(usize::MAX);
+        let letter = OutboundMessage::new(policy, &part.mail());
+        let Some(letter) = letter.filter(|_| size <= MAX_MESSAGE_BYTES) else {
+            return Ok(Vec::new());
+        };
+        let (protector, now) = (&self.protector, world::now_ms() / 1000);
+        let discovered = protector
+            .look_up(policy, slice::from_ref(&letter), true)
+            .await;
+        if !blocking::in_place(|| protector.may_split(policy, &letter, &discovered, now)) {
+            return Ok(Vec::new());
+        }
+        let _reservation = protector.reserve(size).ok_or(Ending::NoMemory)?;
+        let message = self.whole(part, clock, true).await?.unwrap_or_default();
+        Ok(blocking::in_place(|| {
+            protector.parts(
+                policy,
+                &letter,
+                &MessageFacts::of(&message),
+                &discovered,
+                now,
+            )
+        }))
+    }
+}

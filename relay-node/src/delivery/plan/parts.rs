@@ -1,0 +1,53 @@
+//! The delivery of a lease whose recipients cannot share a transaction, because Flow rules have
+//! given some of them another route or added them as copies, because only some get an SRS sender, or
+//! because some get an encrypted blind copy.
+use super::{flow, srs};
+use crate::{
+    certified::Acceptance,
+    delivery::{
+        engine::{DeliveryEngine, Ended},
+        report::ledger::Ledger,
+    },
+    lease::{ControlPlane, Lease, LeaseClock, RecipientOutcome},
+};
+use sealane_runtime::world;
+use std::slice;
+
+impl<C: ControlPlane> DeliveryEngine<C> {
+    /// Makes an attempt for each part of the lease in turn. It reports all parts but the last, whose
+    /// result it returns as [`Self::attempt_with_acceptance`] does.
+    pub(crate) async fn attempt_in_parts(
+        &self,
+        lease: &Lease,
+        clock: &LeaseClock,
+        ledger: &Ledger,
+    ) -> Result<(Vec<RecipientOutcome>, Option<Box<Acceptance>>), Ended> {
+        let mut parts = flow::parts(lease);
+        if !lease.srs.is_empty() {
+            let (policy, now) = (self.current_policy().await?, world::now_ms());
+            let whole = slice::from_ref(lease);
+            let routed = if parts.is_empty() { whole } else { &parts };
+            let split = |part| srs::parts(part, &policy, now);
+            parts = routed.iter().flat_map(split).collect();
+        }
+        if lease.recipients.len() > 1 && !lease.submitter.is_empty() {
+            let policy = self.current_policy().await?;
+            if policy.has_protections() {
+                parts = Box::pin(self.split_blind_copies(lease, parts, clock, &policy)).await?;
+            }
+        }
+        let last = parts.pop();
+        for part in &parts {
+            let attempt = Box::pin(self.attempt_with_acceptance(part, clock, ledger));
+            let (outcomes, acceptance) = attempt.await?;
+            if let Some((certifier, acceptance)) = self.certified.as_ref().zip(acceptance) {
+                Box::pin(certifier.queue_acceptance(&acceptance)).await;
+            }
+            if !outcomes.is_empty() {
+                self.report_outcomes(part, outcomes, ledger).await;
+            }
+        }
+        let last = last.as_ref().unwrap_or(lease);
+        self.attempt_with_acceptance(last, clock, ledger).await
+    }
+}

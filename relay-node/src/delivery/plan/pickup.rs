@@ -1,0 +1,95 @@
+//! The step of an attempt that keeps a message for pick-up, instead of sending it to recipients for
+//! whom it cannot be encrypted.
+use super::flow;
+use crate::{
+    delivery::{
+        engine::{DeliveryEngine, Ended},
+        send::converse::Ending,
+    },
+    lease::{ControlPlane, Lease, LeaseClock, LeasedRecipient, RecipientOutcome},
+    pickup::Pickups,
+    protection::OutboundMessage,
+};
+use sealane_content::MAX_MESSAGE_BYTES;
+use sealane_policy::PolicySnapshot;
+use sealane_runtime::{blocking, world};
+use std::{collections::BTreeSet, slice};
+
+/// Whether a recipient of the lease may have to pick the message up. Other mail skips this step.
+pub(crate) fn applies(lease: &Lease, policy: &PolicySnapshot) -> bool {
+    (policy.has_pickup() && !lease.submitter.is_empty())
+        || lease.recipients.iter().any(|r| r.awaits_pickup)
+}
+
+impl<C: ControlPlane> DeliveryEngine<C> {
+    /// Returns the outcomes of the recipients that pick the message up, and the other recipients.
+    ///
+    /// A recipient stays with pick-up once an attempt has chosen it, whatever the policy says later.
+    /// It has been told so, and must not get the message in the clear because a rule was removed.
+    pub(crate) async fn divert_to_pickup(
+        &self,
+        pickups: &Pickups,
+        lease: &Lease,
+        clock: &LeaseClock,
+        policy: &PolicySnapshot,
+    ) -> Result<(Vec<RecipientOutcome>, Vec<LeasedRecipient>), Ended> {
+        let all = lease.recipients.iter().cloned();
+        let (mut kept, recipients): (Vec<_>, Vec<_>) = all.partition(|r| r.awaits_pickup);
+        let undecided = Lease {
+            recipients,
+            ..lease.clone()
+        };
+        let (mut outcomes, mut others) = (Vec::new(), Vec::new());
+        match self.without_keys(&undecided, clock, policy).await {
+            Ok(keyless) => {
+                for (n, recipient) in undecided.recipients.into_iter().enumerate() {
+                    if keyless.contains(&n) {
+                        kept.push(recipient);
+                    } else {
+                        others.push(recipient);
+                    }
+                }
+            }
+            Err(Ending::Refused(failure)) => outcomes = failure.for_all(&undecided),
+            Err(Ending::LeaseOver) => return Err(Ended::LeaseLost),
+            Err(_) => return Err(Ended::NotStarted),
+        }
+        outcomes.extend(
+            pickups
+                .keep(lease, &kept, flow::is_copy(lease), policy)
+                .await,
+        );
+        Ok((outcomes, others))
+    }
+
+    /// Returns the indexes of the lease's recipients that are to pick the message up. The content is
+    /// read only if one of them lacks a key.
+    async fn without_keys(
+        &self,
+        lease: &Lease,
+        clock: &LeaseClock,
+        policy: &PolicySnapshot,
+    ) -> Result<BTreeSet<usize>, Ending> {
+        let size = usize::try_from(lease.size).unwrap_or(usize::MAX);
+        let letter = OutboundMessage::new(policy, &lease.mail());
+        let Some(letter) = letter.filter(|l| l.allows_pickup(policy) && size <= MAX_MESSAGE_BYTES)
+        else {
+            return Ok(BTreeSet::new());
+        };
+        let letters = slice::from_ref(&letter);
+        let discovered = self.protector.look_up(policy, letters, true).await;
+        let now = world::now_ms() / 1000;
+        let keyless =
+            blocking::in_place(|| self.protector.pickups(policy, &letter, &discovered, now));
+        if keyless.is_empty() {
+            return Ok(keyless);
+        }
+        let _reservation = self.protector.reserve(size).ok_or(Ending::NoMemory)?;
+        let message = self.whole(lease, clock, true).await?.unwrap_or_default();
+        // What its sender has encrypted needs no key.
+        if blocking::if_large(size, || sealane_content::is_encrypted(&message)) {
+            return Ok(BTreeSet::new());
+        }
+        Ok(keyless)
+    }
+}

@@ -1,0 +1,41 @@
+//! The envelope sender of forwarded mail.
+use crate::lease::Lease;
+use sealane_policy::PolicySnapshot;
+use std::collections::BTreeMap;
+
+/// Splits a lease, or a part of one, into parts whose recipients get the same sender in MAIL FROM.
+pub(crate) fn parts(lease: &Lease, policy: &PolicySnapshot, now_ms: u64) -> Vec<Lease> {
+    let mut domains = BTreeMap::new();
+    for forward in &lease.srs {
+        let numbers = forward.recipients.iter();
+        domains.extend(numbers.map(|number| (*number, forward.domain.as_str())));
+    }
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for recipient in &lease.recipients {
+        let group = groups.entry(domains.get(&recipient.number).copied());
+        group.or_default().push(recipient.clone());
+    }
+    let without_recipients = Lease {
+        recipients: Vec::new(),
+        srs: Vec::new(),
+        ..lease.clone()
+    };
+    let part = |(domain, recipients): (Option<&str>, _)| Lease {
+        recipients,
+        srs_sender: domain.and_then(|domain| sender(lease, domain, policy, now_ms)),
+        ..without_recipients.clone()
+    };
+    groups.into_iter().map(part).collect()
+}
+
+/// Returns the SRS address for the lease's sender. Without one the message keeps its sender, which
+/// may fail SPF but loses no bounce.
+fn sender(lease: &Lease, domain: &str, policy: &PolicySnapshot, now_ms: u64) -> Option<String> {
+    match policy.srs_sender(domain, lease.reverse_path.mailbox()?, now_ms) {
+        Ok(address) => Some(address.to_string()),
+        Err(why) => {
+            tracing::info!(message_id = %lease.key.id, domain, %why, "message forwarded without SRS");
+            None
+        }
+    }
+}

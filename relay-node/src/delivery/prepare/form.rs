@@ -1,0 +1,206 @@
+//! Decides the form in which content is sent: unchanged or re-encoded to 7 bits, and with which
+//! signatures.
+use super::{signing::may_be_signed, survey::survey, trace::TraceUpdate};
+use crate::{
+    delivery::{
+        engine::{DeliveryEngine, progress::Progress},
+        report::metrics::UnsignedCause,
+        send::converse::{Content, Ending},
+    },
+    lease::{ControlPlane, Lease, LeaseClock},
+};
+use bytes::Bytes;
+use sealane_policy::PolicySnapshot;
+use sealane_seven_bit::{ConversionError, Plan};
+use std::{sync::Arc, time::Duration};
+use tokio::time::timeout;
+
+/// How long an attempt waits for the trace key, which a relay fetches when it starts.
+const TRACE_KEY_TIMEOUT: Duration = Duration::from_secs(2);
+
+static NONE: Bytes = Bytes::new();
+
+/// The outgoing form of one message. It is computed on demand and reused across the hops of an
+/// attempt.
+#[derive(Debug)]
+pub(crate) struct Form {
+    /// Whether the content should be re-encoded to 7-bit lines, provided that this is safe.
+    wanted: bool,
+    /// The plan for re-encoding, or the obstacle to it. `None` until the content has been surveyed.
+    found: Option<Result<Plan, ConversionError>>,
+    /// The DKIM-Signature fields, with a flag for whether they cover the re-encoded content. `None`
+    /// until the message has been signed.
+    signatures: Option<(bool, Result<Bytes, UnsignedCause>)>,
+    /// The replacement trace field, with a flag for whether it covers the re-encoded content.
+    /// `None` until it has been prepared.
+    trace: Option<(bool, Option<TraceUpdate>)>,
+}
+
+impl Form {
+    /// Creates the initial form. Content with overlong lines is re-encoded, because any later
+    /// server might fold or reject them. SMTPUTF8 messages never are, because their addresses have
+    /// no 7-bit form.
+    pub(crate) fn new(lease: &Lease) -> Self {
+        Self {
+            wanted: lease.long_lines && !lease.smtputf8,
+            found: None,
+            signatures: None,
+            trace: None,
+        }
+    }
+
+    /// Returns the plan for re-encoding the content, or `None` if it is sent unchanged.
+    pub(crate) fn plan(&self) -> Option<&Plan> {
+        self.found.as_ref()?.as_ref().ok()
+    }
+
+    /// Returns the DKIM-Signature fields to prepend, which may be empty.
+    pub(crate) fn signatures(&self) -> &Bytes {
+        match &self.signatures {
+            Some((_, Ok(fields))) => fields,
+            _ => &NONE,
+        }
+    }
+
+    /// Returns the replacement for the stored trace field, if there is one.
+    pub(crate) fn trace(&self) -> Option<&TraceUpdate> {
+        self.trace.as_ref()?.1.as_ref()
+    }
+
+    /// Returns the reason why the message lacks a DKIM signature that it should have.
+    pub(crate) fn unsigned(&self) -> Option<UnsignedCause> {
+        self.signatures.as_ref()?.1.as_ref().err().copied()
+    }
+
+    /// Returns whether the content has been read for re-encoding or signing, which takes time.
+    pub(crate) fn was_read(&self) -> bool {
+        self.found.is_some() || self.signatures.is_some()
+    }
+}
+
+impl<C: ControlPlane> DeliveryEngine<C> {
+    /// Prepares the form for the next hop, reading the content if it must be re-encoded or signed.
+    /// This runs before a connection is taken, so that none is kept waiting.
+    pub(crate) async fn settle(
+        &self,
+        form: &mut Form,
+        progress: &mut Progress<'_>,
+        clock: &LeaseClock,
+    ) -> Result<(), Ending> {
+        let last_resort = progress.wants_seven_bit();
+        form.wanted |= last_resort || self.is_signed_as_text(progress.lease());
+        if progress.hops().is_empty() && !last_resort {
+            return Ok(());
+        }
+        if form.wanted {
+            self.convert(form, last_resort, progress, clock).await?;
+        }
+        if progress.hops().is_empty() {
+            return Ok(());
+        }
+        self.update_trace(form, progress.lease(), clock).await?;
+        self.sign(form, progress.lease(), clock).await
+    }
+
+    /// Returns whether binary content must be re-encoded because it may get a DKIM signature, which
+    /// requires text (RFC 6376 section 5.3).
+    fn is_signed_as_text(&self, lease: &Lease) -> bool {
+        let signed = |policy: &Arc<PolicySnapshot>| may_be_signed(lease, policy);
+        lease.binary && !lease.smtputf8 && self.policy.borrow().as_ref().is_some_and(signed)
+    }
+
+    async fn convert(
+        &self,
+        form: &mut Form,
+        last_resort: bool,
+        progress: &mut Progress<'_>,
+        clock: &LeaseClock,
+    ) -> Result<(), Ending> {
+        let found = match form.found.take() {
+            Some(found) => found,
+            None => {
+                let content = self.content(None, clock);
+                // The future is boxed, so that this rare step does not enlarge the future of every
+                // attempt.
+                Box::pin(survey(progress.lease(), &content)).await?
+            }
+        };
+        if last_resort {
+            match &found {
+                Ok(_) => progress.retry_seven_bit_hops(),
+                Err(obstacle) => progress.cannot_convert(*obstacle),
+            }
+        }
+        form.found = Some(found);
+        Ok(())
+    }
+
+    /// Prepares a trace field that covers the content in its present form.
+    async fn update_trace(
+        &self,
+        form: &mut Form,
+        lease: &Lease,
+        clock: &LeaseClock,
+    ) -> Result<(), Ending> {
+        let converted = form.plan().is_some();
+        if form.trace.as_ref().is_some_and(|(of, _)| *of == converted) {
+            return Ok(());
+        }
+        self.wait_for_trace_key(lease).await;
+        let key = self.protector.trace_key().borrow().clone();
+        let update = match (key, form.plan()) {
+            (None, _) => None,
+            (Some(key), None) => TraceUpdate::of_record(key, lease),
+            (Some(key), Some(plan)) => {
+                let content = self.content(None, clock);
+                Box::pin(TraceUpdate::of_re_encoded(key, lease, &content, plan)).await?
+            }
+        };
+        form.trace = Some((converted, update));
+        Ok(())
+    }
+
+    /// Waits for the trace key if the message has a signed trace. After the timeout the message
+    /// leaves with its stored field, because mail matters more than its evidence.
+    pub(super) async fn wait_for_trace_key(&self, lease: &Lease) {
+        let key = self.protector.trace_key();
+        if lease.relay_trace.is_some() && key.borrow().is_none() {
+            let mut key = key.clone();
+            let _ = Box::pin(timeout(TRACE_KEY_TIMEOUT, key.changed())).await;
+        }
+    }
+
+    /// Makes the DKIM signatures for the content in its present form. Signatures cover the bytes
+    /// that are sent, so they are made again after re-encoding.
+    async fn sign(&self, form: &mut Form, lease: &Lease, clock: &LeaseClock) -> Result<(), Ending> {
+        let converted = form.plan().is_some();
+        if form
+            .signatures
+            .as_ref()
+            .is_some_and(|(of, _)| *of == converted)
+        {
+            return Ok(());
+        }
+        let policy = self.policy.borrow().clone();
+        let Some(policy) = policy.filter(|p| may_be_signed(lease, p)) else {
+            return Ok(());
+        };
+        let content = self.content(form.plan(), clock);
+        let fields = Box::pin(self.signing.sign(lease, &content, &policy)).await?;
+        form.signatures = Some((converted, fields));
+        Ok(())
+    }
+
+    /// Returns a `Content` for reading the message locally, without a trace update or added fields.
+    fn content<'a>(&'a self, plan: Option<&'a Plan>, clock: &'a LeaseClock) -> Content<'a, C> {
+        Content {
+            control: &self.control,
+            clock,
+            options: &self.options,
+            plan,
+            trace: None,
+            fields: &NONE,
+            mailboxes: false,
+        }
+    }
+}

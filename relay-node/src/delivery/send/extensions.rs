@@ -1,0 +1,37 @@
+//! The sender's DELIVERBY and MT-PRIORITY requests, adapted to the current time and to the next
+//! hop's extensions.
+use crate::lease::Lease;
+use bytes::Bytes;
+use sealane_runtime::world;
+use sealane_smtp::{DeliverBy, client::Capabilities};
+
+/// Returns the BY parameter for the next hop, with the time that remains until the deadline (RFC
+/// 2852 section 4.1.4).
+pub(crate) fn time_left(lease: &Lease) -> Option<DeliverBy> {
+    let by = lease.deliver_by.as_ref()?;
+    let at = i64::try_from(by.at_ms).unwrap_or(i64::MAX);
+    let seconds = at.saturating_sub_unsigned(world::now_ms()) / 1000;
+    Some(DeliverBy {
+        seconds,
+        notify: by.notify,
+        trace: by.trace,
+    })
+}
+
+/// Returns whether DELIVERBY requires a "relayed" DSN for this hop: the sender set the trace flag,
+/// or wants to be notified of lateness and the next hop lacks DELIVERBY (RFC 2852 sections 4.1.4
+/// and 4.1.4.2).
+pub(crate) fn requires_relayed_dsn(lease: &Lease, offers: Capabilities) -> bool {
+    let by = lease.deliver_by.as_ref();
+    by.is_some_and(|by| by.trace || by.notify && offers.deliver_by.is_none())
+}
+
+/// Returns the header fields to prepend: the signatures, and an MT-Priority field if the next hop
+/// lacks the MT-PRIORITY extension (RFC 6758).
+pub(crate) fn fields(lease: &Lease, signatures: &Bytes, offers: Capabilities) -> Bytes {
+    if lease.priority == 0 || lease.priority_in_header || offers.priority {
+        return signatures.clone();
+    }
+    let field = format!("MT-Priority: {}\r\n", lease.priority);
+    [field.as_bytes(), signatures].concat().into()
+}
