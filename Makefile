@@ -34,6 +34,7 @@
 #                                 ENCRYPTION=0 leaves the volumes unencrypted
 #   make fuzz                     coverage-guided fuzzers, MINUTES=10 each; FUZZERS="content reencode" runs some of
 #                                 smtp, header, content, reencode and records
+#   make promises                 generated policies and mail through acceptance and preparation; SEEDS=0..200000
 #   make mutants                  break the product on purpose, one rule at a time, and show which test notices;
 #                                 ARGS="--only M1,M14" tries some, ARGS=--quick what unit tests catch
 #   make product                  what is installed: control-plane, relay-node and sealane in target/release
@@ -77,7 +78,7 @@ BENCH := $(TARGET)/release/sealane-bench
 CHAOS := $(TARGET)/debug/sealane-chaos
 bench chaos: export SEALANE_TEST_ENCRYPTION := $(ENCRYPTION)
 
-.PHONY: help run kill start stop status built test test-upgrade test-k8s e2e-k8s bench sim chaos fuzz mutants deb fmt lint release product packages-run packages-test \
+.PHONY: help run kill start stop status built test test-upgrade test-k8s e2e-k8s bench sim chaos fuzz promises mutants deb fmt lint release product packages-run packages-test \
   packages-bench test-deb cargo-deb
 
 help:
@@ -175,6 +176,9 @@ chaos: packages-test
 fuzz: packages-run
 	@command -v cargo-fuzz >/dev/null || cargo install cargo-fuzz --locked
 	@tests/fuzz/run $(or $(MINUTES),10) $(FUZZERS)
+
+promises: packages-test
+	SEALANE_SEEDS=$(or $(SEEDS),0..200000) tests/run -p relay-node --lib --no-capture tests::generated
 
 # The release build is looked at: it must hold no mutant.
 mutants: packages-test $(if $(findstring --quick,$(ARGS)),,product)

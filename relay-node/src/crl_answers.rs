@@ -8,7 +8,7 @@ use bytes::Bytes;
 use jiff::{Timestamp, fmt::rfc2822, tz::TimeZone};
 use sealane_client::{Content, Submission, SubmitClient};
 use sealane_content::answer_revocation_request;
-use sealane_policy::{ContentRule, PolicySnapshot};
+use sealane_policy::{Addressed, ContentRule, PolicySnapshot};
 use sealane_runtime::{
     blocking,
     panics::{Scope, contain},
@@ -45,6 +45,7 @@ pub(crate) struct RequestInbox {
 /// A message to the `revocations_address` of a Content rule.
 #[derive(Debug)]
 pub(crate) struct Request {
+    policy: Arc<PolicySnapshot>,
     rule: ContentRule,
     sender: String,
     message_id: String,
@@ -80,6 +81,7 @@ impl RequestInbox {
         }
         if let Some(rule) = rules.next() {
             let _ = self.requests.try_send(Request {
+                policy: policy.clone(),
                 rule: rule.clone(),
                 sender: envelope.reverse_path.clone(),
                 message_id: submission.entry.message_id.clone(),
@@ -149,7 +151,7 @@ pub(crate) async fn run(
             tracing::warn!(rule, sender, "no shard has a leader: request not answered");
             continue;
         };
-        let answer = submission(
+        let mut answer = submission(
             submit.new_id(shard),
             &request,
             &text,
@@ -157,6 +159,7 @@ pub(crate) async fn run(
             &hostname,
             world::now_ms(),
         );
+        (request.policy).plan_own_mail(&mut answer.envelope, Addressed::Named);
         match submit.submit(answer, Instant::now() + SUBMIT_TIMEOUT).await {
             Ok(_durable) => tracing::info!(rule, sender, "revocation lists sent"),
             Err(error) => tracing::warn!(rule, sender, %error, "revocation lists not sent"),

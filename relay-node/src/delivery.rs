@@ -32,7 +32,7 @@ mod report;
 mod run;
 mod send;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub(crate) use call_out::{CalloutClient, CalloutResult};
 pub use engine::DeliveryEngine;

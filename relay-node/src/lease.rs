@@ -7,7 +7,7 @@ mod result;
 pub use clock::LeaseClock;
 pub use control::{Body, BodyError, ControlPlane, Renewal};
 pub(crate) use result::HopFailure;
-pub use result::{DeliveryResult, OutcomeKind, RecipientOutcome};
+pub use result::{Deferral, DeliveryResult, OutcomeKind, RecipientOutcome};
 
 use crate::{delivery::EarlySignatures, protection::RewrittenContent};
 use sealane_policy::{FinalRecipient, Mail};
@@ -88,6 +88,8 @@ pub struct Lease {
     pub(crate) flow: Option<Arc<v1::FlowDelivery>>,
     /// What acceptance has decided about the message. `None` if there was nothing to store.
     pub(crate) plan: Option<Arc<v1::DeliveryPlan>>,
+    /// How the message arrived. `None` for our own mail, and if the control plane is of an older version.
+    pub(crate) arrival: Option<Arc<v1::EntryRecord>>,
     /// The recipients of the message that get an SRS address as their sender.
     pub(crate) srs: Vec<v1::SrsForward>,
     /// The SRS address that replaces `reverse_path` in MAIL FROM, for a part of such recipients.
@@ -121,6 +123,8 @@ pub struct LeasedRecipient {
     pub orcpt: String,
     /// Whether an earlier attempt kept the message for this recipient to pick up.
     pub awaits_pickup: bool,
+    /// Whether an operator has released the message from quarantine for this recipient.
+    pub was_quarantined: bool,
 }
 
 impl Lease {
@@ -134,7 +138,7 @@ impl Lease {
             },
             length,
             destination: mailbox.domain()?.clone(),
-            reverse_path: ReversePath::parse("").ok()?,
+            reverse_path: ReversePath::NULL,
             eight_bit: false,
             binary: false,
             long_lines: false,
@@ -153,6 +157,7 @@ impl Lease {
                 notify: Notify::UNSPECIFIED,
                 orcpt: String::new(),
                 awaits_pickup: false,
+                was_quarantined: false,
             }],
             size: 0,
             trace: TraceContext::default(),
@@ -163,6 +168,7 @@ impl Lease {
             early_signatures: None,
             flow: None,
             plan: None,
+            arrival: None,
             srs: Vec::new(),
             srs_sender: None,
             certified: CertifiedMail::Unspecified,
@@ -187,6 +193,14 @@ impl Lease {
         Mail {
             stored: self.plan.as_deref(),
             ..Mail::new(&self.submitter, &self.reverse_path, recipients.collect())
+        }
+    }
+
+    /// Returns the same lease for some of its recipients.
+    pub(crate) fn with_recipients(&self, recipients: Vec<LeasedRecipient>) -> Self {
+        Self {
+            recipients,
+            ..self.clone()
         }
     }
 
@@ -225,6 +239,7 @@ impl TryFrom<v1::Lease> for Lease {
                     notify: Notify::from_bits(r.notify),
                     orcpt: r.orcpt,
                     awaits_pickup: r.awaits_pickup,
+                    was_quarantined: r.was_quarantined,
                 })
             })
             .collect::<Result<Vec<LeasedRecipient>, _>>()?;
@@ -269,6 +284,7 @@ impl TryFrom<v1::Lease> for Lease {
             early_signatures: None,
             flow: l.flow.map(Arc::from),
             plan: l.plan.map(Arc::from),
+            arrival: l.arrival.map(Arc::from),
             srs: l.srs,
             srs_sender: None,
             assumed_provider: (!l.provider_is_settled).then_some(l.provider),

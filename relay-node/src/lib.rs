@@ -28,6 +28,9 @@ pub mod node;
 mod pickup;
 mod protection;
 mod sts;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
 pub mod tls;
 mod tls_reports;
 mod web;

@@ -3,7 +3,7 @@ use crate::{
     accept::{Acceptor, Handover, Inspector},
     acme::{self, AcmeMetrics, ChallengeResponder},
     body_cache::BodyCache,
-    certified::{self, Certifier},
+    certified::{self, Certifier, letters::Outbox},
     config::{Certificates, RelayNodeConfig},
     crl_answers,
     delivery::{self, CalloutClient, DeliveryContext, DeliveryMetrics, EarlySigner},
@@ -132,12 +132,16 @@ async fn serve(
         let running = Box::pin(driver.run(policy.clone(), is_fetched));
         tasks.spawn(last.clone().run_until_cancelled_owned(running));
     }
-    let pickups = Arc::new(Pickups::new(pickup::Context {
-        name: config.name.clone(),
+    let outbox = Outbox {
+        relay: config.name.clone(),
         hostname: config.hostname.clone(),
+        submit: submit.clone(),
+        policy: policy.clone(),
+    };
+    let pickups = Arc::new(Pickups::new(pickup::Context {
+        outbox: outbox.clone(),
         url: config.pickup.url()?,
         members: members.clone(),
-        submit: submit.clone(),
         memory_bytes: config.body_budget.0 / 4,
         tasks: tasks.clone(),
     }));
@@ -184,15 +188,6 @@ async fn serve(
         web: web.clone(),
         sessions: sessions.clone(),
     };
-    let certified = Certifier::new(certified::Context {
-        name: config.name.clone(),
-        hostname: config.hostname.clone(),
-        submit: submit.clone(),
-        members: members.clone(),
-        key: trace_key.clone(),
-        pickups: pickups.clone(),
-        resolver: resolver.clone(),
-    });
     let (inbox, arrived) = Inbox::new(policy.clone());
     let reporting = tls_reports::run(reports, members.clone(), arrived, stop.clone());
     tasks.spawn(reporting);
@@ -206,7 +201,7 @@ async fn serve(
     ));
     let deliver = DeliverClient::start(
         &config.name,
-        members,
+        members.clone(),
         submit.clone(),
         config.delivery.leases(),
         &tasks,
@@ -225,6 +220,14 @@ async fn serve(
     let finder = KeyFinder::new(resolver.clone(), web);
     let protector = Protector::new(config.hostname.clone(), finder, kept.clone());
     let protector = Arc::new(protector.signing(trace_key.clone()));
+    let certified = Certifier::new(certified::Context {
+        outbox,
+        protector: protector.clone(),
+        members: members.clone(),
+        key: trace_key.clone(),
+        pickups: pickups.clone(),
+        resolver: resolver.clone(),
+    });
     let handover = Handover {
         deliver: deliver.clone(),
         kept: kept.clone(),
@@ -233,51 +236,48 @@ async fn serve(
         signer: Arc::new(EarlySigner::new(policy.clone())),
     };
     let (call_outs, asked) = CalloutClient::new();
-    let delivery = DeliveryContext {
-        hostname: config.hostname.clone(),
-        control: deliver,
-        transport: transport.clone(),
-        shares,
-        policy: policy.clone(),
-        resolver: resolver.clone(),
-        tls: TlsConnector::with_roots(roots).presenting(Arc::new(move || own.current().first())),
-        options: config.delivery.clone(),
-        body_budget: config.body_budget.0 / 4,
-        kept: kept.clone(),
-        metrics: delivery_metrics,
-        sessions,
-        protector: protector.clone(),
-        certified: Arc::new(certified),
-        pickups,
-        call_outs: asked,
-        drain_timeout: config.drain_timeout.0,
-    };
     let inspector = Inspector::new(config, resolver.clone()).context("checks")?;
     let acceptor = Acceptor::new(
         config,
         submit.clone(),
         handover,
-        policy,
+        policy.clone(),
         metrics.clone(),
         stop.clone(),
     )
     .signing(trace_key)
-    .resolving(resolver)
+    .resolving(resolver.clone())
     .throttling(throttle)
     .suppressing(suppressions.clone())
     .calling_out(call_outs)
     .enforcing_quotas(usage)
     .consulting(directories)
     .inspecting(inspector)
-    .protecting(protector);
+    .protecting(protector.clone());
+    let acceptor = Arc::new(acceptor);
+    let delivery = DeliveryContext {
+        hostname: config.hostname.clone(),
+        control: deliver,
+        transport: transport.clone(),
+        shares,
+        policy,
+        resolver,
+        tls: TlsConnector::with_roots(roots).presenting(Arc::new(move || own.current().first())),
+        options: config.delivery.clone(),
+        body_budget: config.body_budget.0 / 4,
+        kept: kept.clone(),
+        metrics: delivery_metrics,
+        sessions,
+        protector,
+        acceptor: acceptor.clone(),
+        certified: Arc::new(certified),
+        pickups,
+        call_outs: asked,
+        drain_timeout: config.drain_timeout.0,
+    };
     let uploading = Box::pin(acceptor.refusals.clone().upload(submit.clone(), refusals));
     tasks.spawn(last.clone().run_until_cancelled_owned(uploading));
-    let ingress = Arc::new(IngressContext::new(
-        config,
-        tls,
-        Arc::new(acceptor),
-        metrics,
-    )?);
+    let ingress = Arc::new(IngressContext::new(config, tls, acceptor, metrics)?);
     tasks.spawn(ingress.tls_refusals().upload(transport, last.clone()));
     let api_requests = TaskTracker::new();
     if let Some((socket, server)) = https {

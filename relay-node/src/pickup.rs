@@ -18,11 +18,12 @@ mod visit;
 pub(crate) use link::{Link, Subject, parse_code};
 pub(crate) use visit::{Action, Visit};
 
-use crate::certified::letters::{self, Addressing, mailer_daemon};
+use crate::certified::letters::{Addressing, Outbox, mailer_daemon};
 use content::ContentReader;
-use sealane_client::{Members, PickupClient, SubmitClient};
+use sealane_client::{Members, PickupClient};
 use sealane_evidence::certified::tx;
 use sealane_letters::Letter;
+use sealane_policy::Addressed;
 use sealane_types::BaseUrl;
 use sealane_wire::v1::{self, CertifiedMail};
 use std::{fmt, sync::Arc};
@@ -31,12 +32,9 @@ use tokio_util::task::TaskTracker;
 
 /// The dependencies and settings of [`Pickups`].
 pub(crate) struct Context {
-    /// The name of this relay in the cluster.
-    pub(crate) name: String,
-    pub(crate) hostname: String,
+    pub(crate) outbox: Outbox,
     /// The setting `pickup.url`. Without it, this relay sends no links.
     pub(crate) url: Option<BaseUrl>,
-    pub(crate) submit: SubmitClient,
     pub(crate) members: Members,
     /// The memory for messages that are being read, in bytes.
     pub(crate) memory_bytes: u64,
@@ -84,26 +82,23 @@ impl Pickups {
         reverse_path: &str,
         letter: Letter,
     ) -> anyhow::Result<()> {
-        let Context {
-            name,
-            hostname,
-            submit,
-            ..
-        } = &self.context;
+        let outbox = &self.context.outbox;
         let tx = tx(subject.id, subject.recipient);
         let addressing = Addressing {
             purpose: "pick-up",
             tx: &tx,
             kind: CertifiedMail::Unspecified,
             from: match reverse_path {
-                "" => mailer_daemon(hostname),
+                "" => mailer_daemon(&outbox.hostname),
                 sender => sender.to_owned(),
             },
             reverse_path,
             to: &registration.mailbox,
+            addressed: Addressed::Mailbox,
+            route: None,
             fields: Vec::new(),
             require_tls: registration.require_tls,
         };
-        Box::pin(letters::send(submit, name, hostname, addressing, letter)).await
+        outbox.send(addressing, letter).await
     }
 }

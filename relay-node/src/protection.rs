@@ -260,13 +260,6 @@ impl Protector {
             .map_err(|e| Self::unusable(domain.as_str(), &e))
     }
 
-    /// Whether mail to `domain` is decrypted before delivery. That requires a served domain, so
-    /// that the plaintext goes only to its own mailbox servers.
-    pub(crate) fn decrypts(policy: &PolicySnapshot, domain: &DomainName) -> bool {
-        let rule = policy.protection(domain);
-        rule.is_some_and(|rule| rule.document().decrypt) && policy.serves(domain)
-    }
-
     /// Returns how a message to recipients in one domain was encrypted, and the decrypted
     /// message. Returns `None` if it has to stay as it is, and logs why if it is encrypted.
     pub(crate) fn decrypt(

@@ -4,6 +4,7 @@ mod delays;
 mod dsn;
 mod failure_log;
 mod recorder;
+mod replan;
 
 pub(crate) use recorder::ResultRecorder;
 

@@ -23,6 +23,7 @@ pub(super) struct Filter {
     /// A substring of the reason for which the message is held.
     hold: String,
     held_copies: bool,
+    quarantined: bool,
     /// The latest creation time of a matching message, in Unix milliseconds.
     pub(super) until_ms: Option<u64>,
     reason: Option<Reason>,
@@ -57,6 +58,7 @@ impl Filter {
             message_id: id,
             hold: r.hold.clone(),
             held_copies: r.held_copies,
+            quarantined: r.quarantined,
             until_ms: (r.older_than_ms > 0).then(|| now_ms.saturating_sub(r.older_than_ms)),
             reason: Some(r.reason()).filter(|r| *r != Reason::Unspecified),
         }
@@ -70,7 +72,10 @@ impl Filter {
             &self.message_id,
             &self.hold,
         ];
-        texts.into_iter().all(String::is_empty) && self.reason.is_none() && !self.held_copies
+        texts.into_iter().all(String::is_empty)
+            && self.reason.is_none()
+            && !self.held_copies
+            && !self.quarantined
     }
 
     /// Returns the messages of a shard that may match, if this node has the shard's delivery index.
@@ -100,6 +105,10 @@ impl Filter {
         from_fits
             && m.record.hold.contains(&self.hold)
             && (!self.held_copies || m.recipients.iter().any(v1::RecipientRecord::is_held_copy))
+            && (!self.quarantined
+                || m.recipients
+                    .iter()
+                    .any(v1::RecipientRecord::is_in_quarantine))
             && (self.message_id.is_empty()
                 || entry.is_some_and(|e| e.message_id == self.message_id))
     }

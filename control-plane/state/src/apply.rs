@@ -13,7 +13,8 @@ use crate::{
     },
     policy_owners,
     queue::{
-        body, forget, hold, idempotency, leases, message, notices, refusals, results, steer, sweep,
+        body, forget, hold, idempotency, leases, message, notices, refusals, replan, results,
+        steer, sweep,
     },
     records::{clock, put},
     reported, restore,
@@ -226,6 +227,7 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::Notice(o) if !meta => notices::notice(s, o),
         Op::Steer(o) if !meta => without_body(steer::steer(s, o)?),
         Op::ReturnRecipients(o) if !meta => steer::return_recipients(s, o),
+        Op::Replan(o) if !meta => without_body(replan::replan(s, o)?),
         Op::RecordRefusals(o) if !meta => without_body(refusals::record(s, o)?),
         Op::RecordEvent(o) if !meta => without_body(reported::record(s, o)?),
         Op::ForgetRecords(o) if !meta => without_body(forget::forget(s, o)?),

@@ -22,7 +22,9 @@ mod accounts;
 mod days;
 mod reader;
 
-pub(crate) use accounts::{Flow, count, count_results, enter_queue, leave_queue, shrink_in_queue};
+pub(crate) use accounts::{
+    Flow, count, count_results, enter_queue, grow_in_queue, leave_queue, shrink_in_queue,
+};
 pub use reader::{day, open_day, waiting};
 
 use crate::{

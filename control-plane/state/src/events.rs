@@ -24,7 +24,7 @@ mod writer;
 
 pub(crate) use consumers::move_consumer;
 pub use consumers::{consumer, consumers};
-pub(crate) use outcomes::{accepted, deleted, restored, results, withdrawn};
+pub(crate) use outcomes::{accepted, added, deleted, restored, results, withdrawn};
 pub use reader::{EventPage, position_at, range, read};
 pub(crate) use retention::{forget, sweep};
 pub(crate) use writer::{EventWriter, enable, store};

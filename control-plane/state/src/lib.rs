@@ -54,6 +54,7 @@ pub mod webhooks;
 pub use apply::apply;
 pub use cluster::suppressions;
 pub use cluster::{acme, placement, policy_owners, policy_secrets, revocations, revoked_api_keys};
+pub use queue::replan::envelope_digest;
 pub use queue::{
     fates::DEDUPE_WINDOW_MS,
     history::{look_up as history, tls::Deliveries},

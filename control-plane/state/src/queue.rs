@@ -17,6 +17,7 @@ pub mod mail_records;
 pub(crate) mod message;
 pub(crate) mod notices;
 pub mod refusals;
+pub(crate) mod replan;
 pub mod reported;
 pub(crate) mod results;
 pub(crate) mod steer;

@@ -55,10 +55,14 @@ fn is_from_client(m: &v1::MessageRecord) -> bool {
     m.entry.as_ref().is_some_and(|e| !e.peer.is_empty())
 }
 
-/// Counts the recipients of a newly enqueued message.
-pub(crate) fn count_accepted<T>(s: &mut ApplyContext<'_, T>, m: &v1::MessageRecord) {
+/// Counts new `recipients` of a message.
+pub(crate) fn count_accepted<T>(
+    s: &mut ApplyContext<'_, T>,
+    m: &v1::MessageRecord,
+    recipients: usize,
+) {
     if is_from_client(m) {
-        s.traffic.accepted += recipient_count(m) as u64;
+        s.traffic.accepted += recipients as u64;
     }
 }
 

@@ -100,6 +100,10 @@ pub enum Mutant {
     AcceptsAnyPassword = 38,
     /// Every role may call every method.
     IgnoresRoles = 39,
+    /// Bounces and copies get neither a Flow rule's route nor a directory's answer.
+    LeavesOwnMailUnplanned = 40,
+    /// Decrypted content is delivered although a hook or a rule refuses it.
+    SkipsQuarantine = 41,
 }
 
 /// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.

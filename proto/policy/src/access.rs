@@ -63,6 +63,24 @@ pub struct Facts<'a> {
     pub checks_domains: bool,
 }
 
+impl<'a> Facts<'a> {
+    /// Describes mail of whose client nothing is known.
+    fn of_addresses(listener_role: ListenerRole, from: &'a ReversePath, to: &'a Mailbox) -> Self {
+        Self {
+            listener_role,
+            client: None,
+            helo: "",
+            tls: "",
+            certificate: None,
+            from,
+            to,
+            paths: DirectoryPaths::NONE,
+            submitter: None,
+            checks_domains: false,
+        }
+    }
+}
+
 /// The result of evaluating the Access rules for one recipient.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Access {

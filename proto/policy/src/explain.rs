@@ -5,12 +5,13 @@ mod addresses;
 mod directory;
 mod flow;
 mod next_hop;
-mod pickup;
+mod protection;
 mod providers;
 mod words;
 
 pub use flow::FlowStep;
 pub use next_hop::NextHop;
+pub use protection::OwedProtection;
 
 use crate::{Decision, ListenerRole, PolicySnapshot, ReceivedMessage, yaml};
 use sealane_records::v1;
@@ -106,6 +107,9 @@ pub struct Delivery {
     pub copy: Option<Source>,
     /// The domain of the SRS address that replaces the envelope sender, if any.
     pub srs_domain: Option<String>,
+    /// The content protection that the mailbox is owed, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub protection: Option<OwedProtection>,
     /// The setting that keeps the message for pick-up if the mailbox has no key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pickup: Option<Source>,
@@ -246,7 +250,8 @@ pub fn explain_message(
             let facts = access::facts(question, listener_role, submitter, &taken.named);
             let (ruling, not_asked) = access::ask(policy, question, &facts);
             out.not_asked.extend(not_asked);
-            out.not_asked.extend(directory::recipients(policy, &taken));
+            out.not_asked
+                .extend(directory::recipients(policy, &taken.mailboxes));
             if policy.is_srs(&taken.named) {
                 (out.not_asked).push("the hash and the age of the SRS address".to_owned());
             }
@@ -290,11 +295,11 @@ pub fn explain_message(
             });
             out.deliveries = ways.collect();
             out.webhooks = crate::webhook::explain(policy, submitter);
-            flow::explain(policy, question, &facts, message, &taken, &mut out);
+            let rewrites = flow::explain(policy, question, &facts, message, &taken, &mut out);
             addresses::add_srs(policy, question, submitter, &taken, &mut out);
             providers::explain(policy, submitter, &mut out);
             if submitter.is_some() {
-                pickup::explain(policy, question, &taken.named, &mut out);
+                protection::explain(policy, question, &taken.named, rewrites, &mut out);
             }
             out
         }
@@ -338,6 +343,7 @@ impl PolicySnapshot {
             alias,
             copy: None,
             srs_domain: None,
+            protection: None,
             pickup: None,
             next_hop: first.address,
             implicit_tls: first.implicit_tls,

@@ -53,12 +53,15 @@ pub use domain::{
 };
 pub use egress::warm_up::{day_limit, source_of};
 pub use explain::{
-    Delivery, Explanation, FlowStep, NextHop, Question, Source, explain, explain_message,
+    Delivery, Explanation, FlowStep, NextHop, OwedProtection, Question, Source, explain,
+    explain_message,
 };
 pub use flow::{
     Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided,
 };
-pub use plan::{FinalRecipient, Mail, Owed, ProtectionPlan, RuleBudget};
+pub use plan::{
+    Addressed, FinalRecipient, Mail, Members, Owed, ProtectionPlan, RuleBudget, TooManyMembers,
+};
 pub use protection::{Encryption, ProtectionRule, SmimeEntry, smime_entries};
 pub use secrets::{hide_passwords, hide_private_keys, hide_verifiers, logins::keep_passwords};
 pub use set::{

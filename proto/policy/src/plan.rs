@@ -7,13 +7,15 @@
 //!
 //! A rule covers a recipient if it names any address on a path to it. Where several paths or rules
 //! meet, the strictest wins, and the stored plan counts as one of them. So a later policy can tighten
-//! a plan, and cannot loosen it.
+//! a plan, and cannot loosen it. The module `added` plans the recipients that the cluster adds.
+mod added;
 mod budget;
 mod graph;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
+pub use added::{Addressed, Members, TooManyMembers};
 pub(crate) use budget::AddressCosts;
 pub use budget::RuleBudget;
 
@@ -32,6 +34,8 @@ use std::{
 /// The maximum number of Content rules that a stored plan names. They choose only between S/MIME and
 /// OpenPGP: that a recipient is owed encryption or a signature is stored in any case.
 const MAX_STORED_RULES: usize = 32;
+/// The maximum number of authors that a stored plan names. They matter only to rules that are added later.
+const MAX_STORED_AUTHORS: usize = 8;
 
 /// A mailbox that gets a message, after aliases and groups have been expanded.
 #[derive(Debug, Clone)]
@@ -79,9 +83,9 @@ pub struct Mail<'a> {
     pub submitter: &'a str,
     pub sender: &'a ReversePath,
     pub recipients: Vec<FinalRecipient>,
-    /// The domains in the From field. They are known only at acceptance.
+    /// The domains in the From field, as far as `stored` does not have them.
     pub authors: &'a [DomainName],
-    /// The answers of directories. They are known only at acceptance.
+    /// The answers of directories, unless `stored` has the paths.
     pub paths: &'a DirectoryPaths,
     /// What has been decided so far.
     pub stored: Option<&'a v1::DeliveryPlan>,
@@ -115,6 +119,9 @@ pub struct Owed {
     pub signature: bool,
     /// The names of the Content rules that apply, except those that only tag.
     pub content_rules: BTreeSet<Arc<str>>,
+    /// The addresses by which the message was sent to the recipient, in lower case. If its header shows
+    /// one of them, this is no blind copy.
+    pub names: Vec<Arc<str>>,
 }
 
 /// The content protection of a message.
@@ -156,9 +163,14 @@ impl PolicySnapshot {
             return None;
         }
         let stored = mail.stored.filter(|_| !mutant!(IgnoresStoredPlan));
-        let stored_domain = stored.and_then(|plan| DomainName::parse(&plan.protecting_domain).ok());
-        let rules = self.protections_of(mail, stored_domain.as_ref());
-        if rules.is_empty() && stored_domain.is_none() {
+        let stored_domains = stored
+            .iter()
+            .flat_map(|plan| plan.authors.iter().chain([&plan.protecting_domain]));
+        let stored_domains: Vec<_> = stored_domains
+            .flat_map(|name| DomainName::parse(name))
+            .collect();
+        let rules = self.protections_of(mail, &stored_domains);
+        if rules.is_empty() && stored_domains.is_empty() {
             return None;
         }
         let graph = AddressGraph::new(self, mail);
@@ -189,14 +201,31 @@ impl PolicySnapshot {
             return None;
         }
         self.add_content_rules(mail, &graph, &mut owed);
+        for (owed, names) in owed.iter_mut().zip(graph.names()) {
+            owed.names = names;
+        }
         Some(ProtectionPlan { domain, owed })
+    }
+
+    /// Whether `domain` may sign a submitter's message with this `author`. The signature vouches for the
+    /// From address, so that must belong to the domain, and the submitter must be allowed to use it.
+    pub fn may_sign(&self, domain: &DomainName, submitter: &str, author: &ReversePath) -> bool {
+        author.mailbox().and_then(Mailbox::domain) == Some(domain)
+            && self.may_send_as(submitter, author)
+    }
+
+    /// Whether an author in this domain can make a message need encryption.
+    pub fn requires_encryption_of(&self, author: &DomainName) -> bool {
+        let domains = self.domains().with_targets(author);
+        let mut rules = domains.filter_map(|domain| self.protection(domain));
+        rules.any(|rule| !rule.document().require.is_empty())
     }
 
     /// Returns the Protection documents that concern a message, those of its sender first.
     fn protections_of(
         &self,
         mail: &Mail<'_>,
-        stored_domain: Option<&DomainName>,
+        stored_domains: &[DomainName],
     ) -> Vec<(&ProtectionRule, Concern)> {
         let sender = mail.sender.mailbox().and_then(Mailbox::domain);
         let mut own = Vec::from_iter(sender.and_then(|domain| self.protection(domain)));
@@ -205,7 +234,7 @@ impl PolicySnapshot {
         if sender.is_none() || self.is_outsiders_mail(mail.submitter, mail.sender, mail.stored) {
             own.extend(self.protections_without_sender(mail.submitter));
         }
-        let others = (sender.into_iter().chain(mail.authors).chain(stored_domain))
+        let others = (sender.into_iter().chain(mail.authors).chain(stored_domains))
             .flat_map(|domain| self.domains().with_targets(domain))
             .filter_map(|domain| self.protection(domain));
         let all = (own.into_iter().map(|rule| (rule, Concern::Sender)))
@@ -239,6 +268,19 @@ impl PolicySnapshot {
         }
     }
 
+    /// Stores what a later policy needs to know of a submission: the paths to its recipients, and its
+    /// authors. `mail` has no stored paths yet.
+    pub fn store_paths(&self, mail: &Mail<'_>, record: &mut v1::DeliveryPlan) {
+        record.paths = AddressGraph::expanded(self, mail).to_record(mail);
+        let sender = mail.sender.mailbox().and_then(Mailbox::domain);
+        let authors = mail.authors.iter().filter(|author| Some(*author) != sender);
+        let authors = authors.filter(|author| self.requires_encryption_of(author));
+        let authors: BTreeSet<_> = authors.map(ToString::to_string).collect();
+        record
+            .authors
+            .extend(authors.into_iter().take(MAX_STORED_AUTHORS));
+    }
+
     /// Adds a plan for `mail` to the record that is stored with it.
     pub fn store_plan(
         &self,
@@ -247,14 +289,10 @@ impl PolicySnapshot {
         record: &mut v1::DeliveryPlan,
     ) {
         record.protecting_domain = plan.domain.to_string();
+        store_encryption(mail, plan, record);
         let sender = mail.sender.mailbox().map(|from| self.canonical(from));
         let mut covered: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
         for (recipient, owed) in mail.recipients.iter().zip(&plan.owed) {
-            match owed.encryption {
-                Encryption::Required => record.encryption_required.push(recipient.number),
-                Encryption::Preferred => record.encryption_preferred.push(recipient.number),
-                Encryption::Never => {}
-            }
             // Delivery finds the rules for the mailbox itself without help.
             let own = [self.canonical(&recipient.mailbox)];
             for name in &owed.content_rules {
@@ -274,7 +312,8 @@ impl PolicySnapshot {
     /// Returns, for each recipient, the names whose keys may decrypt its mail: its own first, and then
     /// those of the aliases that led to it.
     pub fn key_owners(&self, mail: &Mail<'_>) -> Vec<Vec<String>> {
-        let graph = AddressGraph::new(self, mail);
+        // The stored paths include the groups of directories, whose keys their members may not use.
+        let graph = AddressGraph::expanded(self, mail);
         let names = |index| {
             let mut seen = BTreeSet::new();
             let names = graph.addresses_before(index).into_iter();
@@ -309,6 +348,24 @@ impl PolicySnapshot {
             Encryption::Preferred => owed.content_rules.iter().any(demands_encryption),
             Encryption::Never => false,
         })
+    }
+}
+
+/// Adds the encryption of a plan for `mail` to `record`.
+fn store_encryption(mail: &Mail<'_>, plan: &ProtectionPlan, record: &mut v1::DeliveryPlan) {
+    for (recipient, owed) in mail.recipients.iter().zip(&plan.owed) {
+        match owed.encryption {
+            Encryption::Required => insert(&mut record.encryption_required, recipient.number),
+            Encryption::Preferred => insert(&mut record.encryption_preferred, recipient.number),
+            Encryption::Never => {}
+        }
+    }
+}
+
+/// Adds a number to an ascending list, unless it is there.
+fn insert(numbers: &mut Vec<u32>, number: u32) {
+    if let Err(position) = numbers.binary_search(&number) {
+        numbers.insert(position, number);
     }
 }
 

@@ -338,6 +338,13 @@ impl PolicySnapshot {
         self.protections.get(domain.as_str())
     }
 
+    /// Whether mail to `domain` is decrypted before delivery. That requires a served domain, so
+    /// that the plaintext goes only to its own mailbox servers.
+    pub fn decrypts(&self, domain: &DomainName) -> bool {
+        let rule = self.protection(domain);
+        rule.is_some_and(|rule| rule.document().decrypt) && self.serves(domain)
+    }
+
     pub(crate) fn address_costs(&self) -> AddressCosts {
         self.address_costs
     }

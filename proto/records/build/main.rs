@@ -100,6 +100,7 @@ fn main() -> Result<()> {
         .boxed(".sealane.v1.EventMail.labels")
         .boxed(".sealane.v1.Lease.flow")
         .boxed(".sealane.v1.Lease.plan")
+        .boxed(".sealane.v1.Lease.arrival")
         .boxed(".sealane.v1.MessageHistoryReply.refusal")
         .boxed(".sealane.v1.FoundMessages.refusal")
         .skip_debug(debug::redacted(&pool).map(|message| format!(".{}", message.full_name())))

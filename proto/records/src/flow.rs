@@ -37,6 +37,12 @@ impl v1::RecipientRecord {
         self.state() == v1::recipient_record::State::Held
             && (self.last_reply.as_ref()).is_some_and(v1::Reply::is_own_permanent_failure)
     }
+
+    /// Whether the recipient is held because a hook or a rule has refused the decrypted content.
+    pub fn is_in_quarantine(&self) -> bool {
+        self.state() == v1::recipient_record::State::Held
+            && (self.last_reply.as_ref()).is_some_and(|reply| reply.quarantine)
+    }
 }
 
 impl v1::EntryRecord {

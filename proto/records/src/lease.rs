@@ -1,4 +1,4 @@
-//! What a lease repeats of its message's envelope.
+//! What a lease repeats of its message's envelope and entry record.
 use crate::v1;
 
 impl v1::Lease {
@@ -25,5 +25,30 @@ impl v1::Lease {
             srs: envelope.srs.clone(),
             ..Self::default()
         }
+    }
+}
+
+impl v1::EntryRecord {
+    /// Returns the part of the record that goes into [`v1::Lease::arrival`].
+    pub fn arrival(&self) -> Box<Self> {
+        let result = |check: &v1::MailCheck| v1::MailCheck {
+            method: check.method.clone(),
+            result: check.result.clone(),
+            ..Default::default()
+        };
+        Box::new(Self {
+            listener: self.listener.clone(),
+            peer: self.peer.clone(),
+            helo: self.helo.clone(),
+            tls: self.tls.as_ref().map(|tls| v1::TlsFacts {
+                version: tls.version.clone(),
+                cipher: tls.cipher.clone(),
+                ..Default::default()
+            }),
+            user: self.user.clone(),
+            checks: self.checks.iter().map(result).collect(),
+            flow: self.flow.clone(),
+            ..Default::default()
+        })
     }
 }

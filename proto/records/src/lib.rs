@@ -27,6 +27,10 @@ pub const RELAY_DEATH_HOLD: &str = "died while delivering it";
 /// doctor` searches for it.
 pub const COPY_HOLD: &str = "held because this copy cannot be delivered";
 
+/// The start of the reason that `queue list` gives for a recipient in quarantine. `sealane doctor`
+/// searches for it.
+pub const QUARANTINE_HOLD: &str = "held after decryption";
+
 pub mod access;
 mod books;
 mod convert;

@@ -1,5 +1,9 @@
 //! What a message's plan says of single recipients.
 use crate::v1;
+use prost::Message;
+
+/// The maximum size of the paths in a stored plan, in bytes.
+const MAX_PATH_BYTES: usize = 512 << 10;
 
 impl v1::DeliveryPlan {
     /// Whether the recipient with this number gets the message only encrypted.
@@ -15,6 +19,38 @@ impl v1::DeliveryPlan {
     /// Whether the recipient with this number gets the message only with our signature.
     pub fn requires_signature(&self, recipient: u32) -> bool {
         self.signature_required.binary_search(&recipient).is_ok()
+    }
+
+    /// Whether a directory has yet to be asked about the recipient with this number.
+    pub fn is_unresolved(&self, recipient: u32) -> bool {
+        self.unresolved.binary_search(&recipient).is_ok()
+    }
+
+    /// Gives the recipient `heir` all that `recipient` is owed.
+    pub fn extend_to(&mut self, recipient: u32, heir: u32) {
+        for recipients in self.owed_lists() {
+            if recipients.binary_search(&recipient).is_ok()
+                && let Err(position) = recipients.binary_search(&heir)
+            {
+                recipients.insert(position, heir);
+            }
+        }
+    }
+
+    /// Drops the paths if they are too large to store. What the recipients are owed stays.
+    pub fn limit_paths(&mut self) {
+        if self.paths.iter().map(Message::encoded_len).sum::<usize>() > MAX_PATH_BYTES {
+            self.paths = Vec::new();
+        }
+    }
+
+    fn owed_lists(&mut self) -> impl Iterator<Item = &mut Vec<u32>> {
+        let covered = self.content_rules.iter_mut().map(|c| &mut c.recipients);
+        covered.chain([
+            &mut self.encryption_required,
+            &mut self.encryption_preferred,
+            &mut self.signature_required,
+        ])
     }
 
     /// Describes the protection that a recipient is owed, or returns `None` if there is none.
@@ -36,13 +72,7 @@ impl v1::DeliveryPlan {
 
     /// Drops the content protection of the recipients that `is_selected` accepts.
     pub fn unprotect(&mut self, is_selected: impl Fn(u32) -> bool) {
-        let covered = self.content_rules.iter_mut().map(|c| &mut c.recipients);
-        let lists = [
-            &mut self.encryption_required,
-            &mut self.encryption_preferred,
-            &mut self.signature_required,
-        ];
-        for recipients in covered.chain(lists) {
+        for recipients in self.owed_lists() {
             recipients.retain(|number| !is_selected(*number));
         }
     }

@@ -264,6 +264,9 @@ impl fmt::Display for Mailbox {
 pub struct ReversePath(Option<Mailbox>);
 
 impl ReversePath {
+    /// The null reverse-path.
+    pub const NULL: Self = Self(None);
+
     /// Parses the text between `<` and `>`. An empty text is the null reverse-path.
     pub fn parse(s: &str) -> Result<Self, AddressError> {
         if s.is_empty() {

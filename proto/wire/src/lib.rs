@@ -23,6 +23,6 @@ pub mod v1 {
 
 pub use sealane_records::{AccountHolder, Redundancy, Secret, Secrets, versions};
 pub use sealane_records::{
-    COPY_HOLD, DESCRIPTORS, FieldError, RELAY_DEATH_HOLD, domain_of, message_id,
+    COPY_HOLD, DESCRIPTORS, FieldError, QUARANTINE_HOLD, RELAY_DEATH_HOLD, domain_of, message_id,
 };
 pub use sealane_records::{PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};

@@ -123,13 +123,18 @@ impl Client {
         address: &String,
     ) -> Result<Answered<DirectoryAnswer>, Failure> {
         let cached = || (self.listed.get(address)).or_else(|| self.unknown.get(address));
-        let remember = |answer: &DirectoryAnswer| match answer {
-            DirectoryAnswer::Unknown => self.unknown.insert(address.clone(), answer.clone()),
-            _ => self.listed.insert(address.clone(), answer.clone()),
-        };
+        let remember = |answer: &DirectoryAnswer| self.remember(address, answer);
         let query = RecipientQuery(address);
         self.ask(&self.recipient_line, &query, cached, remember)
             .await
+    }
+
+    pub(crate) fn remember(&self, address: &str, answer: &DirectoryAnswer) {
+        let cache = match answer {
+            DirectoryAnswer::Unknown => &self.unknown,
+            _ => &self.listed,
+        };
+        cache.insert(address.to_owned(), answer.clone());
     }
 
     pub(crate) async fn log_in(

@@ -7,19 +7,41 @@ use crate::{
 };
 use moka::{policy::EvictionPolicy, sync::Cache};
 use rustls::{ClientConfig, RootCertStore};
-use sealane_policy::{Directory, DirectoryAnswer, DirectoryQuestion, PolicySnapshot};
-use sealane_runtime::server_trust::{Roots, ServerTrust};
+use sealane_policy::{
+    AcceptedRecipient, Directory, DirectoryAnswer, DirectoryAnswers, DirectoryPaths,
+    DirectoryQuestion, Expansion, ListenerRole, Members, PolicySnapshot,
+};
+use sealane_runtime::{
+    blocking,
+    server_trust::{Roots, ServerTrust},
+};
+use sealane_types::{Mailbox, Reply};
 use std::{fmt, sync::Arc, time::Duration};
+use tokio::time::{Instant, timeout_at};
 
 /// Maximum number of directories, and of their versions, that keep their connections and caches.
 const MAX_CLIENTS: u64 = 256;
 /// How long an unused client is kept. A changed document has left it behind, most likely.
 const MAX_UNUSED: Duration = Duration::from_secs(3600);
+/// The time for all look-ups of one recipient. A client waits five minutes for the reply to RCPT
+/// (RFC 5321 section 4.5.3.2.3).
+const EXPANSION_DEADLINE: Duration = Duration::from_secs(60);
+/// The work of expanding one address, in bytes of linear work.
+const ADDRESS_BYTES: usize = 256;
 
 /// A directory cannot answer now. The cause has been logged and counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the directory is unavailable")]
 pub struct Unavailable;
+
+/// Why a recipient was not expanded.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum NotExpanded {
+    /// A directory cannot answer now.
+    Unavailable,
+    /// The answers show that the recipient can get no mail, as this reply says.
+    Refused(Reply),
+}
 
 /// The access to all directories. There is one per process.
 pub struct Directories {
@@ -52,6 +74,74 @@ impl Directories {
             roots: roots.into(),
             metrics,
             clients: clients.time_to_idle(MAX_UNUSED).build(),
+        }
+    }
+
+    /// Returns the mailboxes that get the mail for a recipient, and the addresses on the way to them.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub async fn expand(
+        &self,
+        policy: &PolicySnapshot,
+        role: ListenerRole,
+        recipient: &AcceptedRecipient,
+    ) -> Result<(Vec<Mailbox>, DirectoryPaths), NotExpanded> {
+        let deadline = Instant::now() + EXPANSION_DEADLINE;
+        let mut answers = DirectoryAnswers::new();
+        let mut addresses = recipient.mailboxes.len();
+        loop {
+            let expanding = || policy.expand_recipient(role, recipient, &answers);
+            let expansion = blocking::if_large(addresses * ADDRESS_BYTES, expanding);
+            let questions = match expansion.map_err(NotExpanded::Refused)? {
+                Expansion::Needs(questions) => questions,
+                Expansion::Done { mailboxes, paths } => return Ok((mailboxes, paths)),
+            };
+            for question in questions {
+                let asked = timeout_at(deadline, self.recipient(policy, &question)).await;
+                let Ok(Ok(answer)) = asked else {
+                    return Err(NotExpanded::Unavailable);
+                };
+                if let DirectoryAnswer::Listed(listing) = &answer {
+                    addresses += listing.address_count();
+                }
+                answers.insert(question, answer);
+            }
+        }
+    }
+
+    /// Expands a recipient that the cluster has added. As for a submission, the mailbox server judges an
+    /// address that the directory does not know.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub async fn members(
+        &self,
+        policy: &PolicySnapshot,
+        named: &Mailbox,
+    ) -> Result<Members, NotExpanded> {
+        let recipient = AcceptedRecipient {
+            named: named.clone(),
+            mailboxes: vec![named.clone()],
+        };
+        let expanded = self.expand(policy, ListenerRole::Submission, &recipient);
+        let (mailboxes, paths) = expanded.await?;
+        let work = mailboxes.len() * ADDRESS_BYTES;
+        Ok(blocking::if_large(work, || {
+            policy.members(named, mailboxes, &paths)
+        }))
+    }
+
+    /// Caches an answer as if a server had given it, so that a test needs none.
+    #[cfg(feature = "testing")]
+    pub fn assume(
+        &self,
+        policy: &PolicySnapshot,
+        question: &DirectoryQuestion,
+        answer: &DirectoryAnswer,
+    ) {
+        if let Ok(client) = self.client(policy, &question.directory) {
+            client.remember(&question.address, answer);
         }
     }
 

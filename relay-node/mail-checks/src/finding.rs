@@ -99,6 +99,31 @@ impl Default for Facts {
 }
 
 impl Facts {
+    /// Recovers the results from the methods and results of the findings that were recorded.
+    pub fn of_recorded<'a>(findings: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Self {
+        // Only DKIM can have several results, of which the first in this list counts.
+        const RESULTS: [&str; 7] = [
+            "pass",
+            "temperror",
+            "fail",
+            "policy",
+            "permerror",
+            "neutral",
+            "softfail",
+        ];
+        let result = |method| {
+            let mut all = RESULTS.into_iter();
+            all.find(|result| findings.clone().any(|found| found == (method, *result)))
+                .unwrap_or("none")
+        };
+        Self {
+            spf: result("spf"),
+            dkim: result("dkim"),
+            dmarc: result("dmarc"),
+            arc: result("arc"),
+        }
+    }
+
     /// Returns all results as (method, result) pairs.
     pub fn named(&self) -> [(&'static str, &'static str); 4] {
         [

@@ -250,7 +250,8 @@ impl Hook {
         response.unwrap_or(Err(HookError::TimedOut))
     }
 
-    fn finding(&self, result: &'static str, reason: &str) -> Finding {
+    /// Returns an entry of Authentication-Results in the name of this hook.
+    pub fn finding(&self, result: &'static str, reason: &str) -> Finding {
         let mut finding = Finding::new("", result, reason);
         finding.method = Cow::Owned(format!("x-{}", self.settings.name));
         finding

@@ -10,6 +10,7 @@ mod callout;
 mod certified;
 mod check;
 mod content;
+mod decrypted;
 mod default_domain;
 mod directory;
 #[cfg(test)]

@@ -210,14 +210,15 @@ impl Envelope {
         })
     }
 
-    /// Whether the envelope alone makes the relay sign or encrypt the message.
-    pub(super) fn is_protected(&self) -> bool {
+    /// Whether the relay signs or encrypts the message, if its From field has these domains.
+    pub(super) fn is_protected(&self, authors: &[DomainName]) -> bool {
         let submitter = self.client.submitter.as_deref();
         let Some(submitter) = submitter.filter(|_| self.policy.has_protections()) else {
             return false;
         };
         let (plan, recipients) = (self.plan(), FinalRecipient::all(&self.recipients));
         let mail = Mail {
+            authors,
             paths: &self.paths,
             stored: plan.as_deref(),
             ..Mail::new(submitter, &self.reverse_path, recipients)

@@ -21,6 +21,7 @@ use crate::{
 };
 use bytes::Bytes;
 use fake_queue::{FakeQueue, StoredMessage};
+use hyper_util::rt::TokioIo;
 use prometheus_client::registry::Registry;
 use sealane_client::{DeliverClient, Members, SubmitClient};
 use sealane_policy::{PolicySnapshot, hash_password};
@@ -36,13 +37,16 @@ use sealane_wire::v1::{
     queue_server::QueueServer,
     submit_outcome,
 };
-use std::{sync::Arc, time::Duration};
-use tokio::{net::TcpListener, sync::watch, time::Instant};
-use tokio_stream::wrappers::TcpListenerStream;
+use std::{future::ready, io, sync::Arc, time::Duration};
+use tokio::{
+    sync::{mpsc, watch},
+    time::Instant,
+};
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// An unauthenticated client on port 25.
-pub(super) fn mx_client() -> Arc<Client> {
+pub(crate) fn mx_client() -> Arc<Client> {
     Arc::new(Client {
         address: "192.0.2.1:4000".parse().unwrap(),
         is_hidden: false,
@@ -57,7 +61,7 @@ pub(super) fn mx_client() -> Arc<Client> {
 }
 
 /// The submitter alice on port 587.
-fn submitter() -> Arc<Client> {
+pub(crate) fn submitter() -> Arc<Client> {
     Arc::new(Client {
         listener: Listener::Submission,
         submitter: Some("alice".into()),
@@ -77,7 +81,7 @@ fn tagging_rule() -> Kind {
     Kind::Content(rule)
 }
 
-fn config() -> RelayNodeConfig {
+pub(crate) fn config() -> RelayNodeConfig {
     serde_json::from_value(serde_json::json!({
         "name": "relay-1",
         "hostname": "relay.example",
@@ -89,6 +93,52 @@ fn config() -> RelayNodeConfig {
     .unwrap()
 }
 
+/// Returns an acceptor with the default configuration, and what its queue has stored. They are
+/// connected in memory.
+pub(crate) async fn acceptor(
+    policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
+) -> (Acceptor, StoredMessage) {
+    let kept = StoredMessage::default();
+    let fake_queue = QueueServer::new(FakeQueue {
+        kept: kept.clone(),
+        verdict: submit_outcome::Kind::Durable,
+        node: 1,
+        leads: 1..=8,
+        full: watch::channel(false).1,
+        aborts: Arc::default(),
+    });
+    let (connections, incoming) = mpsc::unbounded_channel();
+    let server = tonic::transport::Server::builder().add_service(fake_queue);
+    let incoming = UnboundedReceiverStream::new(incoming);
+    tokio::spawn(server.serve_with_incoming(incoming));
+    let connector = tower::service_fn(move |_| {
+        let (ours, theirs) = tokio::io::duplex(1 << 20);
+        let _ = connections.send(io::Result::Ok(theirs));
+        ready(io::Result::Ok(TokioIo::new(ours)))
+    });
+    let dial = move |address: &str| {
+        let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{address}"))?;
+        Ok(endpoint.connect_with_connector_lazy(connector.clone()))
+    };
+    let members = Members::new(vec!["queue:1".to_owned()], Arc::new(dial));
+    let (tasks, never) = (TaskTracker::new(), CancellationToken::new());
+    let submit = SubmitClient::start("relay-1", members.clone(), &tasks, never.clone());
+    let deadline = Instant::now() + Duration::from_secs(20);
+    submit.led_shard(deadline).await.unwrap();
+
+    let stop = never.clone();
+    let handover = Handover {
+        deliver: DeliverClient::start("relay-1", members, submit.clone(), 1, &tasks, stop),
+        kept: BodyCache::new(2 << 20),
+        reports: Inbox::new(policy.clone()).0,
+        requests: RequestInbox::new(policy.clone()).0,
+        signer: Arc::new(EarlySigner::new(policy.clone())),
+    };
+    let metrics = IngressMetrics::register(&mut Registry::default());
+    let acceptor = Acceptor::new(&config(), submit, handover, policy, metrics, never);
+    (acceptor, kept)
+}
+
 /// An acceptor for alice and served.example with the default configuration, and its queue.
 struct Fixture {
     acceptor: Arc<Acceptor>,
@@ -97,29 +147,6 @@ struct Fixture {
 
 impl Fixture {
     async fn start(mut documents: Vec<Kind>) -> Self {
-        let kept = StoredMessage::default();
-        let fake_queue = QueueServer::new(FakeQueue {
-            kept: kept.clone(),
-            verdict: submit_outcome::Kind::Durable,
-            node: 1,
-            leads: 1..=8,
-            full: watch::channel(false).1,
-            aborts: Arc::default(),
-        });
-        let queue = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let control_plane = vec![queue.local_addr().unwrap().to_string()];
-        let server = tonic::transport::Server::builder().add_service(fake_queue);
-        tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(queue)));
-        let dial = |address: &str| {
-            let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{address}"))?;
-            Ok(endpoint.connect_lazy())
-        };
-        let members = Members::new(control_plane, Arc::new(dial));
-        let (tasks, never) = (TaskTracker::new(), CancellationToken::new());
-        let submit = SubmitClient::start("relay-1", members.clone(), &tasks, never.clone());
-        let deadline = Instant::now() + Duration::from_secs(20);
-        submit.led_shard(deadline).await.unwrap();
-
         documents.push(Kind::Domain(v1::DomainDocument {
             name: "served.example".into(),
             ..Default::default()
@@ -136,16 +163,7 @@ impl Fixture {
             documents: documents.into_iter().map(document).collect(),
         };
         let policy = watch::channel(Some(Arc::new(PolicySnapshot::from_wire(&set).unwrap()))).1;
-        let stop = never.clone();
-        let handover = Handover {
-            deliver: DeliverClient::start("relay-1", members, submit.clone(), 1, &tasks, stop),
-            kept: BodyCache::new(2 << 20),
-            reports: Inbox::new(policy.clone()).0,
-            requests: RequestInbox::new(policy.clone()).0,
-            signer: Arc::new(EarlySigner::new(policy.clone())),
-        };
-        let metrics = IngressMetrics::register(&mut Registry::default());
-        let acceptor = Acceptor::new(&config(), submit, handover, policy, metrics, never);
+        let (acceptor, kept) = acceptor(policy).await;
         Self {
             acceptor: Arc::new(acceptor),
             kept,
@@ -176,7 +194,7 @@ async fn rcpt(transaction: &mut Transaction, to: &str) -> Result<(), u16> {
 }
 
 /// Writes `content` as a transport does: never more than the transaction has room for.
-async fn write(transaction: &mut Transaction, content: impl Into<Bytes>) {
+pub(crate) async fn write(transaction: &mut Transaction, content: impl Into<Bytes>) {
     let mut content = content.into();
     while !content.is_empty() {
         let length = transaction.read_limit().await.min(content.len());

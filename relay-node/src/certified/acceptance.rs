@@ -15,14 +15,14 @@ use sealane_evidence::{
     sha256,
 };
 use sealane_letters::{DomainAcceptance, Letter};
-use sealane_policy::PolicySnapshot;
+use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_runtime::blocking;
 use sealane_wire::v1::CertifiedMail;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Bytes of the largest offer: it carries the sealed message in base64.
-const MAX_OFFER: u64 = 2 * MAX_CERTIFIED_BYTES;
+/// Bytes of the largest offer. Signing, encrypting and attaching the message can each encode it in base64.
+const MAX_OFFER: u64 = 3 * MAX_CERTIFIED_BYTES;
 /// The pause before the first retry. It doubles up to [`MAX_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
@@ -112,13 +112,18 @@ impl Certifier {
                 purpose: "certified delivery",
                 tx,
                 kind: CertifiedMail::Answer,
-                from: mailer_daemon(&self.context.hostname),
+                from: mailer_daemon(&self.context.outbox.hostname),
                 reverse_path: "",
                 to: from,
+                // The relay of that domain takes the answer, so that it reaches no mailbox.
+                addressed: Addressed::Mailbox,
+                route: None,
                 fields: Vec::new(),
                 require_tls: acceptance.require_tls,
             };
-            self.send(addressing, acceptance.letter.clone())
+            self.context
+                .outbox
+                .send(addressing, acceptance.letter.clone())
         };
         match retry(send).await {
             Ok(()) => tracing::info!(tx, to, "certified message accepted for a domain"),

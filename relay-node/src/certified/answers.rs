@@ -10,7 +10,7 @@ use crate::lease::{ControlPlane, Lease};
 use sealane_content::ContentFormat;
 use sealane_evidence::certified::{DomainAnswer, Offer, OfferDsn, answered, attachment};
 use sealane_letters::{AcceptedBy, AnswerFault, InvalidAnswer};
-use sealane_policy::PolicySnapshot;
+use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_runtime::{blocking, world};
 use sealane_wire::{
     message_id,
@@ -234,13 +234,15 @@ impl Certifier {
             purpose: "certified delivery",
             tx: &offer.tx,
             kind: CertifiedMail::Unspecified,
-            from: mailer_daemon(&self.context.hostname),
+            from: mailer_daemon(&self.context.outbox.hostname),
             reverse_path: "",
             to: &offer.to,
+            addressed: Addressed::Mailbox,
+            route: None,
             fields: Vec::new(),
             require_tls: false,
         };
         let letter = explanation.letter(policy.letter_style(&offer.from));
-        self.send(addressing, letter).await
+        self.context.outbox.send(addressing, letter).await
     }
 }

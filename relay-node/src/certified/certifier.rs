@@ -2,17 +2,18 @@
 //! its recipient has accepted.
 use super::{
     MAX_CERTIFIED_BYTES,
-    letters::{self, Addressing},
+    letters::{Addressing, Outbox},
     receipt,
     store::Cluster,
 };
 use crate::{
     lease::{ControlPlane, HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
     pickup::Pickups,
+    protection::{MessageFacts, OutboundMessage, ProtectionFailure, Protector},
 };
 use anyhow::{Context as _, ensure};
 use futures_util::StreamExt;
-use sealane_client::{Members, SubmitClient};
+use sealane_client::Members;
 use sealane_evidence::{
     SigningKey,
     certified::{FIELD, OFFER_FILE, Offer, SEALED_FILE, Secret, TOKEN_FIELD, bounce_token, tx},
@@ -20,11 +21,11 @@ use sealane_evidence::{
 };
 use sealane_letters::{CertifiedStatus, Letter};
 use sealane_next_hop::Resolver;
-use sealane_policy::PolicySnapshot;
-use sealane_runtime::blocking;
+use sealane_policy::{Addressed, PolicySnapshot};
+use sealane_runtime::{blocking, world};
 use sealane_types::{EnhancedStatus, TraceContext};
 use sealane_wire::v1::{self, CertifiedMail, certified_record::State};
-use std::{sync::Arc, time::Duration};
+use std::{slice, sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, watch};
 
 /// The time that a recipient has to answer an offer, in seconds. A short queue lifetime reduces it.
@@ -44,12 +45,15 @@ const POLL_PAUSES: [Duration; 4] = [
 /// copies in memory.
 const MAX_CONCURRENT_SEALS: usize = 2;
 
+/// What an offer contains in place of a message that has to be encrypted, if its recipient has no key.
+const WITHHELD_COPY: &str = "Subject: Certified message\r\n\r\n\
+    This message may leave only encrypted, and no key of yours is known.\r\n\
+    Once you have accepted it, you get a link at which you can read it.\r\n";
+
 /// The dependencies of the [`Certifier`].
 pub(crate) struct Context {
-    /// The name of this relay in the cluster.
-    pub(crate) name: String,
-    pub(crate) hostname: String,
-    pub(crate) submit: SubmitClient,
+    pub(crate) outbox: Outbox,
+    pub(crate) protector: Arc<Protector>,
     pub(crate) members: Members,
     /// The key that signs offers.
     pub(crate) key: watch::Receiver<Option<Arc<SigningKey>>>,
@@ -120,7 +124,12 @@ pub(super) fn offer_of(note: &str) -> Option<Offer> {
 fn settled(to: &str, record: &anyhow::Result<v1::CertifiedRecord>) -> Option<HopFailure> {
     let record = match record {
         Ok(record) => record,
-        Err(e) => return Some(HopFailure::own((4, 3, 0), format!("certified: {e:#}"))),
+        Err(e) => {
+            return Some(match e.downcast_ref::<ProtectionFailure>() {
+                Some(failure) => HopFailure::own(failure.status(), &failure.text),
+                None => HopFailure::own((4, 3, 0), format!("certified: {e:#}")),
+            });
+        }
     };
     let (code, status) = match (record.state(), &record.bounce) {
         (State::Released, _) => return None,
@@ -273,8 +282,16 @@ impl Certifier {
         let message = read(control, lease, MAX_CERTIFIED_BYTES).await?;
         let id = lease.key.id;
         let tx = tx(id, recipient.number);
-        let secret = Secret::of(&key, &tx);
-        let sealed = blocking::if_large(message.len(), || secret.seal(&message));
+        let protected = self
+            .protected_copy(lease, recipient, policy, &message)
+            .await?;
+        let copy = protected.as_deref().unwrap_or(&message);
+        let secret = match &protected {
+            Some(copy) => blocking::if_large(copy.len(), || Secret::of_copy(&key, &tx, copy)),
+            None => Secret::of(&key, &tx),
+        };
+        let sealed = blocking::if_large(copy.len(), || secret.seal(copy));
+        drop(protected);
         let sealed = sealed.context("too long to be sealed")?;
         let sent = id.time_ms() / 1000;
         let lifetime = policy.retry(lease.destination.as_str()).lifetime_ms / 1000;
@@ -315,6 +332,8 @@ impl Certifier {
             from: offer.from.clone(),
             reverse_path: &offer.from,
             to: &offer.to,
+            addressed: Addressed::Mailbox,
+            route: (lease.flow.as_ref()).and_then(|flow| flow.route_of(recipient.number)),
             fields: vec![
                 (FIELD, offer.tx.clone()),
                 (TOKEN_FIELD, bounce_token(&offer)),
@@ -327,23 +346,42 @@ impl Certifier {
             .new_offer_url(lease, recipient.number, &offer);
         let link = link.await?;
         let letter = offer_letter(&offer, note, sealed, link.as_deref(), policy);
-        self.send(addressing, letter).await?;
+        self.context.outbox.send(addressing, letter).await?;
         tracing::info!(message_id = %id, to = offer.to, "certified message offered");
         self.follow(lease, recipient, true).await
     }
 
-    pub(super) async fn send(
+    /// Returns the message as `recipient` may get it in an offer, or `None` if that is as it is. The key
+    /// to that copy will be public, so it needs the protection that the recipient is owed.
+    async fn protected_copy(
         &self,
-        addressing: Addressing<'_>,
-        letter: Letter,
-    ) -> anyhow::Result<()> {
-        let Context {
-            submit,
-            name,
-            hostname,
-            ..
-        } = &self.context;
-        Box::pin(letters::send(submit, name, hostname, addressing, letter)).await
+        lease: &Lease,
+        recipient: &LeasedRecipient,
+        policy: &PolicySnapshot,
+        message: &[u8],
+    ) -> Result<Option<Vec<u8>>, ProtectionFailure> {
+        let alone = lease.with_recipients(vec![recipient.clone()]);
+        let Some(letter) = OutboundMessage::new(policy, &alone.mail()) else {
+            return Ok(None);
+        };
+        let (protector, now) = (&self.context.protector, world::now_ms() / 1000);
+        let letters = slice::from_ref(&letter);
+        let discovered = protector.look_up(policy, letters, true).await;
+        blocking::in_place(|| {
+            let facts = MessageFacts::of(message);
+            if !facts.is_encrypted
+                && !protector
+                    .pickups(policy, &letter, &discovered, now)
+                    .is_empty()
+            {
+                return Ok(Some(WITHHELD_COPY.into()));
+            }
+            let plan = protector.plan(policy, &letter, &facts, &discovered, now)?;
+            match plan.encryption {
+                Some(_) => protector.make(policy, &letter.domain, &plan, message.to_vec(), now),
+                None => Ok(None),
+            }
+        })
     }
 }
 

@@ -6,12 +6,13 @@ use jiff::Timestamp;
 use sealane_client::{Submission, SubmitClient, SubmitError};
 use sealane_evidence::certified::OFFER_ID_PREFIX;
 use sealane_letters::{Heading, Letter};
+use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_runtime::blocking;
 use sealane_types::{CHUNK_SIZE, MessageId, TraceContext};
 use sealane_wire::v1::{self, CertifiedMail};
 use sha2::{Digest, Sha256};
-use std::time::Duration;
-use tokio::time::Instant;
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::watch, time::Instant};
 
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -28,6 +29,9 @@ pub(crate) struct Addressing<'a> {
     /// The envelope sender, who gets any bounce. An empty string is the null sender.
     pub(crate) reverse_path: &'a str,
     pub(crate) to: &'a str,
+    pub(crate) addressed: Addressed,
+    /// The route that a Flow rule chose for the message that this one stands for.
+    pub(crate) route: Option<&'a v1::FlowRoute>,
     /// Further header fields.
     pub(crate) fields: Vec<(&'static str, String)>,
     pub(crate) require_tls: bool,
@@ -38,52 +42,58 @@ pub(crate) fn mailer_daemon(hostname: &str) -> String {
     format!("MAILER-DAEMON@{hostname}")
 }
 
-/// Composes a message and submits it to the queue.
-pub(crate) async fn send(
-    submit: &SubmitClient,
-    relay: &str,
-    hostname: &str,
-    addressing: Addressing<'_>,
-    letter: Letter,
-) -> anyhow::Result<()> {
-    queue(submit, relay, hostname, None, addressing, letter).await
+/// The way into the queue for the mail that this relay writes.
+#[derive(Debug, Clone)]
+pub(crate) struct Outbox {
+    /// The name of this relay in the cluster.
+    pub(crate) relay: String,
+    pub(crate) hostname: String,
+    pub(crate) submit: SubmitClient,
+    pub(crate) policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
 }
 
-/// Like [`send`], under an id that every relay derives alike, so that its shard ignores a repetition.
-/// If the shard does not take that id, the message gets a new one: a duplicate is better than a loss.
-pub(super) async fn send_once(
-    submit: &SubmitClient,
-    relay: &str,
-    hostname: &str,
-    id: MessageId,
-    addressing: Addressing<'_>,
-    letter: Letter,
-) -> anyhow::Result<()> {
-    let first = queue(
-        submit,
-        relay,
-        hostname,
-        Some(id),
-        addressing.clone(),
-        letter.clone(),
-    );
-    match Box::pin(first).await {
-        Err(e) if e.downcast_ref::<SubmitError>() != Some(&SubmitError::Unknown) => {
-            tracing::debug!(message_id = %id, error = %e, "a generated message gets a new id");
-            Box::pin(send(submit, relay, hostname, addressing, letter)).await
+impl Outbox {
+    /// Composes a message and submits it to the queue.
+    pub(crate) async fn send(
+        &self,
+        addressing: Addressing<'_>,
+        letter: Letter,
+    ) -> anyhow::Result<()> {
+        Box::pin(queue(self, None, addressing, letter)).await
+    }
+
+    /// Like [`Self::send`], under an id that every relay derives alike, so that its shard ignores a
+    /// repetition. If the shard does not take that id, the message gets a new one: a duplicate is better
+    /// than a loss.
+    pub(super) async fn send_once(
+        &self,
+        id: MessageId,
+        addressing: Addressing<'_>,
+        letter: Letter,
+    ) -> anyhow::Result<()> {
+        match Box::pin(queue(self, Some(id), addressing.clone(), letter.clone())).await {
+            Err(e) if e.downcast_ref::<SubmitError>() != Some(&SubmitError::Unknown) => {
+                tracing::debug!(message_id = %id, error = %e, "a generated message gets a new id");
+                self.send(addressing, letter).await
+            }
+            settled => settled,
         }
-        settled => settled,
     }
 }
 
 async fn queue(
-    submit: &SubmitClient,
-    relay: &str,
-    hostname: &str,
+    outbox: &Outbox,
     fixed_id: Option<MessageId>,
     addressing: Addressing<'_>,
     letter: Letter,
 ) -> anyhow::Result<()> {
+    let Outbox {
+        relay,
+        hostname,
+        submit,
+        policy,
+    } = outbox;
+    let policy = policy.borrow().clone().context("there is no policy yet")?;
     let now = Timestamp::now();
     let id = match fixed_id {
         Some(id) => id,
@@ -118,7 +128,14 @@ async fn queue(
         _ => v1::DsnReturn::Unspecified,
     };
     let until = Instant::now() + SUBMIT_TIMEOUT;
-    let submission = Submission {
+    let flow = addressing.route.map(|route| v1::FlowDelivery {
+        routes: vec![v1::FlowRoute {
+            recipients: vec![0],
+            ..route.clone()
+        }],
+        ..Default::default()
+    });
+    let mut submission = Submission {
         id,
         envelope: v1::Envelope {
             reverse_path: addressing.reverse_path.to_owned(),
@@ -130,12 +147,13 @@ async fn queue(
             dsn_return: dsn_return.into(),
             require_tls: addressing.require_tls,
             certified: addressing.kind.into(),
+            flow: flow.map(Box::new),
             ..Default::default()
         },
         entry: v1::EntryRecord {
             listener: "certified".into(),
             rule: format!("{} {}", addressing.purpose, addressing.tx),
-            relay: relay.to_owned(),
+            relay: relay.clone(),
             accepted_at_ms: u64::try_from(now.as_millisecond()).unwrap_or_default(),
             message_id,
             ..Default::default()
@@ -146,6 +164,7 @@ async fn queue(
         content: submit.upload(id, body, until).await?,
         lease: false,
     };
+    policy.plan_own_mail(&mut submission.envelope, addressing.addressed);
     let durable = submit.submit(submission, until).await?;
     ensure!(durable.id() == id, "another message was stored");
     Ok(())

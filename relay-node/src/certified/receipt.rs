@@ -1,14 +1,13 @@
 //! The receipt that is mailed to the sender of an accepted message.
 use super::{
     Certifier,
-    certifier::Context,
-    letters::{self, Addressing, mailer_daemon},
+    letters::{Addressing, mailer_daemon},
 };
 use crate::accept::decode_field_text;
 use sealane_evidence::{certified::Offer, sha256};
 use sealane_letters::{AcceptedBy, Receipt};
 use sealane_message::Header;
-use sealane_policy::PolicySnapshot;
+use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, CertifiedMail};
 
@@ -69,24 +68,20 @@ impl Certifier {
             purpose: "certified delivery",
             tx: &offer.tx,
             kind: CertifiedMail::Unspecified,
-            from: mailer_daemon(&self.context.hostname),
+            from: mailer_daemon(&self.context.outbox.hostname),
             reverse_path: "",
             to: &offer.from,
+            addressed: Addressed::Named,
+            route: None,
             fields: Vec::new(),
             require_tls: false,
         };
         let letter = receipt.letter(policy.letter_style(&offer.from));
-        let Context {
-            submit,
-            name,
-            hostname,
-            ..
-        } = &self.context;
         let id = receipt_id(&record)?;
-        Box::pin(letters::send_once(
-            submit, name, hostname, id, addressing, letter,
-        ))
-        .await?;
+        self.context
+            .outbox
+            .send_once(id, addressing, letter)
+            .await?;
         if record.summary.is_some() {
             let erase = self.store.follow(v1::FollowOfferOp {
                 message: record.message,

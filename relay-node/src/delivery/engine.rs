@@ -16,7 +16,7 @@ use super::{
         warm_up::WarmUps,
     },
     plan::{flow, pickup},
-    prepare::{form::Form, rewrite, signing::Signing},
+    prepare::{Prepared, form::Form, rewrite, signing::Signing},
     report::{account, ledger::Ledger},
     send::{
         connect::{Connector, Requirement, Requirements},
@@ -30,6 +30,7 @@ use super::{
     },
 };
 use crate::{
+    accept::Acceptor,
     certified::Certifier,
     lease::{
         ControlPlane, DeliveryResult, HopFailure, Lease, LeaseClock, RecipientOutcome, Renewal,
@@ -43,6 +44,7 @@ use crate::{
 use entries::{ResolvedEntry, StsState};
 use progress::Progress;
 use sealane_config::relay::STALL_THRESHOLD;
+use sealane_directory::Directories;
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{
     panics::{Scope, contain},
@@ -99,6 +101,9 @@ pub struct DeliveryEngine<C> {
     pub(crate) warm_ups: WarmUps,
     pub(crate) signing: Signing,
     pub(crate) protector: Arc<Protector>,
+    pub(crate) directories: Arc<Directories>,
+    /// The acceptor, whose hooks and rules judge the content that is decrypted here.
+    pub(crate) acceptor: Option<Arc<Acceptor>>,
     /// The counters of TLS sessions, for TLS reports (RFC 8460).
     pub(crate) sessions: Sessions,
     /// The service that withholds certified mail until its recipient has accepted it.
@@ -164,6 +169,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             warm_ups: WarmUps::default(),
             signing: Signing::default(),
             protector: Arc::new(protector),
+            directories: Arc::default(),
+            acceptor: None,
             sessions: Sessions::default(),
             certified: None,
             pickups: None,
@@ -271,13 +278,16 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
     }
 
-    /// Counts and logs outcomes, and reports them to the control plane.
+    /// Counts and logs outcomes, if there are any, and reports them to the control plane.
     pub(super) async fn report_outcomes(
         &self,
         lease: &Lease,
         recipients: Vec<RecipientOutcome>,
         ledger: &Ledger,
     ) {
+        if recipients.is_empty() {
+            return;
+        }
         let report = self.account(lease, recipients);
         ledger.note_reported(&report.recipients);
         self.control.report(report).await;
@@ -338,13 +348,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             if sorted.deliverable.is_empty() {
                 return Ok(sorted.settled);
             }
-            if !sorted.settled.is_empty() {
-                self.report_outcomes(lease, sorted.settled, ledger).await;
-            }
-            part = Some(Lease {
-                recipients: sorted.deliverable,
-                ..lease.clone()
-            });
+            self.report_outcomes(lease, sorted.settled, ledger).await;
+            part = Some(lease.with_recipients(sorted.deliverable));
         }
         let lease = part.as_ref().unwrap_or(lease);
         let mut sent = None;
@@ -360,10 +365,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             }
             if !kept.is_empty() {
                 self.report_outcomes(lease, kept, ledger).await;
-                sent = Some(Box::new(Lease {
-                    recipients,
-                    ..lease.clone()
-                }));
+                sent = Some(Box::new(lease.with_recipients(recipients)));
             }
         }
         let lease = sent.as_deref().unwrap_or(lease);
@@ -413,16 +415,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             egress,
         };
         let making = Instant::now();
-        let made = match Box::pin(self.rewrite(lease, clock, &policy)).await {
-            Ok(made) => made,
-            Err(Ending::Refused(failure)) => return Ok(failure.for_all(lease)),
-            Err(Ending::LeaseOver) => return Err(Ended::LeaseLost),
-            Err(_) => return Err(Ended::NotStarted),
+        let prepared = match Box::pin(self.prepare(lease, clock, &policy)).await {
+            Ok(prepared) => prepared,
+            Err(unprepared) => return unprepared.outcomes(lease),
         };
         cx.until += making.elapsed();
-        let lease = made.as_ref().unwrap_or(lease);
-        let mut outcomes = self.try_hops(lease, clock, cx, first).await?;
-        rewrite::note(lease, &mut outcomes);
+        let mut outcomes = self.try_hops(&prepared, clock, cx, first).await?;
+        rewrite::note(prepared.lease(), &mut outcomes);
         Ok(outcomes)
     }
 
@@ -431,16 +430,16 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// If the route is a list, an entry is resolved only when those before it are used up.
     async fn try_hops(
         &self,
-        lease: &Lease,
+        prepared: &Prepared<'_>,
         clock: &LeaseClock,
         mut cx: AttemptContext<'_>,
         first: Result<ResolvedEntry, Box<HopFailure>>,
     ) -> Result<Vec<RecipientOutcome>, Ended> {
-        let destination = cx.destination;
+        let (lease, destination) = (prepared.lease(), cx.destination);
         let mut progress = Progress::new(lease, destination.entries().count());
         let mut sts = self.begin_entry(&mut cx, &mut progress, first);
         let mut pooled = true;
-        let mut form = Form::new(lease);
+        let mut form = Form::new(prepared);
         for step in 0..MAX_STEPS {
             while let Some(position) = progress.next_entry() {
                 let entry = Box::pin(self.resolve_entry(lease, destination, position)).await;

@@ -7,6 +7,7 @@ use super::{
     send::connection::Connection,
 };
 use crate::{
+    accept::Acceptor,
     body_cache::BodyCache,
     certified::Certifier,
     lease::{Lease, LeaseClock},
@@ -61,6 +62,8 @@ pub struct DeliveryContext {
     pub(crate) sessions: Sessions,
     /// Signs, encrypts and decrypts content for domains.
     pub(crate) protector: Arc<Protector>,
+    /// The acceptor, whose directories, hooks and rules delivery uses too.
+    pub(crate) acceptor: Arc<Acceptor>,
     /// The service for certified delivery.
     pub(crate) certified: Arc<Certifier>,
     /// The service for pick-up.
@@ -95,6 +98,8 @@ pub async fn run(context: DeliveryContext, shutdown: CancellationToken) {
     );
     engine.sessions = context.sessions;
     engine.protector = context.protector;
+    engine.directories = context.acceptor.directories.clone();
+    engine.acceptor = Some(context.acceptor);
     engine.certified = Some(context.certified);
     engine.pickups = Some(context.pickups);
     let engine = Arc::new(engine);

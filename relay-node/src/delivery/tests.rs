@@ -19,6 +19,7 @@ mod leases;
 mod lmtp;
 mod login;
 mod oauth;
+pub(crate) mod offline;
 mod old_certificate;
 mod panics;
 mod protection;

@@ -1,6 +1,7 @@
 //! The delivery result of an attempt: one outcome per recipient.
 use super::{Lease, LeaseKey};
 use prometheus_client::encoding::EncodeLabelValue;
+use sealane_policy::Members;
 use sealane_smtp::client::Failure;
 use sealane_tls_policy::DecidedBy;
 use sealane_types::{EnhancedStatus, Reply, TlsFacts, sanitize};
@@ -26,6 +27,18 @@ pub enum OutcomeKind {
     Failed,
 }
 
+/// What the queue is to do with a deferred recipient.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub enum Deferral {
+    /// Try it again on its schedule.
+    #[default]
+    Retry,
+    /// Hold it without telling the sender, because its decrypted content was refused.
+    Quarantine,
+    /// Replace it with the mailboxes that a directory has given for it.
+    Replace(Box<Members>),
+}
+
 /// What happened to one recipient.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RecipientOutcome {
@@ -33,6 +46,8 @@ pub struct RecipientOutcome {
     pub number: u32,
     /// Whether the recipient was delivered, deferred or failed.
     pub kind: OutcomeKind,
+    /// What follows if it was deferred.
+    pub deferral: Deferral,
     /// The server's final reply, or a locally generated one with code 0. Its text is printable
     /// ASCII.
     pub reply: Reply,
@@ -155,6 +170,7 @@ impl HopFailure {
         RecipientOutcome {
             number,
             kind: self.kind,
+            deferral: Deferral::Retry,
             reply: self.reply.clone(),
             remote: self.remote.clone(),
             tls: self.tls.clone(),
@@ -201,6 +217,13 @@ fn origin(r: &RecipientOutcome) -> Origin {
 impl From<RecipientOutcome> for v1::RecipientReport {
     fn from(r: RecipientOutcome) -> Self {
         let origin = origin(&r);
+        let (mailboxes, paths) = match &r.deferral {
+            Deferral::Replace(members) => {
+                let mailboxes = members.mailboxes.iter().map(|m| m.as_given().to_owned());
+                (mailboxes.collect(), members.paths.clone())
+            }
+            Deferral::Retry | Deferral::Quarantine => Default::default(),
+        };
         let outcome = match r.kind {
             OutcomeKind::Delivered => v1::Outcome::Delivered,
             OutcomeKind::Deferred => v1::Outcome::Deferred,
@@ -217,10 +240,13 @@ impl From<RecipientOutcome> for v1::RecipientReport {
                 origin: origin.into(),
                 tls_row: r.tls_row.map(|row| row.to_string()).unwrap_or_default(),
                 protection: r.protection,
+                quarantine: r.deferral == Deferral::Quarantine,
             }),
             tls: r.tls.map(Into::into),
             tls_caused: r.tls_caused,
             dsn_passed_on: r.dsn_passed_on,
+            mailboxes,
+            paths,
         }
     }
 }
@@ -233,6 +259,7 @@ mod tests {
     fn a_delivery_result_names_the_origin_of_its_reply() {
         let origin_of = |failure: HopFailure| {
             let outcome = RecipientOutcome {
+                deferral: Deferral::Retry,
                 number: 0,
                 kind: failure.kind,
                 reply: failure.reply,

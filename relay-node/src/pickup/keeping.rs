@@ -75,7 +75,7 @@ impl Pickups {
         let op = subject.op(Step::Register(v1::PickupRegistration {
             secret: new_secret(),
             sender: from.map_or_else(
-                || mailer_daemon(&self.context.hostname),
+                || mailer_daemon(&self.context.outbox.hostname),
                 ToString::to_string,
             ),
             mailbox: recipient.mailbox.to_string(),

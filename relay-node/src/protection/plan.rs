@@ -17,7 +17,10 @@ use sealane_mutants::mutant;
 use sealane_policy::{Encryption, Mail, PolicySnapshot, ProtectionPlan, ProtectionRule};
 use sealane_types::{DomainName, Mailbox, ReversePath};
 use sealane_wire::v1::content_document::Otherwise;
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, HashSet},
+    fmt,
+};
 
 /// The end of the text of a failure that is due to the stored plan, and not to the present policy.
 const OWED_SINCE_ACCEPTANCE: &str = "The policy asked for that when the message was accepted";
@@ -45,6 +48,8 @@ pub(crate) struct MessageFacts {
     from: Result<Option<ReversePath>, &'static str>,
     /// The recipients that the header shows, in lower case.
     visible: String,
+    /// The addresses in `visible` that have no quotes.
+    visible_addresses: HashSet<String>,
 }
 
 impl MessageFacts {
@@ -58,6 +63,12 @@ impl MessageFacts {
         };
         let is_protected = sealane_content::is_protected(message);
         let is_encrypted = sealane_content::is_encrypted(message);
+        let visible = sealane_content::visible_recipients(message).to_lowercase();
+        let words = visible.split(|c| c != '@' && !is_of_address(c));
+        let visible_addresses = words
+            .filter(|word| word.contains('@'))
+            .map(str::to_owned)
+            .collect();
         Self {
             is_protected,
             is_encrypted,
@@ -67,7 +78,8 @@ impl MessageFacts {
                 Vec::new()
             },
             from,
-            visible: sealane_content::visible_recipients(message).to_lowercase(),
+            visible,
+            visible_addresses,
         }
     }
 
@@ -77,19 +89,33 @@ impl MessageFacts {
         from.map_or_else(Vec::new, |from| policy.canonical(from).names().collect())
     }
 
-    /// Whether the header shows this recipient. A match inside a longer address does not count.
+    /// Whether the header shows this recipient, or an address by which the message was sent to it. A match
+    /// inside a longer address does not count.
     fn shows(&self, recipient: &Addressee) -> bool {
-        let named = recipient.named.as_str();
-        let is_of_address = |c: char| c.is_alphanumeric() || "!#$%&'*+-/=?^_`{|}~.".contains(c);
-        self.visible.match_indices(named).any(|(at, _)| {
+        let (named, mailbox) = (
+            &recipient.named,
+            recipient.mailbox.as_given().to_lowercase(),
+        );
+        let mut names =
+            (recipient.owed.names.iter().map(|name| &**name)).chain([&**named, &*mailbox]);
+        let has_quotes = named.contains(|c| c != '@' && !is_of_address(c));
+        let is_whole = |(at, _): (usize, &str)| {
             let (before, after) = (&self.visible[..at], &self.visible[at + named.len()..]);
             !before.ends_with(is_of_address) && !after.starts_with(is_of_address)
-        })
+        };
+        names.any(|name| self.visible_addresses.contains(name))
+            || (has_quotes && self.visible.match_indices(named.as_str()).any(is_whole))
     }
 }
 
+/// Whether a character can be part of an address without quotes (RFC 5322 section 3.2.3).
+fn is_of_address(c: char) -> bool {
+    c.is_alphanumeric() || "!#$%&'*+-/=?^_`{|}~.".contains(c)
+}
+
 /// The reason why a message cannot be protected as required, and so must not be sent.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
 pub(crate) struct ProtectionFailure {
     pub(crate) is_permanent: bool,
     pub(crate) text: String,
@@ -313,13 +339,9 @@ impl OutboundMessage {
         Ok(plan)
     }
 
-    /// Whether the domain may sign the message. Its signature vouches for the From address, so that
-    /// must belong to the domain, and the submitter must be allowed to use it.
     fn may_sign(&self, policy: &PolicySnapshot, facts: &MessageFacts) -> bool {
-        let may = facts.from.iter().flatten().any(|from| {
-            let own = from.mailbox().and_then(Mailbox::domain) == Some(&self.domain);
-            own && policy.may_send_as(&self.submitter, from)
-        });
+        let mut authors = facts.from.iter().flatten();
+        let may = authors.any(|from| policy.may_sign(&self.domain, &self.submitter, from));
         if !may {
             tracing::info!(domain = %self.domain, submitter = self.submitter, "message not signed: the From address is outside the domain or not allowed for the submitter");
         }

@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use sealane_client::{Content, Members, Submission, SubmitClient, SubmitError};
-use sealane_policy::{PolicySnapshot, in_use};
+use sealane_policy::{Addressed, PolicySnapshot, in_use};
 use sealane_runtime::{
     blocking,
     panics::{Scope, contain},
@@ -264,13 +264,16 @@ impl<S: Store> Task<S> {
         let (relay, hostname) = (&*self.context.name, &*self.context.hostname);
         let written =
             blocking::in_place(|| submission(id, day, sessions, relay, hostname, world::now_ms()));
-        let Some(submission) = written? else {
+        let Some(mut submission) = written? else {
             tracing::info!(
                 domain = sessions.domain,
                 "no TLS report: the domain takes none by mail"
             );
             return Ok(());
         };
+        if let Some(policy) = &*self.context.policy.borrow() {
+            policy.plan_own_mail(&mut submission.envelope, Addressed::Named);
+        }
         let until = Instant::now() + SUBMIT_TIMEOUT;
         match self.context.submit.submit(submission, until).await {
             Ok(_durable) => {

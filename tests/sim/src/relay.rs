@@ -492,6 +492,7 @@ impl Process {
                     tls_caused: false,
                     // No sender here wants to hear of successes.
                     dsn_passed_on: true,
+                    ..Default::default()
                 })
                 .collect(),
             destination: work.lease.destination.clone(),

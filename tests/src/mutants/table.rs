@@ -83,9 +83,9 @@ const BUSY_LOOP: &str = "a task goes round without time passing";
 /// All mutants. M1 to M15 are the classic mistakes of a durable relay, and M16 to M20 concern
 /// unknown outcomes and leases. M21 to M26 reintroduce bugs that the simulation found
 /// (`tests/sim/regressions.seeds`). M27 to M29 concern signatures and encryption, M30 to M32
-/// idempotency keys and events, M33 the return of redundancy, M34 to M36 the plan of a message, and
-/// M37 to M39 who may do what.
-pub(super) const MUTANTS: [Mutant; 39] = [
+/// idempotency keys and events, M33 the return of redundancy, M34 to M36 the plan of a message,
+/// M37 to M39 who may do what, M40 the mail that we write, and M41 decrypted mail.
+pub(super) const MUTANTS: [Mutant; 41] = [
     Mutant {
         name: "M1",
         breaks: "250 is said before the entry is committed",
@@ -396,6 +396,22 @@ pub(super) const MUTANTS: [Mutant; 39] = [
         caught_by: &[test(
             "sealane_runtime",
             "grpc::access::tests::a_limited_caller_needs_the_role_and_a_method_that_knows_limits",
+        )],
+    },
+    Mutant {
+        name: "M40",
+        breaks: "bounces and copies follow no route and no directory",
+        caught_by: &[test(
+            "sealane_policy",
+            "plan::tests::our_own_mail_is_expanded_and_routed_unless_it_goes_to_a_final_mailbox",
+        )],
+    },
+    Mutant {
+        name: "M41",
+        breaks: "decrypted mail is delivered although a hook refuses it",
+        caught_by: &[test(
+            "relay_node",
+            "tests::decrypted::what_hooks_and_rules_refuse_after_decryption_is_in_quarantine_until_released",
         )],
     },
 ];

@@ -57,7 +57,9 @@ fn late(
     let all = envelope.recipients.iter().zip(&m.recipients).zip(0u32..);
     all.filter_map(|((given, stored), number)| {
         let waits = matches!(stored.state(), State::Waiting | State::Leased | State::Held);
-        if !waits || !Notify::from_bits(given.notify).on_delay() {
+        // A notice would reveal a quarantine, as a bounce would.
+        let is_secret = stored.last_reply.as_ref().is_some_and(|r| r.quarantine);
+        if !waits || is_secret || !Notify::from_bits(given.notify).on_delay() {
             return None;
         }
         let domain = given.domain();

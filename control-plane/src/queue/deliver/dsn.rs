@@ -5,9 +5,9 @@ use bytes::{Bytes, BytesMut};
 use rand::Rng;
 use sealane_dsn::Disposition;
 use sealane_mutants::mutant;
-use sealane_policy::PolicySnapshot;
+use sealane_policy::Addressed;
 use sealane_state::queries::StoredMessage;
-use sealane_types::{Mailbox, MessageId, Notify};
+use sealane_types::{MessageId, Notify};
 use sealane_wire::{
     domain_of,
     v1::{self, Outcome},
@@ -45,7 +45,7 @@ impl ResultRecorder {
             .filter_map(|r| outcome(r).map(|found| (r, found)))
             .map(|(r, (recipient, stored, end))| sealane_dsn::Outcome {
                 recipient,
-                reply: r.reply.as_ref(),
+                reply: r.reply.as_ref().filter(|reply| !reply.quarantine),
                 end,
                 rule: "",
                 attempts: stored.attempts,
@@ -102,9 +102,11 @@ impl ResultRecorder {
         let reverse_path = envelope.map(|e| &e.reverse_path);
         let domain = reverse_path.map_or_else(String::new, |path| domain_of(path));
         let lifetime_ms = policy.retry(&domain).lifetime_ms;
+        let mut envelope = notification.envelope;
+        policy.plan_own_mail(&mut envelope, Addressed::Named);
         let op = v1::EnqueueOp {
             id: Bytes::copy_from_slice(id.as_bytes()),
-            envelope: Some(expand_aliases(&policy, notification.envelope)),
+            envelope: Some(envelope),
             entry: Some(v1::EntryRecord {
                 listener: "dsn".into(),
                 rule: format!("{kind} of {}", message.id),
@@ -160,28 +162,6 @@ fn is_returned_whole(m: &v1::MessageRecord, outcomes: &[sealane_dsn::Outcome<'_>
         && outcomes.iter().any(failed)
 }
 
-/// Expands aliases among a DSN's recipients, because the original sender may be an alias in a
-/// served domain.
-fn expand_aliases(policy: &PolicySnapshot, mut envelope: v1::Envelope) -> v1::Envelope {
-    let mut readers = Vec::with_capacity(envelope.recipients.len());
-    for recipient in envelope.recipients {
-        let named = Mailbox::parse(&recipient.mailbox).ok();
-        let mailboxes = named.as_ref().and_then(|m| policy.mailboxes(m).ok());
-        match mailboxes {
-            Some(all) if all.iter().ne(&named) => {
-                readers.extend(all.iter().map(|m| v1::Recipient {
-                    mailbox: m.as_given().to_owned(),
-                    orcpt: String::new(),
-                    ..Default::default()
-                }));
-            }
-            _ => readers.push(recipient),
-        }
-    }
-    envelope.recipients = readers;
-    envelope
-}
-
 /// Returns the status to report for a recipient, or `None` if its result calls for no DSN (RFC 3461
 /// section 5.2).
 fn end(
@@ -192,8 +172,12 @@ fn end(
     let notify = Notify::from_bits(recipient.notify);
     let envelope = message.envelope.as_ref();
     let notified = envelope.map_or(notify.on_success(), |e| e.wants_relayed_dsn(recipient));
+    // A bounce would tell the sender that the decryption has succeeded, which lets an attacker decrypt
+    // captured mail. Only an operator may decide to send one.
+    let is_secret =
+        result.reply.as_ref().is_some_and(|reply| reply.quarantine) && !message.returned;
     match result.outcome() {
-        Outcome::Failed if !notify.on_failure() => None,
+        Outcome::Failed if !notify.on_failure() || is_secret => None,
         Outcome::Failed if !result.expired => Some(Disposition::Refused),
         Outcome::Failed if message.returned => Some(Disposition::BouncedByAdmin),
         Outcome::Failed => Some(Disposition::Expired),
@@ -291,7 +275,7 @@ mod tests {
             }],
             ..Default::default()
         };
-        let policy = PolicySnapshot::from_wire(&v1::PolicySet {
+        let policy = sealane_policy::PolicySnapshot::from_wire(&v1::PolicySet {
             revision: 1,
             documents: vec![v1::Document {
                 kind: Some(v1::document::Kind::Domain(domain)),
@@ -299,7 +283,7 @@ mod tests {
         });
         let policy = policy.expect("a good policy");
         let readers = |of: &str| -> Vec<String> {
-            let envelope = v1::Envelope {
+            let mut envelope = v1::Envelope {
                 recipients: vec![v1::Recipient {
                     mailbox: of.into(),
                     orcpt: String::new(),
@@ -307,7 +291,7 @@ mod tests {
                 }],
                 ..Default::default()
             };
-            let envelope = super::expand_aliases(&policy, envelope);
+            policy.plan_own_mail(&mut envelope, Addressed::Named);
             envelope.recipients.into_iter().map(|r| r.mailbox).collect()
         };
         assert_eq!(

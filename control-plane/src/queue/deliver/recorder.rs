@@ -67,45 +67,55 @@ impl ResultRecorder {
 
     /// Commits a relay's delivery report, and returns the acknowledgement. `None` means that the
     /// outcome is unknown, and the relay must report again.
-    pub(super) async fn report(&self, relay: &str, report: v1::Report) -> Option<v1::ReportAck> {
-        let refused = || {
-            Some(v1::ReportAck {
-                id: report.id.clone(),
-                epoch: report.epoch,
-                accepted: false,
-            })
-        };
-        let Ok(id) = message_id("report.id", &report.id) else {
-            return refused();
-        };
-        let Some(group) = self.group_of(id) else {
-            return refused();
-        };
-        // Only the leader's state shows reliably whether the lease is still valid.
-        group.leading()?;
-        if let Some(mut outcome) = destination_outcome(&report) {
+    pub(super) async fn report(
+        &self,
+        relay: &str,
+        mut report: v1::Report,
+    ) -> Option<v1::ReportAck> {
+        let id = message_id("report.id", &report.id).ok();
+        let mut accepted = false;
+        if let Some((id, group)) = id.and_then(|id| Some((id, self.group_of(id)?))) {
+            // Only the leader's state shows reliably whether the lease is still valid.
+            group.leading()?;
+            if report.recipients.iter().any(|r| !r.mailboxes.is_empty()) {
+                accepted = Box::pin(self.replan(&group, id, &mut report)).await?;
+            }
+            accepted |= self.record_report(relay, group, id, &report).await?;
+        }
+        Some(v1::ReportAck {
+            id: report.id,
+            epoch: report.epoch,
+            accepted,
+        })
+    }
+
+    /// Commits the outcomes in a report, and returns whether any took effect.
+    async fn record_report(
+        &self,
+        relay: &str,
+        group: Group,
+        id: MessageId,
+        report: &v1::Report,
+    ) -> Option<bool> {
+        if report.recipients.is_empty() {
+            return Some(false);
+        }
+        if let Some(mut outcome) = destination_outcome(report) {
             // The host of a Flow rule's route says nothing about the domain's other mail.
             if outcome == sealane_scheduler::Outcome::Refused
                 && self.policy.current().parsed.has_flow_rules()
-                && has_flow_route(&group, id, &report)
+                && has_flow_route(&group, id, report)
             {
                 outcome = sealane_scheduler::Outcome::Answered;
             }
             self.dispatch.outcome(&report.destination, outcome);
-            self.dispatch.provider_outcome(&report, outcome);
+            self.dispatch.provider_outcome(report, outcome);
         }
-        let ack = |accepted| {
-            Some(v1::ReportAck {
-                id: report.id.clone(),
-                epoch: report.epoch,
-                accepted,
-            })
-        };
         let all_delivered = report
             .recipients
             .iter()
             .all(|r| r.outcome() == Outcome::Delivered && r.dsn_passed_on);
-        if all_delivered && !report.recipients.is_empty() {
+        if all_delivered {
             // Fast path: these results cause no DSN and no retry, so the message need not be read.
             let span = info_span!("queue.record", message.id = %id, epoch = report.epoch);
             if let Some(trace) = report.trace.clone() {
@@ -113,11 +123,11 @@ impl ResultRecorder {
             }
             let results = report.recipients.iter().map(as_reported).collect();
             let recorded = self.record(&group, id, report.epoch, results);
-            return ack(recorded.instrument(span).await?);
+            return recorded.instrument(span).await;
         }
         let message = match queries::message(&group.store().reader(), id) {
             Ok(Some(m)) => m,
-            Ok(None) => return refused(),
+            Ok(None) => return Some(false),
             Err(e) => {
                 tracing::error!(message_id = %id, error = %e, "message unreadable");
                 return None;
@@ -127,7 +137,7 @@ impl ResultRecorder {
         if let Some(trace) = message.record.trace.clone() {
             sealane_runtime::telemetry::set_parent(&span, &trace.into());
         }
-        let results = self.results(&message, &report);
+        let results = self.results(&message, report);
         let accepted = self
             .commit(&group, &message, report.epoch, results)
             .instrument(span)
@@ -135,7 +145,7 @@ impl ResultRecorder {
         if accepted {
             tracing::debug!(message_id = %id, relay, "report recorded");
         }
-        ack(accepted)
+        Some(accepted)
     }
 
     /// Converts a relay's report into results. A deferred recipient gets a retry time, or fails if
@@ -165,6 +175,7 @@ impl ResultRecorder {
                 result.hold = true;
             }
             if result.outcome() == Outcome::Deferred {
+                result.hold |= r.reply.as_ref().is_some_and(|reply| reply.quarantine);
                 keep_pickup(stored, &mut result);
                 let schedule = policy.retry(&given.domain());
                 let lifetime = if r.tls_caused {

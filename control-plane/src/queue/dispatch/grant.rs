@@ -241,6 +241,7 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
     let m = offer.message;
     let envelope = m.record.envelope.unwrap_or_default();
     let entry = m.record.entry.unwrap_or_default();
+    let own = INTERNAL_LISTENERS.contains(&entry.listener.as_str());
     let recipients = recipients
         .into_iter()
         .filter_map(|n| {
@@ -253,6 +254,7 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
                 orcpt: e.orcpt.clone(),
                 notify: e.notify,
                 awaits_pickup: r.awaits_pickup(),
+                was_quarantined: r.was_quarantined,
             })
         })
         .collect();
@@ -266,8 +268,9 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
         trace: m.record.trace,
         accepted_at_ms: m.record.enqueued_at_ms,
         since_ms,
+        arrival: (!own).then(|| entry.arrival()),
         submitter: entry.submitter,
-        own: INTERNAL_LISTENERS.contains(&entry.listener.as_str()),
+        own,
         relay_trace: entry.relay_trace,
         provider: offer.item.provider.unwrap_or_default(),
         provider_is_settled: offer.item.provider_is_settled,

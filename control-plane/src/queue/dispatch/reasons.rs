@@ -14,7 +14,7 @@ use sealane_scheduler::{BloomFilter, Limits as _, QueueCounts, WaitState};
 use sealane_state::queries::StoredMessage;
 use sealane_types::{GroupId, MessageId, sanitize};
 use sealane_wire::v1::{self, queued_recipient::Reason, recipient_record::State};
-use sealane_wire::{COPY_HOLD, RELAY_DEATH_HOLD};
+use sealane_wire::{COPY_HOLD, QUARANTINE_HOLD, RELAY_DEATH_HOLD};
 use std::collections::HashMap;
 
 /// Number of scheduler slots that a summary tallies before it releases the index lock.
@@ -75,6 +75,10 @@ impl Explainer<'_> {
             State::Held if r.is_held_copy() => {
                 let last = r.last_reply.as_ref().map(format_reply);
                 (Reason::Held, with(COPY_HOLD.to_owned(), last.as_deref()))
+            }
+            State::Held if r.is_in_quarantine() => {
+                let why = r.last_reply.as_ref().map(|reply| reply.text.as_str());
+                (Reason::Held, with(QUARANTINE_HOLD.to_owned(), why))
             }
             State::Held => (Reason::Held, held_by(&m.record)),
             State::Leased => (

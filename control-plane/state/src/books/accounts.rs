@@ -122,6 +122,22 @@ pub(crate) fn enter_queue<T: WriteTables>(
     Ok(())
 }
 
+/// Counts further `recipients` of a queued message as accepted and waiting. No message that can get
+/// them is older than the books, so none awaits the recount.
+pub(crate) fn grow_in_queue<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    m: &v1::MessageRecord,
+    recipients: u32,
+) -> Result<(), TableError> {
+    if let Some(books) = &mut s.books {
+        add(
+            &mut books.account(s.tables, m)?.waiting_after,
+            recipients.into(),
+        );
+    }
+    count(s, m, Flow::Accepted, recipients as usize)
+}
+
 /// Notes that `m` takes the place of a record that had `open_before` open recipients.
 pub(crate) fn shrink_in_queue<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,

@@ -72,8 +72,17 @@ pub(crate) fn accepted<T: WriteTables>(
     id: MessageId,
     m: &v1::MessageRecord,
 ) {
-    let outcome = Outcome::new(Kind::Accepted, "");
-    emit(s, id, m, outcome, all_recipients(m));
+    added(s, id, m, all_recipients(m));
+}
+
+/// Emits the acceptance of the recipients with these `numbers`.
+pub(crate) fn added<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    id: MessageId,
+    m: &v1::MessageRecord,
+    numbers: std::ops::Range<u32>,
+) {
+    emit(s, id, m, Outcome::new(Kind::Accepted, ""), numbers);
 }
 
 /// Emits the acceptance of the `open` recipients of a message from a backup.

@@ -183,7 +183,7 @@ fn store_message<T: WriteTables>(
     batches::add(s, id, &record);
     events::accepted(s, id, &record);
     count(s, 1, 0);
-    traffic::count_accepted(s, &record);
+    traffic::count_accepted(s, &record, recipient_count(&record));
     books::count(s, &record, Flow::Accepted, recipient_count(&record))?;
     books::enter_queue(s, &record)?;
     s.effects.push(match lease {

@@ -168,6 +168,42 @@ fn each_outcome_has_its_term_and_waiting_mail_is_carried_over() {
 }
 
 #[test]
+fn the_members_of_a_resolved_group_are_accepted_once_and_only_from_the_present_envelope() {
+    let mut log = at_version(12);
+    submit(&mut log, "app", 1, 2);
+    log.commit(lease(1, vec![1]), 0);
+    let (epoch, old) = (log.index, log.message(1).unwrap().record.envelope.unwrap());
+    let mut new = old.clone();
+    new.recipients.extend(old.recipients.clone());
+    let replan = |from: &v1::Envelope, epoch| {
+        Op::Replan(v1::ReplanOp {
+            id: raw(1),
+            epoch,
+            recipients: vec![1],
+            replaces: crate::envelope_digest(from).to_vec().into(),
+            envelope: Some(new.clone()),
+        })
+    };
+    assert!(matches!(
+        log.commit(replan(&new, epoch), 0),
+        Answer::Refused(_)
+    ));
+    for (epoch, effective) in [(epoch + 1, 0), (epoch, 1), (epoch, 0)] {
+        let answer = log.commit(replan(&old, epoch), 0);
+        assert!(matches!(answer, Answer::Counted(c) if c.effective == effective));
+    }
+    let recipients = log.message(1).unwrap().recipients;
+    let states: Vec<_> = recipients.iter().map(|r| (r.state(), r.attempts)).collect();
+    assert_eq!(states, [(State::Waiting, 0); 4]);
+    attempt(
+        &mut log,
+        1,
+        &[(1, Outcome::Delivered), (3, Outcome::Failed)],
+    );
+    assert_eq!(terms(&log, FIRST).1, [0, 4, 1, 1, 0, 2]);
+}
+
+#[test]
 fn mail_from_before_the_upgrade_was_waiting_before_the_first_day() {
     let mut log = at_version(7);
     for n in 1..=4 {

@@ -2,7 +2,7 @@
 use super::{Finding, warn};
 use sealane_admin::{Cluster, NODE_TIMEOUT};
 use sealane_wire::{
-    COPY_HOLD, RELAY_DEATH_HOLD,
+    COPY_HOLD, QUARANTINE_HOLD, RELAY_DEATH_HOLD,
     v1::{self, queued_recipient::Reason},
 };
 
@@ -18,6 +18,8 @@ enum HoldCause {
     RelayDeaths,
     /// A copy cannot be delivered.
     Copy,
+    /// A hook or a rule has refused the decrypted content.
+    Quarantine,
 }
 
 impl HoldCause {
@@ -26,9 +28,10 @@ impl HoldCause {
             reason: Reason::Held.into(),
             hold: match self {
                 Self::RelayDeaths => RELAY_DEATH_HOLD.to_owned(),
-                Self::Copy => String::new(),
+                Self::Copy | Self::Quarantine => String::new(),
             },
             held_copies: self == Self::Copy,
+            quarantined: self == Self::Quarantine,
             ..Default::default()
         }
     }
@@ -38,6 +41,7 @@ impl HoldCause {
         message.recipients.iter().find(|r| match self {
             Self::RelayDeaths => r.reason.contains(RELAY_DEATH_HOLD),
             Self::Copy => r.reason.starts_with(COPY_HOLD),
+            Self::Quarantine => r.reason.starts_with(QUARANTINE_HOLD),
         })
     }
 
@@ -55,6 +59,10 @@ impl HoldCause {
                 format!("{id} to <{mailbox}> is {reason}"),
                 "correct the cause before the message expires",
             ),
+            Self::Quarantine => (
+                format!("{id} from <{from}> to <{mailbox}> is {reason}"),
+                "its sender is not told, and it is dropped when it expires",
+            ),
         };
         let help = format!("{advice}. To send it again: sealane queue release {id}");
         Some(warn(SUBJECT, text, help))
@@ -64,16 +72,20 @@ impl HoldCause {
 /// Returns a warning for each of the oldest messages that the cluster holds, and what the search did
 /// not reach.
 pub(super) async fn check(cluster: &Cluster) -> (Vec<Finding>, Option<v1::Gaps>) {
-    let (deaths, copies) = tokio::join!(
+    let searched = tokio::try_join!(
         search(cluster, HoldCause::RelayDeaths),
-        search(cluster, HoldCause::Copy)
+        search(cluster, HoldCause::Copy),
+        search(cluster, HoldCause::Quarantine)
     );
-    match (deaths, copies) {
-        (Ok((deaths, gaps)), Ok((copies, _))) => (deaths.into_iter().chain(copies).collect(), gaps),
-        (Err(why), _) | (_, Err(why)) => {
-            let finding = warn(SUBJECT, format!("not checked: {why}"), LIST);
-            (vec![finding], None)
+    match searched {
+        Ok(((deaths, gaps), (copies, _), (quarantined, _))) => {
+            let all = deaths.into_iter().chain(copies).chain(quarantined);
+            (all.collect(), gaps)
         }
+        Err(why) => (
+            vec![warn(SUBJECT, format!("not checked: {why}"), LIST)],
+            None,
+        ),
     }
 }
 

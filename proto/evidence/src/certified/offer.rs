@@ -21,6 +21,12 @@ impl Secret {
         Self(key.pseudonym("certified", tx))
     }
 
+    /// Derives the secret for a delivery whose sealed `copy` differs from attempt to attempt, as an
+    /// encrypted one does. A key must never seal two different messages.
+    pub fn of_copy(key: &SigningKey, tx: &str, copy: &[u8]) -> Self {
+        Self::of(key, &format!("{tx} {}", hex(&sha256(copy))))
+    }
+
     /// Creates a secret from exactly 32 bytes.
     pub fn read(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)

@@ -171,10 +171,12 @@ fn rule(x: &v1::AccessRule) -> Result<(), FieldError> {
 }
 
 fn condition(x: &v1::AccessRule) -> Result<(), FieldError> {
-    match Condition::stored(&x.condition) {
-        Err(e) => return err("if", e),
-        Ok(Some(condition)) if condition.needs_message() => {}
-        Ok(_) => return Ok(()),
+    let Some(condition) = Condition::stored(&x.condition).or_else(|e| err("if", e))? else {
+        return Ok(());
+    };
+    condition.check_marked(x).or_else(|e| err("if", e))?;
+    if !condition.needs_message() {
+        return Ok(());
     }
     if x.rate.is_some() || matches!(x.then(), Decision::Slow | Decision::Greylist) {
         let why = "spf, dkim, dmarc and arc go with accept, tempfail or reject, and without a rate";

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::ListenerRole;
 use cel::{Context, Env, Value, common::ast::Expr, parser::Expression};
+use sealane_records::v1;
 use sealane_types::{Mailbox, ReversePath};
 use sealane_yaml::closest_name;
 use std::{
@@ -26,10 +27,15 @@ const MAX_DEPTH: u16 = 16;
 const MAX_STEPS: u64 = 10_000;
 /// Maximum bytes that a condition may read and build, as estimated by [`cost`].
 const MAX_COST_BYTES: u64 = 16 << 20;
-/// Steps charged for one `matches` call, whose regular expression is compiled on every evaluation.
+/// Steps charged for each [`PATTERN_UNIT_BYTES`] of a regular expression, which is compiled on every
+/// evaluation.
 const PATTERN_STEPS: u64 = 500;
-/// Maximum size of a compiled regular expression in bytes.
-const MAX_PATTERN_BYTES: usize = 1 << 16;
+/// The unit in which the size of a compiled regular expression is counted, in bytes. One of more than
+/// a unit is *large*.
+const PATTERN_UNIT_BYTES: usize = 1 << 16;
+/// The sizes that are tried for a regular expression, in units. The class `\w` alone fills most of a
+/// unit, because it has the letters of all scripts.
+const PATTERN_UNITS: [usize; 8] = [1, 2, 3, 4, 6, 8, 12, 16];
 /// Maximum number of certificate names that a condition sees.
 pub(super) const MAX_NAMES: usize = 100;
 
@@ -73,6 +79,7 @@ pub(super) struct Condition {
     comparisons: Comparisons,
     /// An upper bound on the steps of one evaluation.
     steps: u64,
+    has_large_pattern: bool,
     /// The reason why the condition is too costly, if it is. Evaluating it then fails at once.
     excess: Option<String>,
 }
@@ -93,6 +100,20 @@ impl Condition {
 
     pub(super) fn check_cost(&self) -> Result<(), String> {
         self.excess.clone().map_or(Ok(()), Err)
+    }
+
+    pub(super) fn has_large_pattern(&self) -> bool {
+        self.has_large_pattern
+    }
+
+    /// Checks that the `rule` with this condition keeps it from the relays that cannot load it.
+    pub(super) fn check_marked(&self, rule: &v1::AccessRule) -> Result<(), String> {
+        if self.has_large_pattern && !rule.has_large_pattern {
+            return Err(
+                "has a pattern above the size limit of 64 KiB: set has_large_pattern".into(),
+            );
+        }
+        Ok(())
     }
 
     /// Reads a condition that may have been stored under other limits. One that costs too much is
@@ -129,12 +150,17 @@ impl Condition {
         let mut analysis = Analysis {
             dialect,
             reads: BTreeSet::new(),
+            has_large_pattern: false,
             items: content.samples().into_iter().map(|(n, _)| n).collect(),
         };
         let steps = analysis.steps(&expression.expr)?;
         let excess = if steps > MAX_STEPS {
+            let patterns = match analysis.has_large_pattern {
+                true => ", or its patterns simpler",
+                false => "",
+            };
             Some(format!(
-                "may take {steps} steps, at most {MAX_STEPS} are allowed: make its lists shorter"
+                "may take {steps} steps, at most {MAX_STEPS} are allowed: make its lists shorter{patterns}"
             ))
         } else if cost::bytes(&expression.expr, MAX_NAMES as u64) > MAX_COST_BYTES {
             Some(format!(
@@ -150,6 +176,7 @@ impl Condition {
             reads: analysis.reads,
             content,
             steps,
+            has_large_pattern: analysis.has_large_pattern,
             excess,
         };
         if condition.excess.is_none() {
@@ -168,18 +195,7 @@ impl Condition {
             return Ok(());
         };
         for from in [&from, &null] {
-            let facts = Facts {
-                listener_role: ListenerRole::Mx,
-                client: None,
-                helo: "",
-                tls: "",
-                certificate: None,
-                from,
-                to: &to,
-                submitter: None,
-                paths: crate::DirectoryPaths::NONE,
-                checks_domains: false,
-            };
+            let facts = Facts::of_addresses(ListenerRole::Mx, from, &to);
             let findings = Findings::default();
             let values = self
                 .facts()
@@ -194,6 +210,11 @@ impl Condition {
     /// Whether the condition reads the variable `fact`.
     pub(super) fn reads(&self, fact: &str) -> bool {
         self.reads.contains(fact)
+    }
+
+    /// Whether the condition reads `to`, and nothing else.
+    pub(super) fn reads_only_recipient(&self) -> bool {
+        self.reads.iter().eq(&["to"]) && self.content.fields.is_empty() && !self.content.has_size
     }
 
     /// Whether the condition reads an SPF, DKIM, DMARC or ARC result.
@@ -268,6 +289,7 @@ fn depth(text: &str) -> usize {
 struct Analysis {
     dialect: Dialect,
     reads: BTreeSet<&'static str>,
+    has_large_pattern: bool,
     /// The variables for the content, and the loop variables of macros such as `exists`.
     items: Vec<String>,
 }
@@ -298,8 +320,9 @@ impl Analysis {
                 }
                 let mut steps = 0;
                 if name == "matches" {
-                    steps += PATTERN_STEPS;
-                    pattern(call.args.last().map(|a| &a.expr))?;
+                    let units = pattern_units(call.args.last().map(|a| &a.expr))?;
+                    self.has_large_pattern |= units > 1;
+                    steps += PATTERN_STEPS * units;
                 }
                 let operands = call.target.as_deref().into_iter().chain(&call.args);
                 self.sum(operands)?.saturating_add(steps)
@@ -350,18 +373,23 @@ fn length(list: &Expr) -> u64 {
     }
 }
 
-fn pattern(argument: Option<&Expr>) -> Result<(), String> {
+/// Validates the argument of `matches`, and returns its size in units.
+fn pattern_units(argument: Option<&Expr>) -> Result<u64, String> {
     let Some(Expr::Literal(cel::common::ast::LiteralValue::String(text))) = argument else {
         return Err("matches takes a pattern in quotes".to_owned());
     };
-    let built = regex::RegexBuilder::new(text.inner())
-        .size_limit(MAX_PATTERN_BYTES)
-        .build();
-    built.map(drop).map_err(|e| {
-        let why = e.to_string();
-        let why = why.lines().last().unwrap_or_default();
-        format!("matches: {:?}: {}", text.inner(), why.trim())
-    })
+    let refused = |why: &str| Err(format!("matches: {:?}: {why}", text.inner()));
+    for units in PATTERN_UNITS {
+        let mut builder = regex::RegexBuilder::new(text.inner());
+        match builder.size_limit(units * PATTERN_UNIT_BYTES).build() {
+            Ok(_) => return Ok(units as u64),
+            Err(regex::Error::CompiledTooBig(_)) => {}
+            Err(e) => return refused(e.to_string().lines().last().unwrap_or_default().trim()),
+        }
+    }
+    refused(
+        "exceeds the size limit of 1 MiB when compiled: repeat less, or write [a-z0-9] in place of \\w",
+    )
 }
 
 fn unknown(name: &str, what: &str, all: &[&str]) -> String {
@@ -373,6 +401,7 @@ fn unknown(name: &str, what: &str, all: &[&str]) -> String {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
 
@@ -404,6 +433,32 @@ mod tests {
             let error = Condition::parse(text).err();
             let found = error.as_ref().is_some_and(|e| e.contains(expected));
             assert!(found, "{text:.60}: {error:?}");
+        }
+    }
+
+    #[test]
+    fn ordinary_patterns_with_unicode_classes_are_accepted_and_marked() {
+        for (pattern, is_large) in [
+            (r"DE\d{20}", true),
+            (r"\w+@\w+", true),
+            (r"DE[0-9]{20}", false),
+        ] {
+            let yaml = format!(
+                "kind: Flow\nname: f\nrules:\n- name: r\n  hold: x\n  if: subject.matches(r'{pattern}')\n---\n\
+                 kind: Access\nname: a\nrules:\n- name: r\n  then: reject\n  if: helo.matches(r'{pattern}')\n"
+            );
+            for document in crate::parse_with_passwords(yaml, "t").unwrap().0 {
+                let encoded = prost::Message::encode_to_vec(&document);
+                let version = sealane_records::versions::DOCUMENT.newest(&encoded).version;
+                assert_eq!(version == 12, is_large, "{pattern}");
+                crate::Document::check_new(&document).unwrap();
+            }
+            let condition = Condition::parse(&format!("helo.matches(r'{pattern}')"));
+            let checked = condition
+                .unwrap()
+                .unwrap()
+                .check_marked(&v1::AccessRule::default());
+            assert_eq!(checked.is_err(), is_large);
         }
     }
 

@@ -138,6 +138,18 @@ impl Rule {
         !self.spec.certificate.is_empty() || self.condition.as_ref().is_some_and(reads)
     }
 
+    /// Whether the rule tells recipients apart, and reads nothing else but the listener.
+    pub(super) fn reads_only_recipient(&self) -> bool {
+        let spec = &self.spec;
+        let others = [&spec.client, &spec.helo, &spec.from, &spec.certificate];
+        others.into_iter().all(Vec::is_empty)
+            && spec.tls.is_empty()
+            && self.lookups.is_empty()
+            && self
+                .condition()
+                .map_or(!self.to.is_empty(), Condition::reads_only_recipient)
+    }
+
     pub(super) fn recipients(&self) -> &AddressPatterns {
         &self.to
     }

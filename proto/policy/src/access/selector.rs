@@ -7,10 +7,11 @@ use super::{
     values::Values,
 };
 use crate::{
-    CanonicalAddress, ListenerRole,
+    CanonicalAddress, ListenerRole, PolicySnapshot,
     document::{FieldError, err},
 };
 use sealane_records::v1::{self, access_rule::Decision};
+use sealane_types::{Mailbox, ReversePath};
 
 /// The compiled conditions of one Flow rule.
 #[derive(Debug)]
@@ -32,13 +33,19 @@ impl Selector {
         }
         check::conditions(spec)?;
         let condition = Condition::read(&spec.condition, Dialect::Flow);
-        condition.map(drop).or_else(|why| err("if", why))
+        let checked = condition.and_then(|c| c.map_or(Ok(()), |c| c.check_marked(spec)));
+        checked.or_else(|why| err("if", why))
     }
 
-    /// Validates the `if` of a document that is being applied, including its cost.
-    pub(crate) fn check_cost(text: &str) -> Result<(), String> {
-        let condition = Condition::read(text, Dialect::Flow)?;
-        condition.map_or(Ok(()), |condition| condition.check_cost())
+    /// Validates the `if` of a document that is being applied, including its cost. Returns whether it
+    /// has a large pattern.
+    pub(crate) fn check_cost(text: &str) -> Result<bool, String> {
+        match Condition::read(text, Dialect::Flow)? {
+            Some(condition) => condition
+                .check_cost()
+                .map(|()| condition.has_large_pattern()),
+            None => Ok(false),
+        }
     }
 
     /// Compiles the conditions of a validated rule.
@@ -85,6 +92,23 @@ impl Selector {
     /// Whether `to` matches the recipient or an address behind it.
     pub(crate) fn reaches(&self, addresses: &Addresses) -> bool {
         Reach::of(&self.0, &addresses.to) != Reach::NONE
+    }
+
+    /// Whether the conditions choose `to` on this listener by its address, and ask for nothing else.
+    pub(crate) fn selects_mailbox(
+        &self,
+        policy: &PolicySnapshot,
+        listener_role: ListenerRole,
+        to: &Mailbox,
+    ) -> bool {
+        if !self.0.is_for(listener_role) || !self.0.reads_only_recipient() {
+            return false;
+        }
+        let from = ReversePath::NULL;
+        let facts = Facts::of_addresses(listener_role, &from, to);
+        let addresses = Addresses::alone(policy, &from, to);
+        let pending = self.select(&facts, &Findings::default(), &addresses);
+        pending.is_some_and(|pending| self.holds(&pending, &[], 0, &[]) == Ok(true))
     }
 
     /// Returns what `if` needs of a recipient, or `None` if `to` does not match it.

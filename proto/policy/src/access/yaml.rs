@@ -281,7 +281,8 @@ impl YamlRule {
         };
         let mut rule = conditions.into_wire()?;
         // Check the cost here, because document validation must let stored costly conditions pass.
-        Condition::parse(&rule.condition).or_else(|why| wrong("if", why))?;
+        let condition = Condition::parse(&rule.condition).or_else(|why| wrong("if", why))?;
+        rule.has_large_pattern = condition.is_some_and(|c| c.has_large_pattern());
         // Submitters exist only on the submission listener, so `per: submitter` implies it.
         if rule.listener.is_empty() && per.contains(&Per::Submitter) {
             rule.listener.push(Listener::Submission.into());

@@ -1,7 +1,8 @@
 //! What `policy explain` says of directories. It does not ask them, because only relays have the
 //! password.
 use super::Question;
-use crate::{AcceptedRecipient, PolicySnapshot};
+use crate::PolicySnapshot;
+use sealane_types::Mailbox;
 use std::{collections::BTreeSet, fmt};
 
 /// A login that a directory would verify.
@@ -38,11 +39,11 @@ pub(super) fn login<'a>(policy: &'a PolicySnapshot, question: &Question) -> Opti
     })
 }
 
-/// Describes the directories that would be asked about the recipient's mailboxes.
-pub(super) fn recipients(policy: &PolicySnapshot, taken: &AcceptedRecipient) -> BTreeSet<String> {
+/// Describes the directories that would be asked about these mailboxes.
+pub(super) fn recipients(policy: &PolicySnapshot, mailboxes: &[Mailbox]) -> BTreeSet<String> {
     let describe = |mailbox| {
         let (directory, domain) = (policy.directory_of(mailbox)?, policy.domain_key_of(mailbox));
         Some(format!("Directory/{directory}, for {domain}: recipients"))
     };
-    taken.mailboxes.iter().filter_map(describe).collect()
+    mailboxes.iter().filter_map(describe).collect()
 }

@@ -1,9 +1,14 @@
 //! Evaluates Flow rules for `policy explain`. No lookups are made, and a rule that reads something
 //! that the question leaves open is listed as not asked.
-use super::{Delivery, Explanation, Question, Source, access, reply_line, source};
-use crate::{
-    AcceptedRecipient, Facts, FlowPlan, FlowRule, Match, PolicySnapshot, ReceivedMessage, Undecided,
+use super::{
+    Delivery, Explanation, Question, Source, access, directory, protection::Rewrites, reply_line,
+    source,
 };
+use crate::{
+    AcceptedRecipient, Action, Facts, FlowPlan, FlowRule, Match, PolicySnapshot, ReceivedMessage,
+    Undecided,
+};
+use sealane_types::ReversePath;
 use serde::Serialize;
 use std::slice;
 
@@ -29,7 +34,7 @@ pub(super) fn explain(
     message: &ReceivedMessage,
     taken: &AcceptedRecipient,
     out: &mut Explanation,
-) {
+) -> Rewrites {
     let mut findings = access::given_findings(question);
     for (lookup, rule) in policy.flow_lookups(facts) {
         if !findings.has(lookup) {
@@ -47,24 +52,45 @@ pub(super) fn explain(
         }
         match candidate.evaluate(message, &[]) {
             Ok(found) => matches.extend(found),
-            Err(why) => return refuse(rule, &why, out),
+            Err(why) => {
+                refuse(rule, &why, out);
+                return Rewrites::default();
+            }
         }
     }
     out.flow = matches.iter().map(step).collect();
     let plan = FlowPlan::new(policy, &matches, &taken.mailboxes);
+    let routed = |mailbox, alias, rule: &FlowRule| Delivery {
+        route: source_of(rule),
+        ..policy.way_via(mailbox, alias, rule.route())
+    };
     for (n, (delivery, mailbox)) in (0..).zip(out.deliveries.iter_mut().zip(&taken.mailboxes)) {
         if let Some(rule) = plan.routed.get(&n) {
-            *delivery = Delivery {
-                route: source_of(rule),
-                ..policy.way_via(mailbox, delivery.alias.take(), rule.route())
-            };
+            *delivery = routed(mailbox, delivery.alias.take(), rule);
         }
     }
-    let copies = plan.copies.iter().map(|(mailbox, rule)| Delivery {
-        copy: Some(source_of(rule)),
-        ..policy.way(mailbox, None)
+    for (mailbox, rule) in &plan.copies {
+        let delivery = match policy.rule_routing(mailbox) {
+            Some(rule) => routed(mailbox, None, rule),
+            None => policy.way(mailbox, None),
+        };
+        let copy = Some(source_of(rule));
+        out.deliveries.push(Delivery { copy, ..delivery });
+        for directory in directory::recipients(policy, slice::from_ref(mailbox)) {
+            if !out.not_asked.contains(&directory) {
+                out.not_asked.push(directory);
+            }
+        }
+    }
+    let mut actions = matches.iter().rev().flat_map(|found| found.rule.actions());
+    let sender = actions.find_map(|action| match action {
+        Action::RewriteFrom(address) => ReversePath::parse(address).ok(),
+        _ => None,
     });
-    out.deliveries.extend(copies);
+    Rewrites {
+        sender,
+        copy_aliases: plan.copy_aliases.into_iter().collect(),
+    }
 }
 
 /// Names something that the rule reads and that the question does not give.
@@ -82,7 +108,7 @@ fn unknown(rule: &FlowRule, message: &ReceivedMessage) -> Option<String> {
 fn step(found: &Match) -> FlowStep {
     let routes = !found.recipients.is_empty();
     let actions = found.rule.actions();
-    let taken = actions.filter(|a| routes || !matches!(a, crate::flow::Action::Route(_)));
+    let taken = actions.filter(|a| routes || !matches!(a, Action::Route(_)));
     FlowStep {
         rule: found.rule.key().to_owned(),
         actions: taken.map(|a| a.to_string()).collect(),

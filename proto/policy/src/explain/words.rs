@@ -64,6 +64,14 @@ impl fmt::Display for Delivery {
         if let Some(domain) = &self.srs_domain {
             write!(f, "\nsender     an SRS address in {domain}")?;
         }
+        if let Some(owed) = &self.protection {
+            let encryption = format!("encryption {}", owed.encryption);
+            let encryption = Some(&*encryption).filter(|_| owed.encryption != "never");
+            let both: Vec<_> = (encryption.into_iter())
+                .chain(owed.signature.then_some("signed"))
+                .collect();
+            write!(f, "\nprotection {} ({})", both.join(", "), owed.document)?;
+        }
         if let Some(setting) = &self.pickup {
             write!(
                 f,

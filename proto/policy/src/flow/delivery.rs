@@ -60,14 +60,22 @@ impl<'a> FlowPlan<'a> {
     pub fn routes(&self) -> Vec<v1::FlowRoute> {
         let mut routes = BTreeMap::new();
         for (number, rule) in &self.routed {
-            let route = routes.entry(rule.key()).or_insert_with(|| v1::FlowRoute {
-                rule: rule.key().to_owned(),
-                recipients: Vec::new(),
-                route: rule.route().filter(|route| !has_secret(route)).cloned(),
-            });
+            let route = routes.entry(rule.key());
+            let route = route.or_insert_with(|| rule.queued_route(Vec::new()));
             route.recipients.push(*number);
         }
         routes.into_values().collect()
+    }
+}
+
+impl FlowRule {
+    /// Returns the rule's route for these recipients, as the queue stores it.
+    pub(crate) fn queued_route(&self, recipients: Vec<u32>) -> v1::FlowRoute {
+        v1::FlowRoute {
+            rule: self.key().to_owned(),
+            recipients,
+            route: self.route().filter(|route| !has_secret(route)).cloned(),
+        }
     }
 }
 

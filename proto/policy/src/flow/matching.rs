@@ -1,7 +1,7 @@
 //! Finds the Flow rules that match a message: first by its envelope, then by its content.
 use super::{Action, FlowRule};
 use crate::{
-    CanonicalAddress, Facts, Findings, Lookup, PolicySnapshot, RuleBudget,
+    CanonicalAddress, Facts, Findings, ListenerRole, Lookup, PolicySnapshot, RuleBudget,
     access::{Addresses, Pending, comparable},
 };
 use sealane_types::{Mailbox, Reply};
@@ -28,6 +28,11 @@ impl ReceivedMessage {
     pub fn add_field(&mut self, name: &str, text: &str) {
         let values = self.fields.entry(name.to_ascii_lowercase()).or_default();
         values.insert(comparable(text));
+    }
+
+    /// Whether both messages have the same values in the field `name`, which must be in lower case.
+    pub fn agrees_with(&self, other: &Self, name: &str) -> bool {
+        self.fields.get(name) == other.fields.get(name)
     }
 
     /// Whether a field is recorded under this name, which must be in lower case.
@@ -175,6 +180,25 @@ impl PolicySnapshot {
     /// Whether the policy has any Flow document.
     pub fn has_flow_rules(&self) -> bool {
         !self.flow_rules().is_empty()
+    }
+
+    /// Returns the Flow rules, in their order.
+    pub fn all_flow_rules(&self) -> impl Iterator<Item = &FlowRule> {
+        self.flow_rules().iter().map(Arc::as_ref)
+    }
+
+    /// Returns the last rule that routes `mailbox` whoever writes to it, and so says where it is. A rule
+    /// for incoming mail counts only for our own mailboxes, because it reaches others only as forwards.
+    pub(crate) fn rule_routing(&self, mailbox: &Mailbox) -> Option<&FlowRule> {
+        let mut rules = self.flow_rules().iter().rev();
+        let found = rules.find(|rule| {
+            let selects = |role| rule.selector.selects_mailbox(self, role, mailbox);
+            rule.route().is_some()
+                && rule.spec.submitters.is_empty()
+                && (selects(ListenerRole::Submission)
+                    || (self.is_local(mailbox) && selects(ListenerRole::Mx)))
+        });
+        found.map(Arc::as_ref)
     }
 
     /// Returns the lookups that Flow rules need for this recipient, each with a rule that needs it.

@@ -129,7 +129,8 @@ impl YamlFlowRule {
             condition: self.condition,
         };
         let mut when = conditions.into_wire()?;
-        Selector::check_cost(&when.condition).or_else(|why| wrong("if", why))?;
+        when.has_large_pattern =
+            Selector::check_cost(&when.condition).or_else(|why| wrong("if", why))?;
         if when.listener.is_empty() && (!self.submitter.is_empty() || self.certified) {
             when.listener.push(Listener::Submission.into());
         }

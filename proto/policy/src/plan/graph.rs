@@ -5,12 +5,17 @@
 //! ```
 //!
 //! Each alias is expanded once, however many addresses lead to it. So building the graph, and applying
-//! one rule to it, take linear time.
+//! one rule to it, take linear time. It is built at acceptance, and stored with the message.
+mod record;
+
 use super::Mail;
 use crate::{CanonicalAddress, PolicySnapshot, domain::aliases};
 use sealane_mutants::mutant;
 use sealane_types::Mailbox;
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 /// The addresses of one message, and which of them leads to which.
 #[derive(Debug, Default)]
@@ -23,9 +28,17 @@ pub(super) struct AddressGraph {
 #[derive(Debug)]
 struct Node {
     /// `None` for an alias or a listing, which several addresses may share.
-    address: Option<CanonicalAddress>,
+    address: Option<(Mailbox, CanonicalAddress)>,
+    /// Whether a client or a Flow rule gave the address.
+    is_named: bool,
     next: Vec<usize>,
     previous: Vec<usize>,
+}
+
+impl Node {
+    fn canonical(&self) -> Option<&CanonicalAddress> {
+        self.address.as_ref().map(|(_, canonical)| canonical)
+    }
 }
 
 struct Builder<'a> {
@@ -36,29 +49,40 @@ struct Builder<'a> {
     /// The nodes of recipients and of the addresses that a directory has replaced, by their identity.
     mailboxes: HashMap<String, usize>,
     aliases: HashMap<aliases::Name<'a>, usize>,
+    /// The nodes of the addresses that are assumed to be groups, by their text.
+    assumed: HashMap<String, usize>,
     /// The nodes in `addresses` that have no edges yet.
     pending: Vec<(usize, Mailbox)>,
 }
 
 impl AddressGraph {
+    /// Returns the paths that are stored with `mail`, or else those that `policy` gives it.
     pub(super) fn new(policy: &PolicySnapshot, mail: &Mail<'_>) -> Self {
+        match mail.stored.map_or(&[][..], |plan| &plan.paths) {
+            [] => Self::expanded(policy, mail),
+            stored => Self::from_record(policy, mail, stored),
+        }
+    }
+
+    pub(super) fn expanded(policy: &PolicySnapshot, mail: &Mail<'_>) -> Self {
         let mut builder = Builder {
             policy,
             graph: Self::default(),
             addresses: HashMap::new(),
             mailboxes: HashMap::new(),
             aliases: HashMap::new(),
+            assumed: HashMap::new(),
             pending: Vec::new(),
         };
         for recipient in &mail.recipients {
             let node = builder.mailbox(&recipient.mailbox);
             builder.graph.recipients.push(node);
-            builder.address(recipient.named());
+            builder.named(recipient.named());
             builder.assume_membership(recipient.named(), node);
         }
         let named = mail.stored.iter().flat_map(|plan| &plan.named);
         for named in named.flat_map(|text| Mailbox::parse(text)) {
-            builder.address(&named);
+            builder.named(&named);
         }
         for (listed, listing) in mail.paths.listings() {
             builder.add_listing(listed, listing);
@@ -72,7 +96,7 @@ impl AddressGraph {
     /// Returns, for each recipient, whether an address that `matches` is on a path to it.
     pub(super) fn covered(&self, matches: impl Fn(&CanonicalAddress) -> bool) -> Vec<bool> {
         let mut is_covered: Vec<bool> = (self.nodes.iter())
-            .map(|node| node.address.as_ref().is_some_and(&matches))
+            .map(|node| node.canonical().is_some_and(&matches))
             .collect();
         let mut pending: Vec<usize> = (0..self.nodes.len()).filter(|n| is_covered[*n]).collect();
         if mutant!(PlansFinalAddressOnly) {
@@ -98,13 +122,39 @@ impl AddressGraph {
             found.extend(previous.filter(|node| seen.insert(*node)));
             done += 1;
         }
-        let addresses = found.into_iter().map(|node| &self.nodes[node].address);
-        addresses.flatten().collect()
+        found
+            .into_iter()
+            .filter_map(|node| self.nodes[node].canonical())
+            .collect()
     }
 
-    fn add(&mut self, address: Option<CanonicalAddress>) -> usize {
+    /// Returns, for each recipient, the named addresses that lead to it, in lower case.
+    pub(super) fn names(&self) -> Vec<Vec<Arc<str>>> {
+        let mut names = vec![Vec::new(); self.nodes.len()];
+        let mut is_recipient = vec![false; self.nodes.len()];
+        self.recipients.iter().for_each(|n| is_recipient[*n] = true);
+        // For each node, the last start from which it was reached.
+        let mut reached = vec![usize::MAX; self.nodes.len()];
+        for (start, node) in self.nodes.iter().enumerate() {
+            let Some((address, _)) = node.address.as_ref().filter(|_| node.is_named) else {
+                continue;
+            };
+            let name: Arc<str> = address.as_given().to_lowercase().into();
+            let mut pending = node.next.clone();
+            while let Some(node) = pending.pop() {
+                if std::mem::replace(&mut reached[node], start) != start {
+                    names[node].extend(is_recipient[node].then(|| name.clone()));
+                    pending.extend(&self.nodes[node].next);
+                }
+            }
+        }
+        self.recipients.iter().map(|n| names[*n].clone()).collect()
+    }
+
+    fn add(&mut self, policy: &PolicySnapshot, address: Option<&Mailbox>) -> usize {
         self.nodes.push(Node {
-            address,
+            address: address.map(|address| (address.clone(), policy.canonical(address))),
+            is_named: false,
             next: Vec::new(),
             previous: Vec::new(),
         });
@@ -120,26 +170,36 @@ impl AddressGraph {
 impl Builder<'_> {
     fn mailbox(&mut self, mailbox: &Mailbox) -> usize {
         let entry = self.mailboxes.entry(self.policy.identity(mailbox));
-        *entry.or_insert_with(|| self.graph.add(Some(self.policy.canonical(mailbox))))
+        *entry.or_insert_with(|| self.graph.add(self.policy, Some(mailbox)))
     }
 
     fn address(&mut self, address: &Mailbox) -> usize {
         let entry = self.addresses.entry(address.to_string());
         *entry.or_insert_with(|| {
-            let node = self.graph.add(Some(self.policy.canonical(address)));
+            let node = self.graph.add(self.policy, Some(address));
             self.pending.push((node, address.clone()));
             node
         })
     }
 
-    /// Delivery asks no directory, so it assumes that a group there leads to the recipient whose
+    fn named(&mut self, address: &Mailbox) {
+        let node = self.address(address);
+        self.graph.nodes[node].is_named = true;
+    }
+
+    /// Without the answers of a directory, a group there is assumed to lead to the recipient whose
     /// ORCPT names it. The edge runs only forwards: rules for the group apply, and its key does not.
     fn assume_membership(&mut self, named: &Mailbox, recipient: usize) {
         let group = self.policy.redirected(named);
         if self.policy.directory_of(&group).is_some() {
             for address in [named, &group] {
-                let node = self.graph.add(Some(self.policy.canonical(address)));
-                self.graph.nodes[node].next.push(recipient);
+                let entry = self.assumed.entry(address.to_string());
+                let node = *entry.or_insert_with(|| self.graph.add(self.policy, Some(address)));
+                let node = &mut self.graph.nodes[node];
+                node.is_named |= address == named;
+                if node.next.last() != Some(&recipient) {
+                    node.next.push(recipient);
+                }
             }
         }
     }
@@ -147,11 +207,11 @@ impl Builder<'_> {
     /// A listing does not say which member belongs to which of its nested groups, so each of them
     /// leads to all members.
     fn add_listing(&mut self, listed: &Mailbox, listing: &crate::Listing) {
-        let (listed, node) = (self.mailbox(listed), self.graph.add(None));
+        let (listed, node) = (self.mailbox(listed), self.graph.add(self.policy, None));
         self.graph.link(listed, node);
         self.graph.link(node, listed);
         for group in &listing.groups {
-            let group = self.graph.add(Some(self.policy.canonical(group)));
+            let group = self.graph.add(self.policy, Some(group));
             self.graph.link(group, node);
         }
         for member in listing.mailboxes.iter().chain(&listing.forwards) {
@@ -173,7 +233,7 @@ impl Builder<'_> {
         let alias = match self.aliases.get(&name) {
             Some(alias) => *alias,
             None => {
-                let alias = self.graph.add(None);
+                let alias = self.graph.add(self.policy, None);
                 self.aliases.insert(name, alias);
                 for member in members {
                     let member = self.address(member);

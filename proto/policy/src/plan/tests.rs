@@ -207,3 +207,91 @@ fn the_memory_for_a_ring_of_aliases_grows_with_its_size() {
     };
     assert!(allocated(1200) < 6 * allocated(300));
 }
+
+#[test]
+fn our_own_mail_is_expanded_and_routed_unless_it_goes_to_a_final_mailbox() {
+    let policy = policy(
+        "kind: Domain\nname: law.example\naliases: { ann: [ann@law.example, ann@b.example, bob@c.example] }\n\
+         ---\nkind: Flow\nname: f\nrules:\n\
+         - { name: all, route: scanner.example }\n\
+         - { name: moved, to: [ann@law.example, ann@b.example], route: new.example }\n\
+         - { name: partner, listener: submission, if: \"to.endsWith('@c.example')\", route: c.example }\n\
+         - { name: some, listener: submission, from: '@law.example', to: '*', route: bulk.example }\n",
+    );
+    let planned = |addressed| {
+        let mut envelope = v1::Envelope::default();
+        envelope.recipients.push(v1::Recipient {
+            mailbox: "ann@law.example".into(),
+            ..Default::default()
+        });
+        policy.plan_own_mail(&mut envelope, addressed);
+        let flow = envelope.flow.unwrap_or_default();
+        let describe = |(n, r): (u32, v1::Recipient)| {
+            format!(
+                "{} {}",
+                r.mailbox,
+                flow.route_of(n).map_or("-", |route| &route.rule)
+            )
+        };
+        let mut all: Vec<_> = (0..).zip(envelope.recipients).map(describe).collect();
+        all.sort();
+        all
+    };
+    let named = [
+        "ann@b.example -",
+        "ann@law.example f/moved",
+        "bob@c.example f/partner",
+    ];
+    assert_eq!(planned(Addressed::Named), named);
+    assert_eq!(planned(Addressed::Mailbox), [named[1]]);
+}
+
+#[test]
+fn a_copy_that_is_resolved_late_gives_its_members_what_their_paths_are_owed() {
+    let domain = "recipients: { directory: corp }\naliases: { ann: [ann@home.example] }";
+    let policy = law(domain, "require: ann@law.example");
+    let (group, mut answers) = (mailbox("staff@law.example"), DirectoryAnswers::new());
+    let listing = Listing {
+        mailboxes: vec![mailbox("bob@law.example"), mailbox("ann@law.example")],
+        groups: vec![group.clone()],
+        ..Listing::default()
+    };
+    let question = crate::DirectoryQuestion {
+        directory: "corp".into(),
+        address: group.to_string(),
+    };
+    answers.insert(question, DirectoryAnswer::Listed(listing.into()));
+    let taken = policy
+        .admit_unverified(ListenerRole::Submission, &group)
+        .unwrap();
+    let expanded = policy.expand_recipient(ListenerRole::Submission, &taken, &answers);
+    let Ok(Expansion::Done { mailboxes, paths }) = expanded else {
+        panic!("{expanded:?}");
+    };
+    let recipient = |mailbox: &str| v1::Recipient {
+        mailbox: mailbox.into(),
+        ..Default::default()
+    };
+    let mut envelope = v1::Envelope {
+        reverse_path: "kim@law.example".into(),
+        recipients: ["x@b.example", "staff@law.example"].map(recipient).into(),
+        ..Default::default()
+    };
+    envelope.flow.get_or_insert_default().copies.push(1);
+    policy.plan_copies(&mut envelope);
+    assert_eq!(envelope.plan.as_ref().unwrap().unresolved, [1]);
+
+    let members = policy.members(&group, mailboxes, &paths);
+    policy.resolve(&mut envelope, "app", 1, members).unwrap();
+    let mailboxes: Vec<_> = envelope.recipients.iter().map(|r| &r.mailbox).collect();
+    assert_eq!(
+        mailboxes,
+        ["x@b.example", "bob@law.example", "ann@home.example"]
+    );
+    assert_eq!(envelope.flow.unwrap().copies, [1, 2]);
+    let plan = envelope.plan.unwrap();
+    assert_eq!(
+        (plan.unresolved, plan.encryption_required),
+        (vec![], vec![2])
+    );
+}

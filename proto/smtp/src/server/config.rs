@@ -27,6 +27,19 @@ impl Listener {
             Listener::Https => "https",
         }
     }
+
+    /// Returns the listener that [`Self::as_str`] calls `name`.
+    pub fn from_name(name: &str) -> Option<Self> {
+        let all = [
+            Self::Mx,
+            Self::Submission,
+            Self::Submissions,
+            Self::SmtpsRelay,
+            Self::Https,
+        ];
+        all.into_iter().find(|listener| listener.as_str() == name)
+    }
+
     /// Returns whether this is a submission listener. Its clients are applications and devices, not
     /// mail servers, and their common protocol mistakes are tolerated.
     pub fn is_submission(self) -> bool {

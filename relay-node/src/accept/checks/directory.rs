@@ -5,16 +5,9 @@ use crate::{
     accept::{Refused, envelope::Recipient},
     metrics::Refusal,
 };
-use sealane_policy::{AcceptedRecipient, DirectoryAnswer, DirectoryAnswers, Expansion};
-use sealane_runtime::blocking;
-use std::{mem, time::Duration};
-use tokio::time::timeout;
-
-/// The time for all look-ups of one recipient. A client waits five minutes for the reply to RCPT
-/// (RFC 5321 section 4.5.3.2.3).
-const DEADLINE: Duration = Duration::from_secs(60);
-/// The work of expanding one address, in bytes of linear work.
-const ADDRESS_BYTES: usize = 256;
+use sealane_directory::NotExpanded;
+use sealane_policy::AcceptedRecipient;
+use std::mem;
 
 #[derive(Debug, Default)]
 pub(super) struct DirectoryCheck;
@@ -37,45 +30,27 @@ impl Check for DirectoryCheck {
         if (recipient.mailboxes.iter()).all(|mailbox| policy.directory_of(mailbox).is_none()) {
             return Ok(());
         }
-        let expanded = Box::pin(timeout(DEADLINE, expand(cx, recipient))).await;
-        expanded.unwrap_or_else(|_| Err(unavailable()))
-    }
-}
-
-async fn expand(cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
-    let (policy, role) = (&cx.envelope.policy, cx.envelope.client.role());
-    let taken = AcceptedRecipient {
-        named: recipient.named.clone(),
-        mailboxes: mem::take(&mut recipient.mailboxes),
-    };
-    let mut answers = DirectoryAnswers::new();
-    let mut addresses = taken.mailboxes.len();
-    loop {
-        let expanding = || policy.expand_recipient(role, &taken, &answers);
-        let questions = match blocking::if_large(addresses * ADDRESS_BYTES, expanding) {
-            Ok(Expansion::Needs(questions)) => questions,
-            Ok(Expansion::Done { mailboxes, paths }) => {
-                (recipient.mailboxes, recipient.paths) = (mailboxes, paths);
-                return Ok(());
-            }
-            Err(reply) => {
-                let why = Refusal::Recipient;
-                return Err(Refused { reply, why });
-            }
+        let taken = AcceptedRecipient {
+            named: recipient.named.clone(),
+            mailboxes: mem::take(&mut recipient.mailboxes),
         };
-        for question in questions {
-            let answer = cx.acceptor.directories.recipient(policy, &question).await;
-            let answer = answer.map_err(|_| unavailable())?;
-            if let DirectoryAnswer::Listed(listing) = &answer {
-                addresses += listing.address_count();
-            }
-            answers.insert(question, answer);
-        }
+        let (directories, role) = (&cx.acceptor.directories, cx.envelope.client.role());
+        let expanded = Box::pin(directories.expand(policy, role, &taken)).await;
+        (recipient.mailboxes, recipient.paths) = expanded.map_err(refused)?;
+        Ok(())
     }
 }
 
-/// Returns the deferral with the status "directory server failure" (RFC 3463 section 3.5).
-fn unavailable() -> Refused {
-    let text = "The directory does not answer, try again later";
-    Refused::new(Refusal::Recipient, 451, (4, 4, 3), text)
+fn refused(cause: NotExpanded) -> Refused {
+    let why = Refusal::Recipient;
+    match cause {
+        NotExpanded::Refused(reply) => Refused { reply, why },
+        // The status is "directory server failure" (RFC 3463 section 3.5).
+        NotExpanded::Unavailable => Refused::new(
+            why,
+            451,
+            (4, 4, 3),
+            "The directory does not answer, try again later",
+        ),
+    }
 }

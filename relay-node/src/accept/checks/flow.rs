@@ -4,10 +4,13 @@
 //! are made before the header leaves for the queue. All other actions change only the records that
 //! are committed with the message, so they wait for its end, however large it is.
 mod author;
+mod decrypted;
 mod edits;
 mod fields;
 mod subject;
 pub(super) mod text;
+
+pub(super) use decrypted::Earlier;
 
 use super::{
     access::{facts, look_up, recipient_facts},
@@ -199,7 +202,7 @@ impl Run {
             return Ok(None);
         }
         let signature = content::demanded_signature(cx, staged).await?;
-        let leaves_protection = |author| content::would_lose_protection(cx, author);
+        let leaves_protection = |author| content::would_lose_protection(cx, staged, author);
         if signature != DemandedSignature::None || edits.author().is_some_and(leaves_protection) {
             self.withheld.extend(edits.spare_author());
         }
@@ -243,6 +246,7 @@ impl Run {
             author: self.author.clone().unwrap_or_default(),
         };
         message.envelope.flow = (delivery != Default::default()).then(|| Box::new(delivery));
+        cx.envelope.policy.plan_copies(&mut message.envelope);
         let rules = matches.iter().take(MAX_RECORDED_RULES);
         message.entry.flow = Some(Box::new(v1::FlowRecord {
             rules: rules.map(|m| m.rule.key().to_owned()).collect(),

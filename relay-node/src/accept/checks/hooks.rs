@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{accept::Refused, metrics::Refusal};
 use bytes::Bytes;
-use sealane_mail_checks::{Change, Finding, Hook, Mail, Verdict as HookVerdict};
+use sealane_mail_checks::{Change, Facts, Finding, Hook, Mail, Verdict as HookVerdict};
 use sealane_types::{MessageId, sanitize};
 
 /// The maximum length of the list of fields whose changes were withheld, in bytes.
@@ -52,21 +52,45 @@ async fn ask_all(
     id: MessageId,
     message: &mut Message<'_>,
 ) -> Result<Verdict, Refused> {
-    let (inspector, metrics) = (&cx.acceptor.inspector, &cx.acceptor.metrics);
-    if inspector.has_editing_hook(&cx.envelope.client) {
+    if cx.acceptor.inspector.has_editing_hook(&cx.envelope.client) {
         let staged = message.staged.as_mut().ok_or_else(Refused::unchecked)?;
         staged.bytes = own_results::remove(cx, &staged.bytes).await?;
     }
+    let content = message.staged.as_ref().map(|staged| staged.bytes.clone());
+    let mut mail = describe(cx, id, message.results.sender.unwrap_or_default(), content);
+    mail.supplied_fields = message.prefix.supplied_fields(&message.summary.fields);
+    let mut holds = Vec::new();
+    if let Err((hook, refused)) =
+        ask(cx, &mut mail, &mut message.results.findings, &mut holds).await
+    {
+        if let Some(hook) = hook {
+            message.results.refusing_rule = format!("hook {}", hook.settings().name);
+        }
+        return Err(refused);
+    }
+    if let Some((staged, edited)) = message.staged.as_mut().zip(mail.content) {
+        staged.bytes = edited;
+    }
+    Ok(Verdict::hold_for(&holds))
+}
+
+/// Asks the hooks in turn, and makes their edits in `mail`. A refusal comes with its hook, unless it is
+/// ours.
+pub(super) async fn ask<'a>(
+    cx: Context<'a>,
+    mail: &mut Mail,
+    findings: &mut Vec<Finding>,
+    holds: &mut Vec<String>,
+) -> Result<(), (Option<&'a Hook>, Refused)> {
+    let (inspector, metrics) = (&cx.acceptor.inspector, &cx.acceptor.metrics);
     let hooks = inspector.hooks(&cx.envelope.client);
-    let mut mail = describe(cx, id, message);
     if mail.content.is_some() && hooks.iter().any(|hook| hook.needs_client_name()) {
         let name = Box::pin(inspector.client_name(mail.client)).await;
         mail.client_name = name.unwrap_or_default();
     }
-    let mut holds = Vec::new();
     for hook in hooks {
         let name = &hook.settings().name;
-        let (verdict, failure) = Box::pin(hook.ask(&mail)).await;
+        let (verdict, failure) = Box::pin(hook.ask(mail)).await;
         if let Some(e) = failure {
             tracing::warn!(hook = name, error = %e, "no verdict on a message");
         }
@@ -76,24 +100,23 @@ async fn ask_all(
                 hold,
                 changes,
             } => {
-                if let Some(staged) = message.staged.as_mut().filter(|_| !changes.is_empty()) {
-                    staged.bytes = edit(cx, hook, &mail, &changes, &mut finding).await?;
-                    mail.content = Some(staged.bytes.clone());
+                if mail.content.is_some() && !changes.is_empty() {
+                    let edited = edit(cx, hook, mail, &changes, &mut finding).await;
+                    mail.content = Some(edited.map_err(|refused| (None, refused))?);
                 }
                 let result = hold.as_ref().map_or(finding.result, |_| "held");
                 metrics.checked(&finding.method, result);
-                message.results.findings.push(finding);
+                findings.push(finding);
                 holds.extend(hold);
             }
             HookVerdict::Refuse(reply) => {
                 metrics.checked(&format!("x-{name}"), "refused");
-                message.results.refusing_rule = format!("hook {name}");
                 let why = Refusal::Hook;
-                return Err(Refused { reply, why });
+                return Err((Some(hook), Refused { reply, why }));
             }
         }
     }
-    Ok(Verdict::hold_for(&holds))
+    Ok(())
 }
 
 /// Returns the message with the hook's changes, and notes in `finding` those that were left out.
@@ -119,8 +142,14 @@ async fn edit(
     Ok(edited.content)
 }
 
-/// Returns what hooks are told about a message, except for the client's host name.
-fn describe(cx: Context<'_>, id: MessageId, message: &Message<'_>) -> Mail {
+/// Returns what hooks are told about a message, except for the client's host name and the fields that
+/// we supply.
+pub(super) fn describe(
+    cx: Context<'_>,
+    id: MessageId,
+    facts: Facts,
+    content: Option<Bytes>,
+) -> Mail {
     let (envelope, client) = (cx.envelope, &cx.envelope.client);
     Mail {
         listener: client.listener.as_str(),
@@ -141,8 +170,8 @@ fn describe(cx: Context<'_>, id: MessageId, message: &Message<'_>) -> Mail {
             .map(|r| r.mailbox.clone())
             .collect(),
         original_to: envelope.original_recipients.clone(),
-        facts: message.results.sender.unwrap_or_default(),
-        content: message.staged.as_ref().map(|staged| staged.bytes.clone()),
-        supplied_fields: message.prefix.supplied_fields(&message.summary.fields),
+        facts,
+        content,
+        supplied_fields: String::new(),
     }
 }

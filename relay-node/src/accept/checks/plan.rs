@@ -1,4 +1,5 @@
-//! Plans the content protection of a submission, and stores the plan with its envelope (INV-14).
+//! Expands the copies of a message, plans the content protection of a submission, and stores the plan with
+//! its envelope (INV-14).
 //!
 //! The plan is made after all rewrites, so it covers the copies and the sender that Flow rules chose.
 //! The `content` check then finds out whether there are keys to carry it out.
@@ -9,12 +10,17 @@ use sealane_message::{Fields, address};
 use sealane_policy::{FinalRecipient, Mail};
 use sealane_runtime::blocking;
 use sealane_types::{DomainName, Mailbox, MessageId, ReversePath};
+use sealane_wire::v1;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 
 /// The work of planning for one recipient, in bytes of linear work.
 const RECIPIENT_BYTES: usize = 1024;
 /// The maximum size of all From fields together, in bytes. It bounds the authors, which are kept outside
 /// the memory budget.
 const MAX_FROM_BYTES: usize = 64 << 10;
+/// How long a message waits for directories to expand its copies.
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Planning {
@@ -29,7 +35,7 @@ impl Check for Planning {
         self.reads_authors =
             envelope.client.submitter.is_some() && envelope.policy.requires_encryption();
         let work = envelope.recipients.len() * RECIPIENT_BYTES;
-        if blocking::if_large(work, || envelope.is_protected()) {
+        if blocking::if_large(work, || envelope.is_protected(&[])) {
             Needs::WholeBody
         } else if self.reads_authors {
             // Without the body the plan is stored all the same, and a missing key causes a bounce.
@@ -55,44 +61,95 @@ impl Check for Planning {
         cx: Context<'_>,
         message: &mut Message<'_>,
     ) -> Result<Verdict, Refused> {
-        let policy = &cx.envelope.policy;
+        let (policy, envelope) = (&cx.envelope.policy, &mut message.envelope);
         let submitter = cx.envelope.client.submitter.as_deref();
         let Some(submitter) = submitter.filter(|_| policy.has_protections()) else {
+            resolve_copies(cx, envelope).await;
             return Ok(Verdict::Accept);
         };
-        let envelope = &mut message.envelope;
         let sender =
             ReversePath::parse(&envelope.reverse_path).map_err(|_| Refused::unchecked())?;
-        let mail = Mail {
+        let work = |envelope: &v1::Envelope| envelope.recipients.len() * RECIPIENT_BYTES;
+        let mut record = envelope.plan.clone().unwrap_or_default();
+        blocking::if_large(work(envelope), || {
+            policy.store_paths(
+                &self.describe(cx, submitter, &sender, envelope),
+                &mut record,
+            );
+        });
+        envelope.plan = Some(record);
+        resolve_copies(cx, envelope).await;
+
+        let mut record = envelope.plan.clone().unwrap_or_default();
+        let letter = blocking::if_large(work(envelope), || {
+            let mail = self.describe(cx, submitter, &sender, envelope);
+            let plan = policy.plan_protection(&mail)?;
+            policy.store_plan(&mail, &plan, &mut record);
+            Some(Box::new(OutboundMessage::planned(policy, &mail, plan)))
+        });
+        record.limit_paths();
+        envelope.plan = Some(record).filter(|record| **record != Default::default());
+        message.results.protection = letter;
+        // A fault of a copy must not refuse the message, because the sender knows nothing of it.
+        if let Some((letter, flow)) = message
+            .results
+            .protection
+            .as_mut()
+            .zip(envelope.flow.as_ref())
+        {
+            letter.recipients.retain(|r| !flow.is_copy(r.number));
+        }
+        Ok(Verdict::Accept)
+    }
+}
+
+impl Planning {
+    /// Describes the message to the planner.
+    fn describe<'a>(
+        &'a self,
+        cx: Context<'a>,
+        submitter: &'a str,
+        sender: &'a ReversePath,
+        envelope: &'a v1::Envelope,
+    ) -> Mail<'a> {
+        Mail {
             authors: &self.authors,
             paths: &cx.envelope.paths,
             stored: envelope.plan.as_deref(),
-            ..Mail::new(
-                submitter,
-                &sender,
-                FinalRecipient::all(&envelope.recipients),
-            )
-        };
-        let work = mail.recipients.len() * RECIPIENT_BYTES;
-        let Some(plan) = blocking::if_large(work, || policy.plan_protection(&mail)) else {
-            return Ok(Verdict::Accept);
-        };
-        let mut record = envelope.plan.clone().unwrap_or_default();
-        policy.store_plan(&mail, &plan, &mut record);
-        let mut letter = OutboundMessage::planned(policy, &mail, plan);
-        // A fault of a copy must not refuse the message, because the sender knows nothing of it.
-        if let Some(flow) = &envelope.flow {
-            letter.recipients.retain(|r| !flow.is_copy(r.number));
+            ..Mail::new(submitter, sender, FinalRecipient::all(&envelope.recipients))
         }
-        envelope.plan = Some(record);
-        message.results.protection = Some(Box::new(letter));
-        Ok(Verdict::Accept)
+    }
+}
+
+/// Asks directories about the copies. One that gets no answer now stays unresolved until it is leased.
+async fn resolve_copies(cx: Context<'_>, envelope: &mut v1::Envelope) {
+    let (policy, directories) = (&cx.envelope.policy, &cx.acceptor.directories);
+    let submitter = cx.envelope.client.submitter.as_deref().unwrap_or_default();
+    let unresolved = envelope.plan.iter().flat_map(|plan| &plan.unresolved);
+    let mut deadline = None;
+    for number in unresolved.copied().collect::<Vec<_>>() {
+        let copy = envelope.recipients.get(number as usize);
+        let Some(copy) = copy.and_then(|copy| Mailbox::parse(&copy.mailbox).ok()) else {
+            continue;
+        };
+        let deadline = *deadline.get_or_insert_with(|| Instant::now() + DIRECTORY_TIMEOUT);
+        if Instant::now() > deadline {
+            return;
+        }
+        let asking = Box::pin(timeout_at(deadline, directories.members(policy, &copy)));
+        if let Ok(Ok(members)) = asking.await {
+            let work = (envelope.recipients.len() + members.mailboxes.len()) * RECIPIENT_BYTES;
+            // If the group is too large, delivery finds that again, and holds the copy.
+            let _ = blocking::if_large(work, || {
+                policy.resolve(envelope, submitter, number, members)
+            });
+        }
     }
 }
 
 /// Returns the domains that a mail program could show as the author's. Of a field that cannot be
 /// parsed, that is whatever follows an at sign. Returns `None` if the fields are too long.
-fn author_domains(message: &[u8]) -> Option<Vec<DomainName>> {
+pub(super) fn author_domains(message: &[u8]) -> Option<Vec<DomainName>> {
     let (mut texts, mut room) = (Vec::new(), MAX_FROM_BYTES);
     for value in Fields::new(message).filter_map(|field| field.value_if_resembles("From")) {
         // An empty field counts too.

@@ -32,13 +32,16 @@ impl Check for ResultsField {
         if clauses.len() > 1 {
             clauses.retain(|clause| clause != NO_RESULT);
         }
-        if clauses.is_empty() {
-            return Ok(Verdict::Accept);
-        }
-        let hostname = &cx.acceptor.hostname;
-        let field = format!("Authentication-Results: {hostname}{}\r\n", clauses.concat());
-        Ok(Verdict::Edit(Edit::Prepend(field.into())))
+        let prepend = |field: String| Verdict::Edit(Edit::Prepend(field.into()));
+        Ok(field(cx, &clauses).map_or(Verdict::Accept, prepend))
     }
+}
+
+/// Returns our Authentication-Results field with these clauses, or `None` if there are none.
+pub(super) fn field(cx: Context<'_>, clauses: &[String]) -> Option<String> {
+    let hostname = &cx.acceptor.hostname;
+    let field = || format!("Authentication-Results: {hostname}{}\r\n", clauses.concat());
+    (!clauses.is_empty()).then(field)
 }
 
 fn to_record(finding: &Finding) -> v1::MailCheck {

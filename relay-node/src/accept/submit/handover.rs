@@ -69,6 +69,7 @@ impl Handover {
             id: durable.id().as_bytes().to_vec().into(),
             epoch: grant.epoch,
             lease_ms: u64::try_from(grant.length.as_millis()).unwrap_or(u64::MAX),
+            arrival: Some(submission.entry.arrival()),
             ..lease
         };
         self.deliver.granted(lease, grant.node, grant.since);
@@ -88,10 +89,9 @@ fn expected_lease(submission: &Submission) -> Option<v1::Lease> {
             .map(|(r, n)| v1::LeasedRecipient {
                 recipient: n,
                 mailbox: r.mailbox.clone(),
-                attempts: 0,
                 orcpt: r.orcpt.clone(),
                 notify: r.notify,
-                awaits_pickup: false,
+                ..Default::default()
             })
             .collect(),
         size: submission.size,

@@ -8,7 +8,10 @@ use crate::{
     resolve::{Resolver, ResolverOptions, testing::dns_server},
 };
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpListener,
+};
 
 /// Starts a server that answers each connection with `answer` as soon as the request has begun, and
 /// returns its address.

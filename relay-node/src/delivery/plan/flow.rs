@@ -24,10 +24,7 @@ pub(crate) fn parts(lease: &Lease) -> Vec<Lease> {
         group.or_default().push(recipient.clone());
     }
     let part = |((is_copy, _), recipients)| {
-        let mut part = Lease {
-            recipients,
-            ..lease.clone()
-        };
+        let mut part = lease.with_recipients(recipients);
         if is_copy {
             // The sender's requests concern its own recipients. An offer or a deadline would also
             // cause mail to the sender that names the copy.

@@ -14,14 +14,29 @@ use sealane_runtime::world;
 use std::slice;
 
 impl<C: ControlPlane> DeliveryEngine<C> {
-    /// Makes an attempt for each part of the lease in turn. It reports all parts but the last, whose
-    /// result it returns as [`Self::attempt_with_acceptance`] does.
-    pub(crate) async fn attempt_in_parts(
+    /// Returns the parts of a lease, or `None` if it stays whole. Recipients that directories settle are
+    /// reported here, and are in no part.
+    pub(crate) async fn parts(
         &self,
         lease: &Lease,
         clock: &LeaseClock,
         ledger: &Ledger,
-    ) -> Result<(Vec<RecipientOutcome>, Option<Box<Acceptance>>), Ended> {
+    ) -> Result<Option<Vec<Lease>>, Ended> {
+        if lease.plan.as_ref().is_none_or(|p| p.unresolved.is_empty()) {
+            let parts = self.split(lease, clock).await?;
+            return Ok(Some(parts).filter(|parts| !parts.is_empty()));
+        }
+        let policy = self.current_policy().await?;
+        let rest = Box::pin(self.ask_directories(lease, &policy, ledger)).await;
+        if rest.recipients.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
+        let parts = Box::pin(self.split(&rest, clock)).await?;
+        Ok(Some(if parts.is_empty() { vec![rest] } else { parts }))
+    }
+
+    /// Returns no parts for a lease that stays whole.
+    async fn split(&self, lease: &Lease, clock: &LeaseClock) -> Result<Vec<Lease>, Ended> {
         let mut parts = flow::parts(lease);
         if !lease.srs.is_empty() {
             let (policy, now) = (self.current_policy().await?, world::now_ms());
@@ -36,16 +51,31 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 parts = Box::pin(self.split_blind_copies(lease, parts, clock, &policy)).await?;
             }
         }
-        let last = parts.pop();
+        Ok(parts)
+    }
+
+    /// Makes an attempt for each part of the lease in turn. It reports all parts but the last, whose
+    /// result it returns as [`Self::attempt_with_acceptance`] does.
+    pub(crate) async fn attempt_in_parts(
+        &self,
+        lease: &Lease,
+        clock: &LeaseClock,
+        ledger: &Ledger,
+    ) -> Result<(Vec<RecipientOutcome>, Option<Box<Acceptance>>), Ended> {
+        let (parts, last) = match self.parts(lease, clock, ledger).await? {
+            None => (Vec::new(), None),
+            Some(mut parts) => match parts.pop() {
+                None => return Ok((Vec::new(), None)),
+                last => (parts, last),
+            },
+        };
         for part in &parts {
             let attempt = Box::pin(self.attempt_with_acceptance(part, clock, ledger));
             let (outcomes, acceptance) = attempt.await?;
             if let Some((certifier, acceptance)) = self.certified.as_ref().zip(acceptance) {
                 Box::pin(certifier.queue_acceptance(&acceptance)).await;
             }
-            if !outcomes.is_empty() {
-                self.report_outcomes(part, outcomes, ledger).await;
-            }
+            self.report_outcomes(part, outcomes, ledger).await;
         }
         let last = last.as_ref().unwrap_or(lease);
         self.attempt_with_acceptance(last, clock, ledger).await

@@ -35,10 +35,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ) -> Result<(Vec<RecipientOutcome>, Vec<LeasedRecipient>), Ended> {
         let all = lease.recipients.iter().cloned();
         let (mut kept, recipients): (Vec<_>, Vec<_>) = all.partition(|r| r.awaits_pickup);
-        let undecided = Lease {
-            recipients,
-            ..lease.clone()
-        };
+        let undecided = lease.with_recipients(recipients);
         let (mut outcomes, mut others) = (Vec::new(), Vec::new());
         match self.without_keys(&undecided, clock, policy).await {
             Ok(keyless) => {

@@ -1,6 +1,6 @@
 //! Decides the form in which content is sent: unchanged or re-encoded to 7 bits, and with which
 //! signatures.
-use super::{signing::may_be_signed, survey::survey, trace::TraceUpdate};
+use super::{Prepared, signing::may_be_signed, survey::survey, trace::TraceUpdate};
 use crate::{
     delivery::{
         engine::{DeliveryEngine, progress::Progress},
@@ -40,7 +40,8 @@ impl Form {
     /// Creates the initial form. Content with overlong lines is re-encoded, because any later
     /// server might fold or reject them. SMTPUTF8 messages never are, because their addresses have
     /// no 7-bit form.
-    pub(crate) fn new(lease: &Lease) -> Self {
+    pub(crate) fn new(prepared: &Prepared<'_>) -> Self {
+        let lease = prepared.lease();
         Self {
             wanted: lease.long_lines && !lease.smtputf8,
             found: None,
@@ -172,7 +173,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 
     /// Makes the DKIM signatures for the content in its present form. Signatures cover the bytes
     /// that are sent, so they are made again after re-encoding.
-    async fn sign(&self, form: &mut Form, lease: &Lease, clock: &LeaseClock) -> Result<(), Ending> {
+    pub(crate) async fn sign(
+        &self,
+        form: &mut Form,
+        lease: &Lease,
+        clock: &LeaseClock,
+    ) -> Result<(), Ending> {
         let converted = form.plan().is_some();
         if form
             .signatures

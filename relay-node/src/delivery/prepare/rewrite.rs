@@ -1,6 +1,7 @@
-//! Rewrites content before delivery: signs, encrypts or decrypts it as a domain's policy requires.
-use super::survey::read;
+//! The stages that rewrite content as a whole: decrypting and inspecting it, or signing and encrypting it.
+use super::{Unprepared, survey::read};
 use crate::{
+    budget::Reservation,
     delivery::{
         DeliveryEngine,
         send::{
@@ -15,7 +16,8 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use sealane_content::{MAX_MESSAGE_BYTES, may_be_encrypted};
+use sealane_content::{MAX_MESSAGE_BYTES, is_encrypted, may_be_encrypted};
+use sealane_mutants::mutant;
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{blocking, world};
 use std::{ops::ControlFlow, sync::Arc};
@@ -24,8 +26,12 @@ use std::{ops::ControlFlow, sync::Arc};
 /// 4.5.3.1.6).
 const MAX_LINE_BYTES: usize = 998;
 
-/// The rewritten message, and for each recipient number a description of what was done.
-type Rewrite = (Vec<u8>, Vec<(u32, String)>);
+/// A rewritten message.
+pub(super) struct Rewrite {
+    bytes: Vec<u8>,
+    /// For each recipient number, a description of what was done.
+    notes: Vec<(u32, String)>,
+}
 
 /// Returns whether the policy may have the content signed or encrypted for the sender's domain.
 pub(crate) fn may_be_rewritten(lease: &Lease, policy: &PolicySnapshot) -> bool {
@@ -33,75 +39,100 @@ pub(crate) fn may_be_rewritten(lease: &Lease, policy: &PolicySnapshot) -> bool {
 }
 
 impl<C: ControlPlane> DeliveryEngine<C> {
-    /// Returns a copy of the lease with signed, encrypted or decrypted content, or `None` if the
-    /// queue's copy is to be sent. This runs before a connection is taken, so that none is kept
-    /// waiting.
-    pub(crate) async fn rewrite(
+    /// Returns `message`, and its decrypted form if it has one.
+    pub(super) async fn decrypt(
         &self,
         lease: &Lease,
-        clock: &LeaseClock,
         policy: &Arc<PolicySnapshot>,
-    ) -> Result<Option<Lease>, Ending> {
-        if lease.is_callout {
-            return Ok(None);
-        }
-        let letter = OutboundMessage::new(policy, &lease.mail());
-        let decrypts = Protector::decrypts(policy, &lease.destination);
-        if letter.is_none() && !decrypts {
-            return Ok(None);
-        }
-        let size = usize::try_from(lease.size).unwrap_or(usize::MAX);
-        if size > MAX_MESSAGE_BYTES {
-            // A message that is too large to decrypt is delivered as it is. Only one that we should
-            // sign or encrypt bounces, since an outside sender knows nothing of our decryption.
-            if letter.is_none() {
-                return Ok(None);
-            }
-            return Err(too_long());
-        }
-        let reservation = self.protector.reserve(size).ok_or(Ending::NoMemory)?;
-        let Some(message) = self.whole(lease, clock, letter.is_some()).await? else {
-            return Ok(None);
+        message: Vec<u8>,
+    ) -> Result<(Vec<u8>, Option<Rewrite>), Ending> {
+        let policy = policy.clone();
+        self.compute(lease, move |protector, lease| {
+            let decrypted = decrypt(protector, &policy, lease, &message);
+            (message, decrypted)
+        })
+        .await
+    }
+
+    /// Returns the `decrypted` message with the edits of hooks and rules, unless they refuse it and no
+    /// operator has released it since.
+    pub(super) async fn inspect(
+        &self,
+        lease: &Lease,
+        policy: &Arc<PolicySnapshot>,
+        encrypted: Vec<u8>,
+        mut decrypted: Rewrite,
+    ) -> Result<Rewrite, Unprepared> {
+        // Neither hooks nor rules apply to the mail that we write.
+        let Some(acceptor) = self.acceptor.as_ref().filter(|_| !lease.own) else {
+            return Ok(decrypted);
         };
-        let discovered = match &letter {
-            Some(letter) => {
-                let letters = std::slice::from_ref(letter);
-                self.protector.look_up(policy, letters, true).await
-            }
-            None => DiscoveredKeys::default(),
-        };
-        self.wait_for_trace_key(lease).await;
-        let _permit = self.protector.permit(size).await;
-        let (protector, policy, subject) = (self.protector.clone(), policy.clone(), lease.clone());
-        let made = blocking::run(move || {
-            let decrypted = decrypts
-                .then(|| decrypt(&protector, &policy, &subject, &message))
-                .flatten();
-            let made = match (decrypted, letter) {
-                (Some(decrypted), _) => Some(decrypted),
-                (None, Some(letter)) => {
-                    protect(&protector, &policy, &subject, &letter, &discovered, message)?
-                }
-                (None, None) => None,
-            };
-            Ok(made.map(|(bytes, notes)| (protector.traced(subject.key.id, bytes), notes)))
+        let inspecting = acceptor.inspect_decrypted(policy, lease, encrypted, decrypted.bytes);
+        let inspection = Box::pin(inspecting).await.map_err(|reply| {
+            // A delay notice quotes our reply, so only the log may say what the content has caused.
+            tracing::warn!(message_id = %lease.key.id, %reply, "decrypted content is deferred");
+            unavailable()
+        })?;
+        let is_released = lease.recipients.iter().all(|r| r.was_quarantined);
+        if !inspection.holds.is_empty() && !is_released && !mutant!(SkipsQuarantine) {
+            return Err(Unprepared::Quarantined(inspection.holds.join("; ")));
+        }
+        decrypted.bytes = inspection.message;
+        Ok(decrypted)
+    }
+
+    /// Returns the signed or encrypted message, unless it stays as it is, and whether what is to be
+    /// sent is encrypted.
+    pub(super) async fn protect(
+        &self,
+        lease: &Lease,
+        policy: &Arc<PolicySnapshot>,
+        letter: OutboundMessage,
+        message: Vec<u8>,
+    ) -> Result<(Option<Rewrite>, bool), Ending> {
+        let letters = std::slice::from_ref(&letter);
+        let discovered = self.protector.look_up(policy, letters, true).await;
+        let policy = policy.clone();
+        let protected = self.compute(lease, move |protector, lease| {
+            let was_encrypted = is_encrypted(&message);
+            let made = protect(protector, &policy, lease, &letter, &discovered, message)?;
+            let is_encrypted = made
+                .as_ref()
+                .map_or(was_encrypted, |m| is_encrypted(&m.bytes));
+            Ok((made, is_encrypted))
         });
-        let made = match made.await {
-            Ok(made) => made.map_err(failure)?,
-            Err(error) => {
-                tracing::error!(message_id = %lease.key.id, %error, "signing, encrypting or decrypting the content failed");
-                let text = "the content cannot be signed, encrypted or decrypted now";
-                return Err(Ending::Refused(HopFailure::own((4, 3, 0), text)));
-            }
-        };
-        let Some((bytes, notes)) = made else {
-            return Ok(None);
-        };
+        protected.await?.map_err(failure)
+    }
+
+    /// Runs cryptography on the lease's content, on a blocking thread.
+    async fn compute<T: Send + 'static>(
+        &self,
+        lease: &Lease,
+        work: impl FnOnce(&Protector, &Lease) -> T + Send + 'static,
+    ) -> Result<T, Ending> {
+        let size = usize::try_from(lease.size).unwrap_or(usize::MAX);
+        let _permit = self.protector.permit(size).await;
+        let (protector, subject) = (self.protector.clone(), lease.clone());
+        let done = blocking::run(move || work(&protector, &subject)).await;
+        done.map_err(|error| {
+            tracing::error!(message_id = %lease.key.id, %error, "signing, encrypting or decrypting the content failed");
+            unavailable()
+        })
+    }
+
+    /// Returns a copy of the lease that sends the rewritten message, with a trace over that.
+    pub(super) fn rewritten(
+        &self,
+        lease: &Lease,
+        Rewrite { bytes, notes }: Rewrite,
+        reservation: Reservation,
+    ) -> Result<Lease, Unprepared> {
+        let bytes = self.protector.traced(lease.key.id, bytes);
         // Shrink the reservation to the size of the result, so that a slow next hop holds no more
         // memory than necessary.
         let reservation = self.protector.resize(reservation, bytes.len());
         let reservation = reservation.ok_or(Ending::NoMemory)?;
-        Ok(Some(blocking::if_large(bytes.len(), || Lease {
+        Ok(Lease {
             size: bytes.len() as u64,
             eight_bit: !bytes.is_ascii(),
             // Signing and encryption produce text, even from binary content, so check again.
@@ -116,7 +147,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 _reservation: reservation,
             })),
             ..lease.clone()
-        })))
+        })
     }
 
     /// Reads the whole content from the queue. Unless `any` is set, it stops and returns `None` as
@@ -193,10 +224,10 @@ fn decrypt(
     )?;
     tracing::info!(message_id = %lease.key.id, destination = %lease.destination, kind, "decrypted for its domain");
     let note = |number| (number, format!("{kind} decrypted"));
-    Some((
-        decrypted,
-        lease.recipients.iter().map(|r| note(r.number)).collect(),
-    ))
+    Some(Rewrite {
+        bytes: decrypted,
+        notes: lease.recipients.iter().map(|r| note(r.number)).collect(),
+    })
 }
 
 fn protect(
@@ -225,14 +256,19 @@ fn protect(
         (recipient.number, both.join("; "))
     };
     let notes = lease.recipients.iter().enumerate().map(note).collect();
-    Ok(Some((made, notes)))
+    Ok(Some(Rewrite { bytes: made, notes }))
 }
 
 fn failure(trouble: ProtectionFailure) -> Ending {
     Ending::Refused(HopFailure::own(trouble.status(), trouble.text))
 }
 
-fn too_long() -> Ending {
+pub(super) fn unavailable() -> Ending {
+    let text = "the content cannot be signed, encrypted or decrypted now";
+    Ending::Refused(HopFailure::own((4, 3, 0), text))
+}
+
+pub(super) fn too_long() -> Ending {
     let text = format!(
         "the message is longer than the {} MiB that can be signed and encrypted",
         MAX_MESSAGE_BYTES >> 20

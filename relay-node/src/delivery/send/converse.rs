@@ -10,7 +10,8 @@ use super::{
 use crate::{
     delivery::{DeliveryOptions, plan::flow, prepare::trace::TraceUpdate},
     lease::{
-        Body, BodyError, ControlPlane, HopFailure, Lease, LeaseClock, OutcomeKind, RecipientOutcome,
+        Body, BodyError, ControlPlane, Deferral, HopFailure, Lease, LeaseClock, OutcomeKind,
+        RecipientOutcome,
     },
 };
 use bytes::{Buf, Bytes, BytesMut};
@@ -261,6 +262,7 @@ impl Connection {
                 RecipientOutcome {
                     number: recipient.number,
                     kind,
+                    deferral: Deferral::Retry,
                     reply,
                     remote,
                     tls,

@@ -315,6 +315,7 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
                 notify: Notify::UNSPECIFIED,
                 orcpt: String::new(),
                 awaits_pickup: false,
+                was_quarantined: false,
             })
             .collect(),
         size: 21,
@@ -326,6 +327,7 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
         early_signatures: None,
         flow: None,
         plan: None,
+        arrival: None,
         srs: Vec::new(),
         srs_sender: None,
         assumed_provider: None,

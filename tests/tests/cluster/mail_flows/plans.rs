@@ -1,5 +1,8 @@
 //! What a recipient is owed holds through aliases, copies and changes of the policy. Recipients open
 //! their mail with openssl.
+mod own_mail;
+mod sealed;
+
 use super::{protected::openssl, *};
 use serde_json::Value;
 use std::{fs, path::PathBuf};

@@ -1,9 +1,12 @@
 //! What edits must leave alone, so that a message keeps the protection that the policy demands.
-use crate::accept::{Refused, checks::Context};
+use crate::accept::{
+    Refused,
+    checks::{Context, plan::author_domains},
+};
 use bytes::Bytes;
 use sealane_content::Signed;
 use sealane_runtime::{blocking, world};
-use sealane_types::Mailbox;
+use sealane_types::{DomainName, Mailbox};
 use std::collections::BTreeMap;
 
 /// How far a valid signature that a Content rule demands depends on the header.
@@ -62,11 +65,22 @@ pub(in crate::accept::checks) async fn demanded_signature(
     verified.await.map_err(|_| Refused::unchecked())
 }
 
-/// Whether the relay protects this message, but would not if it came from `sender`. The domain of the
-/// envelope sender chooses the Protection document.
-pub(in crate::accept::checks) fn would_lose_protection(cx: Context<'_>, sender: &str) -> bool {
-    let (old, new) = (cx.envelope.reverse_path.mailbox(), Mailbox::parse(sender));
-    old.zip(new.ok())
-        .is_some_and(|(old, new)| old.domain() != new.domain())
-        && cx.envelope.is_protected()
+/// Whether the relay protects the message that begins with `staged`, but might not if it came from
+/// `sender`. The domains of the envelope sender and of the From field choose the Protection documents.
+pub(in crate::accept::checks) fn would_lose_protection(
+    cx: Context<'_>,
+    staged: &[u8],
+    sender: &str,
+) -> bool {
+    let (envelope, new) = (cx.envelope, Mailbox::parse(sender).ok());
+    if !envelope.policy.has_protections() {
+        return false;
+    }
+    let is_other = |old: &DomainName| Some(old) != new.as_ref().and_then(Mailbox::domain);
+    let old = envelope.reverse_path.mailbox().and_then(Mailbox::domain);
+    let mut authors =
+        blocking::if_large(staged.len(), || author_domains(staged)).unwrap_or_default();
+    authors.retain(is_other);
+    authors.retain(|author| envelope.policy.requires_encryption_of(author));
+    (old.is_some_and(is_other) || !authors.is_empty()) && envelope.is_protected(&authors)
 }

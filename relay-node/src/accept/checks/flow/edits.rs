@@ -68,6 +68,15 @@ impl<'a> HeaderEdits<'a> {
         removal.into_iter().chain(prefix).map(Action::name)
     }
 
+    /// Drops all edits but those of the fields that decryption takes from the encrypted content.
+    pub(super) fn keep_only_inner_fields(&mut self) {
+        let is_added = |name: &str| self.added.iter().any(|f| f.name.eq_ignore_ascii_case(name));
+        self.removed
+            .retain(|name| name == "subject" || (name.starts_with("content-") && !is_added(name)));
+        self.added.clear();
+        self.author = None;
+    }
+
     /// Whether fields with this name, which must be in lower case, are removed.
     pub(super) fn removes_name(&self, name: &str) -> bool {
         self.removed.contains(name)

@@ -1,0 +1,164 @@
+//! Shows hooks and Flow rules a message that delivery has decrypted. At acceptance they saw only its
+//! ciphertext, and the subject outside of it.
+//!
+//! The client has had its reply long ago, so whatever would have refused the message holds it.
+use super::{
+    check::{Check, Context},
+    flow::{Earlier, FlowRules},
+    hooks, results,
+};
+use crate::{
+    accept::{
+        Acceptor, Client, Refused,
+        envelope::{Envelope, Recipient},
+    },
+    lease::Lease,
+};
+use bytes::Bytes;
+use sealane_mail_checks::Facts;
+use sealane_message::Fields;
+use sealane_policy::{DirectoryUser, PolicySnapshot};
+use sealane_smtp::{MailParameters, RcptParameters, server::Listener};
+use sealane_types::{Mailbox, Reply, ReversePath};
+use sealane_wire::v1;
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
+
+/// The fields with which a decrypted message begins. No hook or rule may edit them.
+const OWN_FIELDS: [&str; 3] = ["Decrypted-By", "Received", "Relay-Trace"];
+
+/// What hooks and rules have made of a decrypted message.
+#[derive(Debug)]
+pub(crate) struct Inspection {
+    /// The message with their edits, and with the verdicts of hooks.
+    pub(crate) message: Vec<u8>,
+    /// The reasons not to deliver it.
+    pub(crate) holds: Vec<String>,
+}
+
+impl Acceptor {
+    /// Inspects the `decrypted` form of the leased message, which the queue has `encrypted`. The error
+    /// is the reply of a check that cannot decide now.
+    pub(crate) async fn inspect_decrypted(
+        &self,
+        policy: &Arc<PolicySnapshot>,
+        lease: &Lease,
+        encrypted: Vec<u8>,
+        decrypted: Vec<u8>,
+    ) -> Result<Inspection, Reply> {
+        let arrival = lease.arrival.clone().unwrap_or_default();
+        let client = Arc::new(client(lease, &arrival));
+        if self.inspector.hooks(&client).is_empty() && !policy.has_flow_rules() {
+            let (message, holds) = (decrypted, Vec::new());
+            return Ok(Inspection { message, holds });
+        }
+        let mut flow = FlowRules::default();
+        let envelope = self.envelope(policy, client, lease, &mut flow).await;
+        let envelope = envelope.map_err(|refused| refused.reply)?;
+        let cx = Context::new(self, &envelope);
+        let checks = arrival.checks.iter();
+        let facts = Facts::of_recorded(checks.map(|c| (c.method.as_str(), c.result.as_str())));
+
+        let mut content = Bytes::from(decrypted);
+        let own = content.split_to(own_bytes(&content));
+        let (mut findings, mut holds) = (Vec::new(), Vec::new());
+        let mut mail = hooks::describe(cx, lease.key.id, facts, Some(content));
+        if let Err((hook, refused)) = hooks::ask(cx, &mut mail, &mut findings, &mut holds).await {
+            let reason = hold_or_defer(refused)?;
+            findings.extend(hook.map(|hook| hook.finding("fail", &reason)));
+            holds.push(match hook {
+                Some(hook) => format!("hook {}: {reason}", hook.settings().name),
+                None => reason,
+            });
+        }
+
+        let mut content = mail.content.unwrap_or_default();
+        let earlier = Earlier {
+            message: &encrypted,
+            rules: arrival.flow.as_ref().map_or(&[], |flow| &flow.rules),
+            results: &facts.named(),
+        };
+        match flow.after_decryption(cx, &earlier, &mut content).await {
+            Ok(reasons) => holds.extend(reasons),
+            Err(refused) => holds.push(hold_or_defer(refused)?),
+        }
+        drop(encrypted);
+
+        let clauses: Vec<_> = findings.iter().map(ToString::to_string).collect();
+        let verdicts = results::field(cx, &clauses).unwrap_or_default();
+        let message = [&own[..], verdicts.as_bytes(), &content].concat();
+        Ok(Inspection { message, holds })
+    }
+
+    /// Returns the envelope as the client gave it, for the recipients of the lease. `flow` makes its
+    /// look-ups for them.
+    async fn envelope(
+        &self,
+        policy: &Arc<PolicySnapshot>,
+        client: Arc<Client>,
+        lease: &Lease,
+        flow: &mut FlowRules,
+    ) -> Result<Envelope, Refused> {
+        let original = lease.arrival.as_ref().and_then(|a| a.original_sender());
+        let original = original.and_then(|sender| ReversePath::parse(sender).ok());
+        let sender = original.unwrap_or_else(|| lease.reverse_path.clone());
+        let mut envelope = Envelope::new(policy.clone(), client, sender, MailParameters::default());
+        // A client chooses its ORCPT, so that may only add to the rules for the other addresses.
+        let mut named = BTreeMap::new();
+        for to in lease.mail().recipients {
+            named.extend(
+                to.original
+                    .map(|address| (address.to_string(), Recipient::new(address))),
+            );
+        }
+        let aliases = lease.plan.iter().flat_map(|plan| &plan.named);
+        let aliases = aliases.flat_map(|text| Mailbox::parse(text));
+        named.extend(aliases.map(|alias| (alias.to_string(), Recipient::new(alias))));
+        for to in &lease.recipients {
+            let mut recipient = Recipient::new(to.mailbox.clone());
+            recipient.mailboxes.push(to.mailbox.clone());
+            named.insert(to.mailbox.to_string(), recipient);
+        }
+        for mut recipient in named.into_values() {
+            flow.rcpt(Context::new(self, &envelope), &mut recipient)
+                .await?;
+            envelope.add(recipient, &RcptParameters::default())?;
+        }
+        Ok(envelope)
+    }
+}
+
+/// Describes the client from the entry record, which does not have its certificate.
+fn client(lease: &Lease, arrival: &v1::EntryRecord) -> Client {
+    let address = arrival.peer.parse::<SocketAddr>().ok();
+    let user = || Arc::new(DirectoryUser::new(arrival.user.clone(), &[]));
+    Client {
+        address: address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into()),
+        is_hidden: address.is_none(),
+        listener: Listener::from_name(&arrival.listener).unwrap_or(Listener::Mx),
+        helo: arrival.helo.clone(),
+        tls: arrival.tls.clone().unwrap_or_default().into(),
+        certificate: None,
+        submitter: Some(lease.submitter.clone()).filter(|name| !name.is_empty()),
+        user: (!arrival.user.is_empty()).then(user),
+        by_network: false,
+    }
+}
+
+/// Returns the length of the [`OWN_FIELDS`] of a message.
+fn own_bytes(message: &[u8]) -> usize {
+    let fields = Fields::new(message).zip(OWN_FIELDS);
+    let own = fields.take_while(|(field, name)| field.is(name));
+    own.map(|(field, _)| field.raw().len()).sum()
+}
+
+/// Returns the reason to hold a message for a permanent refusal. A temporary one is the error.
+fn hold_or_defer(Refused { reply, .. }: Refused) -> Result<String, Reply> {
+    if reply.code < 500 {
+        return Err(reply);
+    }
+    Ok(reply.text)
+}

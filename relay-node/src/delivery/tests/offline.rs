@@ -1,0 +1,77 @@
+//! Runs delivery up to the point at which it would open a connection.
+use super::bench::{Bench, Setup};
+use crate::{
+    accept::Acceptor,
+    delivery::{prepare::form::Form, report::ledger::Ledger},
+    lease::{Lease, LeaseClock, RecipientOutcome},
+};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use sealane_policy::PolicySnapshot;
+use std::sync::{Arc, Mutex};
+use tokio::{sync::watch, time::Instant};
+
+/// A delivery engine that sends nothing.
+pub(crate) struct OfflineDelivery {
+    bench: Bench,
+    /// The content that the queue has.
+    body: Arc<Mutex<Bytes>>,
+}
+
+/// What would be sent in one transaction.
+pub(crate) struct Leaving {
+    pub(crate) part: Lease,
+    pub(crate) content: String,
+}
+
+impl OfflineDelivery {
+    pub(crate) fn new(
+        acceptor: Arc<Acceptor>,
+        policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
+    ) -> Self {
+        let body = Arc::<Mutex<Bytes>>::default();
+        let queued = body.clone();
+        let nowhere = "127.0.0.1:1".parse().unwrap();
+        let setup = Setup {
+            body: Arc::new(move || stream::iter([Ok(queued.lock().unwrap().clone())]).boxed()),
+            ..Setup::route_to(nowhere, &rustls::RootCertStore::empty())
+        };
+        let mut bench = setup.build();
+        bench.engine.policy = policy;
+        bench.engine.directories = acceptor.directories.clone();
+        bench.engine.acceptor = Some(acceptor);
+        Self { bench, body }
+    }
+
+    /// Returns what would leave for a lease on `body`, and the outcomes of the other recipients.
+    pub(crate) async fn deliver(
+        &self,
+        lease: &Lease,
+        body: &Bytes,
+    ) -> (Vec<Leaving>, Vec<RecipientOutcome>) {
+        *self.body.lock().unwrap() = body.clone();
+        let engine = &self.bench.engine;
+        let policy = engine.policy.borrow().clone().unwrap();
+        let clock = LeaseClock::new(Instant::now(), lease.length);
+        let parts = engine.parts(lease, &clock, &Ledger::default()).await;
+        let (mut leaving, mut outcomes) = (Vec::new(), Vec::new());
+        for part in parts.ok().unwrap().unwrap_or_else(|| vec![lease.clone()]) {
+            let prepared = match engine.prepare(&part, &clock, &policy).await {
+                Ok(prepared) => prepared,
+                Err(unprepared) => {
+                    outcomes.extend(unprepared.outcomes(&part).ok().unwrap());
+                    continue;
+                }
+            };
+            let (sent, mut form) = (prepared.lease(), Form::new(&prepared));
+            engine.sign(&mut form, sent, &clock).await.unwrap();
+            let content = sent.made.as_ref().map_or(body, |made| &made.bytes);
+            let content = String::from_utf8([&form.signatures()[..], content].concat()).unwrap();
+            let part = part.clone();
+            leaving.push(Leaving { part, content });
+        }
+        let mut reports = self.bench.control.reports.lock().unwrap();
+        outcomes.extend(reports.drain(..).flat_map(|report| report.recipients));
+        (leaving, outcomes)
+    }
+}

@@ -1,0 +1,179 @@
+//! What hooks and rules make of mail that the relay decrypts.
+use super::*;
+use crate::{
+    accept::Inspector,
+    resolve::{Resolver, ResolverOptions},
+};
+use data_encoding::BASE64;
+use serde_json::{Value, json};
+use std::{fs, process::Command};
+use tokio::net::TcpListener;
+
+const BOB: &str = "bob@law.example";
+const RULES: &str = "
+kind: Flow
+name: office
+rules:
+  - { name: external, subjectPrefix: '[EXTERN] ', addHeaders: { X-Origin: outside } }
+  - { name: forged, if: \"subject.startsWith('[extern]')\", hold: forged tag }
+  - { name: look, if: \"subject.contains('wire transfer')\", hold: look first }
+  - { name: bills, if: \"subject.contains('invoice')\", copyTo: books@law.example }
+  - { name: news, if: \"subject.contains('news')\", addHeaders: { X-Class: news } }
+";
+
+/// Answers as a scanner that acts on words in the message.
+async fn scan(request: String) -> String {
+    let request: Value = serde_json::from_str(&request).unwrap();
+    assert_eq!(request["client"], "192.0.2.1", "{request}");
+    let message = BASE64.decode(request["content"].as_str().unwrap().as_bytes());
+    let message = String::from_utf8(message.unwrap()).unwrap();
+    let answer = match () {
+        () if message.contains("a virus") => json!({ "action": "reject", "text": "virus found" }),
+        () if message.contains("a puzzle") => {
+            json!({ "action": "tempfail", "text": "puzzle found" })
+        }
+        () => json!({ "action": "accept" }),
+    };
+    answer.to_string()
+}
+
+struct Site {
+    relay: Relay,
+    certificate: String,
+}
+
+impl Site {
+    async fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let scanner = axum::Router::new().route("/", axum::routing::post(scan));
+        tokio::spawn(axum::serve(listener, scanner).into_future());
+        let hook = json!({ "name": "scan", "protocol": "json", "url": url, "send": "content" });
+        let mut config = accept::tests::config();
+        config.checks =
+            serde_json::from_value(json!({ "senders": false, "hooks": [hook] })).unwrap();
+        let options = ResolverOptions {
+            nameservers: vec!["127.0.0.1:1".parse().unwrap()],
+            ..ResolverOptions::default()
+        };
+        let inspector = Inspector::new(&config, Arc::new(Resolver::new(options).unwrap()));
+        let relay = Relay::start(|acceptor| acceptor.inspecting(inspector.unwrap())).await;
+
+        let identity = Identity::new(BOB);
+        let yaml = format!(
+            "kind: Domain\nname: law.example\n---\n\
+             kind: Protection\nname: law.example\ndecrypt: true\n{}---{RULES}",
+            identity.sign_field()
+        );
+        relay.apply(&Arc::new(PolicySnapshot::new(1, documents(&yaml)).unwrap()));
+        let certificate = identity.certificate;
+        Self { relay, certificate }
+    }
+
+    /// Accepts a stranger's encrypted message, whose subject outside is harmless.
+    async fn accept(&self, inner_subject: Option<&str>, text: &str) -> (Lease, Bytes) {
+        let subject = inner_subject.map_or(String::new(), |s| format!("Subject: {s}\r\n"));
+        let inner = format!("{subject}Content-Type: text/plain\r\n\r\n{text}\r\n");
+        let object = BASE64.encode(&envelop(inner.as_bytes(), &self.certificate));
+        let lines = object
+            .as_bytes()
+            .chunks(64)
+            .map(|line| str::from_utf8(line).unwrap());
+        let content = format!(
+            "From: eve@far.example\r\nSubject: Hello\r\nContent-Transfer-Encoding: base64\r\n\
+             Content-Type: application/pkcs7-mime; smime-type=enveloped-data\r\n\r\n{}\r\n",
+            lines.collect::<Vec<_>>().join("\r\n")
+        );
+        let (client, to) = (accept::tests::mx_client(), [(BOB.to_owned(), "")]);
+        let replies = Box::pin(self.relay.send(client, "eve@far.example", &to, &content)).await;
+        let queued = replies.queued.unwrap();
+        assert_eq!(queued.enqueue.entry.as_ref().unwrap().hold, "");
+        let lease = queued.lease(queued.enqueue.envelope.as_ref().unwrap(), &[0]);
+        (lease, queued.body)
+    }
+
+    /// Returns the content that leaves, or the outcome.
+    async fn deliver(&self, (lease, body): &(Lease, Bytes)) -> Result<String, RecipientOutcome> {
+        let (mut leaving, mut outcomes) = Box::pin(self.relay.delivery.deliver(lease, body)).await;
+        (leaving.pop().map(|left| left.content)).ok_or_else(|| outcomes.remove(0))
+    }
+}
+
+/// Encrypts exactly these bytes with openssl, and returns the CMS object.
+fn envelop(content: &[u8], certificate: &str) -> Vec<u8> {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("in"), content).unwrap();
+    fs::write(folder.path().join("bob.pem"), certificate).unwrap();
+    let arguments = "cms -encrypt -binary -aes256 -in in -outform DER bob.pem".split(' ');
+    let output = Command::new("openssl")
+        .args(arguments)
+        .current_dir(&folder)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output.stdout
+}
+
+#[tokio::test]
+async fn an_inner_subject_gets_the_edits_of_rules_once() {
+    let site = Site::start().await;
+    for (inner, subject, is_news) in [
+        (None, "Hello", false),
+        (Some("Lunch"), "Lunch", false),
+        (Some("News"), "News", true),
+    ] {
+        let content = site
+            .deliver(&site.accept(inner, "text").await)
+            .await
+            .unwrap();
+        assert!(content.starts_with("Decrypted-By: "), "{content}");
+        assert!(
+            content.contains(&format!("\r\nSubject: [EXTERN] {subject}\r\n")),
+            "{content}"
+        );
+        assert_eq!(content.matches("X-Origin: outside").count(), 1, "{content}");
+        assert_eq!(content.contains("X-Class: news"), is_news, "{content}");
+        assert_eq!(content.matches("x-scan=pass").count(), 2, "{content}");
+    }
+}
+
+#[tokio::test]
+async fn what_hooks_and_rules_refuse_after_decryption_is_in_quarantine_until_released() {
+    let site = Site::start().await;
+    for (subject, text, reason) in [
+        ("Lunch", "a virus", "hook scan: virus found"),
+        ("Wire transfer", "text", "rule office/look: look first"),
+        (
+            "Invoice",
+            "text",
+            "rule office/bills: copyTo cannot be applied any more",
+        ),
+    ] {
+        let mut message = site.accept(Some(subject), text).await;
+        let outcome = site.deliver(&message).await.unwrap_err();
+        assert_eq!(
+            (outcome.deferral, &*outcome.reply.text),
+            (Deferral::Quarantine, reason)
+        );
+
+        message.0.recipients[0].was_quarantined = true;
+        let content = site.deliver(&message).await.unwrap();
+        assert!(
+            content.contains(&format!("Subject: [EXTERN] {subject}\r\n")),
+            "{content}"
+        );
+        let verdict = content.split("x-scan=").nth(1).unwrap();
+        assert_eq!(verdict.starts_with("fail"), text == "a virus", "{content}");
+    }
+}
+
+#[tokio::test]
+async fn a_deferral_after_decryption_does_not_quote_the_hook() {
+    let site = Site::start().await;
+    let outcome = site
+        .deliver(&site.accept(None, "a puzzle").await)
+        .await
+        .unwrap_err();
+    assert_eq!(outcome.deferral, Deferral::Retry);
+    assert!(!outcome.reply.text.contains("puzzle"), "{outcome:?}");
+}

@@ -1,0 +1,493 @@
+//! Generated mail passes acceptance and preparation, often with another policy for each. The model
+//! judges the bytes that leave.
+//!
+//! `SEALANE_SEEDS` chooses the cases, as in `SEALANE_SEEDS=17..18`. `make promises` runs 200,000.
+use super::{
+    model::{ADDRESSES, ANN, Address, Addresses, GROUPS, Letter, OWN, Rules, USERS, domain, text},
+    *,
+};
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use sealane_content::{DecryptionKey, decrypt};
+use sealane_dkim::{Algorithm, Key};
+use sealane_policy::{
+    Addressed, DirectoryAnswer, DirectoryQuestion, Explanation, Listing, Question, explain,
+};
+use sealane_wire::v1::document::Kind;
+use std::ops::Range;
+
+const SEEDS: Range<u64> = 0..2000;
+const TEXT: &str = "The offer is 9000.";
+
+/// How a mailbox gets a message.
+#[derive(Debug, Clone, PartialEq)]
+struct Arrival {
+    is_encrypted: bool,
+    has_dkim: bool,
+    has_smime_signature: bool,
+    has_flow_route: bool,
+}
+
+/// For each mailbox, its arrival or the reason why there is none.
+type Fates = BTreeMap<Address, Result<Arrival, String>>;
+
+fn list(addresses: impl IntoIterator<Item = Address>) -> String {
+    format!("{:?}", Vec::from_iter(addresses.into_iter().map(text)))
+}
+
+fn mailbox(address: Address) -> Mailbox {
+    Mailbox::parse(&text(address)).unwrap()
+}
+
+fn address(mailbox: &str) -> Address {
+    (0..ADDRESSES).find(|a| text(*a) == mailbox).unwrap()
+}
+
+fn line(reply: &Reply) -> String {
+    format!("{} {} {}", reply.code, reply.enhanced.unwrap(), reply.text)
+}
+
+/// A relay, and the keys of all addresses.
+struct Site {
+    relay: Relay,
+    identities: Vec<(Identity, DecryptionKey)>,
+    signer: Identity,
+    dkim: v1::Document,
+}
+
+impl Site {
+    async fn start() -> Self {
+        let identity = |address| {
+            let identity = Identity::new(&text(address));
+            let key =
+                DecryptionKey::from_pem(identity.certificate.as_bytes(), identity.key.as_bytes());
+            (identity, key.unwrap())
+        };
+        let key = v1::DkimKey {
+            selector: "s1".into(),
+            private_key: Key::generate(Algorithm::Ed25519).unwrap().to_pem().unwrap(),
+            ..Default::default()
+        };
+        let dkim = Kind::DkimKey(v1::DkimKeyDocument {
+            name: "law.example".into(),
+            keys: vec![key],
+            ..Default::default()
+        });
+        Self {
+            relay: Relay::start(|acceptor| acceptor).await,
+            identities: (0..ADDRESSES).map(identity).collect(),
+            signer: Identity::new(ANN),
+            dkim: v1::Document { kind: Some(dkim) },
+        }
+    }
+
+    fn yaml(&self, rules: &Rules) -> String {
+        let aliases =
+            (rules.aliases.iter()).map(|(alias, to)| format!("u{alias}: {}", list(to.clone())));
+        let certificates = rules
+            .keys
+            .iter()
+            .map(|a| &*self.identities[*a].0.certificate);
+        let mut yaml = format!(
+            "kind: Submitter\nname: alice\nnetworks: 192.0.2.1\nforwards: {}\n\
+             senders: ['@law.example', '@kanzlei.example']\n---\n\
+             kind: Directory\nname: corp\nurl: ldaps://127.0.0.1:1\nschema: openldap\nbase: dc=law\n---\n\
+             kind: Domain\nname: kanzlei.example\naliasOf: law.example\n---\n\
+             kind: Domain\nname: law.example\nrecipients: {}\naliases: {{ {} }}\n---\n\
+             kind: Protection\nname: law.example\n\
+             encrypt: {{ require: {}, prefer: {}, lookUp: false, certificates: {:?} }}\n",
+            rules.forwards,
+            if rules.has_directory {
+                "{ directory: corp }"
+            } else {
+                "any"
+            },
+            aliases.collect::<Vec<_>>().join(", "),
+            list(rules.require.clone()),
+            // A document must ask for something.
+            list(rules.prefer.iter().copied().chain([ADDRESSES])),
+            certificates
+                .chain([&*self.signer.certificate])
+                .collect::<String>(),
+        );
+        if rules.signs {
+            yaml += &self.signer.sign_field();
+        }
+        let route = "route: new.example";
+        for (kind, name, rule) in [
+            (
+                "Access",
+                "no",
+                rules
+                    .rejected
+                    .map(|a| format!("to: {}, then: reject", text(a))),
+            ),
+            (
+                "Flow",
+                "archive",
+                rules.archive.map(|a| format!("copyTo: {}", text(a))),
+            ),
+            (
+                "Flow",
+                "moved",
+                rules.moved.map(|a| format!("to: {}, {route}", text(a))),
+            ),
+        ] {
+            if let Some(rule) = rule {
+                let rule = format!("{{ name: r, listener: [mx, submission], {rule} }}");
+                yaml += &format!("---\nkind: {kind}\nname: {name}\nrules: [{rule}]\n");
+            }
+        }
+        if let Some(to) = rules.only_encrypted.map(text) {
+            yaml += &format!("---\nkind: Content\nname: sealed\nto: {to}\nencrypted: smime\n");
+        }
+        yaml
+    }
+
+    /// Builds the policy, and gives the relay the answers of its directory.
+    fn policy(&self, rules: &Rules, revision: u64) -> Arc<PolicySnapshot> {
+        let documents = documents(&self.yaml(rules))
+            .into_iter()
+            .chain([self.dkim.clone()]);
+        let policy = PolicySnapshot::new(revision, documents).unwrap();
+        for address in 0..OWN {
+            let listing = match GROUPS.into_iter().find(|(group, _)| *group == address) {
+                Some((_, members)) => Some((members.to_vec(), vec![mailbox(address)])),
+                None => USERS
+                    .contains(&address)
+                    .then(|| (vec![address], Vec::new())),
+            };
+            let answer = listing.map_or(DirectoryAnswer::Unknown, |(members, groups)| {
+                DirectoryAnswer::Listed(Arc::new(Listing {
+                    mailboxes: members.into_iter().map(mailbox).collect(),
+                    groups,
+                    ..Listing::default()
+                }))
+            });
+            let question = DirectoryQuestion {
+                directory: "corp".into(),
+                address: text(address),
+            };
+            self.relay
+                .acceptor
+                .directories
+                .assume(&policy, &question, &answer);
+        }
+        Arc::new(policy)
+    }
+
+    async fn send(&self, letter: &Letter) -> Replies {
+        let client = match letter.is_submission {
+            true => accept::tests::submitter(),
+            false => accept::tests::mx_client(),
+        };
+        let recipients = letter
+            .recipients
+            .iter()
+            .map(|(a, orcpt)| (text(*a), *orcpt));
+        let recipients: Vec<_> = recipients.collect();
+        let shown: Vec<_> = letter.shown.iter().map(|a| text(*a)).collect();
+        let (author, shown) = (letter.author, shown.join(", "));
+        let content = format!("From: {author}\r\nTo: {shown}\r\nSubject: Offer\r\n\r\n{TEXT}\r\n");
+        Box::pin(
+            self.relay
+                .send(client, letter.sender, &recipients, &content),
+        )
+        .await
+    }
+
+    /// Delivers a message, and checks that each mailbox can read what it gets.
+    async fn deliver(&self, queued: &Queued) -> (Fates, usize) {
+        let (leaving, others) = self.relay.deliver(queued).await;
+        let mut fates = Vec::new();
+        for Leaving { part, content } in leaving {
+            for recipient in &part.recipients {
+                let address = address(recipient.mailbox.as_given());
+                let is_encrypted = !content.contains(TEXT);
+                let mut read = content.clone();
+                if is_encrypted {
+                    let opened =
+                        decrypt(content.as_bytes(), Some(&self.identities[address].1), None);
+                    read = String::from_utf8(opened.expect("its recipient can read it").1).unwrap();
+                }
+                assert!(read.contains(TEXT), "{read}");
+                let route = part
+                    .flow
+                    .as_ref()
+                    .and_then(|f| f.route_of(recipient.number));
+                let arrival = Arrival {
+                    is_encrypted,
+                    has_dkim: content.contains("DKIM-Signature:"),
+                    has_smime_signature: read.contains("pkcs7-signature"),
+                    has_flow_route: route.is_some(),
+                };
+                fates.push((recipient.number, address, Ok(arrival)));
+            }
+        }
+        fates.extend(
+            others
+                .into_iter()
+                .map(|(to, o)| (o.number, address(&to), Err(o.reply.text))),
+        );
+        let count = fates.len();
+        // A mailbox that a copy reaches again is judged by its lowest number.
+        fates.sort_by_key(|(number, ..)| std::cmp::Reverse(*number));
+        (
+            fates.into_iter().map(|(_, to, fate)| (to, fate)).collect(),
+            count,
+        )
+    }
+}
+
+/// One message, with the rules at its acceptance and at its delivery.
+#[derive(Debug)]
+struct Case {
+    letter: Letter,
+    before: Rules,
+    after: Rules,
+}
+
+impl Case {
+    fn new(seed: u64) -> Self {
+        let random = &mut StdRng::seed_from_u64(seed);
+        let has_directory = random.random();
+        let before = Rules::new(random, has_directory);
+        let after = match random.random() {
+            true => before.clone(),
+            false => Rules::new(random, has_directory),
+        };
+        let letter = Letter::new(random);
+        Self {
+            letter,
+            before,
+            after,
+        }
+    }
+
+    /// Checks the replies against `policy explain`, which takes one recipient at a time.
+    fn judge_replies(&self, policy: &PolicySnapshot, replies: &Replies) {
+        let letter = &self.letter;
+        let explained = |(to, _): &(Address, _)| {
+            let question = Question {
+                from: ReversePath::parse(letter.sender).unwrap(),
+                author: Mailbox::parse(letter.author).ok(),
+                to: mailbox(*to),
+                client: letter.is_submission.then(|| [192, 0, 2, 1].into()),
+                client_name: None,
+                helo: String::new(),
+                user: None,
+                listener_role: None,
+            };
+            explain(policy, &question)
+        };
+        let explanations: Vec<Explanation> = letter.recipients.iter().map(explained).collect();
+        let is_open = |e: &Explanation, what| e.not_asked.iter().any(|text| text.contains(what));
+        if let Some(reply) = &replies.mail {
+            assert!(explanations.iter().all(|e| e.refused == Some(line(reply))));
+            return;
+        }
+        for (explanation, reply) in explanations.iter().zip(&replies.recipients) {
+            if !is_open(explanation, "Directory/") {
+                assert_eq!(explanation.refused, reply.as_ref().map(line));
+            }
+        }
+        if let Some(reply) = &replies.end {
+            let warns = |e: &Explanation| {
+                is_open(e, "Directory/") || is_open(e, "have keys") || !e.content_rules.is_empty()
+            };
+            assert!(explanations.iter().any(warns), "nothing predicts {reply}");
+        }
+        if let ([explanation], [(named, _)]) = (&explanations[..], &letter.recipients[..]) {
+            let paths = self.before.paths(*named, false);
+            for delivery in explanation.deliveries.iter().filter(|d| d.copy.is_none()) {
+                let is_required =
+                    self.is_named_by(&self.before.require, &paths, address(&delivery.mailbox));
+                let shown =
+                    (delivery.protection.as_ref()).is_some_and(|p| p.encryption == "required");
+                assert!(
+                    shown || !is_required,
+                    "explain omits the encryption: {explanation}"
+                );
+            }
+        }
+    }
+
+    /// Whether a rule for the addresses `named` covers the submission on any of its `paths` to `mailbox`.
+    fn is_named_by(&self, named: &Addresses, paths: &[Vec<Address>], mailbox: Address) -> bool {
+        let paths = paths.iter().filter(|path| path.last() == Some(&mailbox));
+        self.letter.is_submission && paths.flatten().any(|address| named.contains(address))
+    }
+
+    fn judge_fates(&self, replies: &Replies, fates: &Fates, count: usize) {
+        let Self {
+            letter,
+            before,
+            after,
+        } = self;
+        let accepted = letter.recipients.iter().zip(&replies.recipients);
+        let accepted = accepted.filter(|(_, refusal)| refusal.is_none());
+        let paths: Vec<_> = accepted
+            .flat_map(|((to, _), _)| before.paths(*to, true))
+            .collect();
+        let ends = |paths: &[Vec<Address>]| {
+            Addresses::from_iter(paths.iter().flat_map(|p| p.last().copied()))
+        };
+        let requested = ends(&paths);
+        let copies = before.archive.iter().flat_map(|a| before.paths(*a, true));
+        let all: Vec<_> = paths.iter().cloned().chain(copies).collect();
+        let expected = ends(&all);
+        assert_eq!(
+            Addresses::from_iter(fates.keys().copied()),
+            expected,
+            "the mailboxes"
+        );
+        let has_group = all[paths.len()..]
+            .iter()
+            .flatten()
+            .any(|a| before.members(*a).is_some());
+        assert!(count == expected.len() || has_group, "a duplicate");
+
+        let is_unchanged = before == after;
+        for (&mailbox, fate) in fates {
+            let is_copy = !requested.contains(&mailbox);
+            let arrival = match fate {
+                Ok(arrival) => arrival,
+                Err(why) => {
+                    assert!(is_copy || !is_unchanged, "u{mailbox} was promised: {why}");
+                    continue;
+                }
+            };
+            let is_required = self.is_named_by(&(&before.require | &after.require), &all, mailbox)
+                || self.is_named_by(
+                    &Addresses::from_iter(before.only_encrypted),
+                    &paths,
+                    mailbox,
+                );
+            assert!(
+                arrival.is_encrypted || !is_required,
+                "u{mailbox} is in clear"
+            );
+            let is_alone = expected
+                .iter()
+                .filter(|a| domain(**a) == domain(mailbox))
+                .count()
+                == 1;
+            if is_alone && letter.is_from_our_domain() && after.keys.contains(&mailbox) {
+                let is_preferred = self.is_named_by(&before.prefer, &all, mailbox);
+                assert!(
+                    arrival.is_encrypted || !is_preferred,
+                    "u{mailbox} has a key"
+                );
+            }
+            assert!(letter.is_submission || !arrival.is_encrypted);
+
+            let is_entitled = letter.may_be_signed(before) && letter.may_be_signed(after);
+            assert_eq!(arrival.has_dkim, is_entitled, "DKIM for u{mailbox}");
+            assert!(
+                is_entitled || !arrival.has_smime_signature,
+                "u{mailbox} gets a signature"
+            );
+            if is_entitled && before.signs && letter.sender == ANN && !is_copy {
+                assert!(
+                    arrival.has_smime_signature,
+                    "u{mailbox} lacks its signature"
+                );
+            }
+            let is_moved = before.moved == Some(mailbox);
+            assert_eq!(arrival.has_flow_route, is_moved, "the route of u{mailbox}");
+        }
+    }
+
+    /// Checks that a bounce to the first recipient would reach its mailboxes, each by its route.
+    async fn judge_bounce(&self, site: &Site, policy: &PolicySnapshot, queued: &Queued) {
+        let (to, _) = self.letter.recipients[0];
+        let mut envelope = v1::Envelope::default();
+        envelope.recipients.push(v1::Recipient {
+            mailbox: text(to),
+            ..Default::default()
+        });
+        policy.plan_own_mail(&mut envelope, Addressed::Named);
+        let mut bounce = queued.clone();
+        bounce.enqueue.envelope = Some(envelope);
+        bounce.enqueue.entry = Some(v1::EntryRecord::default());
+        let (fates, _) = site.deliver(&bounce).await;
+        let routed = |(to, fate): (_, Result<Arrival, _>)| (to, fate.unwrap().has_flow_route);
+        let found: BTreeMap<_, _> = fates.into_iter().map(routed).collect();
+        let mailboxes = self
+            .after
+            .paths(to, true)
+            .into_iter()
+            .flat_map(|mut path| path.pop());
+        let expected = mailboxes.map(|to| (to, self.after.moved == Some(to)));
+        assert_eq!(found, expected.collect(), "the bounce");
+    }
+}
+
+/// Prints the case if a test panics while this lives.
+struct Report<'a>(u64, &'a Case);
+
+impl Drop for Report<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let Self(seed, case) = *self;
+            eprintln!("{case:?}\nreplay with SEALANE_SEEDS={seed}..{}", seed + 1);
+        }
+    }
+}
+
+fn seeds() -> Range<u64> {
+    let Ok(range) = std::env::var("SEALANE_SEEDS") else {
+        return SEEDS;
+    };
+    let (first, end) = range.split_once("..").expect("SEALANE_SEEDS is FIRST..END");
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
+#[tokio::test]
+async fn generated_mail_leaves_as_the_policy_of_its_acceptance_promised() {
+    let site = Site::start().await;
+    let (mut accepted, mut encrypted, mut waiting) = (0, 0, 0);
+    for seed in seeds() {
+        let case = Case::new(seed);
+        let _report = Report(seed, &case);
+        let before = site.policy(&case.before, 2 * seed + 1);
+        let mut reversed = case.letter.clone();
+        reversed.recipients.reverse();
+        site.relay.apply(&before);
+        let (replies, mut other) = (site.send(&case.letter).await, site.send(&reversed).await);
+        case.judge_replies(&before, &replies);
+        other.recipients.reverse();
+        assert_eq!(replies.recipients, other.recipients);
+        assert_eq!(
+            replies.queued.is_some(),
+            other.queued.is_some(),
+            "the order decides"
+        );
+        let Some((queued, other)) = replies.queued.as_ref().zip(other.queued) else {
+            continue;
+        };
+
+        let after = match case.before == case.after {
+            true => before,
+            false => site.policy(&case.after, 2 * seed + 2),
+        };
+        site.relay.apply(&after);
+        let (fates, count) = site.deliver(queued).await;
+        case.judge_fates(&replies, &fates, count);
+        let without_reasons =
+            |fates: &Fates| Vec::from_iter(fates.iter().map(|(to, fate)| (*to, fate.clone().ok())));
+        let (other, _) = site.deliver(&other).await;
+        assert_eq!(
+            without_reasons(&fates),
+            without_reasons(&other),
+            "the order decides"
+        );
+        case.judge_bounce(&site, &after, queued).await;
+        accepted += 1;
+        encrypted += usize::from(fates.values().flatten().any(|a| a.is_encrypted));
+        waiting += usize::from(fates.values().any(Result::is_err));
+    }
+    println!("{accepted} accepted, {encrypted} encrypted, {waiting} not sent to all");
+    if seeds() == SEEDS {
+        assert!(accepted > 1000 && encrypted > 300 && waiting > 50);
+    }
+}
