@@ -250,6 +250,7 @@ impl Recipients {
     fn censor_reply(&self, reply: Option<&mut v1::Reply>) {
         if let Some(reply) = reply {
             self.censor(&mut reply.text);
+            self.censor(&mut reply.quarantine);
         }
     }
 

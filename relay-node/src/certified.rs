@@ -24,9 +24,4 @@ mod tests;
 
 pub(crate) use acceptance::Acceptance;
 pub(crate) use certifier::{Certifier, Context};
-
-/// The maximum size of a certified message, in bytes. Its offer contains it, and must fit the size
-/// limits of other servers.
-pub(crate) const MAX_CERTIFIED_BYTES: u64 = 10 << 20;
-/// The maximum number of recipients of a certified message. Each gets a separate offer.
-pub(crate) const MAX_RECIPIENTS: usize = 20;
+pub(crate) use sealane_policy::MAX_CERTIFIED_BYTES;

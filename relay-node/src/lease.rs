@@ -124,10 +124,15 @@ pub struct LeasedRecipient {
     /// Whether an earlier attempt kept the message for this recipient to pick up.
     pub awaits_pickup: bool,
     /// Whether an operator has released the message from quarantine for this recipient.
-    pub was_quarantined: bool,
+    pub is_released: bool,
 }
 
 impl Lease {
+    /// Returns the route that a Flow rule chose for the recipient with this number.
+    pub(crate) fn route_of(&self, recipient: u32) -> Option<&v1::FlowRoute> {
+        self.flow.as_ref()?.route_of(recipient)
+    }
+
     /// Creates the synthetic lease for a callout to `mailbox`, or returns `None` if that has no
     /// domain. It uses the null sender, which every server must accept (RFC 5321 section 6.1).
     pub(crate) fn for_callout(mailbox: Mailbox, length: Duration) -> Option<Self> {
@@ -157,7 +162,7 @@ impl Lease {
                 notify: Notify::UNSPECIFIED,
                 orcpt: String::new(),
                 awaits_pickup: false,
-                was_quarantined: false,
+                is_released: false,
             }],
             size: 0,
             trace: TraceContext::default(),
@@ -239,7 +244,7 @@ impl TryFrom<v1::Lease> for Lease {
                     notify: Notify::from_bits(r.notify),
                     orcpt: r.orcpt,
                     awaits_pickup: r.awaits_pickup,
-                    was_quarantined: r.was_quarantined,
+                    is_released: r.is_released,
                 })
             })
             .collect::<Result<Vec<LeasedRecipient>, _>>()?;

@@ -95,7 +95,7 @@ impl Pickups {
             reverse_path,
             to: &registration.mailbox,
             addressed: Addressed::Mailbox,
-            route: None,
+            route: registration.route.as_ref(),
             fields: Vec::new(),
             require_tls: registration.require_tls,
         };

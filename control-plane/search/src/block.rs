@@ -43,10 +43,14 @@ impl Block {
         self.rows.binary_search_by_key(&id, |row| row.attributes.id)
     }
 
-    /// Adds a record, or updates its states. Nothing else of a record ever changes.
+    /// Adds or updates a record. Its text changes only when a directory replaces a recipient.
     pub(crate) fn put(&mut self, document: &Document) {
         let Document { attributes, texts } = document;
         match self.find(attributes.id) {
+            Ok(row) if self.has_other_text(row, document) => {
+                self.remove(attributes.id);
+                self.put(document);
+            }
             Ok(row) => self.rows[row].attributes.states = attributes.states,
             Err(row) => {
                 let has_text = texts.iter().all(|t| t.len() <= Column::MAX_ROW_BYTES);
@@ -61,6 +65,12 @@ impl Block {
                 self.rows.insert(row, new);
             }
         }
+    }
+
+    fn has_other_text(&self, row: usize, document: &Document) -> bool {
+        let mut texts = self.columns.iter().zip(&document.texts);
+        self.rows[row].has_text
+            && texts.any(|(column, text)| column.text_of(row) != text.as_bytes())
     }
 
     pub(crate) fn remove(&mut self, id: MessageId) {

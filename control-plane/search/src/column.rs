@@ -23,6 +23,10 @@ impl Column {
         self.lengths[rows].iter().copied().map(usize::from).sum()
     }
 
+    pub(crate) fn text_of(&self, row: usize) -> &[u8] {
+        &self.text[self.bytes_of(0..row)..][..usize::from(self.lengths[row])]
+    }
+
     /// Inserts a row, whose `text` has at most [`Self::MAX_ROW_BYTES`].
     pub(crate) fn insert(&mut self, row: usize, text: &str) {
         let length = u16::try_from(text.len()).expect("the block leaves out longer texts");

@@ -86,8 +86,7 @@ impl Document {
             push_address(senders, address);
         }
         for (number, recipient, _) in record.recipients() {
-            let is_copy = (envelope.flow.as_ref()).is_some_and(|flow| flow.is_copy(number));
-            let field = if is_copy {
+            let field = if envelope.is_copy(number) {
                 Field::Copies
             } else {
                 Field::Recipients

@@ -9,6 +9,9 @@ impl CallerView {
         if !self.scope.is_limited() {
             return Some(event);
         }
+        if event.is_secret() {
+            return None;
+        }
         let mail = event.mail.as_mut()?;
         let given_sender = if mail.original_sender.is_empty() {
             &mail.sender
@@ -20,7 +23,7 @@ impl CallerView {
             mail.labels = None;
             mail.original_sender.clear();
         }
-        if event.copies || event.recipients.is_empty() {
+        if event.recipients.is_empty() {
             return None;
         }
         // The reply to the end of the content is shared by all recipients of a transaction. The
@@ -82,7 +85,9 @@ mod tests {
             recipients: vec!["bob@b.example".into()],
             ..event("app", "app@b.example", "")
         };
-        for hidden in [copy, foreign, v1::Event::default()] {
+        let mut decrypted = event("app", "app@a.example", "");
+        decrypted.reply.as_mut().unwrap().is_secret = true;
+        for hidden in [copy, decrypted, foreign, v1::Event::default()] {
             assert_eq!(team_a().event(hidden), None);
         }
     }

@@ -104,7 +104,11 @@ impl Filter {
         };
         from_fits
             && m.record.hold.contains(&self.hold)
-            && (!self.held_copies || m.recipients.iter().any(v1::RecipientRecord::is_held_copy))
+            && (!self.held_copies
+                || m.recipients
+                    .iter()
+                    .enumerate()
+                    .any(|(n, r)| m.record.is_held_copy(n, r)))
             && (!self.quarantined
                 || m.recipients
                     .iter()

@@ -173,7 +173,11 @@ impl AdminRpc {
         let id = id("id", &r.id)?;
         let group = self.held(id.shard().group())?;
         let m = self.stored(&group, id, view)?;
-        let message = queued(&m, &mut self.dispatch.explainer(&group), view);
+        let mut explainer = self.dispatch.explainer(&group);
+        let mut message = queued(&m, &mut explainer, view);
+        if view.is_complete() {
+            explainer.add_plans(&m, &mut message);
+        }
         let open = message.recipients.iter().zip(&m.recipients);
         let open = open.filter(|(_, r)| is_open(r));
         Ok(v1::ShowMessageReply {
@@ -254,7 +258,11 @@ impl AdminRpc {
                     continue;
                 }
             }
-            let op = operation(r.action(), &ids, &destination, &spared, &r.reason, actor)?;
+            let mut op = operation(r.action(), &ids, &destination, &spared, &r.reason, actor)?;
+            if let Op::Hold(hold) = &mut op {
+                // A caller with limits may be the sender of the message.
+                hold.ends_quarantine = r.ends_quarantine && !view.scope.is_limited();
+            }
             let committed = self.proposer.propose(group, op).await?;
             let changed: BTreeSet<MessageId> = match committed.reply.result {
                 Some(Answer::Counted(c)) => c
@@ -469,11 +477,16 @@ fn operation(
         }));
     }
     Ok(match action {
-        Action::Hold => Op::Hold(v1::HoldOp { ids, reason, actor }),
+        Action::Hold => Op::Hold(v1::HoldOp {
+            ids,
+            reason,
+            actor,
+            ..Default::default()
+        }),
         Action::Release => Op::Hold(v1::HoldOp {
             ids,
-            reason: String::new(),
             actor,
+            ..Default::default()
         }),
         Action::Return => Op::Expire(v1::ExpireOp { ids, actor }),
         Action::Retry => Op::Retry(v1::RetryOp { ids, actor }),
@@ -515,6 +528,7 @@ pub(super) fn queued(
             reason_kind: kind.into(),
             expires_at_ms,
             owed: (envelope.plan.as_ref()).and_then(|plan| plan.owed(u32::try_from(n).ok()?)),
+            plan: None,
         }
     });
     v1::QueuedMessage {

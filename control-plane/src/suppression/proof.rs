@@ -78,9 +78,8 @@ pub(crate) fn event(
 /// Returns the number and the address of the only recipient. The copies of Flow rules do not count,
 /// because the operator has chosen their mailboxes.
 fn only_recipient(envelope: &v1::Envelope) -> Option<(u32, &str)> {
-    let is_copy = |number: u32| envelope.flow.as_ref().is_some_and(|f| f.is_copy(number));
     let numbered = (0..).zip(&envelope.recipients);
-    let mut requested = numbered.filter(|(number, _)| !is_copy(*number));
+    let mut requested = numbered.filter(|(number, _)| !envelope.is_copy(*number));
     let (number, recipient) = requested.next()?;
     let is_only = requested.next().is_none();
     is_only.then_some((number, recipient.mailbox.as_str()))

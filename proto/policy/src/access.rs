@@ -31,7 +31,7 @@ pub(crate) use selector::{Pending, Selector};
 pub(crate) use shadow::hints;
 pub(crate) use yaml::{DEFAULT_ORDER, LISTENERS, YamlAccess, YamlConditions, YamlList};
 
-use crate::{DirectoryPaths, ListenerRole, PolicySnapshot, PresentedCertificate};
+use crate::{CanonicalAddress, ListenerRole, PolicySnapshot, PresentedCertificate};
 use postponed::PostponedRule;
 use reach::{Exempt, Reach};
 use sealane_types::{Mailbox, Reply, ReversePath};
@@ -55,8 +55,8 @@ pub struct Facts<'a> {
     pub from: &'a ReversePath,
     /// RCPT TO, with its domain.
     pub to: &'a Mailbox,
-    /// The addresses that directories put behind the recipients.
-    pub paths: &'a DirectoryPaths,
+    /// Every address that mail for `to` passes, from [`crate::DirectoryPaths::addresses_behind`].
+    pub behind: &'a [CanonicalAddress],
     /// The name of the authenticated submitter.
     pub submitter: Option<&'a str>,
     /// Whether to refuse MX mail whose sender domain does not exist, if no rule decides first.
@@ -74,7 +74,7 @@ impl<'a> Facts<'a> {
             certificate: None,
             from,
             to,
-            paths: DirectoryPaths::NONE,
+            behind: &[],
             submitter: None,
             checks_domains: false,
         }
@@ -176,7 +176,7 @@ impl PolicySnapshot {
         // Set if a failed lookup may have kept an accepting rule from matching.
         let mut in_doubt = false;
         let mut exempt = Exempt::default();
-        let addresses = LazyCell::new(|| Addresses::behind(self, facts, facts.to));
+        let addresses = LazyCell::new(|| Addresses::of(self, facts));
         for (rule_index, rule) in self.access_rules().iter().enumerate() {
             if !rule.may_match(facts, addresses.from.as_ref()) || rule.exempts(facts) {
                 continue;

@@ -1,6 +1,6 @@
 //! Content documents, which require mail to be signed or encrypted.
 use crate::{
-    DirectoryPaths, PolicySnapshot,
+    PolicySnapshot,
     address::{AddressPatterns, CanonicalAddress},
     document::{FieldError, err},
     yaml::{
@@ -295,22 +295,18 @@ impl PolicySnapshot {
         from: &ReversePath,
         to: &Mailbox,
     ) -> impl Iterator<Item = &'a ContentRule> + use<'a> {
-        self.content_rules_along(from, to, DirectoryPaths::NONE)
+        self.content_rules_along(from, self.addresses_behind(to))
     }
 
-    /// Like [`Self::content_rules`], and also for the addresses that directories put behind `to`.
-    pub fn content_rules_along<'a>(
+    /// Like [`Self::content_rules`], for a recipient whose mail passes the addresses `to`.
+    pub(crate) fn content_rules_along<'a>(
         &'a self,
         from: &ReversePath,
-        to: &Mailbox,
-        paths: &DirectoryPaths,
+        to: Vec<CanonicalAddress>,
     ) -> impl Iterator<Item = &'a ContentRule> + use<'a> {
         // Most policies have no such rule, and this is asked for every recipient.
-        let addresses = (self.contents().len() > 0).then(|| {
-            let from = from.mailbox().map(|from| self.canonical(from));
-            (from, paths.addresses_behind(self, to))
-        });
-        let (from, to) = addresses.unwrap_or_default();
+        let from = from.mailbox().filter(|_| self.contents().len() > 0);
+        let from = from.map(|from| self.canonical(from));
         self.contents()
             .filter(move |rule| rule.applies(from.as_ref(), &to))
     }

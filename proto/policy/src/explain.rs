@@ -1,21 +1,30 @@
 //! Predicts how the policy would handle a message, and names the document and field behind each
-//! decision.
+//! decision. The decisions are those of the functions that relays call: admission, Access rules and the
+//! [`Draft`]. Whatever a relay would look up is listed as not asked.
 mod access;
 mod addresses;
+mod admission;
+mod delivery;
 mod directory;
 mod flow;
 mod next_hop;
 mod protection;
 mod providers;
+mod queued;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
 mod words;
 
+pub use delivery::Delivery;
 pub use flow::FlowStep;
 pub use next_hop::NextHop;
 pub use protection::OwedProtection;
 
-use crate::{Decision, ListenerRole, PolicySnapshot, ReceivedMessage, yaml};
-use sealane_records::v1;
-use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
+use crate::{Draft, FinalRecipient, ListenerRole, PolicySnapshot, ReceivedMessage};
+use admission::Client;
+use sealane_smtp::RcptParameters;
+use sealane_types::{Mailbox, Reply, ReversePath};
 use serde::Serialize;
 use std::{borrow::Cow, fmt, net::IpAddr};
 
@@ -95,62 +104,6 @@ pub struct Explanation {
     pub deliveries: Vec<Delivery>,
 }
 
-/// How a message would be delivered to one mailbox.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Delivery {
-    /// The mailbox, after alias expansion.
-    pub mailbox: String,
-    /// The alias definition that led to the mailbox, if any.
-    pub alias: Option<Source>,
-    /// The Flow rule that sends the mailbox a copy, if it is not a recipient.
-    pub copy: Option<Source>,
-    /// The domain of the SRS address that replaces the envelope sender, if any.
-    pub srs_domain: Option<String>,
-    /// The content protection that the mailbox is owed, if any.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub protection: Option<OwedProtection>,
-    /// The setting that keeps the message for pick-up if the mailbox has no key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub pickup: Option<Source>,
-    /// The first next hop, as in [`NextHop::address`].
-    pub next_hop: Option<String>,
-    /// Whether the route uses implicit TLS instead of STARTTLS.
-    pub implicit_tls: bool,
-    /// Whether the route uses a partner's dedicated relay port.
-    pub smtps_relay: bool,
-    /// The user name for logging in to the next hop.
-    pub login: Option<String>,
-    /// All entries of the route, in order. The fields above and `tls_level` repeat the first.
-    pub next_hops: Vec<NextHop>,
-    /// Where the route is configured.
-    pub route: Source,
-    /// The required TLS level, as spelt in `tls.level`.
-    pub tls_level: &'static str,
-    /// The names that the server's certificate must match, if the policy sets them.
-    pub tls_names: Vec<String>,
-    /// Where the TLS requirement is configured.
-    pub tls: Source,
-    /// The delays before the second and later attempts. The last one repeats.
-    pub delays: Vec<String>,
-    /// The age at which an undelivered message bounces.
-    pub lifetime: String,
-    /// The age at which it bounces if TLS is the cause.
-    pub tls_lifetime: String,
-    /// Where the retry schedule is configured.
-    pub retry: Source,
-    /// Maximum concurrent connections.
-    pub connections: u32,
-    /// Maximum messages on one connection.
-    pub messages_per_connection: u32,
-    /// Maximum messages per minute. `None` means no limit.
-    pub messages_per_minute: Option<u32>,
-    /// Maximum new connections per minute. `None` means no limit.
-    pub connections_per_minute: Option<u32>,
-    /// Where the limits are configured.
-    pub limits: Source,
-}
-
 fn source(document: impl Into<String>, field: impl Into<Cow<'static, str>>) -> Source {
     Source {
         document: document.into(),
@@ -158,9 +111,32 @@ fn source(document: impl Into<String>, field: impl Into<Cow<'static, str>>) -> S
     }
 }
 
-fn reply_line(reply: &Reply) -> String {
-    let status = reply.enhanced.map(|e| format!("{e} ")).unwrap_or_default();
-    format!("{} {status}{}", reply.code, reply.text)
+/// Returns the source for the rule "document/rule" of this `kind` of document.
+fn rule_source(kind: &str, rule: &str) -> Source {
+    let (document, name) = rule.split_once('/').unwrap_or_default();
+    source(format!("{kind}/{document}"), name.to_owned())
+}
+
+/// The reply that refuses the message, with its cause as in an [`Explanation`].
+struct Refusal {
+    reply: String,
+    by: Source,
+    because: Option<&'static str>,
+}
+
+impl Refusal {
+    fn new(reply: &Reply, by: Source) -> Self {
+        let status = reply.enhanced.map(|e| format!("{e} ")).unwrap_or_default();
+        Self {
+            reply: format!("{} {status}{}", reply.code, reply.text),
+            by,
+            because: None,
+        }
+    }
+
+    fn because(self, because: Option<&'static str>) -> Self {
+        Self { because, ..self }
+    }
 }
 
 /// Decides as a relay would that has this policy.
@@ -176,7 +152,6 @@ pub fn explain_message(
 ) -> Explanation {
     let user = question.user.as_deref();
     let (port, submitter) = policy.identify(question.listener_role, user, question.client);
-    let listener_role = submitter.map_or(port, |_| ListenerRole::Submission);
     let directory_login = directory::login(policy, question).filter(|_| submitter.is_some());
     let submitter = directory_login.map(|login| login.submitter).or(submitter);
     let mut out = Explanation {
@@ -198,375 +173,79 @@ pub fn explain_message(
         webhooks: Vec::new(),
         deliveries: Vec::new(),
     };
-    let refused = |out: Explanation, reply: &Reply, by, because| Explanation {
-        refused: Some(reply_line(reply)),
-        decided_by: by,
-        because,
-        ..out
+    let client = Client {
+        port,
+        submitter,
+        is_directory_user: directory_login.is_some(),
     };
-    if listener_role == ListenerRole::Submission {
-        let Some(name) = submitter else {
-            let reply = Reply::new(530, (5, 7, 0), "Authentication required");
-            let why = "nobody logs in, and the client is in no submitter's network";
-            return refused(out, &reply, source("", "networks"), Some(why));
-        };
-        let key = format!("Submitter/{name}");
-        if !out.by_network && directory_login.is_none() && !policy.can_log_in(name) {
-            let reply = Reply::new(535, (5, 7, 8), "Authentication credentials invalid");
-            let why = "there is no such submitter with a password";
-            return refused(out, &reply, source(key, "password"), Some(why));
-        }
-        if let Err(reply) = policy.admit_submitter(port, name) {
-            return refused(out, &reply, source(key, "listener"), None);
-        }
-        if port == ListenerRole::Mx {
-            out.because = Some("its mail counts as a submission");
-        }
-        let is_forwarded = policy.is_forwarded(name, &question.from);
-        out.decided_by = source(key, if is_forwarded { "forwards" } else { "senders" });
-        if let Err(reply) = policy.admit_sender(listener_role, submitter, &question.from) {
-            let by = out.decided_by.clone();
-            return refused(out, &reply, by, None);
-        }
-        if policy.deduplicates(name) {
-            let by = source(format!("Submitter/{name}"), "deduplicate");
-            (out.not_asked).push(format!("whether the message was sent before, for {by}"));
-        }
-        if let Some(quota) = policy.quota(name) {
-            let by = source(format!("Submitter/{name}"), "quota");
-            let unknown = format!("the queue, for {by} of {quota}");
-            out.not_asked.push(unknown);
-        }
+    if let Err(refusal) = rehearse(policy, question, client, message, &mut out) {
+        out.refused = Some(refusal.reply);
+        (out.decided_by, out.because) = (refusal.by, refusal.because);
     }
-    match policy.admit_unverified(listener_role, &question.to) {
-        Err(reply) => {
-            let (by, because) = policy.refusal_source(&question.to);
-            refused(out, &reply, by, because)
-        }
-        Ok(taken) => {
-            if listener_role == ListenerRole::Mx {
-                out.decided_by = addresses::accepting_field(policy, &taken.named);
-            }
-            let facts = access::facts(question, listener_role, submitter, &taken.named);
-            let (ruling, not_asked) = access::ask(policy, question, &facts);
-            out.not_asked.extend(not_asked);
-            out.not_asked
-                .extend(directory::recipients(policy, &taken.mailboxes));
-            if policy.is_srs(&taken.named) {
-                (out.not_asked).push("the hash and the age of the SRS address".to_owned());
-            }
-            let redirected = policy.redirected(&taken.named);
-            if listener_role == ListenerRole::Mx && policy.asks_next_hop(&redirected) {
-                let by = source(policy.domain_key_of(&redirected), "recipients");
-                out.not_asked.push(format!("the next hop, for {by}"));
-            }
-            if let Some(ruling) = ruling {
-                if let Decision::Refuse(reply) = ruling.decision {
-                    let (document, rule) = ruling.rule.split_once('/').unwrap_or_default();
-                    let by = source(format!("Access/{document}"), rule.to_owned());
-                    return refused(out, &reply, by, None);
-                }
-                out.rule = Some(ruling.rule);
-            }
-            if let Some(name) = submitter.filter(|name| policy.suppresses(name)) {
-                let by = source(format!("Submitter/{name}"), "suppress");
-                out.not_asked
-                    .push(format!("the suppression list, for {by}"));
-            }
-            if let Some(name) = submitter.filter(|name| policy.checks_authors(name)) {
-                let by = source(format!("Submitter/{name}"), "from");
-                let author = question.author.as_ref();
-                match author.map(|author| policy.admit_author(name, "From", author)) {
-                    None => out.not_asked.push(format!("the From field, for {by}")),
-                    Some(Err(reply)) => return refused(out, &reply, by, None),
-                    Some(Ok(())) => {}
-                }
-            }
-            let rules = policy.content_rules(&question.from, &taken.named);
-            let rules = rules.map(|rule| format!("Content/{}", rule.document().name));
-            out.content_rules = rules.collect();
-            let sender = question.from.mailbox().into_iter();
-            let mut parties = sender.chain([&taken.named]).chain(&taken.mailboxes);
-            let keeper = parties.find(|mailbox| policy.keeps_manifest(mailbox));
-            out.proof_manifest = keeper.map(|m| source(policy.domain_key_of(m), "proofManifest"));
-            let ways = taken.mailboxes.iter().map(|mailbox| {
-                let alias = || addresses::expanding_field(policy, &taken.named);
-                policy.way(mailbox, (*mailbox != taken.named).then(alias))
-            });
-            out.deliveries = ways.collect();
-            out.webhooks = crate::webhook::explain(policy, submitter);
-            let rewrites = flow::explain(policy, question, &facts, message, &taken, &mut out);
-            addresses::add_srs(policy, question, submitter, &taken, &mut out);
-            providers::explain(policy, submitter, &mut out);
-            if submitter.is_some() {
-                protection::explain(policy, question, &taken.named, rewrites, &mut out);
-            }
-            out
-        }
-    }
+    out
 }
 
-impl PolicySnapshot {
-    /// Returns the document and field that cause a recipient to be refused.
-    fn refusal_source(&self, mailbox: &Mailbox) -> (Source, Option<&'static str>) {
-        let Some(named) = self.qualified(mailbox) else {
-            return (source("", "name"), Some("no domain is served"));
-        };
-        let key = self.domain_key_of(&named);
-        if !named.domain().is_some_and(|d| self.serves(d)) {
-            return (source(key, "name"), Some("there is no such document"));
+/// Takes the message through the planner, and describes the envelope that would be queued.
+fn rehearse(
+    policy: &PolicySnapshot,
+    question: &Question,
+    client: Client<'_>,
+    message: &ReceivedMessage,
+    out: &mut Explanation,
+) -> Result<(), Refusal> {
+    admission::sender(policy, question, client, out)?;
+    let recipient = admission::recipient(policy, question, client, out)?;
+    let (named, behind) = (recipient.named.clone(), recipient.behind.clone());
+    let facts = access::facts(question, client, &named, &behind);
+    let ruling = access::ask(policy, question, &facts, &mut out.not_asked);
+    admission::note_verification(policy, client, &recipient, out);
+    out.rule = ruling?;
+    if let Some(name) = client.submitter {
+        admission::submission(policy, question, name, out)?;
+    }
+
+    let mut draft = Draft::new(out.submitter.clone(), question.from.clone());
+    let added = draft.add(policy, recipient, &RcptParameters::default());
+    added.expect("one alias has fewer mailboxes than a message may have");
+    let rules = draft.content_rules().iter();
+    out.content_rules = rules.map(|name| format!("Content/{name}")).collect();
+    let keeper = draft.manifest_keeper();
+    out.proof_manifest = keeper.map(|m| source(policy.domain_key_of(m), "proofManifest"));
+    out.webhooks = crate::webhook::explain(policy, client.submitter);
+
+    let mut envelope = draft.to_envelope(policy);
+    if (question.author.as_ref()).is_some_and(|author| !draft.allows_srs_for(policy, author)) {
+        envelope.srs.clear();
+    }
+    let matches = flow::matches(policy, question, &facts, message, &draft, out)?;
+    let new_author = flow::new_author(policy, question, &draft, &matches);
+    out.flow = (matches
+        .iter()
+        .map(|found| flow::step(found, new_author.is_some())))
+    .collect();
+    let size = message.size.unwrap_or(0);
+    let applied = draft.apply_flow(policy, &matches, new_author, size, &mut envelope);
+    let plan =
+        applied.map_err(|why| Refusal::new(&why.reply, rule_source("Flow", why.rule.key())))?;
+
+    let mut copies = plan
+        .copies
+        .iter()
+        .map(|(_, rule)| rule_source("Flow", rule.key()));
+    for recipient in FinalRecipient::all(&envelope.recipients) {
+        let delivery = policy.delivery(&envelope, &recipient);
+        let mut delivery = delivery.expect("the routes come from this policy");
+        if envelope.is_copy(recipient.number) {
+            delivery.copy = copies.next();
+            directory::note(policy, [&recipient.mailbox], out);
+        } else if recipient.mailbox != named {
+            delivery.alias = Some(addresses::expanding_field(policy, &named));
         }
-        if self.accepts(&named).is_ok() {
-            return (source(key, "aliases"), None);
-        }
-        (addresses::refusing_field(self, &named), None)
+        out.deliveries.push(delivery);
     }
-
-    fn way(&self, mailbox: &Mailbox, alias: Option<Source>) -> Delivery {
-        self.way_via(mailbox, alias, None)
-    }
-
-    /// Like [`Self::way`], with the route of a Flow rule.
-    fn way_via(
-        &self,
-        mailbox: &Mailbox,
-        alias: Option<Source>,
-        flow: Option<&v1::Route>,
-    ) -> Delivery {
-        let domain = mailbox.domain().map_or("", DomainName::as_str);
-        let way = self.destination_via(domain, flow);
-        let from = |document: Option<String>, field| source(document.unwrap_or_default(), field);
-        let (retry, limits) = (&way.retry, &way.limits);
-        let first = NextHop::of(&way);
-        Delivery {
-            mailbox: mailbox.to_string(),
-            alias,
-            copy: None,
-            srs_domain: None,
-            protection: None,
-            pickup: None,
-            next_hop: first.address,
-            implicit_tls: first.implicit_tls,
-            smtps_relay: first.smtps_relay,
-            login: first.login,
-            next_hops: way.entries().map(NextHop::of).collect(),
-            route: from(self.route_document(domain), "route"),
-            tls_level: first.tls_level,
-            tls_names: way.tls.names.clone(),
-            tls: from(
-                self.destination_key_with(domain, |d| d.tls.is_some()),
-                "tls",
-            ),
-            delays: retry.delays_ms.iter().map(|ms| yaml::ms(*ms)).collect(),
-            lifetime: yaml::ms(retry.lifetime_ms),
-            tls_lifetime: yaml::ms(retry.tls_lifetime_ms),
-            retry: from(
-                self.destination_key_with(domain, |d| d.retry.is_some()),
-                "retry",
-            ),
-            connections: limits.connections,
-            messages_per_connection: limits.messages_per_connection,
-            messages_per_minute: limits.messages_per_minute,
-            connections_per_minute: limits.connections_per_minute,
-            limits: from(
-                self.destination_key_with(domain, |d| d.limits.is_some()),
-                "limits",
-            ),
-        }
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests")]
-mod tests {
-    use super::*;
-    use crate::parse_yaml;
-
-    const POLICY: &str = "\
-kind: Domain
-name: example.org
-recipients: [ann]
-aliases: { sales: [ann@example.org, bob@partner.example] }
-route: imap.example.org
----
-kind: Submitter
-name: app
-password: p
-senders: ['@example.org']
-from: strict
----
-kind: Submitter
-name: printers
-networks: [10.0.8.0/24]
-senders: [scanner@example.org]
----
-kind: Destination
-name: '*'
-route: { host: smtp.provider.example, port: 587, login: { username: us, password: p } }
----
-kind: Destination
-name: partner.example
-tls: { level: fingerprint, pins: ['abababababababababababababababababababababababababababababababab'] }
-limits: { connections: 5 }
-";
-
-    fn ask(from: &str, to: &str, change: impl FnOnce(&mut Question)) -> Explanation {
-        let documents = parse_yaml(POLICY, "t", &mut || [1; 16]).unwrap();
-        let documents = documents.iter().map(|d| d.wire().clone());
-        let policy = PolicySnapshot::new(1, documents).unwrap();
-        let mut question = Question {
-            from: ReversePath::parse(from).unwrap(),
-            author: None,
-            to: Mailbox::parse(to).unwrap(),
-            client: None,
-            client_name: None,
-            helo: String::new(),
-            user: None,
-            listener_role: None,
-        };
-        change(&mut question);
-        explain(&policy, &question)
-    }
-
-    #[test]
-    fn a_refusal_names_reply_document_and_field() {
-        let user = |name: &'static str| move |q: &mut Question| q.user = Some(name.to_owned());
-        let client = |ip: &'static str| {
-            move |q: &mut Question| {
-                q.client = Some(ip.parse().unwrap());
-                q.listener_role = Some(ListenerRole::Submission);
-            }
-        };
-        let unauthenticated = |to| ask("eve@a.example", to, |_| {});
-        for (output, reply, by) in [
-            (
-                unauthenticated("eve@example.org"),
-                "550 5.1.1",
-                "Domain/example.org: recipients",
-            ),
-            (
-                unauthenticated("x@other.example"),
-                "550 5.7.1",
-                "Domain/other.example: name",
-            ),
-            (
-                ask("eve@a.example", "x@b.example", user("app")),
-                "550 5.7.1",
-                "Submitter/app: senders",
-            ),
-            (
-                ask("a@example.org", "x@b.example", user("printers")),
-                "535 5.7.8",
-                "Submitter/printers: password",
-            ),
-            (
-                ask("a@example.org", "x@b.example", client("10.0.9.1")),
-                "530 5.7.0",
-                "default",
-            ),
-            (
-                ask("a@example.org", "x@b.example", client("10.0.8.1")),
-                "550 5.7.1",
-                "Submitter/printers: senders",
-            ),
-        ] {
-            assert!(
-                output.refused.as_ref().unwrap().starts_with(reply),
-                "{output}"
-            );
-            assert_eq!(output.decided_by.to_string(), by, "{output}");
-            assert!(output.deliveries.is_empty());
-        }
-    }
-
-    #[test]
-    fn the_author_of_a_strict_submitter_is_judged_if_it_is_given() {
-        let ask = |author: &str| {
-            ask("a@example.org", "x@b.example", |q| {
-                q.user = Some("app".to_owned());
-                q.author = Mailbox::parse(author).ok();
-            })
-        };
-        let unknown = ask("").not_asked;
-        assert_eq!(unknown, ["the From field, for Submitter/app: from"]);
-        let own = ask("b@example.org");
-        assert!(own.refused.is_none() && own.not_asked.is_empty(), "{own}");
-        let foreign = ask("ceo@bank.example");
-        assert_eq!(foreign.decided_by.to_string(), "Submitter/app: from");
-        let reply = "550 5.7.1 Not allowed to send as ceo@bank.example in the From field";
-        assert_eq!(foreign.refused.as_deref(), Some(reply));
-    }
-
-    #[test]
-    fn the_access_rule_that_decides_is_named_and_what_only_dns_knows() {
-        let rules = "\
-kind: Domain
-name: example.org
----
-kind: Access
-name: a
-rules:
-  - { name: friend, clientName: .friend.example, then: accept }
-  - { name: listed, lists: [bl.example], then: reject }
-  - { name: nobody, helo: localhost, then: reject }
-";
-        let documents = parse_yaml(rules, "t", &mut || [1; 16]).unwrap();
-        let documents = documents.iter().map(|d| d.wire().clone());
-        let policy = PolicySnapshot::new(1, documents).unwrap();
-        let ask = |name: Option<&str>| {
-            let question = Question {
-                from: ReversePath::parse("eve@a.example").unwrap(),
-                author: None,
-                to: Mailbox::parse("ann@example.org").unwrap(),
-                client: "192.0.2.1".parse().ok(),
-                client_name: name.map(str::to_owned),
-                helo: "localhost".to_owned(),
-                user: None,
-                listener_role: None,
-            };
-            explain(&policy, &question).to_string()
-        };
-        assert_eq!(
-            ask(None),
-            "\
-listener   mx
-refused    550 5.7.1 Refused by local policy (rule a/nobody)
-because    Access/a: nobody
-not asked  clientName, for rule a/friend
-not asked  bl.example, for rule a/listed"
-        );
-        let output = ask(Some("mx.friend.example"));
-        let start = "listener   mx\naccepted\nbecause    Domain/example.org: recipients\nrule       a/friend\n\nto ";
-        assert!(output.starts_with(start), "{output}");
-    }
-
-    #[test]
-    fn each_delivery_setting_is_explained_with_its_source() {
-        let output = ask("eve@a.example", "sales@example.org", |_| {});
-        assert_eq!(
-            output.to_string(),
-            "\
-listener   mx
-accepted
-because    Domain/example.org: recipients
-
-to         ann@example.org (Domain/example.org: aliases)
-next hop   imap.example.org:25 (Domain/example.org: route)
-TLS        encrypt (default)
-retries    after 1m, 5m, 15m, 30m, 1h, 1h, 2h, 4h; returned after 5d, or after 1d if TLS fails (default)
-limits     20 connections, 100 messages on each (default)
-
-to         bob@partner.example (Domain/example.org: aliases)
-next hop   smtp.provider.example:587, login as us (Destination/*: route)
-TLS        fingerprint (Destination/partner.example: tls)
-retries    after 1m, 5m, 15m, 30m, 1h, 1h, 2h, 4h; returned after 5d, or after 1d if TLS fails (default)
-limits     5 connections, 100 messages on each (Destination/partner.example: limits)"
-        );
-        let output = ask("scanner@example.org", "x@b.example", |q| {
-            q.client = Some("10.0.8.1".parse().unwrap());
-        });
-        assert!(output.by_network && output.refused.is_none(), "{output}");
-        // A route with a login defaults to the TLS level `secure`.
-        assert_eq!(output.deliveries[0].tls_level, "secure");
-    }
+    providers::explain(policy, client.submitter, out);
+    let new_author = new_author.and_then(|address| Mailbox::parse(address).ok());
+    let author = new_author.as_ref().or(question.author.as_ref());
+    protection::explain(policy, &draft, author, &mut envelope, out);
+    Ok(())
 }

@@ -60,7 +60,9 @@ pub use flow::{
     Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided,
 };
 pub use plan::{
-    Addressed, FinalRecipient, Mail, Members, Owed, ProtectionPlan, RuleBudget, TooManyMembers,
+    Addressed, Draft, ExpandedRecipient, FinalRecipient, FlowRefusal, FlowRefusalCause,
+    MAX_CERTIFIED_BYTES, Mail, Members, Owed, ProtectionPlan, RuleBudget, TooManyMembers,
+    TooManyRecipients, check_certified_size,
 };
 pub use protection::{Encryption, ProtectionRule, SmimeEntry, smime_entries};
 pub use secrets::{hide_passwords, hide_private_keys, hide_verifiers, logins::keep_passwords};

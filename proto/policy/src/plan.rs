@@ -7,9 +7,12 @@
 //!
 //! A rule covers a recipient if it names any address on a path to it. Where several paths or rules
 //! meet, the strictest wins, and the stored plan counts as one of them. So a later policy can tighten
-//! a plan, and cannot loosen it. The module `added` plans the recipients that the cluster adds.
+//! a plan, and cannot loosen it. A [`Draft`] takes a client's message through the planner, and the
+//! module `added` the recipients that the cluster adds.
 mod added;
 mod budget;
+mod certified;
+mod draft;
 mod graph;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
@@ -18,6 +21,8 @@ mod tests;
 pub use added::{Addressed, Members, TooManyMembers};
 pub(crate) use budget::AddressCosts;
 pub use budget::RuleBudget;
+pub use certified::{MAX_CERTIFIED_BYTES, check_certified_size};
+pub use draft::{Draft, ExpandedRecipient, FlowRefusal, FlowRefusalCause, TooManyRecipients};
 
 use crate::{CanonicalAddress, DirectoryPaths, Encryption, PolicySnapshot, ProtectionRule};
 use graph::AddressGraph;
@@ -215,7 +220,7 @@ impl PolicySnapshot {
     }
 
     /// Whether an author in this domain can make a message need encryption.
-    pub fn requires_encryption_of(&self, author: &DomainName) -> bool {
+    pub(crate) fn requires_encryption_of(&self, author: &DomainName) -> bool {
         let domains = self.domains().with_targets(author);
         let mut rules = domains.filter_map(|domain| self.protection(domain));
         rules.any(|rule| !rule.document().require.is_empty())
@@ -270,7 +275,7 @@ impl PolicySnapshot {
 
     /// Stores what a later policy needs to know of a submission: the paths to its recipients, and its
     /// authors. `mail` has no stored paths yet.
-    pub fn store_paths(&self, mail: &Mail<'_>, record: &mut v1::DeliveryPlan) {
+    fn store_paths(&self, mail: &Mail<'_>, record: &mut v1::DeliveryPlan) {
         record.paths = AddressGraph::expanded(self, mail).to_record(mail);
         let sender = mail.sender.mailbox().and_then(Mailbox::domain);
         let authors = mail.authors.iter().filter(|author| Some(*author) != sender);
@@ -282,12 +287,7 @@ impl PolicySnapshot {
     }
 
     /// Adds a plan for `mail` to the record that is stored with it.
-    pub fn store_plan(
-        &self,
-        mail: &Mail<'_>,
-        plan: &ProtectionPlan,
-        record: &mut v1::DeliveryPlan,
-    ) {
+    fn store_plan(&self, mail: &Mail<'_>, plan: &ProtectionPlan, record: &mut v1::DeliveryPlan) {
         record.protecting_domain = plan.domain.to_string();
         store_encryption(mail, plan, record);
         let sender = mail.sender.mailbox().map(|from| self.canonical(from));
@@ -321,6 +321,25 @@ impl PolicySnapshot {
             names.filter(|name| seen.insert(name.clone())).collect()
         };
         (0..mail.recipients.len()).map(names).collect()
+    }
+
+    /// Returns, for each recipient, up to `max` other addresses that are on record as having led to it.
+    pub(crate) fn stored_origins(&self, mail: &Mail<'_>, max: usize) -> Vec<Vec<String>> {
+        let graph =
+            AddressGraph::from_record(self, mail, mail.stored.map_or(&[], |plan| &plan.paths));
+        let origins = |(index, recipient): (usize, &FinalRecipient)| {
+            let mut seen = BTreeSet::from([self.canonical(&recipient.mailbox).text()]);
+            let named = self.canonical(recipient.named());
+            let before = graph.addresses_before(index).into_iter().rev();
+            let all = [&named]
+                .into_iter()
+                .chain(before)
+                .map(CanonicalAddress::text);
+            all.filter(|address| seen.insert(address.clone()))
+                .take(max)
+                .collect()
+        };
+        mail.recipients.iter().enumerate().map(origins).collect()
     }
 
     /// Whether a queued message leaves only encrypted for at least one of its recipients.

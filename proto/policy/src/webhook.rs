@@ -54,12 +54,12 @@ pub(crate) fn check(x: &v1::WebhookDocument) -> Result<(), FieldError> {
     Ok(())
 }
 
-/// Whether an event passes the filters `events` and `submitters` of a webhook. Events about the
-/// copies that Flow rules add never do, because the sender must not learn of them.
+/// Whether an event passes the filters `events` and `submitters` of a webhook. One that is
+/// [secret](v1::Event::is_secret) never does.
 pub fn webhook_wants(webhook: &v1::WebhookDocument, event: &v1::Event) -> bool {
     let submitter = event.mail.as_ref().map_or("", |mail| &mail.submitter);
     event.kind() != EventKind::Unspecified
-        && !event.copies
+        && !event.is_secret()
         && allows(&webhook.events, event.kind().word())
         && allows(&webhook.submitters, submitter)
 }

@@ -15,33 +15,51 @@ impl v1::FlowDelivery {
 }
 
 impl v1::Envelope {
+    /// Whether the recipient with this number was added by `copyTo`.
+    pub fn is_copy(&self, recipient: u32) -> bool {
+        self.flow
+            .as_ref()
+            .is_some_and(|flow| flow.is_copy(recipient))
+    }
+
+    /// Whether `reply` says that a next hop lacks the TLS that this message demands with REQUIRETLS.
+    pub fn lacks_required_tls(&self, reply: &v1::Reply) -> bool {
+        self.require_tls && reply.effective_origin() == v1::reply::Origin::Tls
+    }
+
     /// Returns the recipients that the client asked for, that is all but the copies.
     pub fn requested_recipients(&self) -> impl Iterator<Item = &v1::Recipient> {
-        let is_copy = |number| self.flow.as_ref().is_some_and(|flow| flow.is_copy(number));
         let numbered = (0..).zip(&self.recipients);
-        numbered.filter_map(move |(number, recipient)| (!is_copy(number)).then_some(recipient))
+        numbered.filter_map(move |(number, recipient)| (!self.is_copy(number)).then_some(recipient))
     }
 }
 
-impl v1::Reply {
-    /// Whether the relay itself, and no next hop, has found that the delivery cannot succeed.
-    pub fn is_own_permanent_failure(&self) -> bool {
-        self.code == 0 && self.enhanced.starts_with("5.")
+impl v1::MessageRecord {
+    /// Whether the recipient at `index` is a copy that is held because it cannot be delivered.
+    pub fn is_held_copy(&self, index: usize, recipient: &v1::RecipientRecord) -> bool {
+        let Some((envelope, reply)) = self.envelope.as_ref().zip(recipient.last_reply.as_ref())
+        else {
+            return false;
+        };
+        let is_permanent = reply.code >= 500 || reply.enhanced.starts_with("5.");
+        recipient.state() == v1::recipient_record::State::Held
+            && u32::try_from(index).is_ok_and(|number| envelope.is_copy(number))
+            && (is_permanent || envelope.lacks_required_tls(reply))
     }
 }
 
 impl v1::RecipientRecord {
-    /// Whether this is a copy that is held because it cannot be delivered. Any other recipient would
-    /// have failed with such a reply.
-    pub fn is_held_copy(&self) -> bool {
-        self.state() == v1::recipient_record::State::Held
-            && (self.last_reply.as_ref()).is_some_and(v1::Reply::is_own_permanent_failure)
-    }
-
     /// Whether the recipient is held because a hook or a rule has refused the decrypted content.
     pub fn is_in_quarantine(&self) -> bool {
         self.state() == v1::recipient_record::State::Held
-            && (self.last_reply.as_ref()).is_some_and(|reply| reply.quarantine)
+            && (self.last_reply.as_ref()).is_some_and(|reply| !reply.quarantine.is_empty())
+    }
+}
+
+impl v1::Event {
+    /// Whether the sender must not learn of the event: it is about copies, or about decrypted content.
+    pub fn is_secret(&self) -> bool {
+        self.copies || self.reply.as_ref().is_some_and(|reply| reply.is_secret)
     }
 }
 

@@ -88,3 +88,22 @@ impl v1::OwedProtection {
         format!("{} (Protection/{})", both.join(", "), self.domain)
     }
 }
+
+impl v1::RecipientPlan {
+    /// Returns the plan as lines for operators.
+    pub fn lines(&self) -> Vec<String> {
+        let line = |label, text: &str| (!text.is_empty()).then(|| format!("{label} {text}"));
+        let note = |applies: bool, text: &str| applies.then(|| text.to_owned());
+        let lines = [
+            note(self.is_copy, "a copy by a Flow rule"),
+            line("via", &self.via.join(", ")),
+            note(self.is_unresolved, "its directory has yet to be asked"),
+            note(self.is_forwarded, "forwarded, so not signed"),
+            line("next hop", &self.route),
+            line("TLS", &self.tls),
+            line("bounces to", &self.bounce_to),
+            note(self.bounce_to.is_empty(), "no bounce"),
+        ];
+        lines.into_iter().flatten().collect()
+    }
+}

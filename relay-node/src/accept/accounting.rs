@@ -63,7 +63,7 @@ pub(super) fn link(span: &Span, client: &Client, summary: &Summary) {
 pub(super) fn record(acceptor: &Acceptor, span: &Span, envelope: &Envelope, message: &Finished) {
     span.record("message.id", field::display(message.id));
     span.record("message.size", message.size);
-    span.record("recipients", envelope.recipients.len());
+    span.record("recipients", envelope.draft.recipients().len());
     let (metrics, listener) = (&acceptor.metrics, envelope.client.listener.as_str());
     let outcome = match &message.result {
         Ok(Submitted::Durable(_)) => {
@@ -116,7 +116,7 @@ pub(super) fn log(
         tls_version = client.tls.version,
         tls_cipher = client.tls.cipher,
         reverse_path = %envelope.reverse_path,
-        recipients = envelope.recipients.len(),
+        recipients = envelope.draft.recipients().len(),
         to = envelope.named_recipients(MAX_LOGGED_RECIPIENTS),
         policy_revision = envelope.policy.revision(),
         outcome,

@@ -2,13 +2,15 @@
 use super::{
     Client, IdempotencyKey, Refused, RefusingRule, checks::admitting_rule, header::Summary,
 };
-use sealane_policy::{DirectoryPaths, FinalRecipient, Mail, PolicySnapshot, Postponed};
-use sealane_smtp::{MailParameters, RcptParameters, xtext};
-use sealane_types::{DomainName, MAX_RECIPIENTS, Mailbox, Returned, ReversePath};
+use sealane_policy::{
+    CanonicalAddress, DirectoryPaths, Draft, ExpandedRecipient, PolicySnapshot, Postponed,
+};
+use sealane_smtp::{MailParameters, RcptParameters};
+use sealane_types::{Mailbox, Returned, ReversePath};
 use sealane_wire::v1;
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
-    sync::Arc,
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
     time::SystemTime,
 };
 
@@ -24,6 +26,7 @@ pub(super) struct Recipient {
     pub(super) mailboxes: Vec<Mailbox>,
     /// The addresses that directories put behind it.
     pub(super) paths: DirectoryPaths,
+    behind: OnceLock<Vec<CanonicalAddress>>,
     /// The Access rules that decide when the content has arrived.
     pub(super) postponed: Postponed,
     /// The name of the Access rule that accepted the recipient.
@@ -37,10 +40,17 @@ impl Recipient {
             named,
             mailboxes: Vec::new(),
             paths: DirectoryPaths::default(),
+            behind: OnceLock::new(),
             postponed: Postponed::default(),
             accepting_rule: None,
             refusing_rule: None,
         }
+    }
+
+    /// Returns every address that its mail passes. They are found once for all rules, so no check may ask
+    /// before the directories have answered.
+    pub(super) fn behind(&self, policy: &PolicySnapshot) -> &[CanonicalAddress] {
+        (self.behind).get_or_init(|| self.paths.addresses_behind(policy, &self.named))
     }
 }
 
@@ -52,18 +62,8 @@ pub(super) struct Envelope {
     pub(super) client: Arc<Client>,
     pub(super) reverse_path: ReversePath,
     pub(super) parameters: MailParameters,
-    /// The mailboxes that get the message, with aliases expanded.
-    pub(super) recipients: Vec<v1::Recipient>,
-    /// The [`PolicySnapshot::identity`] of each mailbox in `recipients`, to detect duplicates.
-    known: HashSet<String>,
-    /// The indexes in `recipients` that get an SRS address as their sender, by its domain.
-    srs: BTreeMap<DomainName, Vec<u32>>,
-    /// The accepted recipients as the client gave them, before aliases are expanded.
-    pub(super) original_recipients: Vec<String>,
-    /// Those of them that led to other mailboxes, and that the ORCPT of some such mailbox does not name.
-    named_aliases: BTreeSet<String>,
-    /// The addresses that directories put behind the recipients.
-    pub(super) paths: DirectoryPaths,
+    /// The accepted recipients, as the planner has expanded them.
+    pub(super) draft: Draft,
     /// The first accepted recipient, as the client named it.
     first: Option<Mailbox>,
     /// Whether the client named a recipient other than `first`.
@@ -87,16 +87,11 @@ impl Envelope {
         parameters: MailParameters,
     ) -> Self {
         Self {
+            draft: Draft::new(client.submitter.clone(), reverse_path.clone()),
             policy,
             client,
             reverse_path,
             parameters,
-            recipients: Vec::new(),
-            known: HashSet::new(),
-            srs: BTreeMap::new(),
-            original_recipients: Vec::new(),
-            named_aliases: BTreeSet::new(),
-            paths: DirectoryPaths::default(),
             first: None,
             several: false,
             postponed: Postponed::default(),
@@ -106,8 +101,7 @@ impl Envelope {
         }
     }
 
-    /// Adds a recipient that passed the checks. A mailbox that is named twice gets one copy. The
-    /// transport limits how many recipients a client names; this limits their expansion.
+    /// Adds a recipient that passed the checks.
     pub(super) fn add(
         &mut self,
         recipient: Recipient,
@@ -119,111 +113,32 @@ impl Envelope {
             paths,
             postponed,
             accepting_rule,
+            behind,
             ..
         } = recipient;
-        let (is_alias, count) = (mailboxes.iter().ne([&named]), mailboxes.len());
-        let mailboxes = mailboxes.into_iter();
-        let mut new: Vec<_> = mailboxes.map(|m| (self.policy.identity(&m), m)).collect();
-        new.retain(|(identity, _)| !self.known.contains(identity));
-        if self.recipients.len() + new.len() > MAX_RECIPIENTS || !self.paths.try_add(paths) {
-            return Err(Refused::send_separately(
-                "Too many recipients behind aliases, send to this one separately",
-            ));
-        }
-        let has_other_orcpt = || {
-            !asked.orcpt.is_empty()
-                && xtext::original_address(&asked.orcpt).as_deref() != Some(named.as_given())
+        let behind =
+            (behind.into_inner()).unwrap_or_else(|| paths.addresses_behind(&self.policy, &named));
+        let expanded = ExpandedRecipient {
+            named: named.clone(),
+            mailboxes,
+            paths,
+            behind,
         };
-        if is_alias && (new.len() < count || has_other_orcpt()) {
-            self.named_aliases.insert(named.to_string());
-        }
+        let added = self.draft.add(&self.policy, expanded, asked);
+        added.map_err(|why| Refused::send_separately(&why.to_string()))?;
         self.postponed = postponed;
         if self.access_rules.len() < MAX_ACCESS_RULES {
             self.access_rules.extend(accepting_rule);
         }
-        self.note_forwards(&named, new.iter().map(|(_, mailbox)| mailbox));
-        // Only the first mailbox of an alias keeps NOTIFY=SUCCESS, so that the sender gets one
-        // success DSN (RFC 3461 section 5.2.7.3).
-        let mut notify = asked.notify;
-        for (identity, mailbox) in new {
-            self.known.insert(identity);
-            self.recipients.push(v1::Recipient {
-                // Record the alias in ORCPT, so that a DSN names the address that the sender used.
-                orcpt: if asked.orcpt.is_empty() && mailbox != named {
-                    xtext::original_recipient(&named.to_string())
-                } else {
-                    asked.orcpt.clone()
-                },
-                mailbox: mailbox.as_given().to_owned(),
-                notify: notify.bits(),
-            });
-            notify = notify.without_success();
-        }
-        self.original_recipients.push(named.as_given().to_owned());
         let first = self.first.get_or_insert_with(|| named.clone());
         self.several |= self.policy.identity(first) != self.policy.identity(&named);
         Ok(())
     }
 
-    /// Records which of the `mailboxes` behind `named`, which are about to be added, get a rewritten
-    /// sender.
-    fn note_forwards<'a>(&mut self, named: &Mailbox, mailboxes: impl Iterator<Item = &'a Mailbox>) {
-        let next = u32::try_from(self.recipients.len()).unwrap_or(u32::MAX);
-        let outside = mailboxes
-            .zip(next..)
-            .filter(|(m, _)| !self.policy.is_local(m));
-        let mut numbers = outside.map(|(_, number)| number).peekable();
-        let submitter = self.client.submitter.as_deref();
-        if numbers.peek().is_some()
-            && let Some(domain) = self.policy.srs_domain(submitter, &self.reverse_path, named)
-        {
-            self.srs.entry(domain).or_default().extend(numbers);
-        }
-    }
-
-    /// Returns the domains in which recipients get an SRS address as their sender.
-    pub(super) fn srs_domains(&self) -> impl Iterator<Item = &DomainName> {
-        self.srs.keys()
-    }
-
-    /// Whether the message may be an outsider's that a submitter passes on.
-    fn may_be_forwarded(&self) -> bool {
-        let submitter = self.client.submitter.as_deref();
-        submitter.is_some_and(|name| self.policy.may_be_forwarded(name, &self.reverse_path))
-    }
-
     /// Whether the header's requests for a priority and for weaker TLS are a submitter's own. In mail
     /// that it forwards, they come from an outsider.
     fn trusts_header(&self) -> bool {
-        self.client.submitter.is_some() && !self.may_be_forwarded()
-    }
-
-    /// Returns the part of the message's plan that the envelope decides, or `None` if it is empty.
-    fn plan(&self) -> Option<Box<v1::DeliveryPlan>> {
-        let forwarded = self.may_be_forwarded();
-        (forwarded || !self.named_aliases.is_empty()).then(|| {
-            Box::new(v1::DeliveryPlan {
-                forwarded,
-                named: self.named_aliases.iter().cloned().collect(),
-                ..Default::default()
-            })
-        })
-    }
-
-    /// Whether the relay signs or encrypts the message, if its From field has these domains.
-    pub(super) fn is_protected(&self, authors: &[DomainName]) -> bool {
-        let submitter = self.client.submitter.as_deref();
-        let Some(submitter) = submitter.filter(|_| self.policy.has_protections()) else {
-            return false;
-        };
-        let (plan, recipients) = (self.plan(), FinalRecipient::all(&self.recipients));
-        let mail = Mail {
-            authors,
-            paths: &self.paths,
-            stored: plan.as_deref(),
-            ..Mail::new(submitter, &self.reverse_path, recipients)
-        };
-        self.policy.plan_protection(&mail).is_some()
+        self.client.submitter.is_some() && !self.draft.may_be_forwarded(&self.policy)
     }
 
     /// The recipient that the client named, if it named only one.
@@ -244,12 +159,12 @@ impl Envelope {
 
     /// Lists at most `max` recipients, for the log.
     pub(super) fn named_recipients(&self, max: usize) -> String {
-        let named = self.recipients.iter().take(max);
+        let named = self.draft.recipients().iter().take(max);
         let mut text = named
             .map(|r| r.mailbox.as_str())
             .collect::<Vec<_>>()
             .join(", ");
-        if let Some(others @ 1..) = self.recipients.len().checked_sub(max) {
+        if let Some(others @ 1..) = self.draft.recipients().len().checked_sub(max) {
             text.push_str(&format!(" and {others} more"));
         }
         text
@@ -268,15 +183,7 @@ impl Envelope {
         // 6758).
         let in_header = marks.priority().filter(|_| self.trusts_header());
         let priority = asked.priority.or(in_header).unwrap_or(0);
-        let forward = |(domain, numbers): (&DomainName, &Vec<u32>)| v1::SrsForward {
-            domain: domain.to_string(),
-            recipients: numbers.clone(),
-        };
         v1::Envelope {
-            reverse_path: self.reverse_path.to_string(),
-            srs: self.srs.iter().map(forward).collect(),
-            plan: self.plan(),
-            recipients: self.recipients.clone(),
             body_type: body_type.into(),
             envid: asked.envid.clone(),
             // Binary content has no line length limit. It is relayed as it is, or re-encoded
@@ -297,7 +204,7 @@ impl Envelope {
                 None => v1::DsnReturn::Unspecified,
             }
             .into(),
-            ..Default::default()
+            ..self.draft.to_envelope(&self.policy)
         }
     }
 
@@ -339,7 +246,7 @@ fn now_ms() -> u64 {
 mod tests {
     use super::*;
     use crate::accept::tests::mx_client;
-    use sealane_types::Notify;
+    use sealane_types::{MAX_RECIPIENTS, Notify};
     use sealane_wire::v1::document::Kind;
 
     /// Returns an empty envelope whose policy serves served.example, with the aliases `a0` to `a10`
@@ -389,20 +296,20 @@ mod tests {
         ] {
             add(&mut t, named).unwrap();
         }
-        assert_eq!(t.recipients.len(), 1);
+        assert_eq!(t.draft.recipients().len(), 1);
         assert_eq!(
             t.only_recipient().unwrap().to_string(),
             "Bob@served.example"
         );
         add(&mut t, "bob@elsewhere.example").unwrap();
         add(&mut t, "Bob@elsewhere.example").unwrap();
-        assert_eq!(t.recipients.len(), 3);
+        assert_eq!(t.draft.recipients().len(), 3);
         assert!(t.only_recipient().is_none());
         assert_eq!(
             t.named_recipients(1),
             "Bob@served.example and 2 more",
             "{:?}",
-            t.recipients
+            t.draft.recipients()
         );
     }
 
@@ -412,7 +319,7 @@ mod tests {
         for n in 0..10 {
             add(&mut t, &format!("a{n}@served.example")).unwrap();
         }
-        assert_eq!(t.recipients.len(), MAX_RECIPIENTS);
+        assert_eq!(t.draft.recipients().len(), MAX_RECIPIENTS);
         for known in ["a3+x@served.example", "a3@served.example", "u7@c7.example"] {
             let taken = add(&mut t, known).is_ok();
             assert_eq!(taken, !known.contains('+'), "{known}");
@@ -420,12 +327,12 @@ mod tests {
         let refused = add(&mut t, "a10@served.example").unwrap_err();
         assert_eq!(refused.reply.code, 452);
         assert_eq!(
-            t.recipients.len(),
+            t.draft.recipients().len(),
             MAX_RECIPIENTS,
             "nothing of it was added"
         );
         let envelope = v1::Envelope {
-            recipients: t.recipients,
+            recipients: t.draft.recipients().to_vec(),
             ..Default::default()
         };
         envelope.validate().unwrap();
@@ -449,10 +356,10 @@ mod tests {
         )
         .unwrap();
         let notify = |r: &v1::Recipient| Notify::from_bits(r.notify).to_string();
-        let all: Vec<String> = t.recipients.iter().map(notify).collect();
+        let all: Vec<String> = t.draft.recipients().iter().map(notify).collect();
         assert_eq!(all[..2], ["SUCCESS,DELAY", "DELAY"]);
         assert!(all[2..].iter().all(|n| n == "DELAY"));
         let alias = |r: &v1::Recipient| r.orcpt == "rfc822;a1@served.example";
-        assert!(t.recipients.iter().all(alias));
+        assert!(t.draft.recipients().iter().all(alias));
     }
 }

@@ -103,7 +103,7 @@ impl Deduplication {
         let sender = envelope.sender_address();
         // Only accepted recipients count. One that is accepted only in the retry must get the
         // message.
-        let recipients = &envelope.original_recipients;
+        let recipients = envelope.draft.named();
         Some(Self::of_envelope(submitter, &sender, recipients))
     }
 

@@ -333,7 +333,7 @@ impl Certifier {
             reverse_path: &offer.from,
             to: &offer.to,
             addressed: Addressed::Mailbox,
-            route: (lease.flow.as_ref()).and_then(|flow| flow.route_of(recipient.number)),
+            route: lease.route_of(recipient.number),
             fields: vec![
                 (FIELD, offer.tx.clone()),
                 (TOKEN_FIELD, bounce_token(&offer)),

@@ -42,8 +42,8 @@ pub(crate) struct Prepared<'a> {
 #[derive(Debug)]
 pub(crate) enum Unprepared {
     Ended(Box<Ending>),
-    /// Hooks or rules have refused the decrypted content, for these reasons.
-    Quarantined(String),
+    /// Hooks or rules have refused or deferred the decrypted content.
+    Inspected(Deferral),
 }
 
 impl From<Ending> for Unprepared {
@@ -56,10 +56,12 @@ impl Unprepared {
     /// Returns the outcomes of the lease's recipients, unless the attempt ends without any.
     pub(crate) fn outcomes(self, lease: &Lease) -> Result<Vec<RecipientOutcome>, Ended> {
         match self {
-            Self::Quarantined(reasons) => {
-                let mut outcomes = HopFailure::own((4, 7, 1), reasons).for_all(lease);
+            Self::Inspected(deferral) => {
+                let mut outcomes =
+                    HopFailure::own((4, 3, 0), "the message has not passed its checks yet")
+                        .for_all(lease);
                 for outcome in &mut outcomes {
-                    outcome.deferral = Deferral::Quarantine;
+                    outcome.deferral = deferral.clone();
                 }
                 Ok(outcomes)
             }

@@ -33,8 +33,10 @@ pub enum Deferral {
     /// Try it again on its schedule.
     #[default]
     Retry,
-    /// Hold it without telling the sender, because its decrypted content was refused.
-    Quarantine,
+    /// Hold it without telling the sender, because its decrypted content was refused for these reasons.
+    Quarantine(String),
+    /// Try it again without telling the sender, because a hook has deferred its decrypted content.
+    RetryInSecret,
     /// Replace it with the mailboxes that a directory has given for it.
     Replace(Box<Members>),
 }
@@ -222,7 +224,9 @@ impl From<RecipientOutcome> for v1::RecipientReport {
                 let mailboxes = members.mailboxes.iter().map(|m| m.as_given().to_owned());
                 (mailboxes.collect(), members.paths.clone())
             }
-            Deferral::Retry | Deferral::Quarantine => Default::default(),
+            Deferral::Retry | Deferral::Quarantine(_) | Deferral::RetryInSecret => {
+                Default::default()
+            }
         };
         let outcome = match r.kind {
             OutcomeKind::Delivered => v1::Outcome::Delivered,
@@ -240,7 +244,14 @@ impl From<RecipientOutcome> for v1::RecipientReport {
                 origin: origin.into(),
                 tls_row: r.tls_row.map(|row| row.to_string()).unwrap_or_default(),
                 protection: r.protection,
-                quarantine: r.deferral == Deferral::Quarantine,
+                is_secret: matches!(
+                    r.deferral,
+                    Deferral::Quarantine(_) | Deferral::RetryInSecret
+                ),
+                quarantine: match &r.deferral {
+                    Deferral::Quarantine(reasons) => sanitize(reasons.as_bytes(), MAX_REPLY_BYTES),
+                    _ => String::new(),
+                },
             }),
             tls: r.tls.map(Into::into),
             tls_caused: r.tls_caused,

@@ -81,6 +81,7 @@ impl Pickups {
             mailbox: recipient.mailbox.to_string(),
             deadline_ms: deadline_ms(world::now_ms(), end_ms(lease, policy)),
             require_tls: lease.require_tls,
+            route: lease.route_of(recipient.number).cloned(),
         }));
         let reply = self.client.advance(&op).await?;
         if reply.notified || reply.state() != PickupState::Waiting {

@@ -32,6 +32,7 @@ impl Pickups {
             mailbox: offer.to.clone(),
             deadline_ms: offer.answer_by.saturating_mul(1000),
             require_tls: lease.require_tls,
+            route: lease.route_of(recipient).cloned(),
         };
         let step = Step::Register(registration);
         self.open_url(subject(lease.key.id, recipient), step).await

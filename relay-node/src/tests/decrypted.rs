@@ -5,6 +5,7 @@ use crate::{
     resolve::{Resolver, ResolverOptions},
 };
 use data_encoding::BASE64;
+use sealane_policy::{DirectoryAnswer, DirectoryQuestion, Listing};
 use serde_json::{Value, json};
 use std::{fs, process::Command};
 use tokio::net::TcpListener;
@@ -18,6 +19,7 @@ rules:
   - { name: forged, if: \"subject.startsWith('[extern]')\", hold: forged tag }
   - { name: look, if: \"subject.contains('wire transfer')\", hold: look first }
   - { name: bills, if: \"subject.contains('invoice')\", copyTo: books@law.example }
+  - { name: pay, to: finance@corp.example, if: \"subject == 'pay'\", hold: check it }
   - { name: news, if: \"subject.contains('news')\", addHeaders: { X-Class: news } }
 ";
 
@@ -49,9 +51,11 @@ impl Site {
         let scanner = axum::Router::new().route("/", axum::routing::post(scan));
         tokio::spawn(axum::serve(listener, scanner).into_future());
         let hook = json!({ "name": "scan", "protocol": "json", "url": url, "send": "content" });
+        let mut second = hook.clone();
+        second["name"] = "second".into();
         let mut config = accept::tests::config();
         config.checks =
-            serde_json::from_value(json!({ "senders": false, "hooks": [hook] })).unwrap();
+            serde_json::from_value(json!({ "senders": false, "hooks": [hook, second] })).unwrap();
         let options = ResolverOptions {
             nameservers: vec!["127.0.0.1:1".parse().unwrap()],
             ..ResolverOptions::default()
@@ -62,6 +66,8 @@ impl Site {
         let identity = Identity::new(BOB);
         let yaml = format!(
             "kind: Domain\nname: law.example\n---\n\
+             kind: Directory\nname: corp\nurl: ldaps://127.0.0.1:1\nschema: openldap\nbase: dc=law\n---\n\
+             kind: Domain\nname: corp.example\nrecipients: {{ directory: corp }}\n---\n\
              kind: Protection\nname: law.example\ndecrypt: true\n{}---{RULES}",
             identity.sign_field()
         );
@@ -141,7 +147,11 @@ async fn an_inner_subject_gets_the_edits_of_rules_once() {
 async fn what_hooks_and_rules_refuse_after_decryption_is_in_quarantine_until_released() {
     let site = Site::start().await;
     for (subject, text, reason) in [
-        ("Lunch", "a virus", "hook scan: virus found"),
+        (
+            "Lunch",
+            "a virus",
+            "hook scan: virus found; hook second: virus found",
+        ),
         ("Wire transfer", "text", "rule office/look: look first"),
         (
             "Invoice",
@@ -151,12 +161,10 @@ async fn what_hooks_and_rules_refuse_after_decryption_is_in_quarantine_until_rel
     ] {
         let mut message = site.accept(Some(subject), text).await;
         let outcome = site.deliver(&message).await.unwrap_err();
-        assert_eq!(
-            (outcome.deferral, &*outcome.reply.text),
-            (Deferral::Quarantine, reason)
-        );
+        assert_eq!(outcome.deferral, Deferral::Quarantine(reason.to_owned()));
+        assert!(!outcome.reply.text.contains(reason), "{outcome:?}");
 
-        message.0.recipients[0].was_quarantined = true;
+        message.0.recipients[0].is_released = true;
         let content = site.deliver(&message).await.unwrap();
         assert!(
             content.contains(&format!("Subject: [EXTERN] {subject}\r\n")),
@@ -174,6 +182,31 @@ async fn a_deferral_after_decryption_does_not_quote_the_hook() {
         .deliver(&site.accept(None, "a puzzle").await)
         .await
         .unwrap_err();
-    assert_eq!(outcome.deferral, Deferral::Retry);
+    assert_eq!(outcome.deferral, Deferral::RetryInSecret);
     assert!(!outcome.reply.text.contains("puzzle"), "{outcome:?}");
+}
+
+#[tokio::test]
+async fn a_rule_for_a_nested_group_sees_the_inner_subject() {
+    let site = Site::start().await;
+    let policy = site.relay.policy.borrow().clone().unwrap();
+    let question = DirectoryQuestion {
+        directory: "corp".into(),
+        address: "all@corp.example".into(),
+    };
+    let listing = DirectoryAnswer::Listed(Arc::new(Listing {
+        mailboxes: vec![Mailbox::parse(BOB).unwrap()],
+        groups: vec![Mailbox::parse("finance@corp.example").unwrap()],
+        ..Listing::default()
+    }));
+    (site.relay.acceptor.directories).assume(&policy, &question, &listing);
+
+    let mut message = site.accept(Some("Pay"), "text").await;
+    site.deliver(&message).await.unwrap();
+    message.0.recipients[0].orcpt = "rfc822;all@corp.example".into();
+    let outcome = site.deliver(&message).await.unwrap_err();
+    assert_eq!(
+        outcome.deferral,
+        Deferral::Quarantine("rule office/pay: check it".into())
+    );
 }

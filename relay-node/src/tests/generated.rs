@@ -297,6 +297,17 @@ impl Case {
             assert!(explanations.iter().any(warns), "nothing predicts {reply}");
         }
         if let ([explanation], [(named, _)]) = (&explanations[..], &letter.recipients[..]) {
+            let queued = replies
+                .queued
+                .as_ref()
+                .and_then(|q| q.enqueue.envelope.as_ref());
+            if let Some(queued) = queued.filter(|_| !is_open(explanation, "Directory/")) {
+                let shown = explanation.deliveries.iter().map(|d| &d.mailbox);
+                assert!(
+                    shown.eq(queued.recipients.iter().map(|r| &r.mailbox)),
+                    "{explanation}"
+                );
+            }
             let paths = self.before.paths(*named, false);
             for delivery in explanation.deliveries.iter().filter(|d| d.copy.is_none()) {
                 let is_required =

@@ -8,7 +8,7 @@ PAGES = [
     ("overview", "/overview", "Encrypted only"),
     ("messages", "/messages", "Delivered"),
     ("messages-invalid", "/messages?client=nonsense", "The search is not valid"),
-    ("message-deferred", "/messages/{deferred}", "Why it waits"),
+    ("message-deferred", "/messages/{deferred}", "; bounces to "),
     ("queue", "/queue", "insurer.example"),
     ("queue-messages", "/queue/messages?destination=insurer.example", "The mailbox is full"),
     ("events", "/events?type=bounced", "No such mailbox here"),

@@ -28,6 +28,8 @@ pub struct Change {
 #[derive(Debug, Default)]
 pub struct Selection {
     ids: BTreeMap<Scope, Vec<MessageId>>,
+    /// Whether somebody has named each message.
+    is_by_ids: bool,
     /// The shards in which nothing could be selected.
     pub gaps: v1::Gaps,
 }
@@ -45,12 +47,16 @@ struct Scope {
 pub struct Batch {
     scope: Scope,
     ids: Vec<MessageId>,
+    is_by_ids: bool,
 }
 
 impl Selection {
     /// Selects messages by their ids.
     pub fn of_ids(ids: &[String]) -> Result<Self, CallError> {
-        let mut selection = Self::default();
+        let mut selection = Self {
+            is_by_ids: true,
+            ..Self::default()
+        };
         for id in ids {
             selection.add(parse_id("ids", id)?, false);
         }
@@ -74,7 +80,11 @@ impl Selection {
         let mut batches = Vec::new();
         for (&scope, ids) in &self.ids {
             let chunks = ids.chunks(MAX_PAGE_SIZE).map(<[_]>::to_vec);
-            batches.extend(chunks.map(|ids| Batch { scope, ids }));
+            batches.extend(chunks.map(|ids| Batch {
+                scope,
+                ids,
+                is_by_ids: self.is_by_ids,
+            }));
         }
         batches
     }
@@ -135,6 +145,8 @@ impl Cluster {
             action: change.action.into(),
             reason: change.reason.clone(),
             destination: destination.to_owned(),
+            // Releasing all mail, as after a restore, must not deliver the viruses among it.
+            ends_quarantine: batch.is_by_ids && change.action == Action::Release,
         };
         // Only a node with a replica sees that a message is certified, and withdraws its offer.
         let nodes = match change.action {

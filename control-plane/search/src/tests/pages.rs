@@ -197,3 +197,18 @@ proptest! {
         prop_assert_eq!(found, expected);
     }
 }
+
+#[test]
+fn a_recipient_that_a_directory_has_replaced_is_found_by_its_new_address() {
+    let (mut shard, bounce) = (Shard::new(), envelope("", &["old@a.example"]));
+    shard.accept(1, bounce.clone(), v1::EntryRecord::default(), &[]);
+    assert_eq!(shard.find(&filter(&[("to", "old@a.example")])), [1]);
+    shard.commit(Op::Replan(v1::ReplanOp {
+        id: id(1).as_bytes().to_vec().into(),
+        epoch: 1,
+        recipients: vec![0],
+        replaces: sealane_state::envelope_digest(&bounce).to_vec().into(),
+        envelope: Some(envelope("", &["new@a.example"])),
+    }));
+    assert_eq!(shard.find(&filter(&[("to", "new@a.example")])), [1]);
+}

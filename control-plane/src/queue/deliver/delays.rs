@@ -57,8 +57,8 @@ fn late(
     let all = envelope.recipients.iter().zip(&m.recipients).zip(0u32..);
     all.filter_map(|((given, stored), number)| {
         let waits = matches!(stored.state(), State::Waiting | State::Leased | State::Held);
-        // A notice would reveal a quarantine, as a bounce would.
-        let is_secret = stored.last_reply.as_ref().is_some_and(|r| r.quarantine);
+        // A notice would reveal a decryption, as a bounce would.
+        let is_secret = stored.last_reply.as_ref().is_some_and(|r| r.is_secret);
         if !waits || is_secret || !Notify::from_bits(given.notify).on_delay() {
             return None;
         }

@@ -45,7 +45,7 @@ impl ResultRecorder {
             .filter_map(|r| outcome(r).map(|found| (r, found)))
             .map(|(r, (recipient, stored, end))| sealane_dsn::Outcome {
                 recipient,
-                reply: r.reply.as_ref().filter(|reply| !reply.quarantine),
+                reply: r.reply.as_ref().filter(|reply| !reply.is_secret),
                 end,
                 rule: "",
                 attempts: stored.attempts,
@@ -174,8 +174,7 @@ fn end(
     let notified = envelope.map_or(notify.on_success(), |e| e.wants_relayed_dsn(recipient));
     // A bounce would tell the sender that the decryption has succeeded, which lets an attacker decrypt
     // captured mail. Only an operator may decide to send one.
-    let is_secret =
-        result.reply.as_ref().is_some_and(|reply| reply.quarantine) && !message.returned;
+    let is_secret = result.reply.as_ref().is_some_and(|reply| reply.is_secret) && !message.returned;
     match result.outcome() {
         Outcome::Failed if !notify.on_failure() || is_secret => None,
         Outcome::Failed if !result.expired => Some(Disposition::Refused),

@@ -175,10 +175,13 @@ impl ResultRecorder {
                 result.hold = true;
             }
             if result.outcome() == Outcome::Deferred {
-                result.hold |= r.reply.as_ref().is_some_and(|reply| reply.quarantine);
+                result.hold |= r
+                    .reply
+                    .as_ref()
+                    .is_some_and(|reply| !reply.quarantine.is_empty());
                 keep_pickup(stored, &mut result);
                 let schedule = policy.retry(&given.domain());
-                let lifetime = if r.tls_caused {
+                let lifetime = if r.tls_caused && !result.hold {
                     schedule.tls_lifetime_ms.min(schedule.lifetime_ms)
                 } else {
                     schedule.lifetime_ms
@@ -398,12 +401,17 @@ fn has_flow_route(group: &Group, id: MessageId, report: &v1::Report) -> bool {
     first.is_some_and(|(flow, r)| flow.route_of(r.recipient).is_some())
 }
 
-/// Whether the relay has given up a copy that no next hop has refused. Nobody gets a bounce for a copy,
-/// so it is held for an operator, who can supply a key or correct a route.
+/// Whether a report is about a copy that will not arrive. Nobody gets a bounce for a copy, so it is held
+/// for an operator, who can supply a key, or correct a route or the archive.
 fn is_lost_copy(envelope: &v1::Envelope, report: &v1::RecipientReport) -> bool {
-    report.outcome() == Outcome::Failed
-        && (envelope.flow.as_ref()).is_some_and(|flow| flow.is_copy(report.recipient))
-        && (report.reply.as_ref()).is_some_and(v1::Reply::is_own_permanent_failure)
+    envelope.is_copy(report.recipient)
+        && match report.outcome() {
+            Outcome::Failed => true,
+            Outcome::Deferred => {
+                (report.reply.as_ref()).is_some_and(|r| envelope.lacks_required_tls(r))
+            }
+            Outcome::Delivered | Outcome::Unspecified => false,
+        }
 }
 
 /// Keeps the mark of a recipient that awaits pick-up through a deferral that lacks it, such as that

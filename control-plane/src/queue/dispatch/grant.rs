@@ -254,7 +254,7 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
                 orcpt: e.orcpt.clone(),
                 notify: e.notify,
                 awaits_pickup: r.awaits_pickup(),
-                was_quarantined: r.was_quarantined,
+                is_released: r.is_released,
             })
         })
         .collect();

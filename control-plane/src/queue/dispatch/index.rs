@@ -502,8 +502,8 @@ impl Index {
                         ..whole
                     });
                     item.uneven |= (item.due_ms, item.held) != (due_ms, held);
-                    item.due_ms = item.due_ms.min(due_ms);
-                    item.held &= held;
+                    // A held recipient is never leased, so its time counts only if all are held.
+                    (item.held, item.due_ms) = (item.held, item.due_ms).min((held, due_ms));
                     item.expires_ms = item.expires_ms.min(expires_ms);
                     item.bloom_filter = item
                         .bloom_filter

@@ -8,6 +8,7 @@ use super::{
     words::{WaitReason, explain_block, format_reply, time, with},
 };
 use crate::raft::Group;
+use sealane_policy::FinalRecipient;
 use sealane_policy::source_of;
 use sealane_runtime::clock::Now;
 use sealane_scheduler::{BloomFilter, Limits as _, QueueCounts, WaitState};
@@ -59,6 +60,28 @@ impl Explainer<'_> {
         self.now
     }
 
+    /// Adds their plans to the first recipients of `m` that have no final result.
+    pub(crate) fn add_plans(&self, m: &StoredMessage, shown: &mut v1::QueuedMessage) {
+        /// With more plans, a reply might not fit one gRPC message.
+        const MAX_PLANS: usize = 1000;
+        let Some(envelope) = &m.record.envelope else {
+            return;
+        };
+        let mut open = FinalRecipient::all(&envelope.recipients);
+        open.retain(|r| {
+            (shown.recipients.get(r.number as usize))
+                .is_some_and(|r| r.reason_kind() != Reason::Finished)
+        });
+        open.truncate(MAX_PLANS);
+        for (number, mut plan) in self.rules.policy.recipient_plans(envelope, open) {
+            let index = number as usize;
+            if (m.recipients[index].last_reply.as_ref()).is_some_and(|reply| reply.is_secret) {
+                plan.bounce_to.clear();
+            }
+            shown.recipients[index].plan = Some(plan);
+        }
+    }
+
     /// Returns why recipient number `n` is still queued, and when it will be bounced if nothing
     /// changes.
     pub(crate) fn of(&mut self, m: &StoredMessage, n: usize) -> (WaitReason, u64) {
@@ -72,12 +95,12 @@ impl Explainer<'_> {
             self.rules.policy.retry(&domain).tls_lifetime_ms
         });
         let why = match r.state() {
-            State::Held if r.is_held_copy() => {
+            State::Held if m.record.is_held_copy(n, r) => {
                 let last = r.last_reply.as_ref().map(format_reply);
                 (Reason::Held, with(COPY_HOLD.to_owned(), last.as_deref()))
             }
             State::Held if r.is_in_quarantine() => {
-                let why = r.last_reply.as_ref().map(|reply| reply.text.as_str());
+                let why = r.last_reply.as_ref().map(|reply| reply.quarantine.as_str());
                 (Reason::Held, with(QUARANTINE_HOLD.to_owned(), why))
             }
             State::Held => (Reason::Held, held_by(&m.record)),

@@ -113,6 +113,7 @@ async fn hold(group: &Group, lease: &LeaseToRevoke, reason: String) -> bool {
         ids: vec![Bytes::copy_from_slice(lease.id.as_bytes())],
         reason: reason.clone(),
         actor: ACTOR.to_owned(),
+        ..Default::default()
     });
     match group.propose(op, Bytes::new()).await {
         Ok(_) => {

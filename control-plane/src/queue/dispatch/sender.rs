@@ -10,6 +10,8 @@ use sealane_wire::{
 
 /// The prefix that marks a key as a domain. No submitter's name contains it.
 const DOMAIN: char = '\0';
+/// The cluster version from which relays inspect what they decrypt.
+const QUARANTINE_VERSION: u32 = 12;
 
 /// Returns the key by which the scheduler shares capacity fairly: the submitter's name or, without
 /// one, the domain of the reverse-path. If a relay could be too old for the envelope, the key also has
@@ -23,7 +25,13 @@ pub(super) fn key(m: &StoredMessage) -> String {
         "" => format!("{DOMAIN}{}", domain_of(&envelope.reverse_path)),
         submitter => submitter.to_owned(),
     };
-    qualified(name, ENVELOPE.newest(&envelope.encode_to_vec()).version)
+    let version = ENVELOPE.newest(&envelope.encode_to_vec()).version;
+    // An older relay would deliver the decrypted content that a hook has refused or deferred.
+    let mut replies = m.recipients.iter().flat_map(|r| &r.last_reply);
+    match replies.any(|reply| reply.is_secret) {
+        true => qualified(name, version.max(QUARANTINE_VERSION)),
+        false => qualified(name, version),
+    }
 }
 
 /// Adds a cluster version to a key, unless every relay counts as having it.

@@ -145,9 +145,8 @@ fn emit<T: WriteTables>(
     let Some(envelope) = m.envelope.as_ref().filter(|_| s.events.is_some()) else {
         return;
     };
-    let is_copy = |n: u32| envelope.flow.as_ref().is_some_and(|flow| flow.is_copy(n));
     for copies in [false, true] {
-        let selected = numbers.clone().filter(|n| is_copy(*n) == copies);
+        let selected = numbers.clone().filter(|n| envelope.is_copy(*n) == copies);
         let recipients = selected.filter_map(|n| envelope.recipients.get(n as usize));
         let mut recipients = recipients.peekable();
         while recipients.peek().is_some() {

@@ -86,6 +86,7 @@ pub(crate) fn hold<T: WriteTables>(
             if reason.is_empty() {
                 r.lost_holders = 0;
                 r.dead_holders = 0;
+                r.is_released |= o.ends_quarantine && r.is_in_quarantine();
             }
             if r.state() == from {
                 r.set_state(to);

@@ -189,7 +189,6 @@ fn record_result(
             wait(m, r, result.retry_at_ms.max(now));
             if result.hold {
                 r.set_state(State::Held);
-                r.was_quarantined |= result.reply.as_ref().is_some_and(|reply| reply.quarantine);
             }
         }
     }

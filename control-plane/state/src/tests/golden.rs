@@ -90,7 +90,7 @@ fn records_are_encoded_as_ever() {
         lost_holders: 2,
         last_attempt_ms: 0,
         dead_holders: 0,
-        was_quarantined: false,
+        is_released: false,
     };
     check(&record, RECIPIENT);
     let record = v1::RecipientRecord {

@@ -192,6 +192,7 @@ fn a_message_that_silences_relays_waits_before_the_next_one_gets_it() {
             ids: vec![raw(1), raw(9)],
             reason: reason.into(),
             actor: "someone".into(),
+            ..Default::default()
         });
         assert!(matches!(log.commit(hold, 0), Answer::Counted(c) if c.effective == 1));
     }
@@ -291,6 +292,7 @@ fn a_deferred_message_is_due_when_an_operator_says_so_and_a_held_one_is_not() {
         ids: vec![raw(1)],
         reason: "looked at".into(),
         actor: "someone".into(),
+        ..Default::default()
     });
     log.commit(hold, 0);
     log.commit(retry(), 0);
@@ -316,6 +318,7 @@ fn a_held_message_stays_held_after_a_deferral_and_still_expires() {
         ids: vec![raw(1)],
         reason: "looked at".into(),
         actor: "a".into(),
+        ..Default::default()
     });
     log.commit(hold, 0);
     assert_eq!(first(&log, 1).state(), State::Leased);

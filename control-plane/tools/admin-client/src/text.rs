@@ -21,6 +21,9 @@ pub fn date(ms: u64) -> String {
 
 /// Formats a next hop's reply, or a local error, which has no SMTP code.
 pub fn last_reply(reply: &v1::Reply) -> String {
+    if !reply.quarantine.is_empty() {
+        return format!("{}: {}", sealane_wire::QUARANTINE_HOLD, reply.quarantine);
+    }
     let code = match reply.code {
         0 => String::new(),
         code => code.to_string(),

@@ -224,7 +224,7 @@ pub(crate) fn deliveries(m: &v1::MessageHistory) -> String {
 
 pub(crate) fn reply_json(reply: Option<&v1::Reply>) -> Value {
     reply.map_or(Value::Null, |r| {
-        json!({ "code": r.code, "enhanced": r.enhanced, "text": r.text, "remote": r.remote, "tlsRow": r.tls_row, "protection": r.protection })
+        json!({ "code": r.code, "enhanced": r.enhanced, "text": r.text, "remote": r.remote, "tlsRow": r.tls_row, "protection": r.protection, "quarantine": r.quarantine })
     })
 }
 

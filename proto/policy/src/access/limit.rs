@@ -97,7 +97,7 @@ pub(super) fn is_limit(spec: &AccessRule) -> bool {
 pub(super) fn question(
     rule: &Rule,
     facts: &Facts<'_>,
-    addresses: &Addresses,
+    addresses: &Addresses<'_>,
     reach: &Reach,
 ) -> Option<Lookup> {
     let spec = rule.spec();

@@ -6,32 +6,37 @@
 use super::rule::Rule;
 use crate::{CanonicalAddress, Facts, PolicySnapshot};
 use sealane_types::{Mailbox, ReversePath};
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet};
 
 /// The addresses of one RCPT command, as rules compare them.
 #[derive(Debug)]
-pub(crate) struct Addresses {
+pub(crate) struct Addresses<'a> {
     /// `None` for the null reverse-path.
     pub(super) from: Option<CanonicalAddress>,
     /// The address that the client named, and then those behind it.
-    pub(super) to: Vec<CanonicalAddress>,
+    pub(super) to: Cow<'a, [CanonicalAddress]>,
 }
 
-impl Addresses {
-    /// Returns the sender, the recipient and every address that mail for the recipient passes.
-    pub(crate) fn behind(policy: &PolicySnapshot, facts: &Facts<'_>, to: &Mailbox) -> Self {
+impl<'a> Addresses<'a> {
+    /// `to` is the recipient, followed by every address that its mail passes.
+    pub(crate) fn new(
+        policy: &PolicySnapshot,
+        from: &ReversePath,
+        to: impl Into<Cow<'a, [CanonicalAddress]>>,
+    ) -> Self {
         Self {
-            from: facts.from.mailbox().map(|from| policy.canonical(from)),
-            to: facts.paths.addresses_behind(policy, to),
+            from: from.mailbox().map(|from| policy.canonical(from)),
+            to: to.into(),
         }
+    }
+
+    pub(crate) fn of(policy: &PolicySnapshot, facts: &Facts<'a>) -> Self {
+        Self::new(policy, facts.from, facts.behind)
     }
 
     /// Returns the sender and the recipient, without following aliases.
     pub(crate) fn alone(policy: &PolicySnapshot, from: &ReversePath, to: &Mailbox) -> Self {
-        Self {
-            from: from.mailbox().map(|from| policy.canonical(from)),
-            to: vec![policy.canonical(to)],
-        }
+        Self::new(policy, from, vec![policy.canonical(to)])
     }
 
     pub(crate) fn sender(&self) -> Option<&CanonicalAddress> {

@@ -195,7 +195,7 @@ impl Rule {
         reach: Reach,
         facts: &Facts<'_>,
         findings: &Findings,
-        addresses: &Addresses,
+        addresses: &Addresses<'_>,
     ) -> Result<Reach, String> {
         match self.condition() {
             _ if !self.fields_match(findings) => Ok(Reach::NONE),

@@ -90,7 +90,7 @@ impl Selector {
     }
 
     /// Whether `to` matches the recipient or an address behind it.
-    pub(crate) fn reaches(&self, addresses: &Addresses) -> bool {
+    pub(crate) fn reaches(&self, addresses: &Addresses<'_>) -> bool {
         Reach::of(&self.0, &addresses.to) != Reach::NONE
     }
 
@@ -116,7 +116,7 @@ impl Selector {
         &self,
         facts: &Facts<'_>,
         findings: &Findings,
-        addresses: &Addresses,
+        addresses: &Addresses<'_>,
     ) -> Option<Pending> {
         let reach = Reach::of(&self.0, &addresses.to);
         let values = |condition| Values::new(&self.0, condition, facts, findings, addresses);

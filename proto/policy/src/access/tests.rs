@@ -49,11 +49,12 @@ fn ask_all<'a>(
         from: &FROM,
         to: &TO,
         submitter: None,
-        paths: crate::DirectoryPaths::NONE,
+        behind: &[],
         checks_domains: false,
     };
     change(&mut facts);
-    policy.access(&facts, findings)
+    let behind = &policy.addresses_behind(facts.to);
+    policy.access(&Facts { behind, ..facts }, findings)
 }
 
 /// Returns the deciding rule and the reply code, which is 250 unless the recipient is refused.

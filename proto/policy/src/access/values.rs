@@ -35,7 +35,7 @@ impl Values {
         condition: &Condition,
         facts: &Facts<'_>,
         findings: &Findings,
-        addresses: &Addresses,
+        addresses: &Addresses<'_>,
     ) -> Self {
         let compares = condition.comparisons();
         let from = addresses.from.as_ref().filter(|_| compares.from);

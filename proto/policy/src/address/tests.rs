@@ -79,6 +79,7 @@ fn access_with(
     to: &str,
     findings: &Findings,
 ) -> (Access, Postponed) {
+    let to = &Mailbox::parse(to).unwrap();
     let facts = Facts {
         listener_role: ListenerRole::Mx,
         client: "192.0.2.1".parse().ok(),
@@ -86,9 +87,9 @@ fn access_with(
         tls: "TLSv1.3",
         certificate: None,
         from: &ReversePath::parse(from).unwrap(),
-        to: &Mailbox::parse(to).unwrap(),
+        to,
         submitter: None,
-        paths: crate::DirectoryPaths::NONE,
+        behind: &policy.addresses_behind(to),
         checks_domains: false,
     };
     policy.access(&facts, findings)

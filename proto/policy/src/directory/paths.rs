@@ -52,16 +52,12 @@ impl DirectoryPaths {
         true
     }
 
-    pub(crate) fn address_count(&self) -> usize {
-        self.addresses
-    }
-
     pub(crate) fn listings(&self) -> &[(Mailbox, Listing)] {
         &self.listings
     }
 
     /// Like [`PolicySnapshot::addresses_behind`], with the addresses from directories at the end.
-    pub(crate) fn addresses_behind(
+    pub fn addresses_behind(
         &self,
         policy: &PolicySnapshot,
         named: &Mailbox,

@@ -1,26 +1,26 @@
 //! Evaluates Access rules for `policy explain`. No lookups are made: they count as not found, and
 //! are listed in the output.
-use super::Question;
-use crate::{Access, Facts, Findings, ListenerRole, Lookup, PolicySnapshot, Ruling};
+use super::{Client, Question, Refusal, rule_source};
+use crate::{Access, CanonicalAddress, Decision, Facts, Findings, Lookup, PolicySnapshot, Ruling};
 use sealane_types::Mailbox;
 
 /// Returns what rules can read of the question.
 pub(super) fn facts<'a>(
     question: &'a Question,
-    listener_role: ListenerRole,
-    submitter: Option<&'a str>,
+    client: Client<'a>,
     to: &'a Mailbox,
+    behind: &'a [CanonicalAddress],
 ) -> Facts<'a> {
     Facts {
-        listener_role,
+        listener_role: client.role(),
         client: question.client,
         helo: &question.helo,
         tls: "TLSv1.3",
         certificate: None,
         from: &question.from,
         to,
-        submitter,
-        paths: crate::DirectoryPaths::NONE,
+        submitter: client.submitter,
+        behind,
         checks_domains: false,
     }
 }
@@ -34,13 +34,14 @@ pub(super) fn given_findings(question: &Question) -> Findings {
     findings
 }
 
-/// Returns the ruling, and descriptions of the skipped lookups that could change it.
+/// Returns the rule that accepts the recipient, if any, and lists the lookups that could change that.
 pub(super) fn ask(
     policy: &PolicySnapshot,
     question: &Question,
     facts: &Facts<'_>,
-) -> (Option<Ruling>, Vec<String>) {
-    let (mut findings, mut not_asked) = (given_findings(question), Vec::new());
+    not_asked: &mut Vec<String>,
+) -> Result<Option<String>, Refusal> {
+    let mut findings = given_findings(question);
     let (ruling, postponed) = loop {
         let (access, postponed) = policy.access(facts, &findings);
         match access {
@@ -57,5 +58,12 @@ pub(super) fn ask(
     for rule in postponed.rules(policy) {
         not_asked.push(format!("checks of the message, for rule {rule}"));
     }
-    (ruling, not_asked)
+    if let Some(Ruling {
+        rule,
+        decision: Decision::Refuse(reply),
+    }) = &ruling
+    {
+        return Err(Refusal::new(reply, rule_source("Access", rule)));
+    }
+    Ok(ruling.map(|ruling| ruling.rule))
 }

@@ -1,6 +1,6 @@
 //! Explains who the client is, and which field of a Domain document handles a recipient.
-use super::{Explanation, Question, Source, source};
-use crate::{AcceptedRecipient, ListenerRole, PolicySnapshot, domain::served::CATCH_ALL};
+use super::{Source, source};
+use crate::{ListenerRole, PolicySnapshot, domain::served::CATCH_ALL};
 use sealane_types::Mailbox;
 use std::net::IpAddr;
 
@@ -59,27 +59,4 @@ pub(super) fn refusing_field(policy: &PolicySnapshot, named: &Mailbox) -> Source
 pub(super) fn expanding_field(policy: &PolicySnapshot, named: &Mailbox) -> Source {
     let field = redirecting_field(policy, named).unwrap_or("aliases");
     source(policy.domain_key_of(named), field)
-}
-
-/// Marks the deliveries whose envelope sender is rewritten. Copies follow the mailboxes in the list,
-/// and keep their sender. So does mail whose sender a Flow rule has chosen.
-pub(super) fn add_srs(
-    policy: &PolicySnapshot,
-    question: &Question,
-    submitter: Option<&str>,
-    taken: &AcceptedRecipient,
-    out: &mut Explanation,
-) {
-    let mut actions = out.flow.iter().flat_map(|step| &step.actions);
-    if actions.any(|action| action.starts_with("rewriteFrom")) {
-        return;
-    }
-    let domain = policy.srs_domain(submitter, &question.from, &taken.named);
-    let author = question.author.as_ref();
-    let domain = domain.filter(|domain| author.is_none_or(|a| policy.allows_srs_for(a, domain)));
-    for (delivery, mailbox) in out.deliveries.iter_mut().zip(&taken.mailboxes) {
-        if !policy.is_local(mailbox) {
-            delivery.srs_domain = domain.as_ref().map(ToString::to_string);
-        }
-    }
 }

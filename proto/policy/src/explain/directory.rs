@@ -1,6 +1,6 @@
 //! What `policy explain` says of directories. It does not ask them, because only relays have the
 //! password.
-use super::Question;
+use super::{Explanation, Question};
 use crate::PolicySnapshot;
 use sealane_types::Mailbox;
 use std::{collections::BTreeSet, fmt};
@@ -39,11 +39,17 @@ pub(super) fn login<'a>(policy: &'a PolicySnapshot, question: &Question) -> Opti
     })
 }
 
-/// Describes the directories that would be asked about these mailboxes.
-pub(super) fn recipients(policy: &PolicySnapshot, mailboxes: &[Mailbox]) -> BTreeSet<String> {
+/// Lists the directories that would be asked about these mailboxes.
+pub(super) fn note<'a>(
+    policy: &PolicySnapshot,
+    mailboxes: impl IntoIterator<Item = &'a Mailbox>,
+    out: &mut Explanation,
+) {
     let describe = |mailbox| {
         let (directory, domain) = (policy.directory_of(mailbox)?, policy.domain_key_of(mailbox));
         Some(format!("Directory/{directory}, for {domain}: recipients"))
     };
-    mailboxes.iter().filter_map(describe).collect()
+    let mut lines: BTreeSet<_> = mailboxes.into_iter().filter_map(describe).collect();
+    lines.retain(|line| !out.not_asked.contains(line));
+    out.not_asked.extend(lines);
 }

@@ -1,16 +1,8 @@
 //! Evaluates Flow rules for `policy explain`. No lookups are made, and a rule that reads something
 //! that the question leaves open is listed as not asked.
-use super::{
-    Delivery, Explanation, Question, Source, access, directory, protection::Rewrites, reply_line,
-    source,
-};
-use crate::{
-    AcceptedRecipient, Action, Facts, FlowPlan, FlowRule, Match, PolicySnapshot, ReceivedMessage,
-    Undecided,
-};
-use sealane_types::ReversePath;
+use super::{Explanation, Question, Refusal, access, protection::domains_of, rule_source};
+use crate::{Action, Draft, Facts, FlowRule, Match, PolicySnapshot, ReceivedMessage};
 use serde::Serialize;
-use std::slice;
 
 /// A Flow rule that would act on the message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -21,20 +13,15 @@ pub struct FlowStep {
     pub actions: Vec<String>,
 }
 
-fn source_of(rule: &FlowRule) -> Source {
-    let (document, name) = rule.key().split_once('/').unwrap_or_default();
-    source(format!("Flow/{document}"), name.to_owned())
-}
-
-/// Adds the effects of Flow rules to the explanation of an accepted message.
-pub(super) fn explain(
+/// Returns the rules that act on the message.
+pub(super) fn matches(
     policy: &PolicySnapshot,
     question: &Question,
     facts: &Facts<'_>,
     message: &ReceivedMessage,
-    taken: &AcceptedRecipient,
+    draft: &Draft,
     out: &mut Explanation,
-) -> Rewrites {
+) -> Result<Vec<Match>, Refusal> {
     let mut findings = access::given_findings(question);
     for (lookup, rule) in policy.flow_lookups(facts) {
         if !findings.has(lookup) {
@@ -42,55 +29,36 @@ pub(super) fn explain(
             findings.add(lookup.clone(), Some(Vec::new()));
         }
     }
-    let named = slice::from_ref(&taken.named);
     let mut matches = Vec::new();
-    for candidate in policy.flow_candidates(facts, &findings, named, &taken.mailboxes) {
+    for candidate in policy.flow_candidates(facts, &findings, draft) {
         let rule = candidate.rule();
         if let Some(what) = unknown(rule, message) {
             (out.not_asked).push(format!("{what}, for rule {}", rule.key()));
             continue;
         }
-        match candidate.evaluate(message, &[]) {
-            Ok(found) => matches.extend(found),
-            Err(why) => {
-                refuse(rule, &why, out);
-                return Rewrites::default();
-            }
-        }
+        let found = candidate.evaluate(message, &[]);
+        matches.extend(
+            found.map_err(|why| Refusal::new(&why.reply(), rule_source("Flow", rule.key())))?,
+        );
     }
-    out.flow = matches.iter().map(step).collect();
-    let plan = FlowPlan::new(policy, &matches, &taken.mailboxes);
-    let routed = |mailbox, alias, rule: &FlowRule| Delivery {
-        route: source_of(rule),
-        ..policy.way_via(mailbox, alias, rule.route())
-    };
-    for (n, (delivery, mailbox)) in (0..).zip(out.deliveries.iter_mut().zip(&taken.mailboxes)) {
-        if let Some(rule) = plan.routed.get(&n) {
-            *delivery = routed(mailbox, delivery.alias.take(), rule);
-        }
-    }
-    for (mailbox, rule) in &plan.copies {
-        let delivery = match policy.rule_routing(mailbox) {
-            Some(rule) => routed(mailbox, None, rule),
-            None => policy.way(mailbox, None),
-        };
-        let copy = Some(source_of(rule));
-        out.deliveries.push(Delivery { copy, ..delivery });
-        for directory in directory::recipients(policy, slice::from_ref(mailbox)) {
-            if !out.not_asked.contains(&directory) {
-                out.not_asked.push(directory);
-            }
-        }
-    }
+    Ok(matches)
+}
+
+/// Returns the address of the last `rewriteFrom`, unless that action is withheld.
+pub(super) fn new_author<'a>(
+    policy: &PolicySnapshot,
+    question: &Question,
+    draft: &Draft,
+    matches: &'a [Match],
+) -> Option<&'a str> {
     let mut actions = matches.iter().rev().flat_map(|found| found.rule.actions());
-    let sender = actions.find_map(|action| match action {
-        Action::RewriteFrom(address) => ReversePath::parse(address).ok(),
+    let address = actions.find_map(|action| match action {
+        Action::RewriteFrom(address) => Some(address),
         _ => None,
     });
-    Rewrites {
-        sender,
-        copy_aliases: plan.copy_aliases.into_iter().collect(),
-    }
+    address.filter(|new| {
+        !draft.would_lose_protection(policy, domains_of(question.author.as_ref()), new)
+    })
 }
 
 /// Names something that the rule reads and that the question does not give.
@@ -105,18 +73,17 @@ fn unknown(rule: &FlowRule, message: &ReceivedMessage) -> Option<String> {
     Some(format!("the {field} field"))
 }
 
-fn step(found: &Match) -> FlowStep {
-    let routes = !found.recipients.is_empty();
-    let actions = found.rule.actions();
-    let taken = actions.filter(|a| routes || !matches!(a, Action::Route(_)));
+/// Lists those actions of a rule that take effect.
+pub(super) fn step(found: &Match, has_new_author: bool) -> FlowStep {
+    let describe = |action| match action {
+        Action::Route(_) if found.recipients.is_empty() => None,
+        Action::RewriteFrom(_) if !has_new_author => {
+            Some(format!("{action}, withheld to preserve protection"))
+        }
+        _ => Some(action.to_string()),
+    };
     FlowStep {
         rule: found.rule.key().to_owned(),
-        actions: taken.map(|a| a.to_string()).collect(),
+        actions: found.rule.actions().filter_map(describe).collect(),
     }
-}
-
-fn refuse(rule: &FlowRule, why: &Undecided, out: &mut Explanation) {
-    out.refused = Some(reply_line(&why.reply()));
-    out.decided_by = source_of(rule);
-    out.deliveries.clear();
 }

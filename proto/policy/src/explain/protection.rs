@@ -1,8 +1,8 @@
 //! Describes the content protection that the planner gives each delivery of a submission.
-use super::{Explanation, Question, source};
-use crate::{Encryption, FinalRecipient, Mail, PolicySnapshot};
+use super::{Explanation, source};
+use crate::{Draft, Encryption, Mail, PolicySnapshot, ProtectionPlan};
 use sealane_records::v1;
-use sealane_types::{Mailbox, ReversePath};
+use sealane_types::{DomainName, Mailbox, ReversePath};
 use serde::Serialize;
 
 /// The signature and the encryption that a mailbox is owed.
@@ -16,60 +16,49 @@ pub struct OwedProtection {
     pub signature: bool,
 }
 
-/// What Flow rules add to a message for the planner.
-#[derive(Debug, Default)]
-pub(super) struct Rewrites {
-    /// The address of `rewriteFrom`.
-    pub(super) sender: Option<ReversePath>,
-    /// The aliases in `copyTo`.
-    pub(super) copy_aliases: Vec<String>,
+pub(super) fn domains_of(author: Option<&Mailbox>) -> Vec<DomainName> {
+    Vec::from_iter(author.and_then(Mailbox::domain).cloned())
 }
 
-/// Adds the plan to the deliveries. `named` is the recipient before its aliases were expanded.
+/// Completes the plan of `envelope`, and adds it to the deliveries. `author` is the address in the From
+/// field after all edits, if it is known.
 pub(super) fn explain(
     policy: &PolicySnapshot,
-    question: &Question,
-    named: &Mailbox,
-    rewrites: Rewrites,
+    draft: &Draft,
+    author: Option<&Mailbox>,
+    envelope: &mut v1::Envelope,
     out: &mut Explanation,
 ) {
-    let recipients = (0..).zip(&out.deliveries).filter_map(|(number, delivery)| {
-        Some(FinalRecipient {
-            number,
-            mailbox: Mailbox::parse(&delivery.mailbox).ok()?,
-            original: delivery.copy.is_none().then(|| named.clone()),
-        })
+    let authors = domains_of(author);
+    draft.store_paths(policy, &authors, envelope);
+    draft.store_protection(policy, &authors, envelope, |mail, plan| {
+        describe(policy, mail, &plan, author, out)
     });
-    let submitter = out.submitter.clone().unwrap_or_default();
-    let stored = v1::DeliveryPlan {
-        forwarded: policy.may_be_forwarded(&submitter, &question.from),
-        named: rewrites.copy_aliases,
-        ..Default::default()
-    };
-    let author = question.author.as_ref();
-    let domains = Vec::from_iter(author.and_then(Mailbox::domain).cloned());
-    let mut mail = Mail {
-        authors: &domains,
-        stored: Some(&stored),
-        ..Mail::new(&submitter, &question.from, recipients.collect())
-    };
-    let mut plan = policy.plan_protection(&mail);
-    let mut author = author.or(question.from.mailbox());
-    // A relay withholds `rewriteFrom` from a message that is protected without it.
-    if let (None, Some(sender)) = (&plan, &rewrites.sender) {
-        (mail.sender, mail.authors, author) = (sender, &[], sender.mailbox());
-        plan = policy.plan_protection(&mail);
+    let is_required =
+        |number| (envelope.plan.as_ref()).is_some_and(|plan| plan.requires_encryption(number));
+    let reads_author = draft.may_be_protected(policy) && policy.requires_encryption();
+    if reads_author && author.is_none() && !(0..).take(out.deliveries.len()).all(is_required) {
+        (out.not_asked).push("the From field, for encrypt.require of its domain".to_owned());
     }
-    let Some((plan, rule)) = plan.and_then(|p| policy.protection(&p.domain).map(|rule| (p, rule)))
-    else {
+}
+
+fn describe(
+    policy: &PolicySnapshot,
+    mail: &Mail<'_>,
+    plan: &ProtectionPlan,
+    author: Option<&Mailbox>,
+    out: &mut Explanation,
+) {
+    let Some(rule) = policy.protection(&plan.domain) else {
         return;
     };
-
     let document = format!("Protection/{}", plan.domain);
-    let author = author.and_then(|author| ReversePath::parse(author.as_given()).ok());
+    let author = author
+        .or(mail.sender.mailbox())
+        .and_then(|author| ReversePath::parse(author.as_given()).ok());
     let signature = rule.signs()
-        && !policy.is_outsiders_mail(&submitter, mail.sender, mail.stored)
-        && author.is_some_and(|author| policy.may_sign(&plan.domain, &submitter, &author));
+        && !policy.is_outsiders_mail(mail.submitter, mail.sender, mail.stored)
+        && author.is_some_and(|author| policy.may_sign(&plan.domain, mail.submitter, &author));
     let mut needs_keys = false;
     for (recipient, owed) in mail.recipients.iter().zip(&plan.owed) {
         let delivery = &mut out.deliveries[recipient.number as usize];

@@ -10,20 +10,24 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 #[derive(Debug, Default)]
 pub struct FlowPlan<'a> {
     /// The mailboxes that get a copy, with aliases expanded. None is a recipient already.
-    pub copies: Vec<(Mailbox, &'a FlowRule)>,
+    pub(crate) copies: Vec<(Mailbox, &'a FlowRule)>,
     /// The aliases in `copyTo`.
-    pub copy_aliases: BTreeSet<String>,
+    pub(crate) copy_aliases: BTreeSet<String>,
     /// The reasons for holding the message.
     pub holds: Vec<String>,
-    /// Whether a rule asks for certified delivery.
-    pub is_certified: bool,
+    /// A rule that asks for certified delivery.
+    pub(crate) certified_by: Option<&'a FlowRule>,
     /// The rule that routes each mailbox, by the position of the mailbox.
-    pub(crate) routed: BTreeMap<u32, &'a FlowRule>,
+    routed: BTreeMap<u32, &'a FlowRule>,
 }
 
 impl<'a> FlowPlan<'a> {
     /// Combines the `matches`, which are in the order of their rules, for mail to `mailboxes`.
-    pub fn new(policy: &PolicySnapshot, matches: &'a [Match], mailboxes: &[Mailbox]) -> Self {
+    pub(crate) fn new(
+        policy: &PolicySnapshot,
+        matches: &'a [Match],
+        mailboxes: &[Mailbox],
+    ) -> Self {
         let mut plan = Self::default();
         for Match { rule, recipients } in matches {
             let rule = rule.as_ref();
@@ -39,7 +43,7 @@ impl<'a> FlowPlan<'a> {
                                 .extend(all.into_iter().map(|mailbox| (mailbox, rule)));
                         }
                     }
-                    Action::Certified => plan.is_certified = true,
+                    Action::Certified => plan.certified_by = Some(rule),
                     Action::Hold(why) => plan.holds.push(format!("rule {}: {why}", rule.key())),
                     Action::Route(_) => plan.routed.extend(recipients.iter().map(|n| (*n, rule))),
                     Action::RemoveHeaders(_)
@@ -57,7 +61,7 @@ impl<'a> FlowPlan<'a> {
     }
 
     /// Returns the routes as the queue stores them.
-    pub fn routes(&self) -> Vec<v1::FlowRoute> {
+    pub(crate) fn routes(&self) -> Vec<v1::FlowRoute> {
         let mut routes = BTreeMap::new();
         for (number, rule) in &self.routed {
             let route = routes.entry(rule.key());

@@ -1,7 +1,7 @@
 //! Finds the Flow rules that match a message: first by its envelope, then by its content.
 use super::{Action, FlowRule};
 use crate::{
-    CanonicalAddress, Facts, Findings, ListenerRole, Lookup, PolicySnapshot, RuleBudget,
+    CanonicalAddress, Draft, Facts, Findings, ListenerRole, Lookup, PolicySnapshot, RuleBudget,
     access::{Addresses, Pending, comparable},
 };
 use sealane_types::{Mailbox, Reply};
@@ -203,7 +203,7 @@ impl PolicySnapshot {
 
     /// Returns the lookups that Flow rules need for this recipient, each with a rule that needs it.
     pub fn flow_lookups(&self, facts: &Facts<'_>) -> BTreeMap<&Lookup, &str> {
-        let addresses = LazyCell::new(|| Addresses::behind(self, facts, facts.to));
+        let addresses = LazyCell::new(|| Addresses::of(self, facts));
         let mut lookups = BTreeMap::new();
         for rule in self.flow_rules() {
             let needed = rule.selector.lookups();
@@ -217,8 +217,9 @@ impl PolicySnapshot {
         lookups
     }
 
-    /// Returns the Flow rules that may match a message, in their order. `named` are its recipients
-    /// as the client gave them, and `mailboxes` those that they expand to. `facts.to` is ignored.
+    /// Returns the Flow rules that may match a message, in their order. The recipient in `facts` is
+    /// ignored. The addresses behind each recipient are found anew, because an idle client could otherwise
+    /// keep them in memory from RCPT on.
     ///
     /// A route is matched against each mailbox, because the members of an alias may be at different
     /// hosts. All other actions also match through aliases, as an Access rule does.
@@ -226,12 +227,18 @@ impl PolicySnapshot {
         &self,
         facts: &Facts<'_>,
         findings: &Findings,
-        named: &[Mailbox],
-        mailboxes: &[Mailbox],
+        draft: &Draft,
     ) -> Vec<Candidate> {
+        let named: Vec<_> = draft
+            .named()
+            .iter()
+            .flat_map(|text| Mailbox::parse(text))
+            .collect();
+        let mailboxes = draft.mailboxes();
         let from = facts.from.mailbox().map(|from| self.canonical(from));
         let behind = LazyCell::new(|| {
-            let addresses = |to| Addresses::behind(self, facts, to);
+            let addresses =
+                |to| Addresses::new(self, facts.from, draft.paths().addresses_behind(self, to));
             named.iter().map(addresses).collect::<Vec<_>>()
         });
         let alone = LazyCell::new(|| {

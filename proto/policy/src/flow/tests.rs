@@ -238,13 +238,23 @@ fn queued_routes(policy: &PolicySnapshot) -> Vec<v1::FlowRoute> {
         from: &ReversePath::parse("").unwrap(),
         to: &all[0],
         submitter: None,
-        paths: crate::DirectoryPaths::NONE,
+        behind: &[],
         checks_domains: false,
     };
-    let candidates = policy.flow_candidates(&facts, &Default::default(), &all, &all);
+    let mut draft = crate::Draft::new(None, ReversePath::NULL);
+    for mailbox in &all {
+        let taken = policy.admit_unverified(ListenerRole::Mx, mailbox).unwrap();
+        let recipient = crate::ExpandedRecipient::without_directories(policy, taken);
+        draft.add(policy, recipient, &Default::default()).unwrap();
+    }
+    let candidates = policy.flow_candidates(&facts, &Default::default(), &draft);
     let evaluate = |c: &Candidate| c.evaluate(&ReceivedMessage::default(), &[]).unwrap();
     let matches: Vec<_> = candidates.iter().filter_map(evaluate).collect();
-    FlowPlan::new(policy, &matches, &all).routes()
+    let mut envelope = draft.to_envelope(policy);
+    draft
+        .apply_flow(policy, &matches, None, 0, &mut envelope)
+        .unwrap();
+    envelope.flow.unwrap().routes
 }
 
 #[test]

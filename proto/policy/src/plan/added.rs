@@ -59,7 +59,7 @@ impl PolicySnapshot {
     }
 
     /// Routes the copies of a message, and marks those about which a directory has to be asked.
-    pub fn plan_copies(&self, envelope: &mut v1::Envelope) {
+    pub(super) fn plan_copies(&self, envelope: &mut v1::Envelope) {
         let copies = envelope.flow.iter().flat_map(|flow| &flow.copies);
         let copies: Vec<_> = copies.filter_map(|n| recipient(envelope, *n)).collect();
         for copy in copies {

@@ -3,8 +3,7 @@
 //! Rules are applied to every address behind every recipient, and a client chooses how often it names a
 //! large alias. So a recipient is charged for all that rules may do with it, before any of them runs. The
 //! unit is the cost of comparing one address with the patterns of one rule.
-use crate::{DirectoryPaths, ListenerRole, PolicySnapshot, domain::aliases};
-use sealane_types::Mailbox;
+use crate::{ListenerRole, PolicySnapshot};
 
 /// What one message may cost.
 const BUDGET: u64 = 10_000_000;
@@ -18,17 +17,15 @@ pub struct RuleBudget {
 }
 
 impl RuleBudget {
-    /// Charges a further recipient, and returns whether the message can afford it. It can always afford
-    /// its first one, whose cost only the policy determines.
+    /// Charges a further recipient whose mail passes so many `addresses`, and returns whether the message
+    /// can afford it. It can always afford its first one, whose cost only the policy determines.
     #[must_use]
     pub fn try_add(
         &mut self,
         policy: &PolicySnapshot,
         role: ListenerRole,
-        named: &Mailbox,
-        paths: &DirectoryPaths,
+        addresses: usize,
     ) -> bool {
-        let addresses = aliases::reachable(policy.domains(), named).len() + paths.address_count();
         let cost = (addresses as u64).saturating_mul(policy.address_costs().of(role));
         let spent = self.spent.saturating_add(cost);
         let is_affordable = self.spent == 0 || spent <= BUDGET;

@@ -47,7 +47,7 @@ impl Check for AccessRules {
         }
         // SMTP has one reply for the whole message, so all recipients must have the same postponed
         // rules.
-        if !envelope.recipients.is_empty() && envelope.postponed != recipient.postponed {
+        if !envelope.draft.recipients().is_empty() && envelope.postponed != recipient.postponed {
             return Err(Refused::send_separately(
                 "This recipient has other rules than the one before, send to it separately",
             ));
@@ -79,10 +79,10 @@ impl AccessRules {
     }
 }
 
-/// Like [`facts`], for a recipient that is not in the envelope yet.
+/// Like [`facts`], with the addresses behind the recipient.
 pub(super) fn recipient_facts<'a>(cx: Context<'a>, to: &'a Recipient) -> Facts<'a> {
     Facts {
-        paths: &to.paths,
+        behind: to.behind(&cx.envelope.policy),
         ..facts(cx, &to.named)
     }
 }
@@ -99,7 +99,7 @@ pub(super) fn facts<'a>(cx: Context<'a>, to: &'a Mailbox) -> Facts<'a> {
         certificate: client.certificate.as_ref(),
         from: &envelope.reverse_path,
         to,
-        paths: &envelope.paths,
+        behind: &[],
         submitter: client.submitter.as_deref(),
         checks_domains: acceptor.checks_sender_domains && acceptor.resolver.is_some(),
     }

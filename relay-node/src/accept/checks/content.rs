@@ -14,47 +14,29 @@ pub(crate) use trust::{TrustCache, trust};
 pub(super) use verdict::NO_RESULT;
 
 use super::check::{Check, Context, Message, Needs, Verdict};
-use crate::{
-    accept::{Refused, envelope::Recipient},
-    metrics::Refusal,
-    protection::DiscoveredKeys,
-};
+use crate::{accept::Refused, metrics::Refusal, protection::DiscoveredKeys};
 use bytes::Bytes;
 use protection::{Promises, Protected, Protection};
 use sealane_policy::{ContentRule, PolicySnapshot};
 use sealane_runtime::blocking;
 use sealane_types::MessageId;
 use sealane_wire::v1::{ContentCheck, content_document::Otherwise};
-use std::{collections::BTreeSet, mem, sync::Arc, time::SystemTime};
+use std::{collections::BTreeSet, sync::Arc, time::SystemTime};
 use verdict::Violation;
 
 /// The maximum number of findings in the entry record. A policy may have very many rules.
 const MAX_CHECKS: usize = 32;
 
 #[derive(Debug, Default)]
-pub(super) struct ContentRules {
-    /// The names of the rules that apply to the message.
-    demands: BTreeSet<String>,
-}
+pub(super) struct ContentRules;
 
-impl ContentRules {
-    fn has_rules(&self) -> bool {
-        !self.demands.is_empty()
-    }
+fn has_rules(cx: Context<'_>) -> bool {
+    !cx.envelope.draft.content_rules().is_empty()
 }
 
 impl Check for ContentRules {
-    async fn rcpt(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
-        let envelope = cx.envelope;
-        let (from, to) = (&envelope.reverse_path, &recipient.named);
-        let rules = (envelope.policy).content_rules_along(from, to, &recipient.paths);
-        self.demands
-            .extend(rules.map(|rule| rule.document().name.clone()));
-        Ok(())
-    }
-
-    fn data(&mut self, _: Context<'_>, _: MessageId) -> Needs {
-        if self.has_rules() {
+    fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
+        if has_rules(cx) {
             Needs::WholeBody
         } else {
             Needs::Envelope
@@ -69,19 +51,19 @@ impl Check for ContentRules {
         let letter = message.results.protection.take();
         let letter = letter.filter(|_| message.staged.is_some());
         let protection = letter.map(|letter| Protection::new(&cx.acceptor.protector, *letter));
-        if !self.has_rules() && protection.is_none() {
+        if !has_rules(cx) && protection.is_none() {
             return Ok(Verdict::Accept);
         }
         let staged = message.staged.as_ref().ok_or_else(Refused::unchecked)?;
         let (policy, cache) = (&cx.envelope.policy, &cx.acceptor.trust);
         let keys = match &protection {
-            Some(protection) => Box::pin(protection.look_up(policy, self.has_rules())).await,
+            Some(protection) => Box::pin(protection.look_up(policy, has_rules(cx))).await,
             None => DiscoveredKeys::default(),
         };
         let job = Job {
             policy: policy.clone(),
             cache: cache.clone(),
-            demands: mem::take(&mut self.demands),
+            demands: cx.envelope.draft.content_rules().clone(),
             protection,
             keys,
             content: staged.bytes.clone(),

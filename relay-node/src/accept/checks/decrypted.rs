@@ -3,7 +3,9 @@
 //!
 //! The client has had its reply long ago, so whatever would have refused the message holds it.
 use super::{
+    budget::Budget,
     check::{Check, Context},
+    directory::DirectoryCheck,
     flow::{Earlier, FlowRules},
     hooks, results,
 };
@@ -22,7 +24,7 @@ use sealane_smtp::{MailParameters, RcptParameters, server::Listener};
 use sealane_types::{Mailbox, Reply, ReversePath};
 use sealane_wire::v1;
 use std::{
-    collections::BTreeMap,
+    collections::HashSet,
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
 };
@@ -55,8 +57,10 @@ impl Acceptor {
             let (message, holds) = (decrypted, Vec::new());
             return Ok(Inspection { message, holds });
         }
-        let mut flow = FlowRules::default();
-        let envelope = self.envelope(policy, client, lease, &mut flow).await;
+        let (mut flow, mut holds) = (FlowRules::default(), Vec::new());
+        let envelope = self
+            .envelope(policy, client, lease, &mut flow, &mut holds)
+            .await;
         let envelope = envelope.map_err(|refused| refused.reply)?;
         let cx = Context::new(self, &envelope);
         let checks = arrival.checks.iter();
@@ -64,15 +68,18 @@ impl Acceptor {
 
         let mut content = Bytes::from(decrypted);
         let own = content.split_to(own_bytes(&content));
-        let (mut findings, mut holds) = (Vec::new(), Vec::new());
+        let mut findings = Vec::new();
         let mut mail = hooks::describe(cx, lease.key.id, facts, Some(content));
-        if let Err((hook, refused)) = hooks::ask(cx, &mut mail, &mut findings, &mut holds).await {
-            let reason = hold_or_defer(refused)?;
-            findings.extend(hook.map(|hook| hook.finding("fail", &reason)));
-            holds.push(match hook {
-                Some(hook) => format!("hook {}: {reason}", hook.settings().name),
-                None => reason,
-            });
+        // A release overrules all hooks, so the operator must see the verdict of each.
+        for hook in hooks::prepare(cx, &mut mail).await {
+            match hooks::ask(cx, hook, &mut mail, &mut findings).await {
+                Ok(hold) => holds.extend(hold),
+                Err(refusal) => {
+                    let reason = hold_or_defer(refusal.refused)?;
+                    findings.push(hook.finding("fail", &reason));
+                    holds.push(format!("hook {}: {reason}", hook.settings().name));
+                }
+            }
         }
 
         let mut content = mail.content.unwrap_or_default();
@@ -94,41 +101,69 @@ impl Acceptor {
     }
 
     /// Returns the envelope as the client gave it, for the recipients of the lease. `flow` makes its
-    /// look-ups for them.
+    /// look-ups for them. If rules cannot be applied to all its addresses, that is added to `holds`.
     async fn envelope(
         &self,
         policy: &Arc<PolicySnapshot>,
         client: Arc<Client>,
         lease: &Lease,
         flow: &mut FlowRules,
+        holds: &mut Vec<String>,
     ) -> Result<Envelope, Refused> {
         let original = lease.arrival.as_ref().and_then(|a| a.original_sender());
         let original = original.and_then(|sender| ReversePath::parse(sender).ok());
         let sender = original.unwrap_or_else(|| lease.reverse_path.clone());
         let mut envelope = Envelope::new(policy.clone(), client, sender, MailParameters::default());
-        // A client chooses its ORCPT, so that may only add to the rules for the other addresses.
-        let mut named = BTreeMap::new();
-        for to in lease.mail().recipients {
-            named.extend(
-                to.original
-                    .map(|address| (address.to_string(), Recipient::new(address))),
-            );
-        }
-        let aliases = lease.plan.iter().flat_map(|plan| &plan.named);
-        let aliases = aliases.flat_map(|text| Mailbox::parse(text));
-        named.extend(aliases.map(|alias| (alias.to_string(), Recipient::new(alias))));
+        let asked = RcptParameters::default();
         for to in &lease.recipients {
             let mut recipient = Recipient::new(to.mailbox.clone());
             recipient.mailboxes.push(to.mailbox.clone());
-            named.insert(to.mailbox.to_string(), recipient);
-        }
-        for mut recipient in named.into_values() {
             flow.rcpt(Context::new(self, &envelope), &mut recipient)
                 .await?;
-            envelope.add(recipient, &RcptParameters::default())?;
+            envelope.add(recipient, &asked)?;
+        }
+        let mut budget = Budget::default();
+        for named in other_addresses(lease) {
+            let (cx, mut recipient) = (Context::new(self, &envelope), Recipient::new(named));
+            if policy.has_flow_rules() {
+                // Rules also cover the groups behind an address. One that the directory refuses has none.
+                recipient.mailboxes = policy.mailboxes(&recipient.named).unwrap_or_default();
+                match DirectoryCheck.rcpt(cx, &mut recipient).await {
+                    Err(refused) if refused.reply.code < 500 => return Err(refused),
+                    _ => recipient.mailboxes.clear(),
+                }
+            }
+            flow.rcpt(cx, &mut recipient).await?;
+            let charged = budget.rcpt(cx, &mut recipient).await;
+            if charged
+                .and_then(|()| envelope.add(recipient, &asked))
+                .is_err()
+            {
+                holds.push("too many addresses to apply the rules to".to_owned());
+                break;
+            }
         }
         Ok(envelope)
     }
+}
+
+/// Returns the distinct addresses that may have led to the leased recipients. A client chooses its ORCPT,
+/// so they may only add to the rules for the recipients themselves.
+fn other_addresses(lease: &Lease) -> Vec<Mailbox> {
+    let mut known: HashSet<_> = lease
+        .recipients
+        .iter()
+        .map(|to| to.mailbox.to_string())
+        .collect();
+    let originals = lease
+        .mail()
+        .recipients
+        .into_iter()
+        .filter_map(|to| to.original);
+    let aliases = lease.plan.iter().flat_map(|plan| &plan.named);
+    let all = originals.chain(aliases.flat_map(|text| Mailbox::parse(text)));
+    all.filter(|address| known.insert(address.to_string()))
+        .collect()
 }
 
 /// Describes the client from the entry record, which does not have its certificate.

@@ -20,7 +20,7 @@ impl Check for Faulty {
 
     /// Accepts the first recipient.
     async fn rcpt(&mut self, cx: Context<'_>, _: &mut Recipient) -> Result<(), Refused> {
-        assert!(!panics_at(cx, "rcpt") || cx.envelope.recipients.is_empty());
+        assert!(!panics_at(cx, "rcpt") || cx.envelope.draft.recipients().is_empty());
         Ok(())
     }
 

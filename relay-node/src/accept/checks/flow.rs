@@ -14,7 +14,6 @@ pub(super) use decrypted::Earlier;
 
 use super::{
     access::{facts, look_up, recipient_facts},
-    certified,
     check::{Check, Chunk, Context, Edit, Message, Needs, Verdict},
     content::{self, DemandedSignature},
 };
@@ -24,9 +23,11 @@ use crate::{
 };
 use bytes::Bytes;
 use edits::HeaderEdits;
-use sealane_policy::{Candidate, Findings, FlowPlan, FlowRule, Match, ReceivedMessage, Undecided};
+use sealane_policy::{
+    Candidate, Findings, FlowRefusal, FlowRefusalCause, FlowRule, Match, ReceivedMessage, Undecided,
+};
 use sealane_runtime::blocking;
-use sealane_types::{MAX_RECIPIENTS, Mailbox, MessageId, Notify};
+use sealane_types::MessageId;
 use sealane_wire::v1;
 
 /// The maximum number of rules that the entry record of a message names.
@@ -109,8 +110,7 @@ impl FlowRules {
 #[derive(Debug)]
 struct Run {
     candidates: Vec<Candidate>,
-    /// The recipients of the envelope, in their order.
-    mailboxes: Vec<Mailbox>,
+    recipient_count: usize,
     message: ReceivedMessage,
     /// The total size of the fields in `message`, in bytes.
     field_bytes: usize,
@@ -127,15 +127,12 @@ impl Run {
             return None;
         }
         let facts = facts(cx, envelope.first_recipient()?);
-        blocking::if_large(envelope.recipients.len() * MATCH_BYTES, || {
-            let named = envelope.original_recipients.iter();
-            let named: Vec<_> = named.flat_map(|text| Mailbox::parse(text)).collect();
-            let mailboxes = envelope.recipients.iter();
-            let mailboxes: Vec<_> = mailboxes.flat_map(|r| Mailbox::parse(&r.mailbox)).collect();
-            let candidates = policy.flow_candidates(&facts, findings, &named, &mailboxes);
+        let recipient_count = envelope.draft.recipients().len();
+        blocking::if_large(recipient_count * MATCH_BYTES, || {
+            let candidates = policy.flow_candidates(&facts, findings, &envelope.draft);
             (!candidates.is_empty()).then(|| Self {
                 candidates,
-                mailboxes,
+                recipient_count,
                 message: ReceivedMessage::default(),
                 field_bytes: 0,
                 author: None,
@@ -163,7 +160,7 @@ impl Run {
         wanted: fn(&FlowRule) -> bool,
         results: &[(&str, &str)],
     ) -> Result<Vec<Match>, Refused> {
-        let work = self.candidates.len() * self.mailboxes.len();
+        let work = self.candidates.len() * self.recipient_count;
         let work = work.saturating_mul(MATCH_BYTES + self.field_bytes);
         let candidates = self.candidates.iter().filter(|c| wanted(c.rule()));
         let matches = candidates.filter_map(|c| c.evaluate(&self.message, results).transpose());
@@ -230,23 +227,17 @@ impl Run {
                 staged.bytes = edited;
             }
         }
-        let mut plan = FlowPlan::new(&cx.envelope.policy, &matches, &self.mailboxes);
         forget_removed_requests(cx, &matches, &mut message.envelope);
-        if !plan.copy_aliases.is_empty() && cx.envelope.client.submitter.is_some() {
-            let stored = message.envelope.plan.get_or_insert_default();
-            stored.named.extend(std::mem::take(&mut plan.copy_aliases));
-        }
-        let original_sender = self.rewrite_sender(&mut message.envelope);
-        if plan.is_certified {
-            certified::request_by_rule(&cx.envelope.policy, message)?;
-        }
-        let delivery = v1::FlowDelivery {
-            copies: add_copies(&plan, &mut message.envelope)?,
-            routes: plan.routes(),
-            author: self.author.clone().unwrap_or_default(),
-        };
-        message.envelope.flow = (delivery != Default::default()).then(|| Box::new(delivery));
-        cx.envelope.policy.plan_copies(&mut message.envelope);
+        let (envelope, author, size) = (cx.envelope, self.author.as_deref(), message.size());
+        let original_sender = author.map(|_| message.envelope.reverse_path.clone());
+        let applied = (envelope.draft).apply_flow(
+            &envelope.policy,
+            &matches,
+            author,
+            size,
+            &mut message.envelope,
+        );
+        let mut plan = applied.map_err(refused)?;
         let rules = matches.iter().take(MAX_RECORDED_RULES);
         message.entry.flow = Some(Box::new(v1::FlowRecord {
             rules: rules.map(|m| m.rule.key().to_owned()).collect(),
@@ -255,16 +246,6 @@ impl Run {
         }));
         plan.holds.truncate(MAX_HOLDS);
         Ok(Verdict::hold_for(&plan.holds))
-    }
-
-    /// Gives the envelope the rewritten author as its sender, and returns the previous one. The null
-    /// reverse-path stays, so that a bounce never causes another (RFC 5321 section 4.5.5).
-    fn rewrite_sender(&self, envelope: &mut v1::Envelope) -> Option<String> {
-        let author = self.author.clone();
-        let author = author.filter(|_| !envelope.reverse_path.is_empty())?;
-        // The operator chose the new sender, so it needs no SRS address.
-        envelope.srs.clear();
-        Some(std::mem::replace(&mut envelope.reverse_path, author))
     }
 }
 
@@ -278,18 +259,10 @@ fn forget_removed_requests(cx: Context<'_>, matches: &[Match], envelope: &mut v1
     }
 }
 
-/// Adds the copies to the envelope, and returns their numbers.
-fn add_copies(plan: &FlowPlan<'_>, envelope: &mut v1::Envelope) -> Result<Vec<u32>, Refused> {
-    let first = envelope.recipients.len();
-    if first + plan.copies.len() > MAX_RECIPIENTS {
-        let text = "Too many recipients, send to fewer at once";
-        return Err(Refused::new(Refusal::Recipient, 550, (5, 5, 3), text));
-    }
-    let copies = plan.copies.iter().map(|(mailbox, _)| v1::Recipient {
-        mailbox: mailbox.as_given().to_owned(),
-        notify: Notify::NEVER.bits(),
-        ..Default::default()
-    });
-    envelope.recipients.extend(copies);
-    Ok((0..).take(envelope.recipients.len()).skip(first).collect())
+fn refused(FlowRefusal { cause, reply, .. }: FlowRefusal<'_>) -> Refused {
+    let why = match cause {
+        FlowRefusalCause::Certified => Refusal::Content,
+        FlowRefusalCause::Copies => Refusal::Recipient,
+    };
+    Refused { reply, why }
 }

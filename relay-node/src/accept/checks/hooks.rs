@@ -60,13 +60,12 @@ async fn ask_all(
     let mut mail = describe(cx, id, message.results.sender.unwrap_or_default(), content);
     mail.supplied_fields = message.prefix.supplied_fields(&message.summary.fields);
     let mut holds = Vec::new();
-    if let Err((hook, refused)) =
-        ask(cx, &mut mail, &mut message.results.findings, &mut holds).await
-    {
-        if let Some(hook) = hook {
+    for hook in prepare(cx, &mut mail).await {
+        let asked = ask(cx, hook, &mut mail, &mut message.results.findings).await;
+        if asked.as_ref().is_err_and(|refusal| refusal.is_by_hook) {
             message.results.refusing_rule = format!("hook {}", hook.settings().name);
         }
-        return Err(refused);
+        holds.extend(asked.map_err(|refusal| refusal.refused)?);
     }
     if let Some((staged, edited)) = message.staged.as_mut().zip(mail.content) {
         staged.bytes = edited;
@@ -74,49 +73,62 @@ async fn ask_all(
     Ok(Verdict::hold_for(&holds))
 }
 
-/// Asks the hooks in turn, and makes their edits in `mail`. A refusal comes with its hook, unless it is
-/// ours.
-pub(super) async fn ask<'a>(
-    cx: Context<'a>,
-    mail: &mut Mail,
-    findings: &mut Vec<Finding>,
-    holds: &mut Vec<String>,
-) -> Result<(), (Option<&'a Hook>, Refused)> {
-    let (inspector, metrics) = (&cx.acceptor.inspector, &cx.acceptor.metrics);
+/// Returns the hooks to ask, in their order, and adds the client's name to `mail` if one needs it.
+pub(super) async fn prepare<'a>(cx: Context<'a>, mail: &mut Mail) -> Vec<&'a Hook> {
+    let inspector = &cx.acceptor.inspector;
     let hooks = inspector.hooks(&cx.envelope.client);
     if mail.content.is_some() && hooks.iter().any(|hook| hook.needs_client_name()) {
         let name = Box::pin(inspector.client_name(mail.client)).await;
         mail.client_name = name.unwrap_or_default();
     }
-    for hook in hooks {
-        let name = &hook.settings().name;
-        let (verdict, failure) = Box::pin(hook.ask(mail)).await;
-        if let Some(e) = failure {
-            tracing::warn!(hook = name, error = %e, "no verdict on a message");
+    hooks
+}
+
+/// A refusal by a hook, or by us because its edits cannot be made.
+pub(super) struct HookRefusal {
+    pub(super) refused: Refused,
+    is_by_hook: bool,
+}
+
+/// Asks one hook, and makes its edits in `mail`. Returns its reason to hold the message, if it has one.
+pub(super) async fn ask(
+    cx: Context<'_>,
+    hook: &Hook,
+    mail: &mut Mail,
+    findings: &mut Vec<Finding>,
+) -> Result<Option<String>, HookRefusal> {
+    let (name, metrics) = (&hook.settings().name, &cx.acceptor.metrics);
+    let (verdict, failure) = Box::pin(hook.ask(mail)).await;
+    if let Some(e) = failure {
+        tracing::warn!(hook = name, error = %e, "no verdict on a message");
+    }
+    match verdict {
+        HookVerdict::Accept {
+            mut finding,
+            hold,
+            changes,
+        } => {
+            if mail.content.is_some() && !changes.is_empty() {
+                let edited = edit(cx, hook, mail, &changes, &mut finding).await;
+                mail.content = Some(edited.map_err(|refused| HookRefusal {
+                    refused,
+                    is_by_hook: false,
+                })?);
+            }
+            let result = hold.as_ref().map_or(finding.result, |_| "held");
+            metrics.checked(&finding.method, result);
+            findings.push(finding);
+            Ok(hold)
         }
-        match verdict {
-            HookVerdict::Accept {
-                mut finding,
-                hold,
-                changes,
-            } => {
-                if mail.content.is_some() && !changes.is_empty() {
-                    let edited = edit(cx, hook, mail, &changes, &mut finding).await;
-                    mail.content = Some(edited.map_err(|refused| (None, refused))?);
-                }
-                let result = hold.as_ref().map_or(finding.result, |_| "held");
-                metrics.checked(&finding.method, result);
-                findings.push(finding);
-                holds.extend(hold);
-            }
-            HookVerdict::Refuse(reply) => {
-                metrics.checked(&format!("x-{name}"), "refused");
-                let why = Refusal::Hook;
-                return Err((Some(hook), Refused { reply, why }));
-            }
+        HookVerdict::Refuse(reply) => {
+            metrics.checked(&format!("x-{name}"), "refused");
+            let why = Refusal::Hook;
+            Err(HookRefusal {
+                refused: Refused { reply, why },
+                is_by_hook: true,
+            })
         }
     }
-    Ok(())
 }
 
 /// Returns the message with the hook's changes, and notes in `finding` those that were left out.
@@ -165,11 +177,12 @@ pub(super) fn describe(
         user: client.user_name().to_owned(),
         from: envelope.sender_address(),
         to: envelope
-            .recipients
+            .draft
+            .recipients()
             .iter()
             .map(|r| r.mailbox.clone())
             .collect(),
-        original_to: envelope.original_recipients.clone(),
+        original_to: envelope.draft.named().to_vec(),
         facts,
         content,
         supplied_fields: String::new(),

@@ -1,7 +1,7 @@
 //! Records the subject and the attachments of a message for its proof, if the domain of the sender or
 //! of a recipient has `proofManifest`.
 use super::check::{Check, Context, Message, Needs, Verdict};
-use crate::accept::{Refused, envelope::Recipient};
+use crate::accept::Refused;
 use bytes::Bytes;
 use sealane_content::{Attachment, Manifest};
 use sealane_runtime::blocking;
@@ -16,17 +16,8 @@ pub(super) struct RecordManifest {
 }
 
 impl Check for RecordManifest {
-    async fn rcpt(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
-        let policy = &cx.envelope.policy;
-        self.is_wanted = self.is_wanted
-            || policy.keeps_manifest(&recipient.named)
-            || recipient.mailboxes.iter().any(|m| policy.keeps_manifest(m));
-        Ok(())
-    }
-
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
-        let sender = cx.envelope.reverse_path.mailbox();
-        self.is_wanted |= sender.is_some_and(|m| cx.envelope.policy.keeps_manifest(m));
+        self.is_wanted = cx.envelope.draft.manifest_keeper().is_some();
         // A record is no reason to refuse or defer a message that is large or slow.
         if self.is_wanted {
             Needs::BodyIfItFits

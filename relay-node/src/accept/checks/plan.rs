@@ -7,9 +7,8 @@ use super::check::{Check, Context, Message, Needs, Verdict};
 use crate::{accept::Refused, metrics::Refusal, protection::OutboundMessage};
 use bytes::Bytes;
 use sealane_message::{Fields, address};
-use sealane_policy::{FinalRecipient, Mail};
 use sealane_runtime::blocking;
-use sealane_types::{DomainName, Mailbox, MessageId, ReversePath};
+use sealane_types::{DomainName, Mailbox, MessageId};
 use sealane_wire::v1;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -34,8 +33,8 @@ impl Check for Planning {
         let envelope = cx.envelope;
         self.reads_authors =
             envelope.client.submitter.is_some() && envelope.policy.requires_encryption();
-        let work = envelope.recipients.len() * RECIPIENT_BYTES;
-        if blocking::if_large(work, || envelope.is_protected(&[])) {
+        let work = envelope.draft.recipients().len() * RECIPIENT_BYTES;
+        if blocking::if_large(work, || envelope.draft.is_protected(&envelope.policy, &[])) {
             Needs::WholeBody
         } else if self.reads_authors {
             // Without the body the plan is stored all the same, and a missing key causes a bounce.
@@ -62,34 +61,20 @@ impl Check for Planning {
         message: &mut Message<'_>,
     ) -> Result<Verdict, Refused> {
         let (policy, envelope) = (&cx.envelope.policy, &mut message.envelope);
-        let submitter = cx.envelope.client.submitter.as_deref();
-        let Some(submitter) = submitter.filter(|_| policy.has_protections()) else {
-            resolve_copies(cx, envelope).await;
-            return Ok(Verdict::Accept);
+        let (draft, authors) = (&cx.envelope.draft, &self.authors);
+        let work = |envelope: &v1::Envelope| match draft.may_be_protected(policy) {
+            true => envelope.recipients.len() * RECIPIENT_BYTES,
+            false => 0,
         };
-        let sender =
-            ReversePath::parse(&envelope.reverse_path).map_err(|_| Refused::unchecked())?;
-        let work = |envelope: &v1::Envelope| envelope.recipients.len() * RECIPIENT_BYTES;
-        let mut record = envelope.plan.clone().unwrap_or_default();
         blocking::if_large(work(envelope), || {
-            policy.store_paths(
-                &self.describe(cx, submitter, &sender, envelope),
-                &mut record,
-            );
+            draft.store_paths(policy, authors, envelope)
         });
-        envelope.plan = Some(record);
         resolve_copies(cx, envelope).await;
-
-        let mut record = envelope.plan.clone().unwrap_or_default();
-        let letter = blocking::if_large(work(envelope), || {
-            let mail = self.describe(cx, submitter, &sender, envelope);
-            let plan = policy.plan_protection(&mail)?;
-            policy.store_plan(&mail, &plan, &mut record);
-            Some(Box::new(OutboundMessage::planned(policy, &mail, plan)))
+        message.results.protection = blocking::if_large(work(envelope), || {
+            draft.store_protection(policy, authors, envelope, |mail, plan| {
+                Box::new(OutboundMessage::planned(policy, mail, plan))
+            })
         });
-        record.limit_paths();
-        envelope.plan = Some(record).filter(|record| **record != Default::default());
-        message.results.protection = letter;
         // A fault of a copy must not refuse the message, because the sender knows nothing of it.
         if let Some((letter, flow)) = message
             .results
@@ -100,24 +85,6 @@ impl Check for Planning {
             letter.recipients.retain(|r| !flow.is_copy(r.number));
         }
         Ok(Verdict::Accept)
-    }
-}
-
-impl Planning {
-    /// Describes the message to the planner.
-    fn describe<'a>(
-        &'a self,
-        cx: Context<'a>,
-        submitter: &'a str,
-        sender: &'a ReversePath,
-        envelope: &'a v1::Envelope,
-    ) -> Mail<'a> {
-        Mail {
-            authors: &self.authors,
-            paths: &cx.envelope.paths,
-            stored: envelope.plan.as_deref(),
-            ..Mail::new(submitter, sender, FinalRecipient::all(&envelope.recipients))
-        }
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) struct SrsAuthors {
 
 impl Check for SrsAuthors {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
-        if is_rewritten(cx.envelope) {
+        if cx.envelope.draft.has_srs() {
             Needs::Header
         } else {
             Needs::Envelope
@@ -28,7 +28,7 @@ impl Check for SrsAuthors {
     }
 
     async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
-        self.may_rewrite = is_rewritten(cx.envelope)
+        self.may_rewrite = cx.envelope.draft.has_srs()
             && blocking::if_large(staged.len(), || has_foreign_authors(cx.envelope, staged));
         Ok(Verdict::Accept)
     }
@@ -45,10 +45,6 @@ impl Check for SrsAuthors {
     }
 }
 
-fn is_rewritten(envelope: &Envelope) -> bool {
-    envelope.srs_domains().next().is_some()
-}
-
 /// Whether every address in From belongs to another organisation. This is false for a header in
 /// which another parser might find other authors.
 fn has_foreign_authors(envelope: &Envelope, message: &[u8]) -> bool {
@@ -61,10 +57,8 @@ fn has_foreign_authors(envelope: &Envelope, message: &[u8]) -> bool {
         return false;
     }
     let is_foreign = |author: &address::Mailbox| {
-        Mailbox::parse(&author.to_string()).is_ok_and(|author| {
-            let mut domains = envelope.srs_domains();
-            domains.all(|domain| envelope.policy.allows_srs_for(&author, domain))
-        })
+        Mailbox::parse(&author.to_string())
+            .is_ok_and(|author| envelope.draft.allows_srs_for(&envelope.policy, &author))
     };
     let mut fields = header.all("From");
     fields.all(|field| {

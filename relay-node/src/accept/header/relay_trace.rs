@@ -39,7 +39,7 @@ impl TraceField {
     ) -> Self {
         let record = v1::Envelope {
             reverse_path: envelope.reverse_path.to_string(),
-            recipients: envelope.recipients.clone(),
+            recipients: envelope.draft.recipients().to_vec(),
             ..Default::default()
         };
         Self::within(Seal::new(key, envelope.entry(relay), record), id, header)

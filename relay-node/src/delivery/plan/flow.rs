@@ -2,10 +2,7 @@
 use crate::lease::Lease;
 use sealane_policy::{Destination, PolicySnapshot, RouteGone};
 use sealane_types::DomainName;
-use sealane_wire::{
-    domain_of,
-    v1::{CertifiedMail, FlowRoute},
-};
+use sealane_wire::{domain_of, v1::CertifiedMail};
 use std::collections::BTreeMap;
 
 /// Splits a lease into parts whose recipients can share a transaction. Returns none for a message
@@ -43,18 +40,13 @@ pub(crate) fn is_copy(part: &Lease) -> bool {
     first.is_some_and(|(flow, recipient)| flow.is_copy(recipient.number))
 }
 
-/// Returns the route that a Flow rule chose for the recipient with this number.
-pub(crate) fn route_of(lease: &Lease, recipient: u32) -> Option<&FlowRoute> {
-    lease.flow.as_ref()?.route_of(recipient)
-}
-
 /// Returns the delivery settings for a part of a lease.
 pub(crate) fn destination(policy: &PolicySnapshot, part: &Lease) -> Result<Destination, RouteGone> {
     let domain = part.destination.as_str();
     match part
         .recipients
         .first()
-        .and_then(|r| route_of(part, r.number))
+        .and_then(|r| part.route_of(r.number))
     {
         None => Ok(policy.destination(domain)),
         Some(route) => policy.flow_destination(domain, route),

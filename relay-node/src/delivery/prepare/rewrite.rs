@@ -9,7 +9,7 @@ use crate::{
             line_ends::LineEnds,
         },
     },
-    lease::{ControlPlane, HopFailure, Lease, LeaseClock, RecipientOutcome},
+    lease::{ControlPlane, Deferral, HopFailure, Lease, LeaseClock, RecipientOutcome},
     protection::{
         DiscoveredKeys, MessageFacts, OutboundMessage, ProtectionFailure, Protector,
         RewrittenContent,
@@ -69,13 +69,14 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         };
         let inspecting = acceptor.inspect_decrypted(policy, lease, encrypted, decrypted.bytes);
         let inspection = Box::pin(inspecting).await.map_err(|reply| {
-            // A delay notice quotes our reply, so only the log may say what the content has caused.
             tracing::warn!(message_id = %lease.key.id, %reply, "decrypted content is deferred");
-            unavailable()
+            Unprepared::Inspected(Deferral::RetryInSecret)
         })?;
-        let is_released = lease.recipients.iter().all(|r| r.was_quarantined);
+        let is_released = lease.recipients.iter().all(|r| r.is_released);
         if !inspection.holds.is_empty() && !is_released && !mutant!(SkipsQuarantine) {
-            return Err(Unprepared::Quarantined(inspection.holds.join("; ")));
+            return Err(Unprepared::Inspected(Deferral::Quarantine(
+                inspection.holds.join("; "),
+            )));
         }
         decrypted.bytes = inspection.message;
         Ok(decrypted)

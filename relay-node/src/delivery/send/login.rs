@@ -1,7 +1,6 @@
 //! Authentication at the hosts of static routes: backoff after rejected credentials, and error
 //! messages for the operator.
 use crate::{
-    delivery::plan::flow,
     lease::{HopFailure, Lease, RecipientOutcome},
     resolve::Hop,
 };
@@ -74,7 +73,7 @@ pub(crate) fn explain(outcomes: &mut [RecipientOutcome], policy: &PolicySnapshot
         return;
     };
     let domain = lease.destination.as_str();
-    let (document, destination) = match flow::route_of(lease, first.number) {
+    let (document, destination) = match lease.route_of(first.number) {
         Some(route) => (
             Some(format!("Flow rule {}", route.rule)),
             policy.flow_destination(domain, route).unwrap_or_default(),

@@ -315,7 +315,7 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
                 notify: Notify::UNSPECIFIED,
                 orcpt: String::new(),
                 awaits_pickup: false,
-                was_quarantined: false,
+                is_released: false,
             })
             .collect(),
         size: 21,

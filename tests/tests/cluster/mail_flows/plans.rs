@@ -1,5 +1,6 @@
 //! What a recipient is owed holds through aliases, copies and changes of the policy. Recipients open
 //! their mail with openssl.
+mod copies;
 mod own_mail;
 mod sealed;
 
@@ -192,12 +193,14 @@ async fn no_path_to_a_recipient_and_no_sender_evades_encryption() -> Result<()> 
         act: Action::Reply("550 5.1.1 gone".into()),
         times: None,
     });
-    let id = site.send(SENDER, &[ann, team], "ann@b.example").await?;
-    let found = site.deliveries(&id).await?;
-    ensure!(
-        found == [format!("{SENDER}: ")],
-        "the bounce has the text: {found:?}"
-    );
+    for recipients in [&[ann, team][..], &[misnamed]] {
+        let id = site.send(SENDER, recipients, "ann@b.example").await?;
+        let found = site.deliveries(&id).await?;
+        ensure!(
+            found == [format!("{SENDER}: ")],
+            "the bounce has the text: {found:?}"
+        );
+    }
     site.cluster.pass()
 }
 
@@ -237,6 +240,11 @@ async fn a_later_policy_loosens_nothing_until_an_admin_says_so() -> Result<()> {
     site.admin(&["queue", "release", &ids[2]]).await?;
     let waiting = site.waits(&ids[2], "has to be encrypted").await?;
     ensure!(waiting["owed"]["encryption"] == "required", "{waiting}");
+    let plan = &waiting["plan"];
+    ensure!(
+        plan["via"][0] == "team@shop.example" && plan["bounceTo"] == SENDER,
+        "{plan}"
+    );
 
     site.admin(&["queue", "unprotect", "--all", "--yes"])
         .await?;
@@ -255,34 +263,5 @@ async fn a_later_policy_loosens_nothing_until_an_admin_says_so() -> Result<()> {
         audit.contains("unprotect") && audit.contains(&ids[2]),
         "{audit}"
     );
-    site.cluster.pass()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_copy_without_a_key_is_held_until_there_is_one() -> Result<()> {
-    let site = Site::start().await?;
-    let archive = "kind: Flow\nname: archive\nrules: [{ name: all, listener: submission, copyTo: vault@b.example }]";
-    site.apply(&[archive, &site.protection("require: '*'", &["ann.pem"])?])
-        .await?;
-    let id = site
-        .send(SENDER, &["<ann@b.example>"], "ann@b.example")
-        .await?;
-    let copy = site.waits(&id, "this copy cannot be delivered").await?;
-    ensure!(
-        copy["state"] == "held" && copy["mailbox"] == "vault@b.example",
-        "{copy}"
-    );
-    let doctor = site.cluster.layout.admin().arg("doctor").output()?.stdout;
-    let doctor = String::from_utf8_lossy(&doctor);
-    ensure!(
-        doctor.contains(&format!("sealane queue release {id}")),
-        "{doctor}"
-    );
-
-    site.apply(&[&site.protection("require: '*'", &["ann.pem", "vault.pem"])?])
-        .await?;
-    site.admin(&["queue", "release", &id]).await?;
-    let found = site.deliveries(&id).await?;
-    ensure!(found == ["ann: ann", "vault: vault"], "{found:?}");
     site.cluster.pass()
 }

@@ -486,3 +486,21 @@ fn a_suspect_keeps_its_submitter() {
         ""
     );
 }
+
+#[test]
+fn a_held_recipient_does_not_make_a_deferred_one_due() {
+    let recipient = |state: State, due_ms| v1::RecipientRecord {
+        state: state.into(),
+        attempts: 1,
+        due_ms,
+        ..Default::default()
+    };
+    let mut m = stored(recipient(State::Held, HOUR));
+    m.recipients.push(recipient(State::Waiting, HOUR + 30_000));
+    let envelope = m.record.envelope.as_mut().expect("an envelope");
+    envelope.recipients.extend_from_within(..);
+    let mut index = built();
+    index.replace(id(), Some(&m), &at(HOUR, 1_000));
+    assert_eq!(leases_at(&mut index, 30_999), 0);
+    assert_eq!(leases_at(&mut index, 31_000), 1);
+}

@@ -170,6 +170,7 @@ impl Observer {
                     ids: vec![raw(n)],
                     reason: if on { "why" } else { "" }.into(),
                     actor: "ann".into(),
+                    ..Default::default()
                 };
                 self.commit(Op::Hold(op), 0);
             }

@@ -171,6 +171,7 @@ pub(super) fn op(s: &Do, model: &Model, dsn_id: &mut u8) -> (Op, usize) {
                 ids: vec![raw(*n)],
                 reason: if *on { "why" } else { "" }.into(),
                 actor: "someone".into(),
+                ..Default::default()
             }),
             0,
         ),

@@ -99,6 +99,8 @@ pub struct Waiting {
     pub reason: String,
     /// The content protection that they are owed, in words. Empty if there is none.
     pub owed: String,
+    /// The rest of their plan, in words. Empty if the caller may not see it.
+    pub plan: String,
 }
 
 impl Timeline {
@@ -282,17 +284,25 @@ fn waiting(m: &v1::MessageHistory, queued: Option<&v1::QueuedMessage>) -> Vec<Wa
             };
             let owed = queued.get(address.as_str()).and_then(|r| r.owed.as_ref());
             let owed = owed.map(v1::OwedProtection::text).unwrap_or_default();
-            by_reason.entry((reason, owed)).or_default().push(address);
+            let plan = queued.get(address.as_str()).and_then(|r| r.plan.as_ref());
+            let plan = plan.map(|plan| plan.lines().join("; ")).unwrap_or_default();
+            by_reason
+                .entry((reason, owed, plan))
+                .or_default()
+                .push(address);
         }
     }
     let groups = by_reason.into_iter();
     groups
-        .map(|(((reason_kind, reason), owed), recipients)| Waiting {
-            recipients,
-            reason_kind,
-            reason,
-            owed,
-        })
+        .map(
+            |(((reason_kind, reason), owed, plan), recipients)| Waiting {
+                recipients,
+                reason_kind,
+                reason,
+                owed,
+                plan,
+            },
+        )
         .collect()
 }
 

@@ -90,6 +90,9 @@ pub(super) fn message_json(m: &v1::QueuedMessage) -> Value {
             "reason": r.reason, "reasonKind": reason_name(r.reason_kind()), "expiresAt": date(r.expires_at_ms),
             "owed": r.owed.as_ref().map(|o| json!({
                 "domain": o.domain, "encryption": o.encryption, "signature": o.signature })),
+            "plan": r.plan.as_ref().map(|p| json!({
+                "via": p.via, "copy": p.is_copy, "unresolved": p.is_unresolved, "forwarded": p.is_forwarded,
+                "route": p.route, "tls": p.tls, "bounceTo": p.bounce_to })),
             "lastReply": r.last_reply.as_ref().map(|l| json!({
                 "code": l.code, "enhanced": l.enhanced, "text": l.text, "remote": l.remote,
                 "tlsRow": l.tls_row })),

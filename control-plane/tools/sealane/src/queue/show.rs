@@ -10,6 +10,7 @@ use comfy_table::{Table, presets::NOTHING};
 use sealane_admin_client::tls::text::rule as rule_name;
 use sealane_wire::v1;
 use serde_json::json;
+use std::collections::BTreeMap;
 
 pub(super) async fn run(connection: &Connection, output: Output, id: String) -> anyhow::Result<()> {
     let cluster = connection.cluster().await?;
@@ -132,7 +133,7 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
         };
         if r.last_reply
             .as_ref()
-            .is_some_and(|l| reason.contains(&l.text))
+            .is_some_and(|l| reason.contains(&l.text) || reason == last)
         {
             last.clear();
         }
@@ -143,15 +144,34 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
             last += &format!("\n{} relay nodes died with its lease", r.dead_relays);
         }
         recipients.add_row([
-            match &r.owed {
-                Some(owed) => format!("{}\n{}", r.mailbox, owed.text()),
-                None => r.mailbox.clone(),
-            },
+            r.mailbox.clone(),
             r.state.clone(),
             r.attempts.to_string(),
             reason,
             last.trim_start().to_owned(),
         ]);
     }
-    format!("{facts}\n\n{recipients}")
+    format!("{facts}\n\n{recipients}{}", format_plans(&message))
+}
+
+/// Formats the plans, each once for all recipients that share it.
+fn format_plans(message: &v1::QueuedMessage) -> String {
+    let mut groups: BTreeMap<Vec<String>, Vec<&str>> = BTreeMap::new();
+    for r in &message.recipients {
+        let owed = r.owed.iter().map(v1::OwedProtection::text);
+        let lines: Vec<_> = owed
+            .chain(r.plan.iter().flat_map(v1::RecipientPlan::lines))
+            .collect();
+        if !lines.is_empty() {
+            groups.entry(lines).or_default().push(&r.mailbox);
+        }
+    }
+    if groups.is_empty() {
+        return String::new();
+    }
+    let mut plans = table(&["TO", "PLAN"]);
+    for (lines, mailboxes) in groups {
+        plans.add_row([mailboxes.join("\n"), lines.join("\n")]);
+    }
+    format!("\n\n{plans}")
 }

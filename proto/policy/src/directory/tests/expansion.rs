@@ -150,7 +150,8 @@ fn a_rule_covers_the_groups_and_other_addresses_that_expand_to_its_recipient() {
         let policy = policy(&format!("{rule}{DOMAIN}"));
         let (_, paths, _) = expand(&policy, ListenerRole::Mx, to);
         let from = ReversePath::parse("").unwrap();
-        let rules = policy.content_rules_along(&from, &mailbox(to), &paths);
+        let rules =
+            policy.content_rules_along(&from, paths.addresses_behind(&policy, &mailbox(to)));
         assert_eq!(rules.count() == 1, applies, "{rule_for} behind {to}");
     }
 }

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 impl AddressGraph {
     /// Reads the `stored` paths to the recipients of `mail`, which may be only some of them.
-    pub(super) fn from_record(
+    pub(in crate::plan) fn from_record(
         policy: &PolicySnapshot,
         mail: &Mail<'_>,
         stored: &[v1::PathNode],

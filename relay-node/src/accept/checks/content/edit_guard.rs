@@ -6,8 +6,6 @@ use crate::accept::{
 use bytes::Bytes;
 use sealane_content::Signed;
 use sealane_runtime::{blocking, world};
-use sealane_types::{DomainName, Mailbox};
-use std::collections::BTreeMap;
 
 /// How far a valid signature that a Content rule demands depends on the header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,29 +25,21 @@ pub(in crate::accept::checks) async fn demanded_signature(
     staged: &Bytes,
 ) -> Result<DemandedSignature, Refused> {
     let (envelope, policy) = (cx.envelope, &cx.envelope.policy);
-    let mut rules = BTreeMap::new();
-    if policy.contents().len() > 0 {
-        for named in envelope
-            .original_recipients
-            .iter()
-            .flat_map(|r| Mailbox::parse(r))
-        {
-            let applying =
-                policy.content_rules_along(&envelope.reverse_path, &named, &envelope.paths);
-            let demanding = applying
-                .map(|r| r.document())
-                .filter(|r| !r.signed.is_empty());
-            rules.extend(demanding.map(|rule| (&rule.name, rule)));
-        }
-    }
+    let applying = envelope
+        .draft
+        .content_rules()
+        .iter()
+        .filter_map(|name| policy.content(name));
+    let rules: Vec<_> = applying
+        .map(|rule| rule.document())
+        .filter(|rule| !rule.signed.is_empty())
+        .collect();
     if rules.is_empty() {
         return Ok(DemandedSignature::None);
     }
     let cache = &cx.acceptor.trust;
     let _permit = cache.permit().await;
-    let trusts = rules
-        .values()
-        .map(|rule| cache.of(policy.cache_key(), rule));
+    let trusts = rules.iter().map(|rule| cache.of(policy.cache_key(), rule));
     let trusts: Vec<_> = blocking::in_place(|| trusts.collect());
     let (content, now) = (staged.clone(), world::now_ms() / 1000);
     let verified = blocking::run(move || {
@@ -72,15 +62,8 @@ pub(in crate::accept::checks) fn would_lose_protection(
     staged: &[u8],
     sender: &str,
 ) -> bool {
-    let (envelope, new) = (cx.envelope, Mailbox::parse(sender).ok());
-    if !envelope.policy.has_protections() {
-        return false;
-    }
-    let is_other = |old: &DomainName| Some(old) != new.as_ref().and_then(Mailbox::domain);
-    let old = envelope.reverse_path.mailbox().and_then(Mailbox::domain);
-    let mut authors =
-        blocking::if_large(staged.len(), || author_domains(staged)).unwrap_or_default();
-    authors.retain(is_other);
-    authors.retain(|author| envelope.policy.requires_encryption_of(author));
-    (old.is_some_and(is_other) || !authors.is_empty()) && envelope.is_protected(&authors)
+    let (draft, policy) = (&cx.envelope.draft, &cx.envelope.policy);
+    let authors =
+        || blocking::if_large(staged.len(), || author_domains(staged)).unwrap_or_default();
+    draft.may_be_protected(policy) && draft.would_lose_protection(policy, authors(), sender)
 }

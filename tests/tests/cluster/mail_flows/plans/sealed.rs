@@ -53,6 +53,16 @@ async fn mail_that_a_rule_holds_after_decryption_causes_no_bounce() -> Result<()
     let doctor = site.cluster.layout.admin().arg("doctor").output()?.stdout;
     let doctor = String::from_utf8_lossy(&doctor);
     ensure!(doctor.contains(&format!("queue release {id}")), "{doctor}");
+    site.admin(&["queue", "release", "--all"]).await?;
+    wait::until("a second verdict", TIMEOUT, || async {
+        let held = site.waits(&id, "held after decryption").await?;
+        ensure!(
+            held["attempts"] == 2 && held["plan"]["bounceTo"] == "",
+            "{held}"
+        );
+        Ok(())
+    })
+    .await?;
     site.admin(&["queue", "release", &id]).await?;
     site.cluster.drained(TIMEOUT).await?;
 

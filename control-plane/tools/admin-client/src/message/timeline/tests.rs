@@ -111,6 +111,7 @@ fn a_recipient_waits_for_the_reason_of_the_leader_or_else_shows_its_state() {
             reason_kind,
             reason: reason.to_owned(),
             owed: String::new(),
+            plan: String::new(),
         };
         assert_eq!(Timeline::new(&queued(), answer).waiting, [expected]);
     }

@@ -44,6 +44,7 @@ struct Wait {
     recipients: String,
     reason: String,
     owed: String,
+    plan: String,
 }
 
 struct Recipient {
@@ -78,6 +79,7 @@ impl History {
             recipients: abridged(&waiting.recipients),
             reason: waiting.reason,
             owed: waiting.owed,
+            plan: waiting.plan,
         });
         let entry = m.entry.clone().unwrap_or_default();
         let mut history = Self {
