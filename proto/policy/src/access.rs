@@ -12,6 +12,7 @@ mod content_reads;
 mod cost;
 mod findings;
 mod limit;
+mod patterns;
 mod postponed;
 mod reach;
 mod rule;

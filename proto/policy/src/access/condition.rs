@@ -6,6 +6,7 @@ use super::{
     comparisons::Comparisons,
     content_reads::{ContentReads, HEADER, SIZE, SUBJECT},
     cost,
+    patterns::Patterns,
     values::{value, variables},
 };
 use crate::ListenerRole;
@@ -27,15 +28,8 @@ const MAX_DEPTH: u16 = 16;
 const MAX_STEPS: u64 = 10_000;
 /// Maximum bytes that a condition may read and build, as estimated by [`cost`].
 const MAX_COST_BYTES: u64 = 16 << 20;
-/// Steps charged for each [`PATTERN_UNIT_BYTES`] of a regular expression, which is compiled on every
-/// evaluation.
+/// Steps charged for each unit of the size of a regular expression. This also bounds their memory.
 const PATTERN_STEPS: u64 = 500;
-/// The unit in which the size of a compiled regular expression is counted, in bytes. One of more than
-/// a unit is *large*.
-const PATTERN_UNIT_BYTES: usize = 1 << 16;
-/// The sizes that are tried for a regular expression, in units. The class `\w` alone fills most of a
-/// unit, because it has the letters of all scripts.
-const PATTERN_UNITS: [usize; 8] = [1, 2, 3, 4, 6, 8, 12, 16];
 /// Maximum number of certificate names that a condition sees.
 pub(super) const MAX_NAMES: usize = 100;
 
@@ -80,6 +74,7 @@ pub(super) struct Condition {
     /// An upper bound on the steps of one evaluation.
     steps: u64,
     has_large_pattern: bool,
+    patterns: Patterns,
     /// The reason why the condition is too costly, if it is. Evaluating it then fails at once.
     excess: Option<String>,
 }
@@ -151,6 +146,7 @@ impl Condition {
             dialect,
             reads: BTreeSet::new(),
             has_large_pattern: false,
+            patterns: Patterns::default(),
             items: content.samples().into_iter().map(|(n, _)| n).collect(),
         };
         let steps = analysis.steps(&expression.expr)?;
@@ -170,17 +166,20 @@ impl Condition {
         } else {
             None
         };
-        let condition = Self {
+        let mut condition = Self {
             comparisons: Comparisons::mark(&mut expression.expr),
             expression,
             reads: analysis.reads,
             content,
             steps,
             has_large_pattern: analysis.has_large_pattern,
+            patterns: analysis.patterns,
             excess,
         };
         if condition.excess.is_none() {
             condition.check_types()?;
+            // Only relays evaluate conditions again, so other programs need not keep that memory.
+            condition.patterns.forget_compiled();
         }
         Ok(Some(condition))
     }
@@ -253,6 +252,7 @@ impl Condition {
             return Err(format!("its condition {why}"));
         }
         let mut context = Context::with_env(LANGUAGE.clone());
+        self.patterns.declare(&mut context);
         for (name, value) in values {
             context.add_variable_from_value(name, value);
         }
@@ -290,6 +290,7 @@ struct Analysis {
     dialect: Dialect,
     reads: BTreeSet<&'static str>,
     has_large_pattern: bool,
+    patterns: Patterns,
     /// The variables for the content, and the loop variables of macros such as `exists`.
     items: Vec<String>,
 }
@@ -320,7 +321,7 @@ impl Analysis {
                 }
                 let mut steps = 0;
                 if name == "matches" {
-                    let units = pattern_units(call.args.last().map(|a| &a.expr))?;
+                    let units = self.patterns.add(call.args.last().map(|a| &a.expr))?;
                     self.has_large_pattern |= units > 1;
                     steps += PATTERN_STEPS * units;
                 }
@@ -373,25 +374,6 @@ fn length(list: &Expr) -> u64 {
     }
 }
 
-/// Validates the argument of `matches`, and returns its size in units.
-fn pattern_units(argument: Option<&Expr>) -> Result<u64, String> {
-    let Some(Expr::Literal(cel::common::ast::LiteralValue::String(text))) = argument else {
-        return Err("matches takes a pattern in quotes".to_owned());
-    };
-    let refused = |why: &str| Err(format!("matches: {:?}: {why}", text.inner()));
-    for units in PATTERN_UNITS {
-        let mut builder = regex::RegexBuilder::new(text.inner());
-        match builder.size_limit(units * PATTERN_UNIT_BYTES).build() {
-            Ok(_) => return Ok(units as u64),
-            Err(regex::Error::CompiledTooBig(_)) => {}
-            Err(e) => return refused(e.to_string().lines().last().unwrap_or_default().trim()),
-        }
-    }
-    refused(
-        "exceeds the size limit of 1 MiB when compiled: repeat less, or write [a-z0-9] in place of \\w",
-    )
-}
-
 fn unknown(name: &str, what: &str, all: &[&str]) -> String {
     let suggestion = match closest_name(name, all.iter().copied()) {
         Some(name) => name.to_owned(),
@@ -433,6 +415,18 @@ mod tests {
             let error = Condition::parse(text).err();
             let found = error.as_ref().is_some_and(|e| e.contains(expected));
             assert!(found, "{text:.60}: {error:?}");
+        }
+    }
+
+    #[test]
+    fn a_pattern_is_compiled_once_for_all_evaluations() {
+        for text in [r"helo.matches(r'\w+@\w+')", r"matches(helo, r'\w+@\w+')"] {
+            let condition = Condition::parse(text).unwrap().unwrap();
+            let holds =
+                |helo: &str| condition.holds([("helo", Value::from(helo))].into_iter(), &[], &[]);
+            assert_eq!((holds("a@b"), holds("ab")), (Ok(true), Ok(false)));
+            let again = allocation_counter::measure(|| assert_eq!(holds("a@b"), Ok(true)));
+            assert!(again.bytes_total < 16 << 10, "{again:?}");
         }
     }
 
