@@ -8,10 +8,10 @@
 use sealane_content::{
     Identity, Keyring, OpenpgpKey, Recipients, SignerRule, Trust, certified_addresses,
 };
-use sealane_policy::{Document, FieldError, SmimeEntry, smime_entries};
+use sealane_policy::{Document, FieldError, PolicySnapshot, SmimeEntry, smime_entries};
 use sealane_records::v1::{self, document::Kind};
 use sealane_runtime::pem;
-use std::fmt::Display;
+use std::{collections::BTreeMap, fmt::Display};
 
 /// Checks a document at `now`, in seconds since 1970.
 ///
@@ -56,6 +56,47 @@ pub fn warnings(document: &v1::Document) -> Vec<String> {
         )
     };
     mailboxes.map(warn).collect()
+}
+
+/// Returns a warning for each copy that has to be encrypted, and for which the `documents` have no key
+/// that is valid at `now`.
+pub fn copy_warnings(documents: &[v1::Document], now: u64) -> Vec<String> {
+    let has_protection = documents
+        .iter()
+        .any(|d| matches!(d.kind, Some(Kind::Protection(_))));
+    let Some(Ok(policy)) =
+        has_protection.then(|| PolicySnapshot::new(0, documents.iter().cloned()))
+    else {
+        return Vec::new();
+    };
+    let (mut keys, mut warnings) = (BTreeMap::new(), Vec::new());
+    for (rule, mailbox, protection) in policy.encrypted_copies() {
+        let protection = protection.document();
+        let (certificates, keyring) = keys.entry(&protection.name).or_insert_with(|| {
+            let certificates = Recipients::from_pem(protection.recipients_pem.as_bytes());
+            let keyring = Keyring::read(protection.recipient_keys.as_bytes());
+            (
+                certificates.unwrap_or_default(),
+                keyring.unwrap_or_default(),
+            )
+        });
+        let has_key = |name: String| {
+            certificates.find(&name, now).is_some() || keyring.find(&name, now).is_some()
+        };
+        if !policy.canonical(&mailbox).names().any(has_key) {
+            let (document, rule) = rule.key().split_once('/').unwrap_or_default();
+            let result = match protection.pickup {
+                true => "it gets only links for pick-up",
+                false => "its copies are held",
+            };
+            warnings.push(format!(
+                "Flow/{document}: rules: {rule}: copyTo: Protection/{} requires encryption for {mailbox}, \
+                 and has no key for it: unless one is published, {result}",
+                protection.name
+            ));
+        }
+    }
+    warnings
 }
 
 fn check_directory(directory: &v1::DirectoryDocument) -> Result<(), FieldError> {

@@ -131,3 +131,24 @@ fn the_filters_and_the_roots_of_a_directory_must_be_readable() {
         assert_eq!(error.map(|e| e.field).as_deref(), field, "{more}");
     }
 }
+
+#[test]
+fn an_archive_without_a_key_is_named_although_others_have_one() {
+    let flow = document(
+        "kind: Flow\nname: f\nrules: [{ name: r, listener: submission, copyTo: [ann@b.example, vault@b.example] }]",
+    );
+    let ann = certificate("ann@b.example", &KeyPair::generate().unwrap());
+    for (more, result) in [
+        ("", "are held"),
+        (", otherwise: pickup", "links for pick-up"),
+    ] {
+        let all = protection(&format!(
+            "encrypt: {{ require: '*', certificates: {ann:?}{more} }}"
+        ));
+        let warnings = copy_warnings(&[flow.clone(), all], 1_800_000_000);
+        assert!(
+            matches!(&warnings[..], [one] if one.contains("for vault@") && one.ends_with(result)),
+            "{warnings:?}"
+        );
+    }
+}

@@ -355,18 +355,20 @@ impl PolicySnapshot {
                 FinalRecipient::all(&envelope.recipients),
             )
         };
+        let plan = self.plan_protection(&mail);
+        plan.is_some_and(|plan| plan.owed.iter().any(|owed| self.needs_key(owed)))
+    }
+
+    /// Whether a recipient who is `owed` this gets no message without a key.
+    pub(crate) fn needs_key(&self, owed: &Owed) -> bool {
         let demands_encryption = |name: &Arc<str>| {
             (self.content(name)).is_some_and(|rule| !rule.document().encrypted.is_empty())
         };
-        let mut owed = self
-            .plan_protection(&mail)
-            .into_iter()
-            .flat_map(|plan| plan.owed);
-        owed.any(|owed| match owed.encryption {
+        match owed.encryption {
             Encryption::Required => true,
             Encryption::Preferred => owed.content_rules.iter().any(demands_encryption),
             Encryption::Never => false,
-        })
+        }
     }
 }
 

@@ -16,6 +16,8 @@ use sealane_wire::v1::document::Kind;
 use std::ops::Range;
 
 const SEEDS: Range<u64> = 0..2000;
+/// Rare cases, in which the path of a copy tightens the plan of a recipient that the client has named.
+const RARE_SEEDS: [u64; 5] = [60_318, 135_759, 154_433, 172_832, 180_560];
 const TEXT: &str = "The offer is 9000.";
 
 /// How a mailbox gets a message.
@@ -457,7 +459,7 @@ fn seeds() -> Range<u64> {
 async fn generated_mail_leaves_as_the_policy_of_its_acceptance_promised() {
     let site = Site::start().await;
     let (mut accepted, mut encrypted, mut waiting) = (0, 0, 0);
-    for seed in seeds() {
+    for seed in seeds().chain(RARE_SEEDS.into_iter().filter(|_| seeds() == SEEDS)) {
         let case = Case::new(seed);
         let _report = Report(seed, &case);
         let before = site.policy(&case.before, 2 * seed + 1);

@@ -173,13 +173,16 @@ impl ResultRecorder {
             if envelope.is_some_and(|e| is_lost_copy(e, r)) {
                 result.outcome = Outcome::Deferred.into();
                 result.hold = true;
+                // This ends a pick-up that nobody has opened, so that the copy is sent once it has a key.
+                (result.reply.iter_mut()).for_each(|reply| reply.protection.clear());
+            } else if result.outcome() == Outcome::Deferred {
+                keep_pickup(stored, &mut result);
             }
             if result.outcome() == Outcome::Deferred {
                 result.hold |= r
                     .reply
                     .as_ref()
                     .is_some_and(|reply| !reply.quarantine.is_empty());
-                keep_pickup(stored, &mut result);
                 let schedule = policy.retry(&given.domain());
                 let lifetime = if r.tls_caused && !result.hold {
                     schedule.tls_lifetime_ms.min(schedule.lifetime_ms)

@@ -61,10 +61,14 @@ impl HoldCause {
             ),
             Self::Quarantine => (
                 format!("{id} from <{from}> to <{mailbox}> is {reason}"),
-                "its sender is not told, and it is dropped when it expires",
+                "its sender is not told, and it is dropped when it expires or by `sealane queue delete`",
             ),
         };
-        let help = format!("{advice}. To send it again: sealane queue release {id}");
+        let effect = match self {
+            Self::Quarantine => "overrule all hooks and rules, and deliver it",
+            Self::RelayDeaths | Self::Copy => "send it again",
+        };
+        let help = format!("{advice}. To {effect}: sealane queue release {id}");
         Some(warn(SUBJECT, text, help))
     }
 }

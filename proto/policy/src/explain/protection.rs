@@ -71,7 +71,7 @@ fn describe(
         if owed.encryption == Encryption::Required && rule.document().pickup {
             delivery.pickup = Some(source(document.clone(), "encrypt.otherwise"));
         } else {
-            needs_keys |= owed.encryption == Encryption::Required;
+            needs_keys |= policy.needs_key(owed);
         }
         delivery.protection = Some(OwedProtection {
             document: document.clone(),
@@ -80,7 +80,7 @@ fn describe(
         });
     }
     if needs_keys {
-        let by = source(document, "encrypt.require");
+        let by = source(document, "encrypt");
         (out.not_asked).push(format!("whether the recipients have keys, for {by}"));
     }
 }

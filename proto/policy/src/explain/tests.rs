@@ -242,3 +242,15 @@ fn a_new_author_brings_protection_and_takes_none_away() {
         ["the From field, for encrypt.require of its domain"]
     );
 }
+
+#[test]
+fn a_content_rule_for_the_alias_of_a_copy_makes_its_members_need_keys() {
+    let more = "kind: Domain\nname: law.example\naliases: { file: bob@b.example }\n---\n\
+                kind: Content\nname: c\nto: file@law.example\nencrypted: smime\n---\n\
+                kind: Protection\nname: law.example\nencrypt: { prefer: '*' }";
+    let unknown = submit("ann@law.example", "copyTo: file@law.example", more).not_asked;
+    assert_eq!(
+        unknown,
+        ["whether the recipients have keys, for Protection/law.example: encrypt"]
+    );
+}

@@ -1,6 +1,6 @@
 //! What matching Flow rules mean for the envelope, and how a queued route is resolved later.
 use super::{Action, FlowRule, Match, secrets::has_secret};
-use crate::{Destination, PolicySnapshot};
+use crate::{Destination, Encryption, PolicySnapshot, ProtectionRule};
 use sealane_records::v1;
 use sealane_types::Mailbox;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -95,6 +95,32 @@ fn expanded(policy: &PolicySnapshot, named: &Mailbox) -> Vec<Mailbox> {
 pub struct RouteGone(String);
 
 impl PolicySnapshot {
+    /// Returns each mailbox in a `copyTo` for which a Protection document requires encryption.
+    pub fn encrypted_copies(&self) -> Vec<(&FlowRule, Mailbox, &ProtectionRule)> {
+        let mut found = Vec::new();
+        for rule in self.all_flow_rules() {
+            for named in rule
+                .spec
+                .copy_to
+                .iter()
+                .flat_map(|text| Mailbox::parse(text))
+            {
+                for mailbox in expanded(self, &named) {
+                    let both = [&named, &mailbox].map(|address| self.canonical(address));
+                    let requires = |p: &&ProtectionRule| {
+                        both.iter().any(|a| p.encryption(a) == Encryption::Required)
+                    };
+                    found.extend(
+                        self.protections()
+                            .filter(requires)
+                            .map(|p| (rule, mailbox.clone(), p)),
+                    );
+                }
+            }
+        }
+        found
+    }
+
     /// Returns the delivery settings for mail to `domain` that a Flow rule has routed. Everything
     /// but the route is as in [`Self::destination`].
     pub fn flow_destination(

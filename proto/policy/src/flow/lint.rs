@@ -1,6 +1,6 @@
 //! Warnings about Flow rules that are valid but probably a mistake.
 use super::{Action, name_of};
-use crate::{Encryption, PolicySnapshot};
+use crate::PolicySnapshot;
 use sealane_records::v1::{self, tls_requirement::Level};
 use sealane_types::Mailbox;
 
@@ -76,19 +76,6 @@ fn about_copy(mailbox: &Mailbox, policy: &PolicySnapshot) -> Vec<String> {
             out.push(format!(
                 "{mailbox} gets copies that have not met Content/{}",
                 content.name
-            ));
-        }
-    }
-    for rule in policy.protections() {
-        let protection = rule.document();
-        let has_keys =
-            !(protection.recipients_pem.is_empty() && protection.recipient_keys.is_empty());
-        let is_required = |address| rule.encryption(address) == Encryption::Required;
-        if !has_keys && !protection.pickup && behind.iter().any(is_required) {
-            out.push(format!(
-                "Protection/{} requires encryption for {mailbox}, and has no key for it: unless one \
-                 is published, its copies are held",
-                protection.name
             ));
         }
     }

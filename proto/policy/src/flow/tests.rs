@@ -294,10 +294,8 @@ fn likely_mistakes_get_a_warning() {
         &format!("name: e, {LOGIN}"),
         "name: f, from: '@.clinic.example', hold: x",
         "name: g, from: '@clinic.example', listener: mx, removeHeaders: Received",
-        "name: h, copyTo: all@vault.example",
     ]);
-    let lax = "kind: Destination\nname: '*'\ntls: { level: encrypt }\n---\n\
-               kind: Protection\nname: clinic.example\nencrypt: { require: '@vault.example' }\n---\n";
+    let lax = "kind: Destination\nname: '*'\ntls: { level: encrypt }\n---\n";
     let hints = hints(&read(&format!("{SITE}{lax}{flow}")).unwrap());
     let expected = [
         "a: submitter: there is no",
@@ -306,7 +304,6 @@ fn likely_mistakes_get_a_warning() {
         "d: removeHeaders: without Received",
         "e: route: with tls.level encrypt",
         "f: from: names our own senders",
-        "h: copyTo: Protection/clinic.example requires encryption",
     ];
     assert_eq!(hints.len(), expected.len(), "{hints:?}");
     for (hint, start) in hints.iter().zip(expected) {

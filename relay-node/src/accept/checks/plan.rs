@@ -34,9 +34,12 @@ impl Check for Planning {
         self.reads_authors =
             envelope.client.submitter.is_some() && envelope.policy.requires_encryption();
         let work = envelope.draft.recipients().len() * RECIPIENT_BYTES;
+        // A copy or a new sender can add to the plan too.
+        let may_be_rewritten =
+            envelope.draft.may_be_protected(&envelope.policy) && envelope.policy.has_flow_rules();
         if blocking::if_large(work, || envelope.draft.is_protected(&envelope.policy, &[])) {
             Needs::WholeBody
-        } else if self.reads_authors {
+        } else if self.reads_authors || may_be_rewritten {
             // Without the body the plan is stored all the same, and a missing key causes a bounce.
             Needs::BodyIfItFits
         } else {

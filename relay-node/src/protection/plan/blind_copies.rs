@@ -31,10 +31,11 @@ impl OutboundMessage {
         let is_encrypted = |r: &Addressee| is_encrypted_for(r, keys, discovered, now);
         let is_apart = |r: &Addressee| !facts.shows(r) && is_encrypted(r);
         let (apart, others): (Vec<_>, Vec<_>) = self.recipients.iter().cloned().partition(is_apart);
+        // Acceptance stores as required what a Content rule has relied on. Delivery must still split alike.
         let is_only_preferred = others.iter().any(is_encrypted)
-            && others
-                .iter()
-                .all(|r| r.owed.encryption < Encryption::Required);
+            && others.iter().all(|r| {
+                r.owed.encryption < Encryption::Required || r.owed.is_required_by_plan_only
+            });
         let (shared, in_clear) =
             (others.into_iter()).partition(|r| !is_only_preferred || facts.shows(r));
         let parts = [shared, in_clear]

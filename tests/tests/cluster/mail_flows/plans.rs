@@ -5,6 +5,7 @@ mod own_mail;
 mod sealed;
 
 use super::{protected::openssl, *};
+use sealane_tests::cluster::Builder;
 use serde_json::Value;
 use std::{fs, path::PathBuf};
 
@@ -19,11 +20,11 @@ struct Site {
 
 impl Site {
     async fn start() -> Result<Self> {
-        let cluster = Cluster::builder()
-            .control_planes(1)
-            .relays(1)
-            .start()
-            .await?;
+        Self::start_with(Cluster::builder()).await
+    }
+
+    async fn start_with(builder: Builder) -> Result<Self> {
+        let cluster = builder.control_planes(1).relays(1).start().await?;
         let folder = cluster.layout.root.clone();
         for address in ["ann@b.example", "bob@b.example", "vault@b.example", SENDER] {
             let name = address.split('@').next().context("a local part")?;

@@ -64,6 +64,10 @@ pub(super) fn warnings(documents: &[v1::Document]) -> Vec<String> {
     let mut all = sealane_policy::hints(documents);
     all.extend(expiring(documents));
     all.extend(documents.iter().flat_map(sealane_policy_check::warnings));
+    all.extend(sealane_policy_check::copy_warnings(
+        documents,
+        crate::show::now_ms() / 1000,
+    ));
     all
 }
 

@@ -97,3 +97,31 @@ async fn a_copy_that_its_archive_cannot_take_is_held() -> Result<()> {
     .await?;
     site.cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_nobody_picks_up_is_held_and_sent_once_it_has_a_key() -> Result<()> {
+    let site = Site::start_with(Cluster::builder().pickup()).await?;
+    let archive = "kind: Flow\nname: archive\nrules: [{ name: all, listener: submission, copyTo: vault@b.example, hold: later }]";
+    let protection = |keys| site.protection("require: '*', otherwise: pickup", keys);
+    let lifetime = |time| {
+        format!("kind: Destination\nname: b.example\nretry: {{ delays: [1s], lifetime: {time} }}")
+    };
+    site.apply(&[archive, &protection(&["ann.pem"])?, &lifetime("1h")])
+        .await?;
+    let id = site
+        .send(SENDER, &["<ann@b.example>"], "ann@b.example")
+        .await?;
+
+    // The short lifetime is in force only while the link gets its deadline.
+    site.apply(&[&lifetime("25s")]).await?;
+    site.admin(&["queue", "release", &id]).await?;
+    site.waits(&id, "can open it until").await?;
+    site.apply(&[&protection(&["ann.pem", "vault.pem"])?, &lifetime("1h")])
+        .await?;
+    site.waits(&id, "this copy cannot be delivered").await?;
+
+    site.admin(&["queue", "release", &id]).await?;
+    let found = site.deliveries(&id).await?;
+    ensure!(found.iter().any(|one| one == "vault: vault"), "{found:?}");
+    site.cluster.pass()
+}
