@@ -224,6 +224,12 @@ fn address_words(text: &str) -> impl Iterator<Item = String> {
 fn remove_hashes(entry: Option<&mut v1::EntryRecord>) {
     if let Some(entry) = entry {
         entry.relay_trace = None;
+        if let Some(facts) = &mut entry.backup {
+            **facts = v1::BackupFacts {
+                unknown: facts.unknown,
+                ..Default::default()
+            };
+        }
         entry.manifest = None;
     }
 }

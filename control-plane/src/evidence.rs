@@ -6,7 +6,6 @@
 //!  rpc        the Evidence service: keys for relays, records and proofs for administrators
 //!  certified  the Certified service: certified deliveries and their proofs
 //!  files      the log as static files (C2SP tlog-tiles)
-//!  signer     the active key, and signed checkpoints of the log
 //!  cosigner   each node verifies that the log is append-only, and co-signs its checkpoints
 //!  witnesses  external witnesses are asked to do the same
 //!  timestamps an outside authority stamps the checkpoints (RFC 3161)
@@ -20,9 +19,10 @@ mod files;
 pub(crate) mod outcomes;
 mod page;
 mod rpc;
-mod signer;
 mod timestamps;
 pub(crate) mod witnesses;
+
+use sealane_state::evidence::signer;
 
 pub(crate) use certified::{CertifiedRpc, withdraw};
 pub(crate) use cosigner::Cosigner;

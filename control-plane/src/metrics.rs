@@ -96,7 +96,9 @@ sealane_runtime::metric_set! {
         "sealane_suppressions_dropped" => pub(crate) suppressions_dropped: Counter,
         /// 1 if every value on the volume is encrypted
         "sealane_volume_encrypted" => encrypted: Gauge,
-        /// Bytes that the encryption of existing data has gone through
+        /// 1 if the volume has the layout in which erasure rewrites only what was deleted
+        "sealane_volume_erasable" => erasable: Gauge,
+        /// Bytes that the encryption or conversion of existing data has gone through
         "sealane_volume_converted_bytes" => converted: Counter,
         /// Unix time before which deleted data is gone from the volume's files; 0 until the first
         /// erasure
@@ -175,7 +177,11 @@ impl Metrics {
     pub(crate) fn encrypted(&self, complete: bool) {
         self.encrypted.set(complete.into());
     }
-    /// Counts bytes that the encryption of existing data has gone through.
+    /// Sets whether the volume has the erasable layout.
+    pub(crate) fn erasable(&self, complete: bool) {
+        self.erasable.set(complete.into());
+    }
+    /// Counts bytes that the encryption or conversion of existing data has gone through.
     pub(crate) fn converted(&self, bytes: u64) {
         self.converted.inc_by(bytes);
     }

@@ -18,7 +18,7 @@ pub use report::Report;
 
 use crate::{config::ControlPlaneConfig, node};
 use anyhow::{Context, ensure};
-use sealane_backup::{BackupCipher, Writer};
+use sealane_backup::{BackupCipher, Exporter, Scope, Writer, group_at};
 use sealane_backup_file::{Encryption, MAX_PASSPHRASE_FILE_BYTES, OutputFile, parse_passphrase};
 use sealane_runtime::{blocking, world};
 use sealane_store::{Options, Salvage};
@@ -37,7 +37,7 @@ pub struct Arguments {
     #[arg(long, value_name = "FILE")]
     to: PathBuf,
     /// A file whose first line is a passphrase. With it, the whole backup is encrypted, and includes
-    /// the policy's private keys.
+    /// the policy's private keys and all records, such as the history and the evidence.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
 }
@@ -103,7 +103,8 @@ fn write_backup(
     report: &mut Report,
 ) -> anyhow::Result<()> {
     let cluster = &salvage.cluster;
-    let header = v1::BackupHeader {
+    let scope = cipher.map_or(Scope::Queue(None), Scope::AllRecords);
+    let header = scope.describe(v1::BackupHeader {
         cluster_id: cluster.id.clone(),
         cluster_name: cluster.name.clone(),
         shards: cluster.shards,
@@ -111,10 +112,16 @@ fn write_backup(
         created_at_ms: world::now_ms(),
         software: env!("CARGO_PKG_VERSION").to_owned(),
         cluster_version: sealane_state::cluster_version::CLUSTER_VERSION,
-    };
+        ..Default::default()
+    });
+    let meta = salvage.group(GroupId::META).reader();
     let mut writer = Writer::new(out, &header)?;
-    for id in (0..=cluster.shards).map(GroupId) {
-        copy::group(id, &salvage.group(id), cipher, &mut writer, report)?;
+    for position in 0..=cluster.shards {
+        let id = GroupId(group_at(&header, position));
+        // The copy of group 0 reports trace keys that cannot be read.
+        let exporter =
+            Exporter::new(scope, &meta).unwrap_or_else(|_| Exporter::unsigned(scope, &meta));
+        copy::group(id, &salvage.group(id), &exporter, &mut writer, report)?;
     }
     writer.finish()?;
     Ok(())

@@ -8,7 +8,7 @@
 use crate::raft::{Group, Groups};
 use sealane_runtime::blocking;
 use sealane_search::{Page, Query, ShardIndex, View};
-use sealane_state::{TableError, queries};
+use sealane_state::{Effect, TableError, queries};
 use sealane_types::{MessageId, ShardId};
 use std::{
     collections::BTreeMap,
@@ -164,7 +164,7 @@ impl SearchIndexes {
     }
 
     /// Returns a shard's index, which knows of every change so far. It begins a new one if there is
-    /// none, or if effects were missed, as they are when a snapshot is installed.
+    /// none, or if effects were missed, as they are when a snapshot is installed or a backup is restored.
     fn follow<'a>(
         &self,
         slot: &'a mut Slot,
@@ -175,7 +175,8 @@ impl SearchIndexes {
         let queued = queries::count(&reader)?;
         let shards = u64::from(self.groups.shards());
         let limit = max_bytes(self.history_messages, shards, queued);
-        let index = match slot.index.take().zip(feed.fetch()) {
+        let effects = feed.fetch().filter(|all| !all.contains(&Effect::Restored));
+        let index = match slot.index.take().zip(effects) {
             Some((mut index, effects)) => {
                 index.note(&effects);
                 index.set_max_bytes(limit);

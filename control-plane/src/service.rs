@@ -6,6 +6,7 @@ pub(crate) mod acme;
 pub(crate) mod admin;
 pub(crate) mod backup;
 mod caller;
+pub(crate) mod capacity;
 pub(crate) mod clock;
 pub(crate) mod cluster;
 mod content;

@@ -1,6 +1,6 @@
 //! Maintenance of this node's volume: watching free space ([`disk`]), purging the logs
 //! ([`compaction`]), finding latent damage ([`scrub`]), erasing deleted data ([`erasure`]) and
-//! removed secrets ([`policy_secrets`]), and encrypting existing data ([`conversion`]).
+//! removed secrets ([`policy_secrets`]), and converting existing data ([`conversion`]).
 //!
 //! It may import `raft` and no other folder of this crate.
 pub(crate) mod compaction;

@@ -77,6 +77,7 @@ impl Pickups {
     /// and causes no bounce.
     async fn mail(
         &self,
+        purpose: &'static str,
         subject: Subject,
         registration: &v1::PickupRegistration,
         reverse_path: &str,
@@ -85,7 +86,7 @@ impl Pickups {
         let outbox = &self.context.outbox;
         let tx = tx(subject.id, subject.recipient);
         let addressing = Addressing {
-            purpose: "pick-up",
+            purpose,
             tx: &tx,
             kind: CertifiedMail::Unspecified,
             from: match reverse_path {

@@ -35,11 +35,23 @@ pub async fn send(
     credentials: Credentials<'_>,
     subject: &str,
 ) -> Result<(u16, String)> {
+    post(layout, credentials, &message(subject)).await
+}
+
+/// Like [`send`], with this body for the call to [`SEND_PATH`].
+///
+/// # Errors
+/// As for [`send`].
+pub async fn post(
+    layout: &Layout,
+    credentials: Credentials<'_>,
+    request: &Value,
+) -> Result<(u16, String)> {
     let url = layout.api_url().context("no HTTPS listener")?;
     let mut curl = Command::new(tools::find("curl").context("curl is missing")?);
     curl.args(["--silent", "--show-error", "--noproxy", "*"])
         .args(["--max-time", "60", "--write-out", "\n%{http_code}"])
-        .args(["--json", &message(subject).to_string(), "--cacert"])
+        .args(["--json", &request.to_string(), "--cacert"])
         .arg(layout.ca())
         .arg(format!("{url}{SEND_PATH}"));
     match credentials {

@@ -22,6 +22,7 @@ use crate::{awake, policy, wait};
 
 mod builder;
 mod disks;
+mod erasure;
 mod held;
 mod logs;
 mod namespaces;
@@ -202,6 +203,22 @@ impl Cluster {
         .await;
         self.all_alive()?;
         outcome.with_context(|| self.tail(name))
+    }
+
+    /// Returns a counter or an integer gauge of a process. `series` includes the labels. A series
+    /// that the process has not written yet is 0.
+    ///
+    /// # Errors
+    /// When the process does not answer.
+    pub async fn metric(&self, name: &str, series: &str) -> Result<u64> {
+        let address = self
+            .layout
+            .metrics(name)
+            .with_context(|| format!("no process is called {name}"))?;
+        let page = http_get(address, "/metrics").await?;
+        let mut lines = page.lines();
+        let value = lines.find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+        Ok(value.map(str::parse).transpose()?.unwrap_or(0))
     }
 
     /// Waits until every group has a leader and all its voters, as the admin CLI shows it.

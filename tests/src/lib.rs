@@ -3,8 +3,8 @@
 //!
 //! Nothing here links the product. A [`cluster::Cluster`] starts the real binaries, the [`load`]
 //! generator sends mail with its own small SMTP client, the [`sink`] stores the raw bytes of
-//! delivered mail, and the [`ledger`] compares what was sent with what arrived. The same parts make
-//! up the local cluster of `make run` ([`dev`]).
+//! delivered mail, and the [`ledger`] compares what was sent with what arrived. [`volume`] reads a
+//! node's files. The same parts make up the local cluster of `make run` ([`dev`]).
 //!
 //! ```text
 //!  load ── SMTP+TLS ──▶ relay-node-N ── gRPC ──▶ control-plane-N
@@ -39,9 +39,11 @@ pub mod postfix;
 pub mod powerloss;
 pub mod probe;
 pub mod process;
+pub mod s3;
 pub mod sink;
 pub mod smtp;
 pub mod tls;
 pub mod tools;
+pub mod volume;
 pub mod wait;
 pub mod webhook;

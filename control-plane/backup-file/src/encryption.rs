@@ -9,10 +9,11 @@ use age::{
     stream::{StreamReader, StreamWriter},
 };
 use std::{
+    cell::RefCell,
     fmt,
-    fs::File,
-    io::{self, ErrorKind, Read, Seek, SeekFrom},
+    io::{self, ErrorKind, Read, Seek, SeekFrom, Write},
     iter,
+    rc::Rc,
 };
 
 /// The scrypt work factor (log2 of N) of new backups, which takes 256 MiB. The program `age` uses
@@ -77,7 +78,7 @@ impl From<age::DecryptError> for OpenError {
 }
 
 /// The passphrase and the parameters with which a file is encrypted or decrypted.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Encryption {
     passphrase: SecretString,
     work_factor: u8,
@@ -103,7 +104,7 @@ impl Encryption {
     }
 
     /// Writes an age header with a new random file key, and returns the writer for the plaintext.
-    pub(crate) fn encrypt(&self, file: File) -> io::Result<StreamWriter<File>> {
+    pub fn encrypt<W: Write>(&self, file: W) -> io::Result<StreamWriter<W>> {
         let mut recipient = scrypt::Recipient::new(self.passphrase.clone());
         recipient.set_work_factor(self.work_factor);
         Encryptor::with_recipients(iter::once(&recipient as _))
@@ -112,10 +113,12 @@ impl Encryption {
     }
 
     /// Opens an age file, which must be positioned at its start.
-    pub fn decrypt(&self, file: File) -> Result<Plaintext, OpenError> {
+    pub fn decrypt<R: Read + Seek>(&self, file: R) -> Result<Plaintext<R>, OpenError> {
         let mut identity = scrypt::Identity::new(self.passphrase.clone());
         identity.set_max_work_factor(MAX_WORK_FACTOR);
-        let stream = Decryptor::new(file.try_clone()?)?.decrypt(iter::once(&identity as _))?;
+        let file = Shared(Rc::new(RefCell::new(file)));
+        let decryptor = Decryptor::new(Shared(Rc::clone(&file.0)))?;
+        let stream = decryptor.decrypt(iter::once(&identity as _))?;
         Ok(Plaintext { stream, file })
     }
 }
@@ -124,9 +127,11 @@ impl Encryption {
 /// Fails for any other age file.
 ///
 /// Call this before [`Encryption::decrypt`], because the library reads a header of any length.
-pub fn is_encrypted(mut file: &File) -> Result<bool, OpenError> {
+pub fn is_encrypted(file: &mut (impl Read + Seek)) -> Result<bool, OpenError> {
     let mut start = Vec::new();
-    file.take(MAX_HEADER_BYTES).read_to_end(&mut start)?;
+    file.by_ref()
+        .take(MAX_HEADER_BYTES)
+        .read_to_end(&mut start)?;
     file.rewind()?;
     if start.starts_with(ARMOR_MAGIC) {
         return Err(OpenError::Armored);
@@ -141,19 +146,34 @@ pub fn is_encrypted(mut file: &File) -> Result<bool, OpenError> {
 }
 
 /// The decrypted content of an age file. It yields only bytes that have been authenticated.
-pub struct Plaintext {
-    stream: StreamReader<File>,
-    /// A duplicate of the stream's file, whose shared position tells where decryption failed.
-    file: File,
+pub struct Plaintext<R> {
+    stream: StreamReader<Shared<R>>,
+    /// The stream's file, whose position tells where decryption failed.
+    file: Shared<R>,
 }
 
-impl fmt::Debug for Plaintext {
+/// A file with two owners, because the library does not lend out the one that it reads.
+struct Shared<R>(Rc<RefCell<R>>);
+
+impl<R: Read> Read for Shared<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.borrow_mut().read(buffer)
+    }
+}
+
+impl<R: Seek> Seek for Shared<R> {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.0.borrow_mut().seek(to)
+    }
+}
+
+impl<R> fmt::Debug for Plaintext<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Plaintext").finish_non_exhaustive()
     }
 }
 
-impl Plaintext {
+impl<R: Seek> Plaintext<R> {
     /// Replaces the library's error for a chunk that fails authentication with one that says where
     /// the file is damaged.
     fn locate<T>(&mut self, result: io::Result<T>) -> io::Result<T> {
@@ -162,7 +182,9 @@ impl Plaintext {
             other => return other,
         }
         let at = self.file.stream_position()?;
-        Err(io::Error::other(if at < self.file.metadata()?.len() {
+        let length = self.file.seek(SeekFrom::End(0))?;
+        self.file.seek(SeekFrom::Start(at))?;
+        Err(io::Error::other(if at < length {
             format!("the backup is damaged in the 64 KiB before byte {at}: they do not decrypt")
         } else {
             format!("the backup was cut off after {at} bytes, or its end is damaged")
@@ -170,14 +192,14 @@ impl Plaintext {
     }
 }
 
-impl Read for Plaintext {
+impl<R: Read + Seek> Read for Plaintext<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.stream.read(buffer);
         self.locate(read)
     }
 }
 
-impl Seek for Plaintext {
+impl<R: Read + Seek> Seek for Plaintext<R> {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         let position = self.stream.seek(to);
         self.locate(position)

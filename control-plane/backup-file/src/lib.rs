@@ -5,12 +5,15 @@
 //!
 //! - A file has its final name only when it is complete and synced.
 //! - With an [`Encryption`], no plaintext reaches the disk.
+//!
+//! An [`Encryption`] works on any reader or writer, so that a backup in S3 has the same format.
 #![forbid(unsafe_code)]
 
 mod encryption;
 mod output_file;
 mod passphrase;
 
+pub use age::stream::StreamWriter;
 pub use encryption::{Encryption, OpenError, Plaintext, is_encrypted};
 pub use output_file::OutputFile;
 pub use passphrase::{MAX_PASSPHRASE_FILE_BYTES, PassphraseError, parse_passphrase};

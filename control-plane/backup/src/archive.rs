@@ -2,7 +2,9 @@
 use crate::{
     BackupError,
     catalog::{Catalog, Group},
+    export::has_secrets,
     frame::{self, FrameKind, damaged},
+    keys::{PrivateKeys, keys},
     rows::{self, Row, rank},
 };
 use bytes::Bytes;
@@ -130,6 +132,19 @@ impl<F: Read + Seek> Archive<F> {
         }
         let what = format!("a body chunk of message {id} has the wrong length");
         Err(inconsistent(group, what))
+    }
+
+    /// Returns whether a record besides the policy has sealed secrets.
+    pub fn has_sealed_rows(&mut self) -> Result<bool, BackupError> {
+        for table in [Table::PolicyHistory, Table::Certified, Table::Pickup] {
+            let mut rows = self.scan(0, Some(table), b"")?;
+            while let Some(row) = rows.next(self)? {
+                if has_secrets(table, &row.key) && keys(&row.value) != PrivateKeys::Complete {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     /// Returns a cursor over the messages of a shard, in id order.

@@ -2,6 +2,7 @@
 use crate::{
     BackupError, Digest,
     frame::{self, Frame, FrameKind, damaged},
+    group_at,
     rows::{self, Row, rank},
 };
 use bytes::Bytes;
@@ -70,6 +71,7 @@ impl Catalog {
                         return Err(damaged(f.at, "groups are missing"));
                     }
                     progress(verifier.at);
+                    groups.sort_by_key(|group: &Group| group.position.group);
                     return Ok(Self {
                         header,
                         digest,
@@ -155,7 +157,8 @@ impl Verifier {
         progress: &mut impl FnMut(u64),
     ) -> Result<Group, BackupError> {
         let position = decode::<v1::BackupGroup>(f)?;
-        if u64::from(position.group) != number as u64 || position.group > header.shards {
+        let expected = group_at(header, u32::try_from(number).unwrap_or(u32::MAX));
+        if position.group != expected || position.group > header.shards {
             return Err(damaged(
                 f.at,
                 format!("unexpected group {}", position.group),

@@ -3,13 +3,14 @@
 //! ```text
 //!  value of a policy document = the document without private keys, and `KeysOfDocument`
 //!  value of the ACME record   = `KeysOfDocument` alone
+//!  value of another record    = the record without its secrets, and `KeysOfDocument`
 //!  sealed                     = salt (16)  nonce (12)  ciphertext  authentication tag (16)
 //!  ciphertext                 = AES-256-GCM of the whole document, with no associated data
 //!  keys                       = Argon2id of the passphrase with the salt
 //! ```
 //!
 //! Older readers that do not know `KeysOfDocument` skip it, like any unknown Protobuf field.
-use crate::BackupError;
+use crate::{BackupError, Row, export::has_secrets};
 use argon2::Argon2;
 use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
@@ -61,6 +62,39 @@ impl BackupCipher {
             salt: *salt,
             secret: secret.try_into().ok()?,
         })
+    }
+
+    /// Returns what the header of a backup of all records has as `sealed_probe`.
+    pub(crate) fn probe(&self) -> Bytes {
+        self.seal(b"").unwrap_or_default().into()
+    }
+
+    /// Derives the keys of a backup of all records. Returns `None` if the passphrase is wrong.
+    pub fn of_backup(header: &v1::BackupHeader, passphrase: &[u8]) -> Option<Self> {
+        let cipher = Self::new(passphrase, *header.sealed_probe.first_chunk()?).ok()?;
+        cipher.open(&header.sealed_probe).map(|_| cipher)
+    }
+
+    /// Returns the value of a row as it is restored: with its secrets if `cipher` is given, and otherwise
+    /// without. Returns `None` if they cannot be decrypted.
+    pub fn unseal(cipher: Option<&Self>, row: &Row) -> Option<Bytes> {
+        let may_be_sealed = row.table.is_some_and(|table| has_secrets(table, &row.key));
+        match may_be_sealed.then(|| keys(&row.value)) {
+            Some(PrivateKeys::Sealed(sealed)) => match cipher {
+                Some(cipher) => cipher.open(&sealed).map(Bytes::from),
+                None => {
+                    let suffix = v1::KeysOfDocument {
+                        sealed,
+                        left_out: false,
+                    };
+                    Some(
+                        row.value
+                            .slice(..row.value.len().checked_sub(suffix.encoded_len())?),
+                    )
+                }
+            },
+            _ => Some(row.value.clone()),
+        }
     }
 
     fn cipher(&self) -> Option<LessSafeKey> {
@@ -119,15 +153,15 @@ pub fn without_private_keys(stored: &[u8], seal: Option<&BackupCipher>) -> Optio
 /// What reports call the ACME record, where they list it with policy documents.
 pub const ACME_NAME: &str = "Certificate/acme";
 
-/// Like [`without_private_keys`], for the stored `AcmeRecord`. Nothing of it stays readable, because
+/// Like `without_private_keys`, for the stored `AcmeRecord`. Nothing of it stays readable, because
 /// the certificate is of no use without its key.
-pub fn without_acme_keys(stored: &[u8], seal: Option<&BackupCipher>) -> Option<Vec<u8>> {
+pub(crate) fn without_acme_keys(stored: &[u8], seal: Option<&BackupCipher>) -> Option<Vec<u8>> {
     let has_no_keys = v1::AcmeRecord::decode(stored).is_ok_and(|record| record.keys.is_none());
     (!has_no_keys).then(|| sealed_or_omitted(stored, seal))
 }
 
 /// Returns an encoded `KeysOfDocument`.
-fn sealed_or_omitted(stored: &[u8], seal: Option<&BackupCipher>) -> Vec<u8> {
+pub(crate) fn sealed_or_omitted(stored: &[u8], seal: Option<&BackupCipher>) -> Vec<u8> {
     let sealed = seal.and_then(|seal| seal.seal(stored));
     let keys = v1::KeysOfDocument {
         left_out: sealed.is_none(),

@@ -4,12 +4,15 @@
 //! ```text
 //!  file    = "SEALBKUP"  version (u32)  frame*
 //!  frame   = kind (u8)  length (u32)  payload  CRC-32C (u32) of kind, length and payload
-//!  order   = HEADER ( GROUP RECORDS* END )* TRAILER      groups 0, 1, … shards, each once
+//!  order   = HEADER ( GROUP RECORDS* END )* TRAILER      every group once, from 0 on
 //!  HEADER  = BackupHeader          GROUP = BackupGroup    (protobuf, proto/sealane/v1/backup.proto)
 //!  RECORDS = ( table (u8)  length (u32)  key  length (u32)  value )*
 //!  END     = number of the group's records (u64)  SHA-256 of its RECORDS payloads
 //!  TRAILER = number of frames before it (u64)  SHA-256 of all bytes before it
 //! ```
+//!
+//! In a backup of all records, group 0 comes last. It is then the most recent group, so it has the
+//! receipt of every letter that a shard has delivered, and the key of every trace.
 //!
 //! Integers are big-endian. Records are sorted as in a snapshot: by table, with bodies last, and
 //! then by key. The record count and digest of a group are those that its leader computed while
@@ -23,7 +26,9 @@
 
 mod archive;
 mod catalog;
+mod export;
 mod frame;
+mod group_tables;
 mod keys;
 mod rows;
 #[cfg(test)]
@@ -33,20 +38,36 @@ mod writer;
 
 pub use archive::{Archive, Message, Messages, Scan};
 pub use catalog::{Catalog, Group};
+pub use export::{Exporter, Scope};
 pub use frame::MAX_FRAME_BYTES;
+pub use group_tables::GroupTables;
 pub use keys::{
     ACME_NAME, BackupCipher, PrivateKeys, SALT_LEN, decrypt_acme, decrypt_documents, keys,
-    without_acme_keys, without_private_keys,
+    without_private_keys,
 };
 pub use rows::Row;
-pub use sealane_state::Table;
 pub use sealane_state::acme::KEY as ACME_KEY;
 pub use sealane_state::revoked_api_keys::KEY as REVOKED_API_KEYS_KEY;
 pub use sealane_state::suppressions::FIRST_ENTRY_KEY as FIRST_SUPPRESSION_KEY;
+pub use sealane_state::{
+    ReadTables, Table,
+    evidence::{certified, pickup},
+    idempotency::may_be_home,
+    restore,
+};
 pub use writer::{RewindPoint, Writer};
 
 /// A SHA-256 digest. The digest of everything before the trailer identifies a backup.
 pub type Digest = [u8; 32];
+
+/// Returns the group that a backup has at `position`, counted from 0.
+pub fn group_at(header: &sealane_records::v1::BackupHeader, position: u32) -> u32 {
+    match header.all_records {
+        true if position == header.shards => 0,
+        true => position.saturating_add(1),
+        false => position,
+    }
+}
 
 /// Why a backup cannot be read or written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

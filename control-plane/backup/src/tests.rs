@@ -19,7 +19,7 @@ fn header(shards: u32) -> v1::BackupHeader {
         replicas: 3,
         created_at_ms: 5,
         software: "0.1.0".into(),
-        cluster_version: 0,
+        ..Default::default()
     }
 }
 

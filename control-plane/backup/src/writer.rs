@@ -2,7 +2,7 @@
 use crate::{
     BackupError, Digest,
     frame::{self, FrameKind},
-    rows,
+    group_at, rows,
 };
 use prost::Message;
 use sealane_records::v1;
@@ -14,7 +14,7 @@ use std::io::Write;
 pub struct Writer<W> {
     out: W,
     mark: RewindPoint,
-    shards: u32,
+    header: v1::BackupHeader,
     /// Record count and running digest of the group being written, or `None` between groups.
     group: Option<(u64, Sha256)>,
 }
@@ -50,7 +50,7 @@ impl<W: Write> Writer<W> {
                 digest: Sha256::new(),
                 next: 0,
             },
-            shards: header.shards,
+            header: header.clone(),
             group: None,
         };
         writer.put(&frame::preamble(header.cluster_version))?;
@@ -73,9 +73,10 @@ impl<W: Write> Writer<W> {
         Ok(())
     }
 
-    /// Starts the next group. Groups must be written in order, from group 0 to the last shard.
+    /// Starts the next group. Groups must be written in the order of [`group_at`].
     pub fn group(&mut self, group: &v1::BackupGroup) -> Result<(), BackupError> {
-        if self.group.is_some() || group.group != self.mark.next || group.group > self.shards {
+        let is_next = group.group == group_at(&self.header, self.mark.next);
+        if self.group.is_some() || !is_next || group.group > self.header.shards {
             return Err(write_error(format!(
                 "group {} is not the next one",
                 group.group
@@ -146,10 +147,10 @@ impl<W: Write> Writer<W> {
     /// Writes the trailer and flushes. Returns the output and the digest that identifies the
     /// backup.
     pub fn finish(mut self) -> Result<(W, Digest), BackupError> {
-        if self.group.is_some() || self.mark.next != self.shards.saturating_add(1) {
+        if self.group.is_some() || self.mark.next != self.header.shards.saturating_add(1) {
             return Err(write_error(format!(
                 "{} groups are missing",
-                self.shards + 1 - self.mark.next
+                self.header.shards + 1 - self.mark.next
             )));
         }
         let digest: Digest = self.mark.digest.clone().finalize().into();

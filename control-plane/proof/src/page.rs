@@ -137,6 +137,10 @@ fn title(statement: &Statement) -> &'static str {
         .collect();
     let count = |wanted: &[&str]| states.iter().filter(|s| wanted.contains(*s)).count();
     match (count(&["delivered"]), count(&["failed", "expired"])) {
+        // The lost cluster may have delivered it after the backup.
+        (0, _) if !statement.message.get("restored").is_empty() => {
+            "Proof of submission: no delivery is known"
+        }
         (0, _) if count(&["waiting"]) > 0 => "Proof of submission: not delivered yet",
         (0, 0) => "Proof of submission: not delivered",
         (0, _) => failure_title(statement),

@@ -2,6 +2,7 @@
 use sealane_policy::{CanonicalAddress, fold};
 use sealane_records::{FieldError, v1};
 use sealane_smtp::xtext;
+use sealane_state::forget::Person;
 use sealane_types::Mailbox;
 
 /// Returns an address as rules compare it: without quotes, in lower case and NFC, with A-labels and
@@ -78,31 +79,42 @@ impl Address {
         }
     }
 
-    /// Whether this is the sender of a message, one of its recipients, or the login that brought it.
-    pub fn is_party_to(&self, envelope: &v1::Envelope, entry: &v1::EntryRecord) -> bool {
-        let is_this = |address: &str| canonical(address) == self.0;
-        let is_recipient = |recipient: &v1::Recipient| {
-            is_this(&recipient.mailbox) || original(recipient).as_deref().is_some_and(is_this)
-        };
-        let origin = [&envelope.reverse_path, &entry.submitter, &entry.user];
-        origin.into_iter().any(|address| is_this(address))
-            || entry.original_sender().is_some_and(is_this)
-            || envelope.recipients.iter().any(is_recipient)
-    }
-
-    /// Whether an event names this as its sender, one of its recipients, or its submitter.
-    pub fn is_party_to_event(&self, event: &v1::Event) -> bool {
-        let mail = event.mail.iter();
-        let origin = mail.flat_map(|mail| [&mail.sender, &mail.original_sender, &mail.submitter]);
-        let mut parties = origin.chain(&event.recipients);
-        parties.any(|address| canonical(address) == self.0)
-    }
-
-    /// Whether a text spells out this address.
+    /// Whether a text contains this address, even as a part of a longer one.
     pub fn occurs_in(&self, text: &str) -> bool {
         let words = text.split(|c: char| c.is_whitespace() || "<>(),;:".contains(c));
         let mut forms = words.flat_map(canonical_parts);
         forms.any(|form| form.contains(&self.0))
+    }
+
+    /// Whether `word` contains this address, and not only a longer one. Punctuation such as `'` and `=`
+    /// may stand inside an address as well as before it, so it counts as a boundary.
+    fn stands_in(&self, word: &str) -> bool {
+        word.match_indices(self.0.as_str()).any(|(at, found)| {
+            let (before, behind) = (word[..at].trim_end_matches('.'), &word[at + found.len()..]);
+            let behind = behind.strip_prefix('.').unwrap_or(behind);
+            !before.ends_with(|c: char| c.is_alphanumeric() || "-_+".contains(c))
+                && !behind.starts_with(|c: char| c.is_alphanumeric() || c == '-')
+        })
+    }
+}
+
+impl Person for Address {
+    fn has_address(&self, address: &str) -> bool {
+        canonical(address) == self.0
+    }
+
+    fn is_recipient(&self, recipient: &v1::Recipient) -> bool {
+        self.has_address(&recipient.mailbox)
+            || original(recipient).is_some_and(|address| self.has_address(&address))
+    }
+
+    fn is_named_in(&self, text: &str) -> bool {
+        if !text.contains('@') {
+            return false;
+        }
+        let words = text.split(|c: char| c.is_whitespace() || "<>()[],;:".contains(c));
+        let mut forms = (words.filter(|word| word.contains('@'))).flat_map(canonical_parts);
+        forms.any(|form| self.stands_in(&form))
     }
 }
 
@@ -115,15 +127,11 @@ mod tests {
     fn only_the_whole_address_is_a_party_however_it_is_spelt() {
         let address = Address::parse(" <Ann@Bücher.example.> ").unwrap();
         let is_party = |mailbox: &str, orcpt: &str| {
-            let envelope = v1::Envelope {
-                recipients: vec![v1::Recipient {
-                    mailbox: mailbox.into(),
-                    orcpt: orcpt.into(),
-                    ..Default::default()
-                }],
+            address.is_recipient(&v1::Recipient {
+                mailbox: mailbox.into(),
+                orcpt: orcpt.into(),
                 ..Default::default()
-            };
-            address.is_party_to(&envelope, &v1::EntryRecord::default())
+            })
         };
         assert!(is_party("ANN@xn--bcher-kva.example", ""));
         assert!(is_party("\"ann\"@xn--bcher-kva.example", ""));
@@ -132,6 +140,23 @@ mod tests {
         assert!(!is_party("ann@xn--bcher-kva.example.org", ""));
         assert!(address.occurs_in("request of <ann@BÜCHER.example>, 4711"));
         assert!(!address.occurs_in("request 4711 of Ann"));
+    }
+
+    #[test]
+    fn a_text_names_only_the_whole_address() {
+        let address = Address::parse("ann@bücher.example").unwrap();
+        for (text, is_named) in [
+            ("<Ann@xn--bcher-kva.example>: no such user", true),
+            ("unknown: ann@BÜCHER.example.", true),
+            ("to='ann@xn--bcher-kva.example'", true),
+            ("ann@xn--bcher-kva.example... User unknown", true),
+            ("joann@xn--bcher-kva.example", false),
+            ("jo.ann@xn--bcher-kva.example", false),
+            ("ann@xn--bcher-kva.example.org", false),
+            ("ann at xn--bcher-kva.example", false),
+        ] {
+            assert_eq!(address.is_named_in(text), is_named, "{text}");
+        }
     }
 
     #[test]

@@ -76,6 +76,11 @@ pub(super) fn add_up(
                     "shard {number} is still counting the mail that it had before the upgrade: try again in a minute"
                 )));
             }
+            State::Restoring => {
+                return Err(Status::failed_precondition(format!(
+                    "shard {number} is receiving the books of a backup: let `sealane restore` finish"
+                )));
+            }
             State::NotBegun | State::Unspecified => {
                 return Err(Status::failed_precondition(format!(
                     "shard {number} keeps no books yet: upgrade all control-plane nodes"
@@ -94,7 +99,27 @@ pub(super) fn add_up(
     statement.is_closed = shards.iter().all(|shard| shard.state() == State::Closed);
     let opened_ms = shards.iter().map(|shard| shard.opened_at_ms).max();
     statement.counted_from_ms = opened_ms.filter(|at_ms| Day::of(*at_ms) == day);
+    statement.unknown = joined(
+        shards
+            .iter()
+            .flat_map(|shard| &shard.unknown)
+            .copied()
+            .collect(),
+    );
     Ok(statement)
+}
+
+/// Joins the periods that overlap, as those of the shards in one restore do.
+fn joined(mut periods: Vec<v1::UnknownPeriod>) -> Vec<v1::UnknownPeriod> {
+    periods.sort_by_key(|period| period.from_ms);
+    periods.dedup_by(|later, earlier| {
+        let overlaps = later.from_ms <= earlier.until_ms;
+        if overlaps {
+            earlier.until_ms = earlier.until_ms.max(later.until_ms);
+        }
+        overlaps
+    });
+    periods
 }
 
 #[cfg(test)]
@@ -119,6 +144,7 @@ mod tests {
             accounts: holders.iter().map(held).collect(),
             first_day: 10,
             opened_at_ms: 10 * 86_400_000 + 5,
+            unknown: Vec::new(),
         }
     }
 
@@ -153,10 +179,22 @@ mod tests {
     }
 
     #[test]
+    fn the_unknown_periods_of_all_shards_become_one_for_each_restore() {
+        let period = |(from_ms, until_ms)| v1::UnknownPeriod { from_ms, until_ms };
+        let shards = [[(2, 6), (20, 30)], [(1, 5), (21, 29)]].map(|periods| v1::ShardDay {
+            unknown: periods.map(period).into(),
+            ..shard(State::Closed, &[])
+        });
+        let statement = add_up(head(10, &[]), &shards).unwrap();
+        assert_eq!(statement.unknown, [(1, 6), (20, 30)].map(period));
+    }
+
+    #[test]
     fn no_statement_is_given_if_one_shard_lacks_the_day() {
         for (state, expected) in [
             (State::NotKept, "from 1970-01-11 on"),
             (State::Recounting, "still counting"),
+            (State::Restoring, "books of a backup"),
             (State::NotBegun, "upgrade all"),
         ] {
             let shards = [shard(State::Closed, &["app"]), shard(state, &[])];

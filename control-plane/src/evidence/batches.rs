@@ -1,13 +1,13 @@
 //! The task that adds the trace records of the shards that this node leads to the evidence log.
 use crate::{
     members::proposer::Proposer,
-    raft::{Group, Groups},
+    raft::{Committed, Group, Groups},
 };
 use bytes::Bytes;
 use sealane_runtime::blocking;
 use sealane_state::evidence;
 use sealane_types::GroupId;
-use sealane_wire::v1::{self, command::Op};
+use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
@@ -44,16 +44,24 @@ pub(crate) async fn run(groups: Arc<Groups>, proposer: Proposer, stop: Cancellat
 async fn log_new_traces(groups: &Groups, proposer: &Proposer, shard: &Group) -> anyhow::Result<()> {
     while evidence::is_open(&shard.store().reader())? {
         let close = Op::CloseTraceBatch(v1::CloseTraceBatchOp {});
-        shard.propose(close, Bytes::new()).await?;
+        carried_out(shard.propose(close, Bytes::new()).await?)?;
     }
     let mut last = evidence::logged(&groups.meta().store().reader(), shard.id().0)?;
     while let Some(batch) = evidence::next_batch(&shard.store().reader(), last)? {
         last = batch.last;
         let op = || evidence::log_command(&shard.store().reader(), shard.id().0, batch);
         let op = Op::LogTraceBatch(blocking::in_place(op)?);
-        proposer.propose(GroupId::META, op).await?;
+        carried_out(proposer.propose(GroupId::META, op).await?)?;
     }
     Ok(())
+}
+
+/// Fails if a command was refused, as it is while the records of a backup are being restored.
+fn carried_out(committed: Committed) -> anyhow::Result<()> {
+    match committed.reply.result {
+        Some(Answer::Refused(r)) => anyhow::bail!("{}: {}", r.field, r.reason),
+        _ => Ok(()),
+    }
 }
 
 /// Tells group 0 which batches a shard has deleted, unless it knows already.

@@ -3,6 +3,7 @@
 use super::{files, signer};
 use crate::{members::proposer::Proposer, raft::Groups};
 use sealane_evidence::{
+    PublicKey,
     certified::{Logged, Offer, Proof, Secret, tx},
     hex,
 };
@@ -40,19 +41,12 @@ fn message(id: &[u8]) -> Result<MessageId, Status> {
     MessageId::from_slice(id).map_err(|e| Status::invalid_argument(format!("message: {e}")))
 }
 
-/// Parses the offer in a signed note. The signature is not verified here; whoever checks the proof
-/// does that.
-fn offer(note: &str) -> Option<Offer> {
-    let (text, _) = note.rsplit_once("\n\n")?;
-    Offer::parse(note.get(..text.len() + 1)?)
-}
-
 /// Validates an offer and fills in its derived fields, because the state machine stores it
 /// unchecked.
 fn check(o: &mut v1::OfferMessageOp) -> Result<(), Status> {
     let id = message(&o.message)?;
     let refused = |why| Err(Status::invalid_argument(format!("offer: {why}")));
-    let Some(offer) = offer(&o.offer) else {
+    let Some(offer) = Offer::of_note(&o.offer) else {
         return refused("is none");
     };
     let key = Secret::read(&o.key).map(|key| key.commitment());
@@ -70,13 +64,11 @@ fn check(o: &mut v1::OfferMessageOp) -> Result<(), Status> {
 /// Builds the self-contained proof of a delivery for a third party. Every node produces the same
 /// bytes at any time.
 pub(super) fn proof(meta: &impl ReadTables, r: &v1::CertifiedRecord) -> Result<String, TableError> {
-    let signed = offer(&r.offer).map(|offer| offer.log).unwrap_or_default();
-    let Some(key) = signer::key_by_id(meta, &signed)? else {
+    let keys = signer::TraceKeys::read(meta)?;
+    let Some(head) = keys.checkpoint_of(meta, r)? else {
         return Ok(String::new());
     };
-    // Prove against the smallest tree that contains all entries of the delivery, so that the proof
-    // never changes.
-    let size = r.entries.iter().max().map_or(0, |last| last + 1);
+    let size = signer::proven_size(r);
     let logged = r.entries.iter().map(|index| {
         let entry = evidence::entry(meta, *index)?.unwrap_or_default();
         let path = files::inclusion(meta, *index, size)?;
@@ -87,9 +79,25 @@ pub(super) fn proof(meta: &impl ReadTables, r: &v1::CertifiedRecord) -> Result<S
         })
     });
     let logged = logged.collect::<Result<Vec<_>, TableError>>()?;
-    let head = signer::checkpoint(meta, size, &key)?;
+    // The two differ for a delivery that was continued from a backup.
+    let signers = [&r.offer, &head].map(|signed| keys.signer_of(signed));
+    let mut lines: Vec<String> = signers.into_iter().flatten().map(PublicKey::line).collect();
+    lines.dedup();
     let (offer, answer) = (r.offer.clone(), r.answer.clone());
-    Ok(Proof::new(offer, answer, logged, head, key.public().line()).write())
+    Ok(Proof::new(offer, answer, logged, head, lines.join("\n")).write())
+}
+
+/// Refuses an offer that a relay has signed with a key from before a restore, which it keeps for up to
+/// a minute. Nobody could sign the checkpoint for its proof.
+fn check_key(meta: &impl ReadTables, offer: &str) -> Result<(), Status> {
+    let keys = signer::TraceKeys::read(meta).map_err(unreadable)?;
+    let key = Offer::of_note(offer).and_then(|offer| keys.named(&offer.log));
+    if key.is_some_and(|key| keys.private(key).is_none()) {
+        return Err(Status::unavailable(
+            "offer: its key is from before the restore",
+        ));
+    }
+    Ok(())
 }
 
 /// Withdraws a message's offers to these recipients before an administrator deletes or bounces it,
@@ -203,6 +211,7 @@ impl CertifiedRpc {
 
     fn reply(&self, record: v1::CertifiedRecord) -> Result<v1::CertifiedReply, Status> {
         let meta = self.groups.meta().store().reader();
+        super::rpc::check_complete(&meta)?;
         let proof = blocking::in_place(|| proof(&meta, &record)).map_err(unreadable)?;
         Ok(v1::CertifiedReply {
             record: Some(evidence::certified::shown(record)),
@@ -219,6 +228,7 @@ impl Certified for CertifiedRpc {
     ) -> Result<Response<v1::CertifiedRecord>, Status> {
         let mut request = request.into_inner();
         check(&mut request)?;
+        blocking::in_place(|| check_key(&self.groups.meta().store().reader(), &request.offer))?;
         let record = self.commit(Op::OfferMessage(request)).await?;
         Ok(Response::new(evidence::certified::shown(record)))
     }

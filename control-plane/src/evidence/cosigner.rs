@@ -14,7 +14,10 @@ use sealane_evidence::{
     merkle::Tree,
 };
 use sealane_runtime::blocking;
-use sealane_state::evidence::{self, checkpoints};
+use sealane_state::{
+    evidence::{self, checkpoints},
+    restore,
+};
 use sealane_store::Store;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op};
@@ -111,7 +114,8 @@ impl Cosigner {
 
     fn sign(&self) -> anyhow::Result<Result<Option<v1::CosignOp>, (u64, Refusal)>> {
         let state = self.groups.meta().store().reader();
-        let Some(published) = checkpoints::newest(&state)? else {
+        let is_complete = !restore::awaits_rows(&state)?;
+        let Some(published) = checkpoints::newest(&state)?.filter(|_| is_complete) else {
             return Ok(Ok(None));
         };
         let mut own = match self.store.cosigner()? {

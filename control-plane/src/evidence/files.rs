@@ -4,7 +4,7 @@ use super::signer;
 use crate::raft::Groups;
 use sealane_evidence::merkle::Tree;
 use sealane_runtime::public_files::PublicFile;
-use sealane_state::{ReadTables, TableError, evidence};
+use sealane_state::{ReadTables, TableError, evidence, restore};
 use std::sync::{Arc, OnceLock};
 
 /// Number of hashes in a full tile, and of entries in a full entry bundle.
@@ -53,6 +53,9 @@ impl Files {
 }
 
 fn read(meta: &impl ReadTables, path: &str) -> Result<Option<Vec<u8>>, TableError> {
+    if restore::awaits_rows(meta)? {
+        return Ok(None);
+    }
     let size = evidence::size(meta)?;
     if path == "checkpoint" {
         let Some(head) = evidence::checkpoints::to_show(meta)? else {

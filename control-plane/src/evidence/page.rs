@@ -38,7 +38,9 @@ pub(super) fn enclosures(
     let Some(envelope) = &m.envelope else {
         return Ok(found);
     };
-    let recipients = (0_u32..).zip(&envelope.recipients);
+    let recipients = (0_u32..)
+        .zip(&envelope.recipients)
+        .filter(|(_, r)| !r.is_forgotten());
     let meant = recipients.filter(|(_, r)| only.is_empty() || r.mailbox.eq_ignore_ascii_case(only));
     for (n, recipient) in meant.take(MAX_RECIPIENTS) {
         match outcomes::time(meta, shard, id, m, n)? {

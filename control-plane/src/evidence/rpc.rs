@@ -13,8 +13,8 @@ use sealane_evidence::{
 use sealane_runtime::{blocking, identity::WorkloadId};
 use sealane_state::{
     ReadTables, TableError,
-    evidence::{self, checkpoints},
-    history,
+    evidence::{self, checkpoints, public_key as public},
+    history, queries, restore,
 };
 use sealane_types::{ClusterIncarnation, GroupId, MessageId};
 use sealane_wire::v1::{
@@ -45,6 +45,17 @@ fn unreadable(e: TableError) -> Status {
     Status::internal(format!("state unreadable: {e}"))
 }
 
+/// Fails while a group is receiving the records of a backup, because nothing may be signed about
+/// incomplete ones.
+pub(super) fn check_complete(group: &impl ReadTables) -> Result<(), Status> {
+    match restore::awaits_rows(group).map_err(unreadable)? {
+        true => Err(Status::unavailable(
+            "the records of a backup are being restored",
+        )),
+        false => Ok(()),
+    }
+}
+
 impl EvidenceRpc {
     pub(crate) fn new(
         groups: Arc<Groups>,
@@ -68,20 +79,27 @@ impl EvidenceRpc {
         keys.map(|mut keys| keys.pop()).map_err(unreadable)
     }
 
-    fn new_key(&self) -> v1::MakeTraceKeyOp {
-        v1::MakeTraceKeyOp {
-            name: ClusterIncarnation::of(self.groups.cluster_id()).trace_log(&self.cluster_name),
+    fn new_key(&self) -> Result<v1::MakeTraceKeyOp, Status> {
+        let incarnation = ClusterIncarnation::of(self.groups.cluster_id());
+        let restore = blocking::in_place(|| queries::restore(&self.groups.meta().store().reader()));
+        let name = match restore.map_err(unreadable)?.and_then(|r| r.rows) {
+            Some(rows) if incarnation.is_first() => rows.trace_log,
+            _ => incarnation.trace_log(&self.cluster_name),
+        };
+        Ok(v1::MakeTraceKeyOp {
+            name,
             seed: Bytes::copy_from_slice(&rand::random::<[u8; 32]>()),
             ..Default::default()
-        }
+        })
     }
 
     /// Replaces the active key with a new one. The command names the key to replace, so a repeated
     /// proposal rotates only once.
     async fn rotate(&self, actor: String) -> Result<v1::RotateTraceKeyReply, Status> {
+        check_complete(&self.groups.meta().store().reader())?;
         let new = v1::MakeTraceKeyOp {
             actor,
-            ..self.new_key()
+            ..self.new_key()?
         };
         let mut before = self.newest()?;
         for _ in 0..MAX_ROTATION_ATTEMPTS {
@@ -118,7 +136,7 @@ impl EvidenceRpc {
         if let Some(key) = self.newest()? {
             return Ok(key);
         }
-        let op = Op::MakeTraceKey(self.new_key());
+        let op = Op::MakeTraceKey(self.new_key()?);
         let committed = meta.propose(op, Bytes::new()).await;
         let committed = committed.map_err(|e| Status::unavailable(e.to_string()))?;
         match committed.reply.result {
@@ -146,6 +164,7 @@ impl EvidenceRpc {
             return Ok(reply);
         };
         let meta = self.groups.meta().store().reader();
+        check_complete(&meta)?;
         let entry = m.entry.clone().unwrap_or_default();
         reply.ended_at_ms = m.ended_at_ms;
         let id_text = id.to_string();
@@ -172,13 +191,9 @@ impl EvidenceRpc {
             }
             return Ok(reply);
         }
-        let number = entry.relay_trace.as_ref().map(|trace| trace.key);
-        if let Some(key) = signer_of(&meta, number).map_err(unreadable)? {
-            let envelope = m.envelope.clone().unwrap_or_default();
-            reply.record = record::text(&key, &id_text, &entry, &envelope);
-            let field = field::again(Arc::new(key), &id_text, &entry, &envelope);
-            reply.field = field.unwrap_or_default();
-        }
+        let envelope = m.envelope.clone().unwrap_or_default();
+        let trace = trace(&meta, &id_text, &entry, &envelope).map_err(unreadable)?;
+        (reply.record, reply.field) = trace.unwrap_or_default();
         if let Some(key) = signer::newest(&meta).map_err(unreadable)? {
             let text = delivery(&reply.field);
             reply.delivery = note::sign(&text, &key);
@@ -206,19 +221,32 @@ impl EvidenceRpc {
     }
 }
 
-fn public(key: &v1::TraceKeyRecord) -> Option<PublicKey> {
-    let key = SigningKey::new(&key.name, &key.seed).ok()?;
-    Some(key.public().clone())
-}
-
-/// Returns the active or retired signing key with this key number.
-fn signer_of(
+/// Returns the trace record of a message and the value of its trace field, if its key is known.
+fn trace(
     meta: &impl ReadTables,
-    number: Option<u32>,
-) -> Result<Option<SigningKey>, TableError> {
-    let keys = evidence::keys(meta)?.into_iter().rev();
-    let mut keys = keys.filter_map(|key| SigningKey::new(&key.name, &key.seed).ok());
-    Ok(keys.find(|key| Some(key.public().number()) == number))
+    id: &str,
+    entry: &v1::EntryRecord,
+    envelope: &v1::Envelope,
+) -> Result<Option<(String, String)>, TableError> {
+    let number = entry.relay_trace.as_ref().map(|trace| trace.key);
+    let with_public = |stored| Some((public(&stored)?, stored));
+    let mut keys = evidence::keys(meta)?
+        .into_iter()
+        .rev()
+        .filter_map(with_public);
+    let Some((public, stored)) = keys.find(|(key, _)| Some(key.number()) == number) else {
+        return Ok(None);
+    };
+    Ok(match SigningKey::new(&stored.name, &stored.seed) {
+        Ok(key) => {
+            let record = record::text(&key, id, entry, envelope);
+            let field = field::again(Arc::new(key), id, entry, envelope);
+            Some((record, field.unwrap_or_default()))
+        }
+        // The key came from a backup, which has stored what it signed.
+        Err(_) => field::restored(&public, id, entry)
+            .map(|field| (record::restored(id, entry, envelope), field)),
+    })
 }
 
 fn prove(

@@ -15,6 +15,7 @@ use sealane_runtime::blocking;
 use sealane_state::{
     TableError,
     evidence::{checkpoints, timestamps},
+    restore,
 };
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
@@ -113,7 +114,9 @@ impl Timestamper {
 /// Returns the size and the text of the newest checkpoint, unless it has a time stamp.
 fn unstamped(groups: &Groups) -> anyhow::Result<Option<(u64, String)>> {
     let meta = groups.meta().store().reader();
-    let Some(newest) = checkpoints::newest(&meta)? else {
+    // The end of a restore may still move the newest checkpoint to another log.
+    let is_complete = !restore::awaits_rows(&meta)?;
+    let Some(newest) = checkpoints::newest(&meta)?.filter(|_| is_complete) else {
         return Ok(None);
     };
     let head = Head::parse(&newest.text).context("the head of the log cannot be read")?;

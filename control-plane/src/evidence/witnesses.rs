@@ -122,7 +122,9 @@ impl WitnessFollower {
             return Ok(None);
         }
         let state = meta.store().reader();
-        let Some(published) = checkpoints::newest(&state)? else {
+        // A checkpoint from a backup belongs to a log that has ended.
+        let newest = checkpoints::newest(&state)?.filter(|head| head.log_signature.is_empty());
+        let Some(published) = newest else {
             return Ok(None);
         };
         let key = Some(self.witness.key.id());

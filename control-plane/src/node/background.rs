@@ -174,6 +174,9 @@ fn keep_volume(tasks: &Tasks, common: &NodeHandles, stop: &CancellationToken) {
     tasks.spawn("erasure", erasure);
     let secrets = policy_secrets::run(groups.clone(), config.erase_secrets_within(), stop.clone());
     tasks.spawn("policy secrets", secrets);
-    let conversion = conversion::run(volume, config.scrub.rate.0, stop.clone());
+    let rate = config.scrub.rate.0;
+    let encryption = conversion::encrypt(volume.clone(), rate, stop.clone());
+    tasks.spawn("encryption", encryption);
+    let conversion = conversion::make_erasable(volume, rate, stop.clone());
     tasks.spawn("conversion", conversion);
 }

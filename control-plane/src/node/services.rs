@@ -13,8 +13,8 @@ use crate::{
     raft::{self, RaftTransport},
     relay_reports::RelayReports,
     service::{
-        acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, clock::ClockRpc, cluster::ClusterRpc,
-        encryption::EncryptionRpc, events::EventLogRpc, history::HistoryRpc,
+        acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, capacity::CapacityRpc, clock::ClockRpc,
+        cluster::ClusterRpc, encryption::EncryptionRpc, events::EventLogRpc, history::HistoryRpc,
         large_request::LargeRequestRouter, pickup::PickupRpc, pki::PkiRpc, policy::PolicyRpc,
         queue::QueueRpc, relay_health::RelayHealthRpc, search::SearchRpc,
         suppressions::SuppressionsRpc, throttle::ThrottleRpc, transport::TransportRpc,
@@ -26,13 +26,14 @@ use sealane_runtime::{grpc, world::Listener};
 use sealane_wire::v1::books_server::BooksServer;
 use sealane_wire::v1::{
     acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer,
-    certified_server::CertifiedServer, clock_server::ClockServer, cluster_server::ClusterServer,
-    encryption_server::EncryptionServer, event_log_server::EventLogServer,
-    evidence_server::EvidenceServer, history_server::HistoryServer, pickup_server::PickupServer,
-    pki_server::PkiServer, policy_server::PolicyServer, queue_server::QueueServer,
-    relay_health_server::RelayHealthServer, search_server::SearchServer,
-    suppressions_server::SuppressionsServer, throttle_server::ThrottleServer,
-    transport_server::TransportServer, webhooks_server::WebhooksServer,
+    capacity_server::CapacityServer, certified_server::CertifiedServer, clock_server::ClockServer,
+    cluster_server::ClusterServer, encryption_server::EncryptionServer,
+    event_log_server::EventLogServer, evidence_server::EvidenceServer,
+    history_server::HistoryServer, pickup_server::PickupServer, pki_server::PkiServer,
+    policy_server::PolicyServer, queue_server::QueueServer, relay_health_server::RelayHealthServer,
+    search_server::SearchServer, suppressions_server::SuppressionsServer,
+    throttle_server::ThrottleServer, transport_server::TransportServer,
+    webhooks_server::WebhooksServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -165,6 +166,11 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             groups: groups.clone(),
             node: config.name.clone(),
         }))
+        .add_service(CapacityServer::new(CapacityRpc::new(
+            groups.clone(),
+            common.store.clone(),
+            config,
+        )))
         .add_service(ClockServer::new(ClockRpc {
             proposer: proposer.clone(),
         }))

@@ -1,5 +1,5 @@
 //! What a salvage tells the operator: what it saved, what is lost, and what may be out of date.
-use sealane_state::Table;
+use sealane_state::{InBackup, Table};
 use sealane_store::{Finding, Salvage};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1;
@@ -35,6 +35,8 @@ pub struct Report {
     pub(super) unnamed: u64,
     /// Tables of which a part cannot be read.
     pub(super) unreadable: Vec<(GroupId, Table)>,
+    /// Tables of group 0 that are left out as a whole, because a part of them is of no use.
+    pub(super) left_out: Vec<Table>,
     /// Groups of which the volume has no replica.
     pub(super) absent: Vec<GroupId>,
     /// Messages in the backup whose last delivery attempt has no recorded result.
@@ -73,7 +75,9 @@ impl Report {
 
     /// Returns whether changes are lost whose nature is unknown.
     fn may_be_stale(&self) -> bool {
-        self.findings.iter().any(Finding::may_be_stale) || !self.unreadable.is_empty()
+        let concerns_mail =
+            |(_, table): &(GroupId, Table)| table.handling().backup == InBackup::Always;
+        self.findings.iter().any(Finding::may_be_stale) || self.unreadable.iter().any(concerns_mail)
     }
 
     fn write_losses(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -151,6 +155,12 @@ impl fmt::Display for Report {
                 "damage: a part of table {table:?} of group {group} cannot be read"
             )?;
         }
+        for table in &self.left_out {
+            writeln!(
+                f,
+                "damage: table {table:?} of group 0 is left out, because it needs rows that cannot be read"
+            )?;
+        }
         self.write_losses(f)?;
         self.write_doubts(f)?;
         if !self.without_keys.is_empty() {
@@ -158,6 +168,12 @@ impl fmt::Display for Report {
             writeln!(
                 f,
                 "omitted: the private keys of {documents}; --passphrase-file includes them"
+            )?;
+        }
+        if !self.encrypted {
+            writeln!(
+                f,
+                "omitted: the history, the events, the books and the evidence; --passphrase-file includes them"
             )?;
         }
         writeln!(

@@ -198,6 +198,33 @@ fn revocations_and_held_destinations_are_saved() {
     }
 }
 
+#[test]
+fn an_encrypted_salvage_has_the_records_and_its_books_do_not_wait_for_lost_mail() {
+    let mut node = Node::start();
+    let version = sealane_state::cluster_version::CLUSTER_VERSION;
+    let reach = Op::RecordClusterVersion(v1::RecordClusterVersionOp { version });
+    node.log(SHARD, reach, "");
+    (1..=3).for_each(|n| _ = node.enqueue(n));
+    let volume = node.kill();
+    volume.damage_content(2);
+    let salvage = Salvage::open(volume.0.path(), options()).unwrap();
+    let cipher = BackupCipher::new(b"horse", [7; 16]).unwrap();
+    for (cipher, events) in [(None, 0), (Some(&cipher), 3)] {
+        let mut report = Report::new(Path::new("backup"), &salvage, cipher.is_some());
+        let mut backup = Vec::new();
+        write_backup(&salvage, cipher, &mut backup, &mut report).unwrap();
+        let catalog = Catalog::read(&mut backup.as_slice(), |_| ()).unwrap();
+        assert_eq!(catalog.header.all_records, cipher.is_some());
+        let mut archive = Archive::new(Cursor::new(backup), Arc::new(catalog));
+        let shard = sealane_backup::GroupTables::new(&mut archive, SHARD.0);
+        let page = sealane_state::events::read(&shard, 0, 10).unwrap();
+        assert_eq!(page.events.len(), events);
+        let day = sealane_state::books::day(&shard, 0).unwrap();
+        let account = day.accounts[0].account.unwrap();
+        assert_eq!((account.accepted, account.waiting_after), (3, 2));
+    }
+}
+
 struct Volume(TempDir);
 
 impl Volume {

@@ -2,20 +2,25 @@
 //! (see [`super::restore`]).
 //!
 //! An export contains message bodies and password verifiers, so it requires the role admin or
-//! backup, and is audited before the first byte is sent. Private keys are either encrypted or left
-//! out.
+//! backup, and is audited before the first byte is sent. [`Exporter`] decides what it has of
+//! keys and other secrets.
 use super::{caller::actor, restore};
 use crate::{
     members::proposer::Proposer,
     raft::{Group, Groups, ProposeError, codec},
 };
-use sealane_backup::{BackupCipher, without_acme_keys, without_private_keys};
-use sealane_state::{Table, acme};
+use sealane_backup::{BackupCipher, Exporter, Scope};
+use sealane_runtime::blocking;
+use sealane_state::{
+    Table,
+    evidence::restored_log_name,
+    restore::{ALL_RECORDS_VERSION, is_unfinished},
+};
 use sealane_store::{Export, SnapshotRecord, StoreError};
 use sealane_types::GroupId;
 use sealane_wire::v1::{
     self, backup_server::Backup as BackupService, command::Op, command_reply::Result as Answer,
-    export_frame::Frame,
+    export_frame::Frame, restore_cluster_op::Step,
 };
 use std::{
     pin::Pin,
@@ -31,34 +36,6 @@ use tokio::{
 use tokio_stream::{Stream, wrappers::ReceiverStream};
 use tonic::{Request, Response, Status, Streaming};
 
-/// The tables that a backup leaves out. A restored cluster only needs to deliver the queued mail,
-/// so history and counters are omitted. So are the evidence keys and records, so that a leaked
-/// backup can neither sign as the cluster nor decrypt unaccepted certified mail, and the policy
-/// history, which holds old keys.
-const EXCLUDED_TABLES: [Table; 22] = [
-    Table::PolicyHistory,
-    Table::History,
-    Table::HistoryIndex,
-    Table::Refusal,
-    Table::Event,
-    Table::EventConsumer,
-    Table::WebhookOrigin,
-    Table::WebhookProgress,
-    Table::TraceKey,
-    Table::TraceBatch,
-    Table::TraceLog,
-    Table::Checkpoint,
-    Table::Certified,
-    Table::CertifiedEnd,
-    Table::Pickup,
-    Table::Reported,
-    Table::WarmUp,
-    Table::Traffic,
-    Table::Account,
-    Table::ClosedDay,
-    Table::TlsRefusal,
-    Table::Throttle,
-];
 /// Maximum number of concurrent exports. Each pins a database snapshot and uses about 4 MiB.
 const MAX_EXPORTS: usize = 4;
 /// Timeout for a quorum to confirm this node's leadership.
@@ -121,6 +98,16 @@ impl BackupRpc {
             created_at_ms: self.groups.clock().wall_ms(),
             software: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_version: self.groups.recorded_version(),
+            ..Default::default()
+        }
+    }
+
+    /// Returns the first key of the trace log that a restore begins.
+    fn first_trace_key(&self) -> v1::TraceKeyRecord {
+        v1::TraceKeyRecord {
+            name: restored_log_name(&self.cluster_name, self.groups.clock().wall_ms()),
+            seed: rand::random::<[u8; 32]>().to_vec().into(),
+            ..Default::default()
         }
     }
 
@@ -143,7 +130,7 @@ impl BackupRpc {
     fn send(
         &self,
         group: &Group,
-        seal: Option<&BackupCipher>,
+        scope: Scope<'_>,
         tx: &mpsc::Sender<Result<v1::ExportFrame, Status>>,
     ) {
         let runtime = Handle::current();
@@ -152,35 +139,37 @@ impl BackupRpc {
             sent.map_err(|_| ExportError::TooSlow)?
                 .map_err(|_| ExportError::ReaderGone)
         };
-        let hide = |record: &mut SnapshotRecord| {
-            let is_document = record.table == Table::Policy as u8 && !record.key.is_empty();
-            if is_document && let Some(value) = without_private_keys(&record.value, seal) {
-                record.value = value.into();
-            }
-            let is_acme = record.table == Table::Cluster as u8 && record.key == acme::KEY;
-            if is_acme && let Some(value) = without_acme_keys(&record.value, seal) {
-                record.value = value.into();
+        let meta = self.groups.meta().store().reader();
+        let exporter = match Exporter::new(scope, &meta) {
+            Ok(exporter) => exporter,
+            Err(e) => {
+                let _ = put(Err(Status::data_loss(format!("state unreadable: {e}"))));
+                return;
             }
         };
-        let done = group
-            .store()
-            .export_without(&EXCLUDED_TABLES, hide, |part| {
-                let frame = match part {
-                    Export::Start(applied) => Frame::Start(v1::ExportStart {
-                        cluster: Some(self.header()),
-                        group: Some(v1::BackupGroup {
-                            group: group.id().0,
-                            term: applied.last.map_or(0, |p| p.term),
-                            index: applied.last.map_or(0, |p| p.index),
-                        }),
+        let convert = |record: &mut SnapshotRecord| {
+            let (table, value) = (Table::from_number(record.table), record.value.clone());
+            record.value = exporter.convert(table, &record.key, value);
+        };
+        let left_out: Vec<Table> = Table::ALL
+            .into_iter()
+            .filter(|t| !scope.holds(*t))
+            .collect();
+        let done = group.store().export_without(&left_out, convert, |part| {
+            let frame = match part {
+                Export::Start(applied) => Frame::Start(v1::ExportStart {
+                    cluster: Some(scope.describe(self.header())),
+                    group: Some(v1::BackupGroup {
+                        group: group.id().0,
+                        term: applied.last.map_or(0, |p| p.term),
+                        index: applied.last.map_or(0, |p| p.index),
                     }),
-                    Export::Batch(records, crc) => {
-                        Frame::Records(codec::wire_records(records, crc))
-                    }
-                    Export::End(records, sha256) => Frame::End(codec::wire_end(records, sha256)),
-                };
-                put(Ok(v1::ExportFrame { frame: Some(frame) }))
-            });
+                }),
+                Export::Batch(records, crc) => Frame::Records(codec::wire_records(records, crc)),
+                Export::End(records, sha256) => Frame::End(codec::wire_end(records, sha256)),
+            };
+            put(Ok(v1::ExportFrame { frame: Some(frame) }))
+        });
         match done {
             Ok(()) => tracing::info!(group = %group.id(), "group exported"),
             Err(ExportError::Store(e)) => {
@@ -229,8 +218,9 @@ impl BackupService for BackupRpc {
         let v1::ExportRequest {
             group: number,
             seal,
+            all_records,
         } = request.into_inner();
-        let sealed = !seal.is_empty();
+        let sealed = all_records || !seal.is_empty();
         let seal = BackupCipher::from_bytes(&seal);
         if sealed && seal.is_none() {
             return Err(Status::invalid_argument("seal: has another length"));
@@ -247,6 +237,13 @@ impl BackupService for BackupRpc {
         if !group.is_leader() {
             return redirect(Some(&group), other_leader(&self.groups, &group));
         }
+        let (meta, now_ms) = (self.groups.meta(), self.groups.clock().wall_ms());
+        let is_restoring = blocking::in_place(|| is_unfinished(&meta.store().reader(), now_ms));
+        if is_restoring.map_err(|e| Status::internal(e.to_string()))? {
+            return Err(Status::failed_precondition(
+                "a restore has not finished, so a backup would be incomplete: let `sealane restore` finish, or run it again",
+            ));
+        }
         let permit: OwnedSemaphorePermit =
             self.exports.clone().try_acquire_owned().map_err(|_| {
                 Status::unavailable(format!("{MAX_EXPORTS} exports run on this node"))
@@ -259,10 +256,16 @@ impl BackupService for BackupRpc {
             Ok(Err(e)) => return Err(Status::unavailable(e.to_string())),
             Err(_) => return Err(Status::unavailable("no quorum confirms the leader")),
         }
+        // The first group of a backup decides: during an upgrade, an older node may lead a later one.
+        let is_known = number != 1 || self.groups.recorded_version() >= ALL_RECORDS_VERSION;
         let (tx, rx) = mpsc::channel(2);
         let service = self.clone();
         spawn_blocking(move || {
-            service.send(&group, seal.as_ref(), &tx);
+            let scope = match &seal {
+                Some(cipher) if all_records && is_known => Scope::AllRecords(cipher),
+                cipher => Scope::Queue(cipher.as_ref()),
+            };
+            service.send(&group, scope, &tx);
             drop(permit);
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(rx))))
@@ -280,7 +283,13 @@ impl BackupService for BackupRpc {
             sealane_policy::Document::check(document)
                 .map_err(|e| Status::invalid_argument(format!("documents[{n}]: {e}")))?;
         }
+        let trace_key = (r.step() == Step::BeginWithRecords).then(|| self.first_trace_key());
         let op = Op::RestoreCluster(v1::RestoreClusterOp {
+            trace_key,
+            backup_at_ms: r.backup_at_ms,
+            source: r.source,
+            rows: r.rows,
+            shards: r.shards,
             backup: r.backup,
             step: r.step,
             source_cluster: r.source_cluster,

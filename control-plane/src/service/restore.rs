@@ -159,13 +159,15 @@ impl Restore {
                 (self.step(Do::Message(message)), m.body)
             }
             Frame::Fates(f) => {
-                if f.aborted.len() + f.finished.len() + f.keys.len() > MAX_DEDUPE_RECORDS {
+                let keys = f.keys.len() + f.moved_keys.len();
+                if f.aborted.len() + f.finished.len() + keys > MAX_DEDUPE_RECORDS {
                     return Err(Status::invalid_argument(format!(
                         "fates: at most {MAX_DEDUPE_RECORDS}"
                     )));
                 }
                 (self.step(Do::Fates(f)), Bytes::new())
             }
+            Frame::Rows(rows) => (self.step(Do::Rows(rows)), Bytes::new()),
             Frame::Close(c) => (self.step(Do::Close(c)), Bytes::new()),
         })
     }
@@ -184,14 +186,15 @@ impl Restore {
         match timeout(COMMIT_TIMEOUT, self.group.propose(op, body)).await {
             Ok(Ok(committed)) => match committed.reply.result {
                 Some(Answer::Restore(record)) => Ok(Reply::Record(*record)),
-                // `Aborted` means that the message's relay aborted it in this cluster. The message
-                // itself is skipped later.
+                // `Aborted` means that the message's relay aborted it in this cluster. The chunk is
+                // stored all the same, and the message decides later whether the abort stands.
                 Some(Answer::Chunk(_) | Answer::Aborted(_)) => Ok(Reply::Chunk(v1::ChunkStored {})),
                 Some(Answer::Refused(r)) => Err(refusal(&r)),
                 _ => Err(Status::internal("unexpected answer of the state machine")),
             },
             Ok(Err(ProposeError::NotLeader { leader })) => redirect(leader),
             Ok(Err(e @ ProposeError::TooLong(..))) => Err(Status::invalid_argument(e.to_string())),
+            Ok(Err(e @ ProposeError::Older(..))) => Err(Status::failed_precondition(e.to_string())),
             Ok(Err(e)) => Err(Status::unavailable(e.to_string())),
             Err(_) => Err(Status::unavailable("no commit within the deadline")),
         }

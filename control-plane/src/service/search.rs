@@ -1,4 +1,4 @@
-//! The `Search` gRPC service, which searches one shard, deletes the records of an address from it,
+//! The `Search` gRPC service, which searches one shard, removes an address from its records,
 //! and stores the refusals that relays report.
 mod forget;
 
@@ -116,8 +116,8 @@ impl Search for SearchRpc {
     ) -> Result<Response<v1::ForgetInShardReply>, Status> {
         let actor = Peer::of(request.extensions())?.workload.to_string();
         let r = request.into_inner();
-        let (group, clock) = (self.shard(r.shard)?, self.groups.shared_clock());
-        let reply = Box::pin(forget::run(group, clock, r, actor)).await?;
+        let (shard, proposer) = (self.shard(r.shard)?, self.proposer.clone());
+        let reply = Box::pin(forget::run(shard, proposer, r, actor)).await?;
         Ok(Response::new(reply))
     }
 

@@ -90,7 +90,12 @@ impl Feeder {
 
     async fn turn(&self, shard: &Group, progress: &mut Progress) -> anyhow::Result<()> {
         let stored = blocking::in_place(|| events::consumer(&shard.store().reader(), CONSUMER))?;
-        let is_used = self.policy.current().parsed.has_suppression();
+        let policy = self.policy.current().parsed;
+        // A restore brings the position back before the policy that needs it.
+        if policy.revision() == 0 {
+            return Ok(());
+        }
+        let is_used = policy.has_suppression();
         let stored = match (stored, is_used) {
             (Some(stored), true) => stored,
             (None, true) => return self.begin(shard).await,
@@ -130,7 +135,7 @@ impl Feeder {
 
     /// Commits the entries for a page of events, and returns the position behind it.
     async fn feed_page(&self, shard: &Group, after: u64) -> anyhow::Result<u64> {
-        let read = || events::read(&shard.store().reader(), after, PAGE_EVENTS);
+        let read = || events::read_stored(&shard.store().reader(), after, PAGE_EVENTS);
         let page = blocking::in_place(read)?;
         let policy = self.policy.current().parsed;
         let mut fed = Vec::new();

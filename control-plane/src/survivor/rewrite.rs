@@ -69,6 +69,7 @@ pub(super) fn rewrite(
             name: successor.trace_log(&identity.cluster_name),
             seed: request.key_seed.to_vec().into(),
             made_at_ms: request.now_ms,
+            ..Default::default()
         },
         audit: v1::AuditRecord {
             at_ms: request.now_ms,

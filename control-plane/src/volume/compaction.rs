@@ -1,5 +1,8 @@
 //! Purges the Raft logs, and periodically sweeps expired records from the state.
 mod events;
+mod limits;
+
+pub(crate) use limits::{event_limits, history_limits};
 
 use crate::{
     config::{EventsConfig, HistoryConfig, TraceConfig},
@@ -34,9 +37,6 @@ const SWEEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a pick-up link is kept after its deadline, in milliseconds. Its page tells a late visitor
 /// what happened, and its message may still be queued.
 const PICKUP_MS: u64 = 14 * 24 * 3600 * 1000;
-
-/// The factor by which the message history is shortened while the volume is full.
-const FULL: u64 = 10;
 
 /// Purges the logs and sweeps the groups that this node leads, until `stop`.
 pub(crate) async fn run(
@@ -102,7 +102,7 @@ async fn sweep<F: Future<Output = u32>>(limit: Duration, round: impl Fn() -> F) 
     true
 }
 
-fn ms(span: Duration) -> u64 {
+pub(crate) fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -149,13 +149,13 @@ fn cut_offs(
     shards: u32,
     full: bool,
 ) -> v1::SweepOp {
-    let messages = history.messages / u64::from(shards.max(1));
+    let limits = history_limits(history, shards);
     v1::SweepOp {
         dedupe_before_ms: cut_off(DEDUPE_WINDOW_MS),
         upload_before_ms: cut_off(UPLOAD_MS),
         limit: SWEEP_LIMIT,
-        history_before_ms: cut_off(ms(history.keep.0)),
-        history_messages: (if full { messages / FULL } else { messages }).max(1),
+        history_before_ms: cut_off(limits.keep_ms),
+        history_messages: limits.in_force(full),
         trace_before_ms: trace.retention.map_or(0, |span| cut_off(ms(span.0)).max(1)),
         last_logged_batch: None,
     }

@@ -1,4 +1,5 @@
-//! Encrypts the data that a volume had before it got a key, while the node runs.
+//! Converts the data that a volume already has, while the node runs: it is encrypted once the volume
+//! has a key, and gets the erasable layout once the cluster is upgraded.
 use super::erasure::{RETRY_INTERVAL, Volume, obstacle};
 use sealane_runtime::blocking;
 use sealane_store::Conversion;
@@ -7,9 +8,15 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+/// The cluster version whose nodes all read the erasable layout. Once group 0 has recorded it, no
+/// node can be rolled back to an earlier one.
+const ERASABLE_VERSION: u32 = 14;
+/// Interval between checks of the cluster version. It is short, so that a new node has written
+/// nothing to convert by the time it learns the version.
+const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Converts the volume at no more than `rate` bytes per second, until that is done or until `stop`.
-pub(crate) async fn run(volume: Volume, rate: u64, stop: CancellationToken) {
+/// Encrypts the volume at no more than `rate` bytes per second, until that is done or until `stop`.
+pub(crate) async fn encrypt(volume: Volume, rate: u64, stop: CancellationToken) {
     if let Some(conversion) = volume.store.conversion() {
         tracing::info!("encrypting the data that is already on the volume");
         let converted = stop.run_until_cancelled(convert(&volume, conversion, rate));
@@ -23,12 +30,37 @@ pub(crate) async fn run(volume: Volume, rate: u64, stop: CancellationToken) {
     volume.metrics.encrypted(complete);
 }
 
+/// Waits until all nodes are upgraded, and then gives the volume the erasable layout at no more than
+/// `rate` bytes per second, until that is done or until `stop`.
+pub(crate) async fn make_erasable(volume: Volume, rate: u64, stop: CancellationToken) {
+    let (groups, store) = (&volume.groups, &volume.store);
+    let converted = async {
+        while blocking::in_place(|| groups.recorded_version()) < ERASABLE_VERSION {
+            groups.metronome().sleep(VERSION_POLL_INTERVAL).await;
+        }
+        blocking::in_place(|| store.begin_erasable_layout())?;
+        if let Some(conversion) = blocking::in_place(|| store.layout_conversion())? {
+            tracing::info!("converting the volume, so that erasure rewrites only what was deleted");
+            convert(&volume, conversion, rate).await?;
+        }
+        anyhow::Ok(())
+    };
+    if !store.is_erasable() {
+        match stop.run_until_cancelled(converted).await {
+            Some(Ok(())) => tracing::info!("the volume is converted"),
+            Some(Err(e)) => tracing::error!(error = %e, "the volume is only partly converted"),
+            None => {}
+        }
+    }
+    volume.metrics.erasable(store.is_erasable());
+}
+
 async fn convert(volume: &Volume, mut conversion: Conversion, rate: u64) -> anyhow::Result<()> {
     let (mut total, mut next_report) = (0u64, Instant::now() + PROGRESS_INTERVAL);
     loop {
-        // Every step needs space until the plain copies are collected.
+        // Every step needs space until the old copies are collected.
         while volume.groups.is_full() {
-            tracing::warn!("encryption of the existing data waits for free space");
+            tracing::warn!("the conversion of the existing data waits for free space");
             sleep(RETRY_INTERVAL).await;
         }
         let step;
@@ -38,7 +70,7 @@ async fn convert(volume: &Volume, mut conversion: Conversion, rate: u64) -> anyh
         volume.metrics.converted(bytes);
         if Instant::now() >= next_report {
             next_report = Instant::now() + PROGRESS_INTERVAL;
-            tracing::info!(bytes = total, "still encrypting the existing data");
+            tracing::info!(bytes = total, "still converting the existing data");
         }
         sleep(Duration::from_millis(bytes * 1000 / rate.max(1))).await;
     }
@@ -52,7 +84,7 @@ async fn convert(volume: &Volume, mut conversion: Conversion, rate: u64) -> anyh
         };
         tracing::warn!(
             cause,
-            "the unencrypted copies are not erased yet, will retry"
+            "the unconverted copies are not erased yet, will retry"
         );
         sleep(RETRY_INTERVAL).await;
     }

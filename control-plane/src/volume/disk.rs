@@ -62,6 +62,15 @@ impl Space {
         }
     }
 
+    /// Returns the bytes of new mail that fit before the node refuses any. A deleted ballast will be
+    /// created again, so its space does not count.
+    pub(crate) fn available(self, full: bool, free: u64, missing_ballast: u64) -> u64 {
+        if full {
+            return 0;
+        }
+        free.saturating_sub(self.reserve.saturating_add(missing_ballast))
+    }
+
     /// Returns the bytes that the database may use temporarily to reclaim space. While new mail is
     /// refused anyway, this includes most of the reserve.
     pub(super) fn room(self, full: bool, free: u64) -> u64 {
@@ -184,6 +193,14 @@ mod tests {
         assert!(!SPACE.is_full(true, 500, 0));
         assert!(SPACE.is_full(true, 599, 100), "the ballast comes first");
         assert!(!SPACE.is_full(true, 600, 100));
+    }
+
+    #[test]
+    fn the_space_for_new_mail_ends_where_the_volume_counts_as_full() {
+        assert_eq!(SPACE.available(false, 1000, 0), 600);
+        assert_eq!(SPACE.available(false, 1000, 100), 500);
+        assert_eq!(SPACE.available(false, 399, 0), 0);
+        assert_eq!(SPACE.available(true, 499, 0), 0);
     }
 
     #[test]

@@ -1,10 +1,14 @@
 //! Removes deleted data from the volume's files within `eraseWithin`, however quiet the node is.
 //!
 //! A round begins every half of that time. It notes what each group has applied, gives lagging
-//! members a sixth of the time to fetch those entries, purges them, and lets the store rewrite its
-//! files. That leaves a third of the time for the rewriting.
+//! members a sixth of the time to fetch those entries, purges them, and lets the store rewrite the
+//! files that hold deleted data. That leaves a third of the time for the rewriting. If nothing was
+//! deleted since the last complete round began, a round changes no file.
 use super::disk::Space;
-use crate::{metrics::Metrics, raft::Groups};
+use crate::{
+    metrics::Metrics,
+    raft::{Group, Groups},
+};
 use sealane_runtime::blocking;
 use sealane_store::{Erasure, Store, StoreError};
 use std::{sync::Arc, time::Duration};
@@ -37,7 +41,7 @@ impl Volume {
 pub(super) fn obstacle(outcome: Result<Erasure, StoreError>) -> Option<String> {
     Some(match outcome {
         Ok(Erasure::Done) => return None,
-        Ok(Erasure::InUse) => "a backup or a snapshot transfer still reads the data".to_owned(),
+        Ok(Erasure::InUse) => "a backup or a snapshot transfer still holds the data".to_owned(),
         Ok(Erasure::NoSpace) => "the volume has too little free space".to_owned(),
         Err(e) => e.to_string(),
     })
@@ -49,21 +53,32 @@ pub(crate) async fn run(volume: Volume, within: Duration, stop: CancellationToke
         return;
     }
     let rounds = async {
+        let mut erased_deletions = None;
         loop {
             let next = Instant::now() + within / 2;
-            round(&volume, within).await;
+            let began_ms = volume.groups.clock().wall_ms();
+            let deletions = Some(volume.store.deletions());
+            if deletions == erased_deletions || round(&volume, within).await {
+                erased_deletions = deletions;
+                volume.metrics.erased_until(began_ms);
+            }
             sleep_until(next).await;
         }
     };
     stop.run_until_cancelled(rounds).await;
 }
 
-async fn round(volume: &Volume, within: Duration) {
-    let groups = &volume.groups;
-    let began_ms = groups.clock().wall_ms();
-    let applied: Vec<_> = groups
-        .iter()
-        .map(|g| (g.clone(), g.view().applied))
+/// Returns the index of the last entry that the store has applied. The group's view can be behind
+/// it, and so behind a deletion that the store has counted. A failed read ends the process.
+fn applied_index(group: &Group) -> u64 {
+    let applied = blocking::in_place(|| group.store().applied());
+    applied.ok().and_then(|a| a.last).map_or(0, |p| p.index)
+}
+
+/// Erases what has been deleted so far, and returns whether that includes its log entries.
+async fn round(volume: &Volume, within: Duration) -> bool {
+    let applied: Vec<_> = (volume.groups.iter())
+        .map(|group| (group.clone(), applied_index(&group)))
         .collect();
     sleep(within / 6).await;
 
@@ -87,13 +102,13 @@ async fn round(volume: &Volume, within: Duration) {
         sleep(retry).await;
     }
     if purged {
-        volume.metrics.erased_until(began_ms);
         tracing::info!("deleted data was erased from the volume's files");
     } else {
         tracing::warn!(
             "old log entries are not erased yet, because a member still needs them to catch up"
         );
     }
+    purged
 }
 
 /// Lets the store rewrite its files, and returns the [`obstacle`].

@@ -168,6 +168,11 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
     let without_body = |a| Ok((a, false));
     let group = s.group;
     let meta = group == GroupId::META;
+    if s.clock.awaits_rows
+        && let Some(answer) = restore::intercept(s, &op)?
+    {
+        return without_body(answer);
+    }
     match op {
         // `apply` has already recorded the version, as it does for any command that needs one.
         Op::RecordClusterVersion(_) => without_body(Answer::Counted(v1::Counted::default())),
@@ -182,7 +187,7 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::ErasePolicySecrets(o) if meta => without_body(policy_secrets::erase(s, &o)?),
         Op::HoldDestination(o) if meta => without_body(holds::hold_destination(s, o)?),
         Op::ChangeRevocations(o) if meta => without_body(revocations::change(s, &o)?),
-        Op::RestoreCluster(o) if meta => without_body(restore::cluster(s, o)?),
+        Op::RestoreCluster(o) if meta => without_body(restore::cluster::apply(s, o)?),
         Op::SetPolicyOwners(o) if meta => without_body(policy_owners::set(s, o)?),
         Op::Acme(o) if meta => without_body(acme::apply(s, *o)?),
         Op::StsPolicy(o) if meta => without_body(sts::sts_policy(s, o)?),
@@ -230,12 +235,14 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::Replan(o) if !meta => without_body(replan::replan(s, o)?),
         Op::RecordRefusals(o) if !meta => without_body(refusals::record(s, o)?),
         Op::RecordEvent(o) if !meta => without_body(reported::record(s, o)?),
-        Op::ForgetRecords(o) if !meta => without_body(forget::forget(s, o)?),
+        Op::ForgetRecords(o) if !meta || o.group_zero.is_some() => {
+            without_body(forget::forget(s, o)?)
+        }
         Op::SweepEvents(o) if !meta => without_body(events::sweep(s, o)?),
         Op::MoveEventConsumer(o) if !meta => without_body(events::move_consumer(s, &o)?),
         Op::ForgetEvents(o) if !meta => without_body(events::forget(s, &o)?),
         Op::Release(o) if !meta => without_body(leases::release(s, o)?),
-        Op::Restore(o) if !meta => restore::shard(s, o),
+        Op::Restore(o) if !meta => restore::shard::apply(s, o),
         Op::Sweep(o) if !meta => without_body(sweep::sweep(s, o)?),
         _ => without_body(refused(
             "command.op",

@@ -21,11 +21,13 @@
 mod accounts;
 mod days;
 mod reader;
+pub(crate) mod restore;
 
 pub(crate) use accounts::{
     Flow, count, count_results, enter_queue, grow_in_queue, leave_queue, shrink_in_queue,
 };
 pub use reader::{day, open_day, waiting};
+pub use restore::Waiting;
 
 use crate::{
     cluster_version::reached,
@@ -84,8 +86,11 @@ pub(crate) fn enable<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), 
 }
 
 /// Closes the open day if the entry belongs to a later one. The first day stays open until the mail
-/// that was waiting before it has been counted.
+/// that was waiting before it has been counted, and that of a backup until its accounts are restored.
 pub(crate) fn follow_time<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
+    if s.clock.awaits_rows {
+        return Ok(());
+    }
     let today = day_of(s.now);
     match &mut s.books {
         Some(books) if today > books.open.day && books.open.recount_from.is_none() => {

@@ -25,8 +25,9 @@ mod writer;
 pub(crate) use consumers::move_consumer;
 pub use consumers::{consumer, consumers};
 pub(crate) use outcomes::{accepted, added, deleted, restored, results, withdrawn};
-pub use reader::{EventPage, position_at, range, read};
+pub use reader::{EventPage, position_at, range, read, read_stored};
 pub(crate) use retention::{forget, sweep};
+pub(crate) use row::is_within;
 pub(crate) use writer::{EventWriter, enable, store};
 
 /// Maximum number of recipients in one event. With it, a limit on the number of events also limits

@@ -20,13 +20,14 @@ pub(crate) mod log_names;
 pub(crate) mod logged_batches;
 pub mod outcomes;
 pub mod pickup;
+pub mod signer;
 pub mod timestamps;
 
 pub use batches::{InBatch, find, first_kept, is_open, log_command, next_batch};
 pub use inclusion::inclusion;
-pub use keys::keys;
-pub use log::{entry, node, size};
-pub use log_names::log_name;
+pub use keys::{keys, public_key};
+pub use log::{entry, is_extensible, node, size};
+pub use log_names::{log_name, restored_log_name};
 pub use logged_batches::{forgotten_before, has_pending, logged};
 
 use crate::tables::{ReadTables, Table, TableError};

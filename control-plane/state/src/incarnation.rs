@@ -4,11 +4,10 @@
 //! leave the groups' clocks alone, because nothing has checked the time of that machine.
 use crate::{
     cluster::nodes,
-    events,
-    evidence::{self, log_names, logged_batches},
+    evidence::log_names,
     queries,
-    records::{put, recipient_key},
-    suppressions,
+    records::{clock, put, recipient_key},
+    restore,
     tables::{ReadTables, Table, TableError, WriteTables},
 };
 use sealane_records::v1::{self, recipient_record::State};
@@ -36,10 +35,10 @@ pub struct NewIncarnation {
 
 /// Rewrites the state of group 0 for a new incarnation.
 pub fn begin(meta: &mut impl WriteTables, new: NewIncarnation) -> Result<(), TableError> {
-    let key = new.index.to_be_bytes();
+    let index = new.index.saturating_add(clock(meta)?.index_offset);
     nodes::keep_only(meta, new.cluster, new.survivor, new.index)?;
-    log_names::begin(meta, new.index, &new.trace_key)?;
-    put(meta, Table::Audit, &key, &new.audit);
+    log_names::begin(meta, index, &new.trace_key)?;
+    put(meta, Table::Audit, &index.to_be_bytes(), &new.audit);
     Ok(())
 }
 
@@ -50,15 +49,12 @@ pub fn rewind_to_shard(
     number: u32,
     shard: &impl ReadTables,
 ) -> Result<(), TableError> {
-    let last_event = events::range(shard)?.unwrap_or_default().last;
-    suppressions::rewind(meta, number, last_event)?;
-    let last_batch = evidence::batches::first_open(shard)?.saturating_sub(1);
-    logged_batches::rewind(meta, number, last_batch)
+    restore::rewind(meta, &restore::reach_of(number, shard)?)
 }
 
 /// Returns the time of a group's last command in Unix milliseconds, or 0 if it had none.
 pub fn last_change_ms(t: &impl ReadTables) -> Result<u64, TableError> {
-    Ok(crate::records::clock(t)?.now_ms)
+    Ok(clock(t)?.now_ms)
 }
 
 /// Holds the next messages after `after`, and returns the last of them. A message that is held

@@ -15,7 +15,7 @@
 //! ```text
 //!  apply               decodes an entry, advances the clock, dispatches the command
 //!  incarnation         the offline changes that make a lone survivor a cluster
-//!  restore             restoring policy and mail from a backup
+//!  restore/            restoring records, policy and mail from a backup
 //!  evidence/           signed traces: keys and log in group 0, batches in shards
 //!  queue/    cluster/  shards: messages, leases, results │ group 0: policy, nodes, placement
 //!  traffic             the counts of mail over the last day
@@ -42,7 +42,7 @@ pub mod incarnation;
 pub mod queries;
 mod queue;
 mod records;
-mod restore;
+pub mod restore;
 mod step;
 mod tables;
 #[cfg(test)]
@@ -57,6 +57,7 @@ pub use cluster::{acme, placement, policy_owners, policy_secrets, revocations, r
 pub use queue::replan::envelope_digest;
 pub use queue::{
     fates::DEDUPE_WINDOW_MS,
+    forget,
     history::{look_up as history, tls::Deliveries},
     idempotency, mail_records,
     notices::MIN_DELAY_DSN_AGE_MS,
@@ -64,4 +65,7 @@ pub use queue::{
     steer::DELETED_BY_ADMINISTRATOR,
 };
 pub use step::Effect;
-pub use tables::{MemoryTables, ReadTables, Table, TableError, WriteTables};
+pub use tables::{
+    Erased, Handling, InBackup, MemoryTables, OnForget, PersonalKey, ReadTables, Table, TableError,
+    WriteTables,
+};

@@ -10,9 +10,13 @@ use sealane_records::v1::{self, recipient_record::State};
 use sealane_types::{GroupId, MessageId};
 use std::collections::BTreeMap;
 
+pub(crate) mod capacity;
 mod policy_history;
+pub use capacity::capacity;
 pub(crate) use policy_history::{change_key, replaced_key};
-pub use policy_history::{policy_before, policy_changes, policy_history, replaced_submitters};
+pub use policy_history::{
+    is_replaced_key, policy_before, policy_changes, policy_history, replaced_submitters,
+};
 
 /// Row limit for queries that read a whole table.
 const ALL: usize = 1_000_000;

@@ -8,7 +8,7 @@
 //! ```
 pub(crate) mod body;
 pub(crate) mod fates;
-pub(crate) mod forget;
+pub mod forget;
 pub(crate) mod history;
 pub(crate) mod hold;
 pub mod idempotency;

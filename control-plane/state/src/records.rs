@@ -1,4 +1,6 @@
 //! Typed access to the tables.
+pub(crate) mod texts;
+
 use crate::tables::{ReadTables, Table, TableError, WriteTables};
 use bytes::Bytes;
 use prost::Message;

@@ -38,6 +38,14 @@ pub(crate) struct ApplyContext<'a, T> {
     pub(crate) events: Option<EventWriter>,
 }
 
+impl<T> ApplyContext<'_, T> {
+    /// Returns the number under which this entry files its records. It is the log index, except in a
+    /// restored group, whose log begins again while the numbers of its records go on.
+    pub(crate) fn record_index(&self) -> u64 {
+        self.index.saturating_add(self.clock.index_offset)
+    }
+}
+
 /// A handler's reply, and whether the state now refers to the entry's body.
 pub(crate) type HandlerResult = Result<(Answer, bool), TableError>;
 
@@ -72,6 +80,8 @@ pub enum Effect {
     Holds,
     /// The list of revoked identities changed.
     Revocations,
+    /// The group has received the records of a backup, so any of its records may be new.
+    Restored,
     /// The leader has announced that every member's log holds the entries up to this index.
     Settled(u64),
 }
@@ -120,5 +130,6 @@ pub(crate) fn audit<T: WriteTables>(
         action: action.to_owned(),
         detail: detail.to_owned(),
     };
-    put(s.tables, Table::Audit, &s.index.to_be_bytes(), &record);
+    let key = s.record_index().to_be_bytes();
+    put(s.tables, Table::Audit, &key, &record);
 }

@@ -1,8 +1,16 @@
 //! The tables that the state machine reads and writes, and an in-memory implementation for tests.
+mod handling;
+mod personal_keys;
+
+pub use handling::{Erased, Handling, InBackup, OnForget};
+pub use personal_keys::PersonalKey;
+
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A table of one group. The number is part of the disk format.
+///
+/// In a restored group, a log index in a key includes `ClockRecord.index_offset`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Table {
@@ -180,6 +188,10 @@ pub trait WriteTables: ReadTables {
     /// Inserts a value that will probably be deleted soon, which lets the store optimise it. The
     /// key must be unused.
     fn insert(&mut self, table: Table, key: &[u8], value: &[u8]) {
+        self.put(table, key, value);
+    }
+    /// Overwrites a value, whose old content must then be erased as if the row had been deleted.
+    fn redact(&mut self, table: Table, key: &[u8], value: &[u8]) {
         self.put(table, key, value);
     }
     /// Removes a key.

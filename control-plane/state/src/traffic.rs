@@ -50,9 +50,10 @@ pub(crate) fn enable(t: &impl ReadTables, record: &mut v1::ClockRecord) -> Resul
     Ok(())
 }
 
-/// Whether a client submitted the message. Those that the cluster writes itself name no peer.
-fn is_from_client(m: &v1::MessageRecord) -> bool {
-    m.entry.as_ref().is_some_and(|e| !e.peer.is_empty())
+/// Whether a client submitted the message with this entry record. Those that the cluster writes
+/// itself name no peer.
+pub(crate) fn is_from_client(entry: Option<&v1::EntryRecord>) -> bool {
+    entry.is_some_and(|e| !e.peer.is_empty())
 }
 
 /// Counts new `recipients` of a message.
@@ -61,7 +62,7 @@ pub(crate) fn count_accepted<T>(
     m: &v1::MessageRecord,
     recipients: usize,
 ) {
-    if is_from_client(m) {
+    if is_from_client(m.entry.as_ref()) {
         s.traffic.accepted += recipients as u64;
     }
 }
@@ -73,7 +74,7 @@ pub(crate) fn count_result<T>(
     before: &v1::RecipientRecord,
     result: &v1::RecipientResult,
 ) {
-    if !is_from_client(m) {
+    if !is_from_client(m.entry.as_ref()) {
         return;
     }
     match result.outcome() {
@@ -115,7 +116,7 @@ pub(crate) fn subtract_withdrawn<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     m: &v1::MessageRecord,
 ) -> Result<(), TableError> {
-    if !is_from_client(m) {
+    if !is_from_client(m.entry.as_ref()) {
         return Ok(());
     }
     let recipients = recipient_count(m) as u64;

@@ -93,6 +93,22 @@ pub(crate) fn record_origins(
     }
 }
 
+/// Records the origin of those webhooks among the restored `documents` whose origin the backup lacks.
+/// They get all events that the shards hold.
+pub(crate) fn restore_origins(
+    t: &mut impl WriteTables,
+    revision: u64,
+    documents: &[String],
+) -> Result<(), TableError> {
+    for name in names(documents) {
+        if t.get(Table::WebhookOrigin, name.as_bytes())?.is_none() {
+            let origin = v1::WebhookOrigin { revision, at_ms: 0 };
+            put(t, Table::WebhookOrigin, name.as_bytes(), &origin);
+        }
+    }
+    Ok(())
+}
+
 // ---- shards
 
 /// Returns the progress of one webhook in a shard.
@@ -199,7 +215,7 @@ fn move_consumer<T: WriteTables>(
 }
 
 /// Deletes a shard's progress with the webhooks that were created after policy revision `known`, the
-/// last that a lone survivor has. It would stop an earlier webhook of the same name for good.
+/// last that a lone survivor or a backup has. It would stop an earlier webhook of the same name for good.
 pub fn forget_unknown_progress(t: &mut impl WriteTables, known: u64) -> Result<(), TableError> {
     for (name, row) in t.scan(Table::WebhookProgress, b"", b"", usize::MAX)? {
         if decode::<v1::WebhookProgress>(Table::WebhookProgress, row)?.revision > known {

@@ -4,6 +4,7 @@ use crate::{
     encryption::{SealedEngine, WrappingKeys},
     engine::{Batch, Engine, WhenStalled, Written},
     entry_cache::{EntryCache, LogSizes},
+    erasable::ErasableEngine,
     error::{OnFatal, StoreError},
     files::Files,
     high_water::HighWaterMark,
@@ -14,7 +15,10 @@ use bytes::Bytes;
 use sealane_types::GroupId;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Instant,
 };
 
@@ -71,8 +75,12 @@ impl Default for Options {
 /// The database, syncer and files that the store and all its groups share.
 pub(crate) struct Core {
     pub(crate) engine: Arc<dyn Engine>,
-    /// The same object as `engine`, if a key is configured.
+    /// The same object as `engine`.
+    pub(crate) erasable: Arc<ErasableEngine>,
+    /// The engine below that, if a key is configured.
     pub(crate) sealed: Option<Arc<SealedEngine>>,
+    /// See [`crate::Store::deletions`].
+    pub(crate) deletions: AtomicU64,
     pub(crate) syncer: Syncer,
     pub(crate) hwm: Arc<Mutex<HighWaterMark>>,
     pub(crate) files: Arc<dyn Files>,
@@ -165,6 +173,11 @@ impl Core {
         let mut batch = self.engine.batch();
         fill(batch.as_mut())?;
         self.or_poison(batch.write(WhenStalled::Wait).map(drop))
+    }
+
+    /// Notes that a write which has returned has left something to erase.
+    pub(crate) fn count_deletion(&self) {
+        self.deletions.fetch_add(1, Ordering::Release);
     }
 
     pub(crate) fn sync(&self) -> Result<(), StoreError> {

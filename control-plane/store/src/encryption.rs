@@ -6,7 +6,8 @@
 //!  (configured)            (file KEY)                 (memory)
 //! ```
 //!
-//! Row keys are not encrypted, because scans need their order.
+//! Row keys are not encrypted, because scans need their order. [`crate::erasable`] conceals those
+//! that name a person, and seals bodies with keys of their own, which are values like any other.
 mod cipher;
 mod engine;
 mod key_file;
@@ -21,9 +22,9 @@ pub(crate) use staging::StagingCipher;
 pub use wrapping_key::{KeyTextError, WrappingKeys};
 
 /// The bytes of a 256-bit key, which are overwritten on drop.
-type Secret = zeroize::Zeroizing<[u8; 32]>;
+pub(crate) type Secret = zeroize::Zeroizing<[u8; 32]>;
 
-fn random<const N: usize>() -> [u8; N] {
+pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     aws_lc_rs::rand::fill(&mut bytes).expect("AWS-LC aborts if the system has no randomness");
     bytes

@@ -7,7 +7,10 @@
 //! Framing, checksums, group commit, callback order and the lifetime of bodies are handled above
 //! this interface.
 pub use crate::layout::{Encoding, Payload};
-use crate::{error::StoreError, layout::BODY};
+use crate::{
+    error::StoreError,
+    layout::{BODY, SM},
+};
 
 /// The name of a column family, one of [`crate::layout::FAMILIES`].
 pub type Family = &'static str;
@@ -73,13 +76,25 @@ pub trait Engine: Reads + Send + Sync + std::fmt::Debug {
     fn reclaim(&self, _bytes: u64) -> Result<(), StoreError> {
         Ok(())
     }
-    /// Removes from the files every value that was deleted or overwritten before the call, with
-    /// about `_bytes` bytes of temporary space. May take minutes.
-    fn erase(&self, _bytes: u64) -> Result<Erasure, StoreError> {
+    /// Removes from the files what was deleted or overwritten before the call, with about `_bytes`
+    /// bytes of temporary space. May take minutes.
+    fn erase(&self, _scope: ErasureScope<'_>, _bytes: u64) -> Result<Erasure, StoreError> {
         Ok(Erasure::Done)
     }
     /// Stops flushes and compactions. The database accepts no writes afterwards.
     fn stop_background_work(&self) {}
+}
+
+/// What [`Engine::erase`] removes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErasureScope<'a> {
+    /// Deleted log entries, the deleted rows of the tables that need erasure, and the old values of
+    /// these rows of `sm`, which are sorted. The cost follows what was deleted.
+    Deletions(&'a [Vec<u8>]),
+    /// Every old value, including bodies. This rewrites all files.
+    AllValues,
+    /// Every old value, and the keys of deleted rows.
+    AllValuesAndKeys,
 }
 
 /// The outcome of [`Engine::erase`].
@@ -102,6 +117,10 @@ pub trait Batch {
     /// must be unused, or its old record could reappear when this one is deleted.
     fn put_transient(&mut self, family: Family, key: &[u8], value: &[u8]) {
         self.put(family, key, value);
+    }
+    /// Overwrites a record of the family `sm`, whose old value must then be erased.
+    fn redact(&mut self, key: &[u8], value: &[u8]) {
+        self.put(SM, key, value);
     }
     /// Stores a message body, which will probably be deleted soon.
     fn put_body(&mut self, key: &[u8], payload: Payload) {

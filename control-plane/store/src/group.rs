@@ -265,6 +265,7 @@ impl GroupStore {
             }
             Ok(())
         })?;
+        self.core.count_deletion();
         self.core.sync()
     }
 
@@ -331,7 +332,9 @@ impl GroupStore {
                 batch.delete_range(family, &start, &end);
             }
             Ok(())
-        })
+        })?;
+        self.core.count_deletion();
+        Ok(())
     }
 
     /// Deletes the entries up to and including `upto`, and those of their bodies that are no longer

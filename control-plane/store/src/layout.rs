@@ -7,9 +7,12 @@
 //! | `body` | group, index | message content (in a blob file) |
 //! | `body_gc` | group, index | empty: the body is unreferenced, but its entry is not purged |
 //! | `sm` | group, table byte, key | record of the state machine |
+//! | `sm` | group, 254, table byte, hashes | such a record whose key names a person |
+//! | `sm` | group, 255, index | the key of a body |
 //!
 //! Numbers are big-endian. Every non-empty value is framed: a version byte, the payload, and a
-//! little-endian CRC-32C over both. `encryption/cipher.rs` describes a sealed payload.
+//! little-endian CRC-32C over both. `encryption/cipher.rs` describes a sealed payload, and
+//! `erasable.rs` the last two rows.
 //!
 //! `rocks/wal/record.rs` describes the format of the write-ahead log, and `markers.rs` the format
 //! versions of a volume.
@@ -18,6 +21,7 @@ use crate::{
     error::StoreError,
 };
 use bytes::Bytes;
+use sealane_state::{Erased, Table};
 use sealane_types::GroupId;
 use smallvec::SmallVec;
 
@@ -31,6 +35,10 @@ pub(crate) const SM: &str = "sm";
 /// All column families. The WAL identifies a family by its index in this array, so the order is
 /// part of the disk format.
 pub(crate) const FAMILIES: [&str; 5] = [META, LOG, BODY, BODY_GC, SM];
+
+/// The table bytes of the rows that the store keeps in `sm` for itself.
+pub(crate) const CONCEALED_TABLE: u8 = 254;
+pub(crate) const BODY_KEY_TABLE: u8 = 255;
 
 /// A database key in memory. The keys of a message's rows fit inline, so they need no allocation
 /// and a map compares them without following a pointer.
@@ -59,6 +67,12 @@ pub(crate) enum MetaField {
     Clock = 24,
     /// Present while the volume is between two incarnations of its cluster.
     Succession = 20,
+    /// The state of the erasable layout. Absent before it has begun.
+    Layout = 25,
+    /// Followed by the key of a row whose old value has yet to be erased.
+    Overwritten = 26,
+    /// Like `Overwritten`, once an erasure has claimed the row.
+    Erasing = 27,
 }
 
 pub(crate) fn meta_key(group: GroupId, field: MetaField) -> [u8; 5] {
@@ -96,6 +110,15 @@ pub(crate) fn sm_key(group: GroupId, table: u8, key: &[u8]) -> Key {
     k
 }
 
+/// Returns when the old values under a key of `sm` are erased.
+pub(crate) fn erased(key: &[u8]) -> Erased {
+    let table = match key.get(4..) {
+        Some([CONCEALED_TABLE, table, ..] | [table, ..]) => Table::from_number(*table),
+        _ => None,
+    };
+    table.map_or(Erased::WhenDeleted, |table| table.handling().erased)
+}
+
 /// The version byte at the start of every framed record, which says how the payload is encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -104,9 +127,16 @@ pub enum Encoding {
     Plain = 1,
     /// The payload is the encrypted value.
     Sealed = 2,
+    /// The payload is a body that is encrypted with a key of its own.
+    OwnKey = 3,
 }
 
 impl Encoding {
+    /// Returns whether a framed record has this encoding, without verifying it.
+    pub(crate) fn is_of(self, record: &[u8]) -> bool {
+        record.first() == Some(&(self as u8))
+    }
+
     /// Builds a frame around the concatenated parts of a payload.
     pub(crate) fn frame(self, payload: &[&[u8]]) -> Vec<u8> {
         let len: usize = payload.iter().map(|p| p.len()).sum();
@@ -178,6 +208,7 @@ impl Payload {
                 key,
                 "it is encrypted, and the volume is not",
             )),
+            Encoding::OwnKey => Err(corrupt(family, key, "only a body has a key of its own")),
         }
     }
 }
@@ -214,7 +245,7 @@ pub(crate) fn verify<'a>(
     if crc != crc32c(framed).to_le_bytes() {
         return Err(corrupt(family, key, "checksum does not match"));
     }
-    let known = [Encoding::Plain, Encoding::Sealed];
+    let known = [Encoding::Plain, Encoding::Sealed, Encoding::OwnKey];
     match known.into_iter().find(|e| *e as u8 == framed[0]) {
         Some(encoding) => Ok((encoding, payload)),
         None => Err(corrupt(

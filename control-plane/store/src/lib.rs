@@ -24,6 +24,7 @@
 //! - Damage found by a read ends the process, and the volume is refused from then on.
 //! - A read that fails with an I/O error also ends the process, but the node may restart.
 //! - With a key, every value is sealed before it reaches the WAL, RocksDB or a staged snapshot.
+//! - Erasure costs what was deleted, and no row key names a person (`erasable.rs`).
 //! - A full volume can be opened, because a ballast file is deleted first to free space.
 //!
 //! The modules form layers. Each line imports only from the lines below it:
@@ -31,11 +32,14 @@
 //! ```text
 //!  salvage                         reading what is intact on a refused volume
 //!  store                           opening a volume: identity, recovery, shutdown
+//!  conversion                      encrypting existing rows, and making them erasable
 //!  snapshot  transaction           exporting and installing a group's state │ its tables
 //!  group  scrub  rocks             a group's log and vote │ periodic full read │ RocksDB and the WAL
 //!  core                            state shared by the store and its groups
+//!  inspect                         raw records, for tests
+//!  erasable                        a key for each body, concealed row keys
 //!  syncer  encryption              group commit: one sync for all groups │ keys and sealed values
-//!  high_water  markers  inspect    high-water mark │ format and damage markers │ raw records
+//!  high_water  markers             high-water mark │ format and damage markers
 //!  manifest  ballast  entry_cache  MANIFEST check │ reserved space │ cache of the newest entries
 //!  log                             positions, votes, entries
 //!  layout                          keys and frames
@@ -49,12 +53,14 @@
 #![forbid(unsafe_code)]
 
 mod ballast;
+mod conversion;
 mod core;
 mod crc;
 mod descriptors;
 mod encryption;
 pub mod engine;
 mod entry_cache;
+mod erasable;
 mod error;
 pub mod files;
 mod group;
@@ -75,6 +81,7 @@ mod syncer;
 mod tests;
 mod transaction;
 
+pub use conversion::Conversion;
 pub use core::{OnStall, Options};
 pub use encryption::{EncryptionStatus, KeyTextError, WrappingKeys};
 pub use engine::Erasure;
@@ -84,6 +91,6 @@ pub use log::{Applied, LogPosition, LogState, StoredEntry, StoredPayload, VoteRe
 pub use salvage::{Finding, Salvage, SalvagedCluster};
 pub use scrub::Scrub;
 pub use snapshot::{Export, SnapshotRecord, SnapshotStage, StagedSnapshot};
-pub use store::{Conversion, NodeIdentity, Store};
+pub use store::{NodeIdentity, Store};
 pub use syncer::{Drive, Flushed, Pump, PumpAction};
 pub use transaction::{ApplyTxn, Reader};

@@ -11,12 +11,17 @@ use std::{path::Path, sync::Arc};
 const FORMAT: &str = "FORMAT";
 /// Format version in which RocksDB holds all data. An orderly shutdown leaves the volume in this
 /// format, so that the node can be downgraded.
-pub(crate) const WITHOUT_WAL: u8 = 1;
+const WITHOUT_WAL: u8 = 1;
 /// Format version with the same rows, some of which may exist only in our WAL. Older releases
 /// cannot read that WAL.
-pub(crate) const WITH_WAL: u8 = 2;
-/// Format version in which values may be sealed, with or without a WAL. A volume never leaves it.
-pub(crate) const ENCRYPTED: u8 = 3;
+const WITH_WAL: u8 = 2;
+/// Format version in which values may be sealed, with or without a WAL. A volume never leaves this or
+/// a later format for an earlier one.
+const ENCRYPTED: u8 = 3;
+/// Format version in which rows may have the erasable layout.
+const ERASABLE: u8 = 4;
+/// Format version that combines the two before it.
+const ERASABLE_ENCRYPTED: u8 = 5;
 /// Name of the marker file that condemns a volume. It contains a description of the damage.
 const DAMAGED: &str = "DAMAGED";
 
@@ -72,18 +77,18 @@ pub(crate) fn check_format(files: &dyn Files) -> Result<u8, StoreError> {
     };
     let database = files.names()?.iter().any(|n| n == DB_NAME);
     match stated {
-        Some([known @ (WITHOUT_WAL | WITH_WAL | ENCRYPTED)]) => Ok(known),
+        Some([known @ WITHOUT_WAL..=ERASABLE_ENCRYPTED]) => Ok(known),
         // A power loss can leave the file with its length but zeroed content, so a 0 is tolerated
         // as long as no database exists.
         Some([found]) if database || found != 0 || mutant!(RefusesEmptyFormat) => {
             Err(StoreError::Format {
                 found,
-                known: ENCRYPTED,
+                known: ERASABLE_ENCRYPTED,
             })
         }
         None if database => Err(StoreError::Format {
             found: 0,
-            known: ENCRYPTED,
+            known: ERASABLE_ENCRYPTED,
         }),
         // This is the first start, or an earlier one died before the version byte reached the disk.
         // The file must be durable before the database is created, because a database without it is
@@ -96,8 +101,47 @@ pub(crate) fn check_format(files: &dyn Files) -> Result<u8, StoreError> {
     }
 }
 
+pub(crate) fn is_encrypted(format: u8) -> bool {
+    matches!(format, ENCRYPTED | ERASABLE_ENCRYPTED)
+}
+
+/// Records that the volume may have data in our WAL.
+pub(crate) fn add_wal(files: &dyn Files) -> Result<(), StoreError> {
+    change_format(files, |format| format.max(WITH_WAL))
+}
+
+/// Records that the volume has no WAL, if an older release can then open it.
+pub(crate) fn remove_wal(files: &dyn Files) -> Result<(), StoreError> {
+    change_format(files, |format| match format {
+        WITH_WAL => WITHOUT_WAL,
+        other => other,
+    })
+}
+
+/// Records that values may be sealed.
+pub(crate) fn add_encryption(files: &dyn Files) -> Result<(), StoreError> {
+    change_format(files, |format| match format {
+        ..ERASABLE => ENCRYPTED,
+        _ => ERASABLE_ENCRYPTED,
+    })
+}
+
+/// Records that rows may have the erasable layout.
+pub(crate) fn add_erasable_layout(files: &dyn Files) -> Result<(), StoreError> {
+    change_format(files, |format| match is_encrypted(format) {
+        true => ERASABLE_ENCRYPTED,
+        false => ERASABLE,
+    })
+}
+
+/// Writes the format even if it is unchanged, because an earlier process may have died before it
+/// had synced it.
+fn change_format(files: &dyn Files, change: impl Fn(u8) -> u8) -> Result<(), StoreError> {
+    Ok(set_format(files, change(check_format(files)?))?)
+}
+
 /// Writes the format version to the `FORMAT` file and syncs it.
-pub(crate) fn set_format(files: &dyn Files, format: u8) -> std::io::Result<()> {
+fn set_format(files: &dyn Files, format: u8) -> std::io::Result<()> {
     let file = files.open(FORMAT, OpenMode::Create)?;
     file.write_at(&[format], 0)?;
     file.sync()

@@ -33,7 +33,8 @@ pub(crate) use scratch::{Replayed, Scratch};
 use crate::{
     core::Options,
     engine::{
-        Batch, Engine, Erasure, Family, OwnedRow, Payload, Range, Reads, Row, WhenStalled, Written,
+        Batch, Engine, Erasure, ErasureScope, Family, OwnedRow, Payload, Range, Reads, Row,
+        WhenStalled, Written,
     },
     error::StoreError,
     layout::{BODY, Key},
@@ -135,14 +136,14 @@ impl Engine for Rocks {
         checkpoint::run_full(&self.database)?;
         self.database.tables.compact(bytes)
     }
-    fn erase(&self, bytes: u64) -> Result<Erasure, StoreError> {
+    fn erase(&self, scope: ErasureScope<'_>, bytes: u64) -> Result<Erasure, StoreError> {
         if self.unflushed_bytes()? > bytes {
             return Ok(Erasure::NoSpace);
         }
         self.database.sync()?;
         let deletions = self.database.tables.sequence();
         checkpoint::run_full(&self.database)?;
-        self.database.tables.erase(deletions, bytes)
+        self.database.tables.erase(scope, deletions, bytes)
     }
     fn stop_background_work(&self) {
         self.database.refuse_writes();

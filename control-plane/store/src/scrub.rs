@@ -3,7 +3,7 @@ use crate::{
     core::Core,
     engine::Range,
     error::StoreError,
-    layout::{FAMILIES, unframe},
+    layout::{FAMILIES, SM, unframe},
 };
 use std::sync::Arc;
 
@@ -50,7 +50,12 @@ impl Scrub {
             // Bypass the block cache, or cold data would evict hot data.
             cache: false,
         };
-        let read = self.core.engine.scan(range, &mut |key, value| {
+        let engine = match family {
+            // The rows are read as they are stored, which includes the keys of the bodies.
+            SM => self.core.erasable.inner(),
+            _ => &self.core.engine,
+        };
+        let read = engine.scan(range, &mut |key, value| {
             bytes += (key.len() + value.len()) as u64;
             if !value.is_empty() {
                 unframe(family, key, value.to_vec())?;

@@ -295,6 +295,7 @@ impl GroupStore {
             done.delete(META, &meta_key(group, MetaField::Installing));
             Ok(())
         })?;
+        self.core.count_deletion();
         self.core.sync()?;
         discard(self.core.files.as_ref(), &source.name);
         tracing::info!(%group, index = last, octets = source.bytes, kept_bodies = referenced.len(), "snapshot installed");
@@ -539,11 +540,16 @@ pub(crate) fn recover(group: &GroupStore) -> Result<(), StoreError> {
     group.load(&source, &applied)
 }
 
+/// Returns the names of all staged snapshot files.
+pub(crate) fn staged_files(files: &dyn Files) -> Result<Vec<String>, StoreError> {
+    let mut names = files.names()?;
+    names.retain(|name| name.starts_with(PREFIX));
+    Ok(names)
+}
+
 /// Removes all staged snapshot files except the `needed` ones.
 pub(crate) fn remove_orphans(files: &dyn Files, needed: &[String]) -> Result<(), StoreError> {
-    let names = files.names()?;
-    let staged = names.iter().filter(|n| n.starts_with(PREFIX));
-    for name in staged.filter(|n| !needed.contains(n)) {
+    for name in staged_files(files)?.iter().filter(|n| !needed.contains(n)) {
         files.remove(name)?;
     }
     Ok(())

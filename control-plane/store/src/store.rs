@@ -1,14 +1,14 @@
 //! Opening and closing a volume, and the records that belong to the node rather than to a group.
 mod encrypting;
+mod erasing;
 mod succession;
-
-pub use encrypting::Conversion;
 
 use crate::{
     ballast::Ballast,
     core::{Core, GroupShared, Options},
     encryption::{Keyring, SealedEngine},
-    engine::{Engine, Erasure},
+    engine::Engine,
+    erasable::ErasableEngine,
     error::StoreError,
     files::{Directory, Files},
     group::GroupStore,
@@ -16,10 +16,7 @@ use crate::{
     layout::{FieldReader, META, MetaField, frame, meta_key, put_bytes},
     log::{LogPosition, or_none},
     manifest::{DB_NAME, ManifestPrefix},
-    markers::{
-        ENCRYPTED, WITH_WAL, WITHOUT_WAL, check_damaged, check_format, set_format,
-        with_damage_marker,
-    },
+    markers::{self, check_damaged, check_format, with_damage_marker},
     rocks::{Preview, Rocks},
     scrub::Scrub,
     snapshot,
@@ -28,7 +25,7 @@ use crate::{
 use sealane_types::GroupId;
 use std::{
     path::Path,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicU64},
 };
 
 /// The identity of the node that owns a volume. Only a new incarnation of the cluster changes it.
@@ -60,7 +57,6 @@ impl NodeIdentity {
 
 /// A volume that has been accepted, and is not recovered yet.
 pub(crate) struct Examined {
-    format: u8,
     keyring: Option<Arc<Keyring>>,
     hwm: Arc<Mutex<HighWaterMark>>,
     /// Whether no database has been opened on it before.
@@ -82,7 +78,6 @@ impl Store {
         std::fs::create_dir_all(dir)?;
         let files = Arc::new(Directory(dir.to_owned()));
         let Examined {
-            format,
             keyring,
             hwm,
             is_new,
@@ -91,9 +86,7 @@ impl Store {
         // The volume is accepted, and may be changed from here on.
         let ballast = Ballast::before_start(dir, options.ballast)?;
         options.on_fatal = with_damage_marker(dir, options.on_fatal);
-        if format != ENCRYPTED {
-            set_format(files.as_ref(), WITH_WAL)?;
-        }
+        markers::add_wal(files.as_ref())?;
         let (rocks, cut) = Rocks::open(&dir.join(DB_NAME), &options, is_new)?;
         if let Some(why) = cut {
             tracing::warn!(
@@ -130,7 +123,6 @@ impl Store {
             Self::judge(files, &hwm, keyring.clone(), options)?;
         }
         Ok(Examined {
-            format,
             keyring,
             hwm,
             is_new: known.is_none(),
@@ -204,10 +196,14 @@ impl Store {
     ) -> Result<Self, StoreError> {
         let sealed = keyring.map(|keyring| Arc::new(SealedEngine::new(engine.clone(), keyring)));
         let engine = sealed.clone().map_or(engine, |sealed| sealed);
+        let erasable = Arc::new(ErasableEngine::new(engine));
+        let engine: Arc<dyn Engine> = erasable.clone();
         let syncer = Syncer::start(engine.clone(), hwm.clone(), options.on_fatal, options.drive)?;
         let core = Arc::new(Core {
             engine,
+            erasable,
             sealed,
+            deletions: AtomicU64::new(0),
             syncer,
             hwm,
             files,
@@ -223,6 +219,7 @@ impl Store {
 
     /// Returns all groups of the volume. It has none before it has an identity.
     fn groups(&self) -> Result<Vec<GroupStore>, StoreError> {
+        self.core.check_read(self.core.erasable.check())?;
         if let Some(identity) = self.identity()? {
             let ids = (0..=identity.shards).map(GroupId);
             return Ok(ids.map(|id| self.group(id)).collect());
@@ -433,12 +430,6 @@ impl Store {
         self.core.engine.reclaim(bytes)
     }
 
-    /// See [`Engine::erase`].
-    pub fn erase(&self, bytes: u64) -> Result<Erasure, StoreError> {
-        self.core.syncer.check()?;
-        self.core.engine.erase(bytes)
-    }
-
     /// Returns the handle that drives the syncer, or `None` if the syncer has its own thread.
     pub fn pump(&self) -> Option<Pump> {
         self.core.syncer.pump()
@@ -476,10 +467,7 @@ impl Store {
             return Err(StoreError::Io("the volume is nearly full".into()));
         }
         rocks.close()?;
-        if self.encryption().is_none() {
-            set_format(self.core.files.as_ref(), WITHOUT_WAL)?;
-        }
-        Ok(())
+        markers::remove_wal(self.core.files.as_ref())
     }
 }
 

@@ -11,12 +11,15 @@ use std::{
 };
 
 mod encryption;
+mod erasable;
 mod erasure;
 mod failures;
 mod format_1;
+mod in_the_erasable_layout;
 mod kept_bodies;
 mod log;
 mod opening;
+mod personal_keys;
 mod snapshots;
 mod space;
 mod syncs;
@@ -27,6 +30,8 @@ use opening::{filled, open, open_again, open_with};
 
 /// The key with which [`opening`] opens volumes. [`with_a_key`] shadows it.
 const KEY: Option<&str> = None;
+/// Whether [`opening`] begins the erasable layout. [`in_the_erasable_layout`] shadows it.
+const ERASABLE: bool = false;
 
 fn identity() -> NodeIdentity {
     NodeIdentity {
@@ -132,7 +137,7 @@ fn command(index: u64, header: Bytes, body: Bytes) -> StoredEntry {
 /// Changes a record as it is stored, that is, below the encryption.
 fn overwrite_stored(s: &Store, family: &'static str, key: &[u8], change: impl Fn(&mut Vec<u8>)) {
     let sealed = s.core.sealed.as_ref();
-    let engine = sealed.map_or(&s.core.engine, |sealed| sealed.inner());
+    let engine = sealed.map_or(s.core.erasable.inner(), |sealed| sealed.inner());
     let mut record = engine.get(family, key).unwrap().unwrap();
     change(&mut record);
     let mut batch = engine.batch();

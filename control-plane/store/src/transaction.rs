@@ -8,7 +8,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_mutants::mutant;
-use sealane_state::{ReadTables, Table, TableError, WriteTables};
+use sealane_state::{Erased, ReadTables, Table, TableError, WriteTables};
 use std::collections::BTreeMap;
 
 impl GroupStore {
@@ -111,6 +111,8 @@ struct Row {
     /// Whether the key's first change was [`WriteTables::insert`], which means that the database
     /// has no record under it.
     new: bool,
+    /// Whether a change has replaced a value that must be erased.
+    needs_erasure: bool,
 }
 
 /// A transaction that collects the changes of a run of applied entries and commits them in one
@@ -153,6 +155,7 @@ impl ApplyTxn {
                 let key = sm_key(group.id(), *table as u8, key);
                 match (&row.value, row.new) {
                     (Some(v), true) => batch.put_transient(SM, &key, &frame(&[v])),
+                    (Some(v), false) if row.needs_erasure => batch.redact(&key, &frame(&[v])),
                     (Some(v), false) => batch.put(SM, &key, &frame(&[v])),
                     (None, true) => {}
                     (None, false) => batch.delete(SM, &key),
@@ -176,6 +179,9 @@ impl ApplyTxn {
             more(batch);
             Ok(())
         })?;
+        if !self.released.is_empty() || self.overlay.values().any(|row| row.needs_erasure) {
+            core.count_deletion();
+        }
         if let Some(Row { value, .. }) = self.overlay.get(&(Table::Clock, Key::new())) {
             group
                 .shared
@@ -191,7 +197,11 @@ impl ApplyTxn {
     /// creation.
     fn row(&mut self, table: Table, key: &[u8], new: bool) -> &mut Row {
         let row = self.overlay.entry((table, Key::from_slice(key)));
-        row.or_insert(Row { value: None, new })
+        row.or_insert(Row {
+            value: None,
+            new,
+            needs_erasure: false,
+        })
     }
 
     /// Returns the clock record, which is read from the database once and then cached.
@@ -249,13 +259,21 @@ impl ReadTables for ApplyTxn {
 
 impl WriteTables for ApplyTxn {
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) {
-        self.row(table, key, false).value = Some(Bytes::copy_from_slice(value));
+        let row = self.row(table, key, false);
+        row.value = Some(Bytes::copy_from_slice(value));
+        row.needs_erasure |= table.handling().erased == Erased::WhenChanged;
+    }
+    fn redact(&mut self, table: Table, key: &[u8], value: &[u8]) {
+        self.put(table, key, value);
+        self.row(table, key, false).needs_erasure = true;
     }
     fn insert(&mut self, table: Table, key: &[u8], value: &[u8]) {
         self.row(table, key, true).value = Some(Bytes::copy_from_slice(value));
     }
     fn delete(&mut self, table: Table, key: &[u8]) {
-        self.row(table, key, false).value = None;
+        let row = self.row(table, key, false);
+        row.value = None;
+        row.needs_erasure |= table.handling().erased != Erased::Eventually;
     }
     fn release_body(&mut self, log_index: u64) {
         self.released.push(log_index);

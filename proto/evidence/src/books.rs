@@ -2,7 +2,10 @@
 //! docs/statements.md defines its text.
 use crate::{Keys, PublicKey, SigningKey, note, plain, statement::date};
 use jiff::{Timestamp, civil::Date, tz::Offset};
-use sealane_records::{AccountHolder, v1::BookAccount};
+use sealane_records::{
+    AccountHolder,
+    v1::{BookAccount, UnknownPeriod},
+};
 use std::{collections::BTreeMap, fmt, fmt::Write, str::FromStr};
 
 /// The first line, which no other text that the trace key signs begins with.
@@ -52,7 +55,7 @@ impl fmt::Display for Day {
 pub struct Statement {
     /// The cluster's name.
     pub server: String,
-    /// The cluster's id. A cluster that was restored from a backup has a new one, and new books.
+    /// The cluster's id. A cluster that was restored from a backup has a new one.
     pub cluster_id: String,
     pub day: Day,
     /// Whether every shard has closed the day. Until then, its counts can change.
@@ -61,6 +64,9 @@ pub struct Statement {
     pub issued_ms: u64,
     /// When the books began, in Unix milliseconds, if that was on this day.
     pub counted_from_ms: Option<u64>,
+    /// The periods between a backup and its restore that overlap the day. The counts lack whatever
+    /// happened in them.
+    pub unknown: Vec<UnknownPeriod>,
     /// The submitters to which the statement is limited. If there are none, it covers all mail.
     pub only: Vec<String>,
     /// The accounts that had mail. The text has their counts of recipients, and no others.
@@ -112,6 +118,15 @@ fn parse_time(text: &str) -> Option<u64> {
     u64::try_from(text.parse::<Timestamp>().ok()?.as_millisecond()).ok()
 }
 
+/// Parses an interval of ISO 8601, as "start/end".
+fn parse_period(text: &str) -> Option<UnknownPeriod> {
+    let (from, until) = text.split_once('/')?;
+    Some(UnknownPeriod {
+        from_ms: parse_time(from)?,
+        until_ms: parse_time(until)?,
+    })
+}
+
 impl Statement {
     /// Whether every account balances.
     pub fn is_balanced(&self) -> bool {
@@ -132,6 +147,10 @@ impl Statement {
         line("issued", &date(self.issued_ms));
         if let Some(from_ms) = self.counted_from_ms {
             line("counted-from", &date(from_ms));
+        }
+        for period in &self.unknown {
+            let (from, until) = (date(period.from_ms), date(period.until_ms));
+            line("unknown", &format!("{from}/{until}"));
         }
         for submitter in &self.only {
             line("only", submitter);
@@ -160,6 +179,7 @@ impl Statement {
                 "state" => statement.is_closed = value == "closed",
                 "issued" => statement.issued_ms = parse_time(value)?,
                 "counted-from" => statement.counted_from_ms = Some(parse_time(value)?),
+                "unknown" => statement.unknown.push(parse_period(value)?),
                 "only" => statement.only.push(value.to_owned()),
                 "account" => accounts.push((parse_holder(value)?, BookAccount::default())),
                 _ => {
@@ -253,6 +273,10 @@ waiting-after: 4
 
         statement.counted_from_ms = Some(statement.issued_ms - 1);
         statement.only = vec!["a: b ".into()];
+        statement.unknown = vec![UnknownPeriod {
+            from_ms: 1,
+            until_ms: 2000,
+        }];
         let unbalanced = BookAccount {
             accepted: 1,
             ..Default::default()

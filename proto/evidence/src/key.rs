@@ -164,7 +164,8 @@ impl PublicKey {
         self.kind == SignatureType::Cosignature
     }
 
-    pub(crate) fn parse(line: &str) -> Result<Self, &'static str> {
+    /// Parses a line of a key file. The error is the reason for people.
+    pub fn parse(line: &str) -> Result<Self, &'static str> {
         let mut parts = line.splitn(3, '+');
         let mut part = || parts.next().unwrap_or_default();
         let (name, id, key) = (part(), part(), part());

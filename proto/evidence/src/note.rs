@@ -4,8 +4,12 @@ use data_encoding::BASE64;
 
 /// Signs `text`, which must end with a newline, and returns the signed note.
 pub fn sign(text: &str, key: &SigningKey) -> String {
-    let line = line(key.public(), &key.sign(text.as_bytes()));
-    format!("{text}\n{line}\n")
+    format!("{text}\n{}\n", signature_line(text, key))
+}
+
+/// Signs `text`, and returns the line that a note has for that signature.
+pub fn signature_line(text: &str, key: &SigningKey) -> String {
+    line(key.public(), &key.sign(text.as_bytes()))
 }
 
 /// Formats a signature line of a note.

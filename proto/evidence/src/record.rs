@@ -1,6 +1,6 @@
 //! The full record of how a message was received: from whom, over which TLS, and by which rule. The
 //! trace field contains only its hash.
-use crate::{SigningKey, hex, plain};
+use crate::{Hash, SigningKey, hex, plain};
 use sealane_records::v1;
 
 /// Returns the record's text, whose SHA-256 is the `rec` tag of the trace field. The second line is
@@ -8,7 +8,24 @@ use sealane_records::v1;
 ///
 /// It has the envelope as the client gave it, because the field is signed before all Flow rules have
 /// acted.
+///
+/// Once `message forget` has removed a recipient, the text no longer has that hash, and counts such
+/// recipients instead of giving the salt. With the salt, `rec` would confirm a guess at their addresses.
 pub fn text(key: &SigningKey, id: &str, e: &v1::EntryRecord, envelope: &v1::Envelope) -> String {
+    with_salt(&salt(key, id), id, e, envelope)
+}
+
+/// Like [`text`], for a message from a backup, whose salt is stored.
+pub fn restored(id: &str, e: &v1::EntryRecord, envelope: &v1::Envelope) -> String {
+    let salt = e.backup.as_ref().map(|facts| &facts.record_salt[..]);
+    with_salt(salt.unwrap_or_default(), id, e, envelope)
+}
+
+pub(crate) fn salt(key: &SigningKey, id: &str) -> Hash {
+    key.pseudonym("record", id)
+}
+
+fn with_salt(salt: &[u8], id: &str, e: &v1::EntryRecord, envelope: &v1::Envelope) -> String {
     let mut text = String::with_capacity(1024);
     text += "sealane-record/v1\n";
     let mut line = |name: &str, value: &str| {
@@ -16,13 +33,16 @@ pub fn text(key: &SigningKey, id: &str, e: &v1::EntryRecord, envelope: &v1::Enve
             text += part;
         }
     };
-    line("salt", &hex(&key.pseudonym("record", id)));
+    match forgotten(envelope) {
+        0 => line("salt", &hex(salt)),
+        count => line("forgotten-recipients", &count.to_string()),
+    }
     line("id", id);
     line(
         "from",
         e.original_sender().unwrap_or(&envelope.reverse_path),
     );
-    for r in envelope.requested_recipients() {
+    for r in (envelope.requested_recipients()).filter(|r| !r.is_forgotten()) {
         line("to", &r.mailbox);
     }
     line("listener", &e.listener);
@@ -38,6 +58,12 @@ pub fn text(key: &SigningKey, id: &str, e: &v1::EntryRecord, envelope: &v1::Enve
     line("policy-revision", &e.policy_revision.to_string());
     line("relay", &e.relay);
     text
+}
+
+/// Returns the number of the record's recipients that `message forget` has removed.
+pub(crate) fn forgotten(envelope: &v1::Envelope) -> usize {
+    let requested = envelope.requested_recipients();
+    requested.filter(|r| r.is_forgotten()).count()
 }
 
 /// Formats the TLS version, cipher suite and key exchange group, separated by `between`.

@@ -47,7 +47,17 @@ pub fn delivery(
         s.clock(m, jump);
     }
     s.clock_difference(entry.accepted_at_ms, m.enqueued_at_ms);
+    if let Some(period) = entry.backup.as_ref().and_then(|backup| backup.unknown) {
+        s.line("restored", &restore_caveat(period));
+    }
     s.checks(&entry);
+    // A statement about all recipients must not look complete when it is not.
+    if only.is_empty() && m.forgotten_recipients() > 0 {
+        s.line(
+            "forgotten-recipients",
+            &m.forgotten_recipients().to_string(),
+        );
+    }
     let room = MAX_ATTEMPTS_BYTES / meant.len().max(1);
     for (n, recipient) in meant {
         s.line("to", &recipient.mailbox);
@@ -63,6 +73,12 @@ pub fn delivery(
         s.failed_attempts(m, n, room);
     }
     s.text
+}
+
+/// Returns what a statement says about anything that was open when a backup was made.
+pub fn restore_caveat(period: v1::UnknownPeriod) -> String {
+    let (from, until) = (date(period.from_ms), date(period.until_ms));
+    format!("from a backup: it is unknown what happened between {from} and {until}")
 }
 
 /// Returns the names and values of the lines about a message's subject and attachments.
@@ -86,7 +102,7 @@ pub(crate) fn manifest(entry: &v1::EntryRecord) -> Vec<(&'static str, String)> {
 /// A delivery statement under construction.
 struct Statement {
     text: String,
-    /// The recipients that the statement must not reveal, in lower case.
+    /// The recipients that the statement must not reveal, in lower case. A forgotten one is empty.
     hidden: Vec<String>,
 }
 
@@ -155,7 +171,8 @@ impl Statement {
         let code = (reply.code > 0).then(|| reply.code.to_string());
         // The reply to the end of DATA is shared by all recipients, and may name a hidden one.
         let lower = reply.text.to_ascii_lowercase();
-        let names_other = self.hidden.iter().any(|other| lower.contains(other));
+        let names_other =
+            (self.hidden.iter()).any(|other| !other.is_empty() && lower.contains(other));
         let reply_text = if names_other { "" } else { reply.text.as_str() };
         let reply_text = with_reason(
             &[&code.unwrap_or_default(), &reply.enhanced, reply_text],
@@ -381,6 +398,20 @@ mod tests {
             delivery("", "", "", "bob@b.example", &m, &[]),
             format!("{head}\nto: bob@b.example\n{end}{tried} 452\n")
         );
+    }
+
+    #[test]
+    fn a_forgotten_recipient_is_only_counted_and_hides_no_reply() {
+        let mut m = delivered(&["", "bob@b.example"]);
+        m.recipients[0].recipients = vec![1];
+        m.steps = vec![attempt(vec![1], 452, "full")];
+        let head = "sealane-delivery/v1\nfrom: <>\nsize: 0\n";
+        let bob = "to: bob@b.example\nstate: delivered\nattempts: 2\n\
+                   attempt-at: 2023-11-14T22:13:20Z\nattempt-reply: 452 full\n";
+        let all = delivery("", "", "", "", &m, &[]);
+        assert_eq!(all, format!("{head}forgotten-recipients: 1\n{bob}"));
+        let only = delivery("", "", "", "bob@b.example", &m, &[]);
+        assert_eq!(only, format!("{head}{bob}"));
     }
 
     #[test]

@@ -29,6 +29,7 @@ const PROTOS: &[&str] = &[
     "history",
     "search",
     "traffic",
+    "capacity",
     "books",
     "transport",
     "evidence",
@@ -98,6 +99,7 @@ fn main() -> Result<()> {
         .boxed(".sealane.v1.EntryRecord.manifest")
         .boxed(".sealane.v1.EntryRecord.flow")
         .boxed(".sealane.v1.EntryRecord.labels")
+        .boxed(".sealane.v1.EntryRecord.backup")
         .boxed(".sealane.v1.EventMail.labels")
         .boxed(".sealane.v1.Lease.flow")
         .boxed(".sealane.v1.Lease.plan")

@@ -33,6 +33,7 @@ pub const QUARANTINE_HOLD: &str = "held after decryption";
 
 pub mod access;
 mod books;
+mod capacity;
 mod convert;
 mod events;
 mod flow;
@@ -52,7 +53,7 @@ pub mod versions;
 mod visibility;
 pub use books::AccountHolder;
 pub use convert::{FieldError, domain_of, message_id};
-pub use pickup::{PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
+pub use pickup::{PICKUP_CODE_RULE, PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
 pub use redundancy::Redundancy;
 pub use secrets::{Secret, SecretField, Secrets};
 

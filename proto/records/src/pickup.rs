@@ -9,6 +9,19 @@ pub const PICKUP_CODE_VALIDITY_MS: u64 = 30 * 60_000;
 /// with the recipient, so it cannot change.
 pub const PICKUP_PROTECTION: &str = "pick-up";
 
+/// The beginning of `EntryRecord.rule` in the mail that carries a code.
+pub const PICKUP_CODE_RULE: &str = "pick-up code";
+
+impl v1::MessageRecord {
+    /// Whether this is the mail that carries a code. No backup has its content, because the code would
+    /// let the backup's holder answer an offer or open a message.
+    pub fn has_pickup_code(&self) -> bool {
+        let is_code =
+            |e: &v1::EntryRecord| e.peer.is_empty() && e.rule.starts_with(PICKUP_CODE_RULE);
+        self.entry.as_ref().is_some_and(is_code)
+    }
+}
+
 impl v1::Reply {
     /// Whether this is the result of keeping a message for pick-up.
     pub fn is_pickup(&self) -> bool {

@@ -1,4 +1,4 @@
-//! The states and lines of a search result, and the limits on refusals.
+//! The states and lines of a search result, the limits on refusals, and forgotten recipients.
 use crate::v1::{self, MailState};
 
 impl MailState {
@@ -51,6 +51,22 @@ impl v1::MessageSummary {
         let parts = [code.as_deref().unwrap_or(""), &reply.enhanced, &reply.text];
         let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
         parts.join(" ")
+    }
+}
+
+impl v1::Recipient {
+    /// Whether `message forget` has removed this recipient from a message's history. Its place in the
+    /// envelope stays, so that the others keep their numbers.
+    pub fn is_forgotten(&self) -> bool {
+        self.mailbox.is_empty()
+    }
+}
+
+impl v1::MessageHistory {
+    /// Returns the number of recipients that `message forget` has removed.
+    pub fn forgotten_recipients(&self) -> usize {
+        let recipients = self.envelope.iter().flat_map(|e| &e.recipients);
+        recipients.filter(|r| r.is_forgotten()).count()
     }
 }
 

@@ -25,4 +25,4 @@ pub use sealane_records::{AccountHolder, Redundancy, Secret, Secrets, versions};
 pub use sealane_records::{
     COPY_HOLD, DESCRIPTORS, FieldError, QUARANTINE_HOLD, RELAY_DEATH_HOLD, domain_of, message_id,
 };
-pub use sealane_records::{PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
+pub use sealane_records::{PICKUP_CODE_RULE, PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};

@@ -102,7 +102,7 @@ impl Pickups {
         let domain = from.and_then(Mailbox::domain);
         let is_own = !is_copy && domain.is_some_and(|d| policy.protection(d).is_some());
         let reverse_path = if is_own { &registration.sender[..] } else { "" };
-        self.mail(subject, &registration, reverse_path, letter)
+        self.mail("pick-up", subject, &registration, reverse_path, letter)
             .await?;
         tracing::info!(message_id = %subject.id, to = registration.mailbox, "message kept for pick-up");
         Ok(self

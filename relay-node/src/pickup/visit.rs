@@ -12,7 +12,7 @@ use sealane_runtime::{
     world,
 };
 use sealane_wire::{
-    PICKUP_CODE_VALIDITY_MS,
+    PICKUP_CODE_RULE, PICKUP_CODE_VALIDITY_MS,
     v1::{self, PickupAction, PickupKind, PickupState, PickupVerdict, pickup_op::Step},
 };
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
@@ -157,6 +157,7 @@ impl Pickups {
         };
         let letter = code.letter(policy.letter_style(&registration.sender));
         // With the null sender there is no bounce, which would show the code to the message's sender.
-        self.mail(link.subject, &registration, "", letter).await
+        self.mail(PICKUP_CODE_RULE, link.subject, &registration, "", letter)
+            .await
     }
 }

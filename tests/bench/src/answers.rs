@@ -14,7 +14,7 @@ const TIMES: usize = 5;
 const PAGE: usize = 100;
 
 /// Returns each query's name, its arguments for `sealane queue list`, and the number of messages
-/// that it should match in a backlog of `count`. `crate::waiting` creates the backlog.
+/// that it should match in a backlog of `count`. `crate::backlog` creates the backlog.
 fn queries(count: usize) -> [(&'static str, &'static [&'static str], usize); 9] {
     [
         ("all", &[], count),

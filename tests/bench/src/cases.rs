@@ -253,6 +253,8 @@ pub(crate) const CONNECTIONS: &str = "idle-and-slow";
 pub(crate) const IDLE: &str = "idle";
 /// A crowd of waiting messages: `crate::waiting`.
 pub(crate) const WAITING: &str = "waiting";
+/// What erasure costs beside a backlog: `crate::erasure`.
+pub(crate) const ERASURE: &str = "erasure";
 
 /// The cases selected on the command line.
 #[derive(Debug, Default)]
@@ -263,6 +265,7 @@ pub(crate) struct Selection {
     pub(crate) connections: bool,
     pub(crate) idle: bool,
     pub(crate) waiting: bool,
+    pub(crate) erasure: bool,
 }
 
 /// Selects the named cases, or all if `names` is empty.
@@ -279,6 +282,7 @@ pub(crate) fn select(names: &[String]) -> Result<Selection> {
             connections: true,
             idle: true,
             waiting: true,
+            erasure: true,
         });
     }
     let mut out = Selection::default();
@@ -290,6 +294,7 @@ pub(crate) fn select(names: &[String]) -> Result<Selection> {
             (CONNECTIONS, None) => out.connections = true,
             (IDLE, None) => out.idle = true,
             (WAITING, None) => out.waiting = true,
+            (ERASURE, None) => out.erasure = true,
             _ => bail!("no case is called {name:?}; --list names them"),
         }
     }

@@ -12,9 +12,11 @@
 
 mod answers;
 mod api;
+mod backlog;
 mod cases;
 mod connections;
 mod dkim;
+mod erasure;
 mod failover;
 mod growth;
 mod idle;
@@ -62,6 +64,9 @@ struct Args {
     /// Number of delivered messages that the case `waiting` searches, besides the backlog.
     #[arg(long, default_value_t = 1_000_000)]
     history: usize,
+    /// Sizes of the backlogs in the case `erasure`, in MB. Rates are measured beside the last one.
+    #[arg(long, value_delimiter = ',', default_value = "200,2000", value_parser = clap::value_parser!(u32).range(1..))]
+    backlogs: Vec<u32>,
     /// Run every case once more under perf, and write a flame graph of each process next to the
     /// report.
     #[arg(long)]
@@ -109,6 +114,11 @@ fn main() -> Result<()> {
             "{:<24} {} messages to 1,000 deferring destinations, then base again, a restart, and searches of as many delivered ones",
             cases::WAITING,
             args.waiting
+        );
+        println!(
+            "{:<24} what a round of erasure writes beside backlogs of {:?} MB, and base with and without rounds",
+            cases::ERASURE,
+            args.backlogs
         );
         return Ok(());
     }
@@ -180,6 +190,16 @@ fn main() -> Result<()> {
         };
         eprintln!("== {} ({count} messages)", cases::WAITING);
         report.waiting = Some(waiting::run(count, probe, ended).context("case waiting")?);
+        report.write(&args.report)?;
+    }
+    if selected.erasure {
+        eprintln!("== {}", cases::ERASURE);
+        let plan = if args.smoke {
+            erasure::Plan::smoke()
+        } else {
+            erasure::Plan::full(args.backlogs)
+        };
+        report.erasure = Some(erasure::run(&plan).context("case erasure")?);
     }
     report.write(&args.report)?;
     if args.markdown {

@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use crate::cases::Case;
 use crate::connections;
+use crate::erasure;
 use crate::failover;
 use crate::growth;
 use crate::idle;
@@ -200,6 +201,8 @@ pub(crate) struct Report {
     pub(crate) idle: Option<idle::Figures>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) waiting: Option<waiting::Figures>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) erasure: Option<erasure::Figures>,
 }
 
 impl Report {
@@ -213,6 +216,7 @@ impl Report {
             connections: None,
             idle: None,
             waiting: None,
+            erasure: None,
         }
     }
 
@@ -374,6 +378,9 @@ impl Report {
                 w.ended,
                 slowest * 1000.0
             )?;
+        }
+        if let Some(erasure) = &self.erasure {
+            write!(f, "{erasure}")?;
         }
         Ok(())
     }

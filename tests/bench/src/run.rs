@@ -164,6 +164,27 @@ impl Testbed {
         Ok(())
     }
 
+    /// Restarts the control-plane nodes one at a time, with `lines` added to their configuration.
+    ///
+    /// # Errors
+    /// When the cluster does not return to its steady state.
+    pub(crate) fn restart_with(&mut self, lines: &str) -> Result<()> {
+        let nodes = self.cluster.layout.control_planes.clone();
+        for node in &nodes {
+            let (name, cluster) = (&node.name, &mut self.cluster);
+            let all_lines = &mut cluster.layout.settings.control_lines;
+            all_lines.insert(name.clone(), lines.to_owned());
+            cluster.layout.write_control_plane(node)?;
+            self.main.block_on(async {
+                cluster.terminate(name, SETTLE_TIMEOUT).await?;
+                cluster.start(name)?;
+                cluster.ready(name, SETTLE_TIMEOUT).await?;
+                cluster.wait_in_sync(SETTLE_TIMEOUT).await
+            })?;
+        }
+        self.main.block_on(self.settle(nodes.len(), false))
+    }
+
     /// Applies the case's additions to the demo policy, such as served domains that get no mail.
     fn extend_policy(&self, case: &Case, sender: &Sender) -> Result<()> {
         let served = (0..case.documents)

@@ -11,42 +11,26 @@
 //! 5. Fill the history with delivered mail, and time searches of both (`crate::searches`).
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use rustls::ClientConfig;
 use sealane_tests::cluster::Builder;
 use sealane_tests::load::ListenerKind;
 use sealane_tests::{policy, process};
 use serde::Serialize;
-use tokio::task::JoinSet;
 
 use crate::answers;
+use crate::backlog;
 use crate::cases::Case;
 use crate::idle;
-use crate::load::{self, Connection};
-use crate::measure;
+use crate::load;
 use crate::report;
-use crate::run::{Testbed, runtime};
+use crate::run::Testbed;
 use crate::searches;
-use crate::sink::WAITING;
 
-/// The number of destinations of the backlog. Destination 0 is a black hole that never responds.
-const DESTINATIONS: usize = 1000;
-/// The number of connections that submit the backlog. One in ten belongs to the small sender.
-const CONNECTIONS: usize = 100;
 /// The size of a backlog message, in bytes.
 const SIZE: usize = 1024;
-const SENDERS: [&str; 2] = ["small", "bulk"];
-/// Without progress for this long the run has failed.
-const STALL_TIMEOUT: Duration = Duration::from_secs(120);
-/// The nodes count as idle when together they write less than `MAX_IDLE_BYTES` bytes in this
-/// interval.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-const MAX_IDLE_BYTES: u64 = 2 << 20;
 const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the CPU use of the idle cluster is measured.
 const MEASUREMENT_PERIOD: Duration = Duration::from_secs(10);
@@ -92,14 +76,14 @@ pub(crate) fn run(count: usize, probe: usize, ended: usize) -> Result<Figures> {
     // The black hole: the kernel accepts connections into the listen backlog, but nothing ever
     // responds.
     let hole = TcpListener::bind(("127.0.0.1", 0))?;
-    let documents = documents(bed.sink.address, hole.local_addr()?);
+    let documents = backlog::documents(bed.sink.address, hole.local_addr()?);
     bed.main.block_on(bed.cluster.apply_policy(&documents))?;
     let began = Instant::now();
-    bed.main.block_on(fill(&bed, count))?;
+    bed.main.block_on(backlog::fill(&bed, count, SIZE))?;
     let filled = began.elapsed();
     eprintln!("   {count} accepted in {:.0} s", filled.as_secs_f64());
-    bed.main.block_on(attempted(&bed, count))?;
-    bed.main.block_on(until_idle(&bed))?;
+    bed.main.block_on(backlog::attempted(&bed, count))?;
+    bed.main.block_on(backlog::until_idle(&bed))?;
     let idle_processors = bed.main.block_on(idle(&bed))?;
     let answers = bed.main.block_on(answers::seconds(&bed, count))?;
     let case = Case {
@@ -108,7 +92,7 @@ pub(crate) fn run(count: usize, probe: usize, ended: usize) -> Result<Figures> {
     };
     let (empty, crowded) = measure_alternately(&bed, &case)?;
     let memory = resident(&bed)?;
-    let waiting = bed.main.block_on(waiting(&bed))?;
+    let waiting = bed.main.block_on(backlog::waiting(&bed))?;
     ensure!(
         waiting as usize == count,
         "{waiting} messages wait, {count} were accepted for deferring destinations"
@@ -185,7 +169,8 @@ pub(crate) fn median(figures: &[report::Figures], of: impl Fn(&report::Figures) 
     all.get(all.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-fn ratio(
+/// Returns the ratio of the medians of one figure in two series of runs.
+pub(crate) fn ratio(
     above: &[report::Figures],
     below: &[report::Figures],
     of: impl Fn(&report::Figures) -> f64,
@@ -198,147 +183,6 @@ async fn idle(bed: &Testbed) -> Result<f64> {
     let taken: f64 = idle::cores(bed, MEASUREMENT_PERIOD).await?.values().sum();
     eprintln!("   idle: {taken:.2} processors");
     Ok(taken)
-}
-
-fn documents(sink: SocketAddr, hole: SocketAddr) -> String {
-    let mut text = policy::demo(sink, "[2s]");
-    for sender in SENDERS {
-        text += &format!(
-            "---\nkind: Submitter\nname: {sender}\npassword: {}\nsenders: [\"*\"]\n",
-            policy::PASSWORD
-        );
-    }
-    for (name, next) in [
-        (format!(".{WAITING}"), sink),
-        (format!("d0.{WAITING}"), hole),
-    ] {
-        text += &format!(
-            "---\nkind: Destination\nname: \"{name}\"\nroute: {{ host: {}, port: {} }}\n\
-             tls: {{ level: encrypt }}\nretry: {{ delays: [4h], lifetime: 5d, tlsLifetime: 24h }}\n\
-             limits: {{ connections: 20, messagesPerConnection: 100 }}\n",
-            next.ip(),
-            next.port()
-        );
-    }
-    text
-}
-
-/// The state shared by the connections that submit the backlog.
-struct Backlog {
-    targets: Vec<SocketAddr>,
-    tls: Arc<ClientConfig>,
-    body: Vec<u8>,
-    /// The next message number of each sender. Separate counters keep the ratio at exactly one to
-    /// nine.
-    next: [AtomicUsize; 2],
-    count: usize,
-}
-
-async fn fill(bed: &Testbed, count: usize) -> Result<()> {
-    let backlog = Arc::new(Backlog {
-        targets: bed.targets(ListenerKind::Submission),
-        tls: sealane_tests::tls::unverified_client()?,
-        body: load::body(SIZE),
-        next: Default::default(),
-        count,
-    });
-    let loads = runtime("load", 1)?;
-    let mut workers = JoinSet::new();
-    for number in 0..CONNECTIONS {
-        workers.spawn_on(submit_backlog(Arc::clone(&backlog), number), loads.handle());
-    }
-    while let Some(ended) = workers.join_next().await {
-        ended??;
-    }
-    loads.shutdown_background();
-    Ok(())
-}
-
-/// Returns how many of `count` messages the small and the bulk sender each submit.
-fn shares(count: usize) -> [usize; 2] {
-    [count / 10, count - count / 10]
-}
-
-async fn submit_backlog(backlog: Arc<Backlog>, number: usize) -> Result<()> {
-    let sender = usize::from(!number.is_multiple_of(10));
-    let name = SENDERS[sender];
-    let share = backlog.count / 10;
-    let max = if sender == 0 {
-        share
-    } else {
-        backlog.count - share
-    };
-    let target = backlog.targets[number % backlog.targets.len()];
-    let mut connection = Connection::open(target, &backlog.tls).await?;
-    connection.log_in(name).await?;
-    loop {
-        let n = backlog.next[sender].fetch_add(1, Relaxed);
-        if n >= max {
-            connection.quit().await;
-            return Ok(());
-        }
-        let domain = n % DESTINATIONS;
-        let envelope = format!(
-            "MAIL FROM:<{name}@client.example>\r\nRCPT TO:<m{n}@d{domain}.{WAITING}>\r\nDATA\r\n"
-        );
-        connection.send(envelope.as_bytes()).await?;
-        connection.expect(b"250").await?;
-        connection.expect(b"250").await?;
-        connection.expect(b"354").await?;
-        connection.send(&backlog.body).await?;
-        connection.expect(b"250").await?;
-    }
-}
-
-/// Waits until every message but the black hole's was attempted once.
-async fn attempted(bed: &Testbed, count: usize) -> Result<()> {
-    // Each sender starts with destination 0, so round its share of the black hole up.
-    let holed: usize = shares(count).map(|n| n.div_ceil(DESTINATIONS)).iter().sum();
-    let (mut last, mut since) = (0, Instant::now());
-    loop {
-        let now = bed.sink.deferred();
-        if now >= (count - holed) as u64 {
-            return Ok(());
-        }
-        if now > last {
-            (last, since) = (now, Instant::now());
-        }
-        ensure!(
-            since.elapsed() < STALL_TIMEOUT,
-            "{now} of {count} attempted, then nothing for {STALL_TIMEOUT:?}"
-        );
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-}
-
-/// Waits until no node writes more than an idle one does.
-async fn until_idle(bed: &Testbed) -> Result<()> {
-    let written = || -> Result<u64> {
-        let pids = bed.pids()?;
-        pids.values()
-            .map(|pid| Ok(measure::usage(*pid)?.written))
-            .sum()
-    };
-    let began = Instant::now();
-    let mut before = written()?;
-    while began.elapsed() < STALL_TIMEOUT {
-        tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
-        let now = written()?;
-        if now - before < MAX_IDLE_BYTES {
-            break;
-        }
-        before = now;
-    }
-    eprintln!("   at rest after {:.0} s", began.elapsed().as_secs_f64());
-    Ok(())
-}
-
-async fn waiting(bed: &Testbed) -> Result<u64> {
-    let status = bed.cluster.admin_json(&["queue", "list"]).await?;
-    let total = status.get("totalWaiting").or(status.get("total_waiting"));
-    total
-        .and_then(serde_json::Value::as_u64)
-        .with_context(|| format!("total waiting in {status}"))
 }
 
 /// Kills and restarts every control-plane node. Returns the time until the first 250, and until all

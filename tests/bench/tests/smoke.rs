@@ -100,3 +100,31 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn the_case_erasure_measures_rounds_and_both_rates() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let report = folder.path().join("report.json");
+    let output = Command::new(env!("CARGO_BIN_EXE_sealane-bench"))
+        .args(["erasure", "--smoke", "--report"])
+        .arg(&report)
+        .output()?;
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.success(), "{stderr}");
+    let report: Value = serde_json::from_slice(&std::fs::read(&report)?)?;
+    let erasure = &report["erasure"];
+    let backlog = &erasure["backlogs"][0];
+    ensure!(
+        backlog["after_deletion"][0]["written"].as_u64() > Some(0),
+        "a deletion wrote nothing: {erasure}"
+    );
+    for windows in ["after_none", "without_erasure"] {
+        let seconds = backlog[windows][0]["seconds"].as_f64();
+        ensure!(seconds > Some(0.0), "{windows}: {erasure}");
+    }
+    ensure!(
+        erasure["delivered_ratio"].as_f64() > Some(0.0),
+        "no rates: {erasure}"
+    );
+    Ok(())
+}

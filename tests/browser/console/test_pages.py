@@ -36,6 +36,13 @@ def test_page(console, admin, ids, name, path, text):
     admin.review(f"console-{name}")
 
 
+def test_the_overview_says_how_far_back_records_go_and_how_long_space_would_last(console, admin):
+    admin.open(f"{console.url}/overview")
+    facts = admin.text(".facts")
+    assert "records go back" in facts and "history.keep is 7d" in facts
+    assert "control-plane-3: " in facts and "without deliveries" in facts
+
+
 def test_without_a_quorum_the_console_says_what_is_wrong(cluster, console, admin):
     down = ["control-plane-2", "control-plane-3"]
     for node in down:

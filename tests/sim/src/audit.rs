@@ -1,14 +1,17 @@
 //! Scans whole volumes, to check that every message has its body, that no body is orphaned, and that
 //! the events agree with the queue.
 use crate::{
-    disk::Disk,
+    disk::{Disk, Volume},
     events::EventBalance,
-    image::{Image, group_of},
+    image::{get, group_of},
 };
 use bytes::Bytes;
 use prost::Message;
 use sealane_state::Table;
-use sealane_store::inspect::{self, Record};
+use sealane_store::{
+    engine::Encoding,
+    inspect::{self, Record},
+};
 use sealane_types::GroupId;
 use sealane_wire::v1;
 use sha2::{Digest, Sha256};
@@ -37,37 +40,42 @@ struct GroupData {
     messages: Vec<(Vec<u8>, v1::MessageRecord)>,
     /// The log indexes of the bodies that a message or an upload refers to.
     referred: BTreeSet<u64>,
-    bodies: BTreeMap<u64, Bytes>,
+    /// The raw key and record of each body, by its log index.
+    bodies: BTreeMap<u64, (Vec<u8>, Bytes)>,
+    /// The log indexes of the bodies whose own keys are stored.
+    body_keys: BTreeSet<u64>,
     /// The encoded rows of the event log, oldest first.
     events: Vec<Bytes>,
 }
 
+/// Reads the groups of a volume as its process sees it. It opens the rows of the `tables` only.
 fn read_groups(
-    image: &Image,
+    volume: &Volume,
+    tables: &[Table],
 ) -> Result<BTreeMap<GroupId, (GroupData, Option<v1::Membership>)>, String> {
     let mut groups: BTreeMap<GroupId, (GroupData, Option<v1::Membership>)> = BTreeMap::new();
     for family in [inspect::METAS, inspect::ROWS, inspect::BODIES] {
-        for (key, value) in image.get(family).into_iter().flatten() {
+        for (key, value) in volume.live.get(family).into_iter().flatten() {
             let group = groups.entry(group_of(key)).or_default();
             let f = &mut group.0;
-            if family == inspect::ROWS {
-                let table = key.get(4).copied().unwrap_or_default();
-                let audited = [
-                    Table::Message as u8,
-                    Table::Upload as u8,
-                    Table::Event as u8,
-                ];
-                if !audited.contains(&table) {
-                    continue;
+            if let Some(index) = inspect::body_index(family, key) {
+                if family == inspect::BODIES {
+                    f.bodies.insert(index, (key.clone(), value.clone()));
+                } else {
+                    f.body_keys.insert(index);
                 }
+                continue;
             }
-            let (_, record) =
-                inspect::record(family, key, value).map_err(|e| format!("I7: {e}"))?;
+            let is_wanted = |table: &Table| key.get(4) == Some(&(*table as u8));
+            if family == inspect::ROWS && !tables.iter().any(is_wanted) {
+                continue;
+            }
+            let record = volume.decoder.record(family, key, value);
+            let (_, record) = record.map_err(|e| format!("I7: {e}"))?;
             match record {
                 Record::Applied(a) => group.1 = v1::Membership::decode(a.membership).ok(),
                 Record::Purged(p) => f.purged = p.index,
                 Record::Installing => f.installing = true,
-                Record::Body(index, bytes) => drop(f.bodies.insert(index, bytes)),
                 Record::Row(t, key, value) if t == Table::Message as u8 => {
                     let m = v1::MessageRecord::decode(value).map_err(|e| e.to_string())?;
                     f.referred.extend(m.body.iter().map(|p| p.log_index));
@@ -97,14 +105,16 @@ impl GroupData {
         balance.disagreements(&self.messages)
     }
 
-    fn body(&self, m: &v1::MessageRecord) -> Result<(), String> {
+    fn body(&self, volume: &Volume, m: &v1::MessageRecord) -> Result<(), String> {
         let mut digest = Sha256::new();
         for part in &m.body {
-            let bytes = self
+            let (key, record) = self
                 .bodies
                 .get(&part.log_index)
                 .ok_or_else(|| format!("the body part {} is missing", part.log_index))?;
-            digest.update(bytes);
+            let row = |key: &[u8]| get(&volume.live, inspect::ROWS, key);
+            let bytes = volume.decoder.body(key, record, row);
+            digest.update(bytes.map_err(|e| e.to_string())?);
         }
         if digest.finalize().as_slice() == m.sha256.as_ref() {
             Ok(())
@@ -149,19 +159,21 @@ impl Audit {
         if volume.counts.flips > 0 {
             return Vec::new();
         }
-        let groups = match read_groups(&volume.live) {
+        let checks_events = self.looks.is_multiple_of(SCANS_PER_EVENT_CHECK);
+        let mut tables = vec![Table::Message, Table::Upload];
+        tables.extend(checks_events.then_some(Table::Event));
+        let groups = match read_groups(&volume, &tables) {
             Ok(g) => g,
             Err(e) => return vec![format!("{node}: {e}")],
         };
-        drop(volume);
         let mut wrong = Vec::new();
         for (id, (group, members)) in groups {
             if let Some(m) = members {
                 self.members.insert((node.to_owned(), id), m);
             }
             if !group.installing {
-                self.bodies(node, id, &group, &mut wrong);
-                if self.looks.is_multiple_of(SCANS_PER_EVENT_CHECK) {
+                wrong.extend(self.bodies(&volume, id, &group));
+                if checks_events {
                     let found = group.event_disagreements().into_iter();
                     wrong.extend(found.map(|what| format!("I11: group {id} on {node}: {what}")));
                 }
@@ -170,8 +182,10 @@ impl Audit {
         wrong
     }
 
-    /// Checks that every queued message has its body, and that no body is orphaned.
-    fn bodies(&mut self, node: &str, id: GroupId, group: &GroupData, wrong: &mut Vec<String>) {
+    /// Checks that every queued message has its body, and that no body or key of one is orphaned.
+    /// Returns the violations.
+    fn bodies(&mut self, volume: &Volume, id: GroupId, group: &GroupData) -> Vec<String> {
+        let (node, mut wrong) = (volume.name.as_str(), Vec::new());
         for (message, record) in &group.messages {
             let key = (node.to_owned(), message.clone());
             if self.verified.contains(&key) {
@@ -187,7 +201,7 @@ impl Audit {
                 }
                 continue;
             }
-            match group.body(record) {
+            match group.body(volume, record) {
                 Ok(()) => drop(self.verified.insert(key)),
                 Err(e) => wrong.push(format!("I7: {} in group {id} on {node}: {e}", hex(message))),
             }
@@ -202,12 +216,27 @@ impl Audit {
                 group.purged
             ));
         }
+        for (index, (_, record)) in &group.bodies {
+            let has_own_key = record.first() == Some(&(Encoding::OwnKey as u8));
+            if has_own_key && !group.body_keys.contains(index) {
+                wrong.push(format!(
+                    "I7: {node} lost the key of the body of entry {index} in group {id}"
+                ));
+            }
+        }
+        let keys = group.body_keys.iter();
+        for index in keys.filter(|index| !group.bodies.contains_key(index)) {
+            wrong.push(format!(
+                "body rule: {node} keeps the key of the deleted body of entry {index} in group {id}"
+            ));
+        }
+        wrong
     }
 
     /// Returns the ids of the messages whose bodies are intact on this volume.
     pub(crate) fn whole(disk: &Disk) -> BTreeSet<Vec<u8>> {
         let volume = disk.lock();
-        let Ok(groups) = read_groups(&volume.live) else {
+        let Ok(groups) = read_groups(&volume, &[Table::Message]) else {
             return BTreeSet::new();
         };
         let mut whole = BTreeSet::new();
@@ -215,7 +244,7 @@ impl Audit {
             let messages = group.messages.iter();
             whole.extend(
                 messages
-                    .filter(|(_, record)| group.body(record).is_ok())
+                    .filter(|(_, record)| group.body(&volume, record).is_ok())
                     .map(|(id, _)| id.clone()),
             );
         }

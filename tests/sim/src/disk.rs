@@ -15,9 +15,9 @@ use crate::{
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sealane_store::{
-    StoreError,
+    StoreError, WrappingKeys,
     engine::Family,
-    inspect::{self, Record},
+    inspect::{self, Decoder, Record},
 };
 use sealane_types::GroupId;
 use std::{
@@ -29,6 +29,11 @@ use std::{
 /// The power fails at a random one of the first `STEPS` writes and syncs of a snapshot
 /// installation.
 const STEPS: u32 = 6;
+
+/// Returns the key with which every simulated volume wraps its random data key.
+pub(crate) fn wrapping_keys() -> WrappingKeys {
+    WrappingKeys::parse("ab".repeat(32).as_bytes()).expect("these are 32 bytes")
+}
 
 /// How a process ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +100,8 @@ pub(crate) struct Volume {
     pub(crate) name: String,
     pub(crate) durable: Image,
     pub(crate) live: Image,
+    /// Opens the records of both images. It gets the volume's key with the first sealed record.
+    pub(crate) decoder: Decoder,
     /// The digest of each group's state in `live`.
     pub(crate) states: States,
     /// The batches that are written but not synced, with their sizes in bytes.
@@ -138,15 +145,22 @@ impl Volume {
         }
     }
 
+    /// Returns a record of one of this volume's images, unless it is missing or damaged.
+    pub(crate) fn record(&self, image: &Image, (family, key): (Family, Vec<u8>)) -> Option<Record> {
+        let value = get(image, family, &key)?;
+        let (_, record) = self.decoder.record(family, &key, &value).ok()?;
+        Some(record)
+    }
+
     /// Writes a batch, which is readable immediately but not durable until a sync.
     fn write(&mut self, changes: &[Change], bytes: usize) {
         self.counts.batches += 1;
         for change in changes {
-            self.states.follow(&self.live, change);
+            self.states.follow(&self.decoder, &self.live, change);
             apply(&mut self.live, change);
         }
         self.wal.push_back((changes.to_vec(), bytes));
-        if self.cuts_install && changes.iter().any(begins_install) {
+        if self.cuts_install && changes.iter().any(|c| begins_install(&self.decoder, c)) {
             self.cuts_install = false;
             self.dies_in = self.rng.random_range(1..=STEPS);
         }
@@ -171,10 +185,10 @@ impl Volume {
     }
 }
 
-fn begins_install(change: &Change) -> bool {
+fn begins_install(decoder: &Decoder, change: &Change) -> bool {
     match change {
         Change::Put(family, key, value) if *family == inspect::METAS => {
-            let record = inspect::record(family, key, value);
+            let record = decoder.record(family, key, value);
             matches!(record, Ok((_, Record::Installing)))
         }
         _ => false,
@@ -189,6 +203,7 @@ impl Disk {
                 name: name.to_owned(),
                 durable: Image::new(),
                 live: Image::new(),
+                decoder: Decoder::default(),
                 states: States::default(),
                 wal: VecDeque::new(),
                 synced: 0,
@@ -263,7 +278,7 @@ impl Disk {
             Death::Kill => v.counts.killed_bytes += lost,
         }
         v.live = v.durable.clone();
-        v.states = States::of(&v.live);
+        v.states = States::of(&v.live, &v.decoder);
         v.mark = None;
         v.dies_in = 0;
         v.faults = Faults {
@@ -320,6 +335,12 @@ impl Disk {
         usual
     }
 
+    /// Returns whether the volume has the erasable layout, and nothing of the old one.
+    pub(crate) fn is_converted(&self) -> bool {
+        let v = self.lock();
+        v.record(&v.live, inspect::layout_key()) == Some(Record::Layout { is_complete: true })
+    }
+
     /// Changes the active faults.
     pub(crate) fn set(&self, change: impl FnOnce(&mut Faults)) {
         change(&mut self.lock().faults);
@@ -335,9 +356,11 @@ impl Disk {
         let key = {
             let mut v = self.lock();
             let v = &mut *v;
-            let rows = v.durable.get(family)?;
-            let n = v.rng.random_range(0..rows.len().max(1));
-            rows.keys().nth(n)?.clone()
+            // A concealed key is random, so the choice and the error would differ between runs.
+            let is_fixed = |key: &&Vec<u8>| family != inspect::ROWS || !inspect::is_concealed(key);
+            let mut keys = v.durable.get(family)?.keys().filter(is_fixed);
+            let n = v.rng.random_range(0..keys.clone().count().max(1));
+            keys.nth(n)?.clone()
         };
         self.flip_record(family, &key).then_some(key)
     }
@@ -387,6 +410,7 @@ impl Disk {
         v.generation += 1;
         v.durable.clear();
         v.live.clear();
+        v.decoder = Decoder::default();
         v.states = States::default();
         v.wal.clear();
         v.mark = None;

@@ -1,6 +1,9 @@
 //! The content of a simulated database, and an incrementally updated digest of each group's state.
 use bytes::Bytes;
-use sealane_store::{engine::Family, inspect};
+use sealane_store::{
+    engine::Family,
+    inspect::{self, Decoder, Record},
+};
 use sealane_types::GroupId;
 use std::{
     collections::BTreeMap,
@@ -49,52 +52,58 @@ pub(crate) fn group_of(key: &[u8]) -> GroupId {
 }
 
 /// Hashes a row. The hasher has fixed keys, so the result is the same in every run.
-fn digest(key: &[u8], value: &[u8]) -> u64 {
+fn digest(table: u8, key: &[u8], value: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (key, value).hash(&mut hasher);
+    (table, key, value).hash(&mut hasher);
     hasher.finish()
 }
 
 /// For each group, the XOR of the digests of all rows of its state machine. The order of insertion
-/// therefore does not matter, and the same operation adds and removes a row.
+/// therefore does not matter, and the same operation adds and removes a row. Rows count as the state
+/// machine sees them, because each volume stores them under keys of its own.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct States(BTreeMap<GroupId, u64>);
 
 impl States {
     /// Computes the digests from all rows of an image.
-    pub(crate) fn of(image: &Image) -> Self {
+    pub(crate) fn of(image: &Image, decoder: &Decoder) -> Self {
         let mut states = Self::default();
         for (key, value) in image.get(inspect::ROWS).into_iter().flatten() {
-            states.turn(key, value);
+            states.turn(decoder, key, value);
         }
         states
     }
 
     /// Adds a row to its group's digest, or removes it if it is already included.
-    fn turn(&mut self, key: &[u8], value: &[u8]) {
-        *self.0.entry(group_of(key)).or_default() ^= digest(key, value);
+    fn turn(&mut self, decoder: &Decoder, key: &[u8], value: &[u8]) {
+        // A row that does not open is damaged, and a damaged volume is not compared.
+        if let Ok((group, Record::Row(table, key, value))) =
+            decoder.record(inspect::ROWS, key, value)
+        {
+            *self.0.entry(group).or_default() ^= digest(table, &key, &value);
+        }
     }
 
     /// Updates the digests for a change. Call it before the change is applied to `image`.
-    pub(crate) fn follow(&mut self, image: &Image, change: &Change) {
+    pub(crate) fn follow(&mut self, decoder: &Decoder, image: &Image, change: &Change) {
         let rows = image.get(inspect::ROWS);
         match change {
             Change::Put(family, key, value) if *family == inspect::ROWS => {
                 if let Some(old) = rows.and_then(|r| r.get(key)) {
-                    self.turn(key, old);
+                    self.turn(decoder, key, old);
                 }
-                self.turn(key, value);
+                self.turn(decoder, key, value);
             }
             Change::Delete(family, key) if *family == inspect::ROWS => {
                 if let Some(old) = rows.and_then(|r| r.get(key)) {
-                    self.turn(key, old);
+                    self.turn(decoder, key, old);
                 }
             }
             Change::DeleteRange(family, from, to) if *family == inspect::ROWS => {
                 let over = rows.map(|r| r.range::<[u8], _>(keys(from, to)));
                 over.into_iter()
                     .flatten()
-                    .for_each(|(k, v)| self.turn(k, v));
+                    .for_each(|(k, v)| self.turn(decoder, k, v));
             }
             _ => {}
         }
@@ -106,39 +115,52 @@ impl States {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+    use crate::disk::tests::{disk, open};
+    use sealane_state::{Table, WriteTables};
 
     #[test]
-    fn a_digest_follows_whatever_happens_to_the_rows_of_its_group() {
-        let put = |key: &[u8], value: &'static [u8]| {
-            Change::Put(inspect::ROWS, key.to_vec(), Bytes::from_static(value))
-        };
-        let key = |group: u8, n: u8| [0, 0, 0, group, n];
-        let (one, two, other) = (key(1, 7), key(1, 8), key(2, 7));
-        let (mut image, mut states) = (Image::new(), States::default());
+    fn a_digest_follows_the_rows_of_its_group_however_they_are_stored() {
+        let disks = [1, 2].map(disk);
+        let stores = disks.each_ref().map(|disk| open(disk).unwrap());
+        stores[0].begin_erasable_layout().unwrap();
         let mut seen = Vec::new();
-        for change in [
-            put(&one, b"a"),
-            put(&two, b"b"),
-            put(&other, b"c"),
-            put(&one, b"b"),
-            put(&two, b"a"),
-            Change::Delete(inspect::ROWS, two.to_vec()),
-            Change::Delete(inspect::ROWS, two.to_vec()),
-            Change::Put(inspect::METAS, one.to_vec(), Bytes::new()),
-            Change::DeleteRange(inspect::ROWS, one.to_vec(), other.to_vec()),
+        for (group, table, key, value) in [
+            (1, Table::Message, b"one", Some(b"a")),
+            (1, Table::Account, b"two", Some(b"b")),
+            (2, Table::Message, b"one", Some(b"c")),
+            (1, Table::Message, b"one", Some(b"b")),
+            (1, Table::Account, b"two", Some(b"a")),
+            (1, Table::Account, b"two", None),
+            (1, Table::Account, b"two", None),
+            (1, Table::Message, b"one", None),
         ] {
-            states.follow(&image, &change);
-            apply(&mut image, &change);
-            let anew = States::of(&image);
-            for group in [1, 2].map(GroupId) {
-                assert_eq!(states.get(group), anew.get(group), "after {change:?}");
+            for store in &stores {
+                let mut changes = store.group(GroupId(group)).transaction();
+                match value {
+                    Some(value) => changes.put(table, key, value),
+                    None => changes.delete(table, key),
+                }
+                changes.commit().unwrap();
             }
-            seen.push(states.get(GroupId(1)));
+            let [erasable, old] = disks.each_ref().map(|disk| disk.lock());
+            let anew = States::of(&erasable.live, &erasable.decoder);
+            for group in [1, 2].map(GroupId) {
+                assert_eq!(erasable.states.get(group), anew.get(group));
+                assert_eq!(erasable.states.get(group), old.states.get(group));
+            }
+            seen.push(anew.get(GroupId(1)));
         }
         assert_ne!(seen[1], seen[4], "which row has which value matters");
-        assert_eq!(seen[8], 0, "nothing is left");
-        assert_eq!(states.get(GroupId(2)), digest(&other, b"c"));
+        assert_eq!(seen[7], 0, "nothing is left");
+        let other = digest(Table::Message as u8, b"one", b"c");
+        let volume = disks[0].lock();
+        let mut states = volume.states.clone();
+        assert_eq!(states.get(GroupId(2)), other);
+        let all = Change::DeleteRange(inspect::ROWS, vec![0], vec![1]);
+        states.follow(&volume.decoder, &volume.live, &all);
+        assert_eq!(states.get(GroupId(2)), 0);
     }
 }

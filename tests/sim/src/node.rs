@@ -1,5 +1,10 @@
-//! A control-plane node in the simulation: the whole node of the product, on a simulated volume.
-use crate::{disk::Disk, note, plan::Plan};
+//! A control-plane node in the simulation: the whole node of the product, on a simulated and
+//! encrypted volume.
+use crate::{
+    disk::{Disk, wrapping_keys},
+    note,
+    plan::Plan,
+};
 use control_plane::{config::ControlPlaneConfig, node};
 use sealane_runtime::identity::{Identity, IdentityConfig};
 use sealane_store::{Drive, Options, Pump, PumpAction, Store, StoreError};
@@ -119,6 +124,7 @@ impl Host {
             }),
             drive: Drive::Pump(Arc::new(move || wake.notify_one())),
             clock: || tokio::time::Instant::now().into_std(),
+            keys: Some(wrapping_keys()),
             ..Options::default()
         };
         let store = match Store::open_on(Arc::new(engine), Arc::new(files), options) {

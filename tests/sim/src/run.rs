@@ -306,15 +306,18 @@ impl Simulation<'_> {
         Ok(false)
     }
 
-    /// Runs without faults until every group has all its replicas.
+    /// Runs without faults until every group has all its replicas, and every volume is converted.
     fn bootstrap(&mut self) -> anyhow::Result<()> {
         let replicas = usize::try_from(self.plan.replicas).unwrap_or(usize::MAX);
         let groups = self.plan.shards + 1;
         let whole = self.until(BOOTSTRAP_TIMEOUT, |s| {
             (0..groups).all(|g| s.audit.settled(g, replicas))
+                && s.hosts.iter().all(|host| host.disk.is_converted())
         })?;
         if !whole {
-            self.broken("the cluster is not whole after a minute without faults".into());
+            self.broken(
+                "the cluster is not whole and converted after a minute without faults".into(),
+            );
         }
         note!("the cluster is whole");
         self.witness.steady(true);

@@ -4,7 +4,7 @@ mod replicas;
 
 use crate::{
     disk::Disk,
-    image::{Change, Image, get},
+    image::Change,
     ledger::{Id, hex},
     note,
 };
@@ -13,7 +13,8 @@ use prost::Message;
 use sealane_state::Table;
 use sealane_store::{
     Applied, LogPosition, VoteRecord,
-    inspect::{self, Record},
+    engine::Family,
+    inspect::{self, Decoder, Record},
 };
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, dedupe_record::Fate};
@@ -56,14 +57,21 @@ struct AppliedEntry {
     record: Bytes,
 }
 
-fn decoded(image: &Image, key: (&'static str, Vec<u8>)) -> Option<Record> {
-    let value = get(image, key.0, &key.1)?;
-    inspect::record(key.0, &key.1, &value).ok().map(|(_, r)| r)
+/// Returns a record as the disk would have it after a loss of power.
+fn durable_record(disk: &Disk, key: (Family, Vec<u8>)) -> Option<Record> {
+    let v = disk.lock();
+    v.record(&v.durable, key)
+}
+
+/// Returns a record as the disk's process sees it.
+fn live_record(disk: &Disk, key: (Family, Vec<u8>)) -> Option<Record> {
+    let v = disk.lock();
+    v.record(&v.live, key)
 }
 
 /// Returns the node id stored on a disk, if it has one yet.
 fn node(disk: &Disk) -> Option<u64> {
-    match decoded(&disk.lock().durable, inspect::identity_key()) {
+    match durable_record(disk, inspect::identity_key()) {
         Some(Record::Identity(node)) => Some(node),
         _ => None,
     }
@@ -81,24 +89,22 @@ struct Durable {
 impl Durable {
     fn of(disk: &Disk, group: GroupId, index: u64) -> Option<Self> {
         let node = node(disk)?;
-        let v = disk.lock();
-        let image = &v.durable;
         Some(Self {
             node,
-            vote: match decoded(image, inspect::vote_key(group)) {
+            vote: match durable_record(disk, inspect::vote_key(group)) {
                 Some(Record::Vote(v)) => Some(v),
                 _ => None,
             },
-            purged: match decoded(image, inspect::purged_key(group)) {
+            purged: match durable_record(disk, inspect::purged_key(group)) {
                 Some(Record::Purged(p)) => Some(p),
                 _ => None,
             },
-            applied: match decoded(image, inspect::applied_key(group)) {
+            applied: match durable_record(disk, inspect::applied_key(group)) {
                 Some(Record::Applied(a)) => a.last,
                 _ => None,
             },
-            entry: match decoded(image, inspect::entry_key(group, index)) {
-                Some(Record::Entry(p)) => Some(p),
+            entry: match durable_record(disk, inspect::entry_key(group, index)) {
+                Some(Record::Entry(p, _)) => Some(p),
                 _ => None,
             },
         })
@@ -155,7 +161,7 @@ impl Witness {
         let disks = self.lock().disks.clone();
         let nodes: BTreeSet<u64> = disks.iter().filter_map(node).collect();
         let knows_all = |disk: &Disk, group| {
-            let durable = decoded(&disk.lock().durable, inspect::applied_key(group));
+            let durable = durable_record(disk, inspect::applied_key(group));
             let Some(Record::Applied(applied)) = durable else {
                 return false;
             };
@@ -182,17 +188,18 @@ impl Witness {
 
     /// Called after a write, without any lock.
     pub(crate) fn wrote(&self, disk: &Disk, changes: &[Change]) {
+        let decoder = disk.lock().decoder.clone();
         for change in changes {
             let Change::Put(family, key, value) = change else {
                 continue;
             };
             if *family == inspect::ROWS {
-                self.applied_row(key, value);
+                self.applied_row(&decoder, key, value);
             }
             if *family != inspect::METAS {
                 continue;
             }
-            match inspect::record(family, key, value) {
+            match decoder.record(family, key, value) {
                 Ok((group, Record::Vote(vote))) => {
                     self.voted(disk, group, vote);
                     if vote.committed {
@@ -210,8 +217,8 @@ impl Witness {
     }
 
     /// Records the messages that were enqueued or withdrawn.
-    fn applied_row(&self, key: &[u8], value: &[u8]) {
-        let Ok((_, Record::Row(table, id, value))) = inspect::record(inspect::ROWS, key, value)
+    fn applied_row(&self, decoder: &Decoder, key: &[u8], value: &[u8]) {
+        let Ok((_, Record::Row(table, id, value))) = decoder.record(inspect::ROWS, key, value)
         else {
             return;
         };
@@ -250,7 +257,7 @@ impl Witness {
     }
 
     fn membership(disk: &Disk, group: GroupId) -> Option<v1::Membership> {
-        let applied = match decoded(&disk.lock().live, inspect::applied_key(group)) {
+        let applied = match live_record(disk, inspect::applied_key(group)) {
             Some(Record::Applied(a)) => a,
             _ => return None,
         };
@@ -269,7 +276,7 @@ impl Witness {
 
     /// Checks that a new leader's vote is durable on a majority.
     fn elected(&self, disk: &Disk, group: GroupId, vote: VoteRecord) {
-        let me = match decoded(&disk.lock().live, inspect::identity_key()) {
+        let me = match live_record(disk, inspect::identity_key()) {
             Some(Record::Identity(node)) => node,
             _ => return,
         };
@@ -332,12 +339,9 @@ impl Witness {
     fn applied(&self, disk: &Disk, group: GroupId, applied: &Applied) {
         let Some(at) = applied.last else { return };
         self.compare(disk, group, at.index);
-        let own = {
-            let v = disk.lock();
-            let (family, key) = inspect::entry_key(group, at.index);
-            get(&v.live, family, &key)
-        };
-        if let Some(record) = own {
+        if let Some(Record::Entry(_, record)) =
+            live_record(disk, inspect::entry_key(group, at.index))
+        {
             let seen = AppliedEntry {
                 position: at,
                 record,

@@ -18,7 +18,7 @@ use self::volume_files::{VolumeFile, files, largest, last_record, manifest, sync
 use super::redundancy::IN_SYNC_TIMEOUT;
 use super::stats::{RunStats, terms};
 use crate::cluster::{Cluster, number};
-use crate::ledger::{Ledger, TOKEN_HEADER};
+use crate::ledger::Ledger;
 use crate::load::{self, Load};
 use crate::sink::{Action, Rule, Stage};
 use crate::wait;
@@ -27,8 +27,9 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 /// The timeout for detecting damage in data that is not read at start-up.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// The bytes with which a WAL record lists an encrypted body: kind, column family and key length.
-const SEALED_BODY: &str = "\x05\x02\0\0\0\x0c";
+/// The bytes with which a WAL record lists a body that has a key of its own: kind, column family and
+/// key length.
+const LISTED_BODY: &str = "\x06\x02\0\0\0\x0c";
 
 /// What happens to a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,9 +139,11 @@ pub async fn run(damages: &[Damage]) -> Result<RunStats> {
     let mut spare = "control-plane-4";
     let mut failures = Vec::new();
     for damage in damages {
+        let victim = members.remove(0);
+        // A conversion would empty the WAL, and replace the files, that are to be damaged.
+        cluster.wait_converted(victim, STEP_TIMEOUT).await?;
         hold(&cluster);
         mail(&cluster, &ledger).await;
-        let victim = members.remove(0);
         let outcome = Box::pin(one(&mut cluster, &ledger, victim, *damage)).await;
         match outcome {
             Ok(log_text) => println!("{damage:?} on {victim}: {log_text}"),
@@ -362,12 +365,7 @@ fn apply_damage(cluster: &Cluster, victim: &str, damage: Damage, copy: &Path) ->
     let (file, offset) = match damage {
         Damage::WalMiddle => largest(&wal, "log", "")?.at(|size| size / 2),
         Damage::WalTailAfterKill => {
-            let encrypted = cluster.layout.settings.encryption;
-            let log = largest(
-                &wal,
-                "log",
-                if encrypted { SEALED_BODY } else { TOKEN_HEADER },
-            )?;
+            let log = largest(&wal, "log", LISTED_BODY)?;
             let last_message = log.text_at;
             log.at(|_| last_message)
         }

@@ -3,9 +3,6 @@
 //! Column families and keys follow `control-plane/store/src/layout.rs`. A key begins with the
 //! group's number, in four bytes.
 
-mod sealed;
-mod wal;
-
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fs;
@@ -17,21 +14,13 @@ use nix::sys::signal::Signal;
 use rocksdb::{DB, IteratorMode, Options};
 use sha2::{Digest, Sha256};
 
-use self::sealed::DataKey;
-use self::wal::Rows;
 use crate::cluster::Cluster;
+use crate::volume::{self, DataKey, METAS, ROWS, Record, Rows};
 
-/// The column family with each group's Raft metadata.
-const METAS: &str = "raft_meta";
 /// The metadata keys of the applied position, and of the marker for a snapshot installation in
 /// progress.
 const APPLIED: u8 = 4;
 const INSTALLING: u8 = 5;
-/// The column family with the rows of the state machines.
-const ROWS: &str = "sm";
-/// The numbers of these two column families in the WAL.
-const METAS_NUMBER: u8 = 0;
-const ROWS_NUMBER: u8 = 4;
 
 /// The time for every node to sync what a majority has committed.
 const SYNC_WAIT: Duration = Duration::from_secs(1);
@@ -114,23 +103,28 @@ struct Replica {
     rows: Sha256,
 }
 
-/// Reads both column families of a closed database, with its WAL replayed, by their WAL numbers.
-fn families(database: &Path, key: Option<&DataKey>) -> Result<BTreeMap<u8, Rows>> {
+/// Reads both column families of a closed database, with its WAL replayed. The rows are opened, and
+/// under their real keys, so that they do not depend on the volume's keys or layout.
+fn families(database: &Path, key: Option<&DataKey>) -> Result<BTreeMap<&'static str, Rows>> {
     let mut options = Options::default();
     // Use the product's setting. Otherwise RocksDB would try to record the change, which fails in
     // read-only mode.
     options.set_track_and_verify_wals_in_manifest(true);
     let db = DB::open_cf_for_read_only(&options, database, [METAS, ROWS], false)?;
     let mut families = BTreeMap::new();
-    for (number, name) in [(METAS_NUMBER, METAS), (ROWS_NUMBER, ROWS)] {
+    for name in [METAS, ROWS] {
         let rows = db.iterator_cf(db.cf_handle(name).context(name)?, IteratorMode::Start);
         let rows = rows.map(|row| row.map(|(key, value)| (key.into(), value.into())));
-        families.insert(number, rows.collect::<Result<Rows, _>>()?);
+        families.insert(name, rows.collect::<Result<Rows, _>>()?);
     }
-    wal::replay(database, &mut families)?;
-    if let Some(key) = key {
-        for (name, rows) in [METAS, ROWS].into_iter().zip(families.values_mut()) {
-            key.open_all(name, rows)?;
+    volume::replay(database, &mut families)?;
+    for (name, rows) in &mut families {
+        for (stored_key, value) in std::mem::take(rows) {
+            let row = Record::of(name, stored_key, &value).opened(key)?;
+            rows.extend(match *name {
+                ROWS => volume::state_row(row)?,
+                _ => Some((row.key, row.payload)),
+            });
         }
     }
     Ok(families)
@@ -139,10 +133,10 @@ fn families(database: &Path, key: Option<&DataKey>) -> Result<BTreeMap<u8, Rows>
 /// Reads the replica of each group from a closed database.
 fn replicas(database: &Path, key: Option<&DataKey>) -> Result<BTreeMap<u32, Replica>> {
     let mut families = families(database, key)?;
-    let mut family = |number| families.remove(&number).unwrap_or_default();
+    let mut family = |name: &str| families.remove(name).unwrap_or_default();
     let mut replicas = BTreeMap::new();
     let mut installing = Vec::new();
-    for (key, applied) in family(METAS_NUMBER) {
+    for (key, applied) in family(METAS) {
         let group = group(&key)?;
         match key.get(4) {
             Some(&APPLIED) => {
@@ -154,7 +148,7 @@ fn replicas(database: &Path, key: Option<&DataKey>) -> Result<BTreeMap<u32, Repl
         }
     }
     replicas.retain(|group, _| !installing.contains(group));
-    for (key, value) in family(ROWS_NUMBER) {
+    for (key, value) in family(ROWS) {
         if let Some(replica) = replicas.get_mut(&group(&key)?) {
             for bytes in [&key, &value] {
                 replica.rows.update(bytes.len().to_be_bytes());
@@ -179,14 +173,18 @@ mod tests {
         super::compared(databases, &BTreeMap::new())
     }
 
-    /// Creates a database in which group 1 has one row and the applied position `applied`.
-    fn database(folder: &Path, node: &str, applied: &str, row: &str) -> (PathBuf, String) {
-        let at = folder.join(node);
+    fn options() -> Options {
         let mut options = Options::default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
         options.set_track_and_verify_wals_in_manifest(true);
-        let db = DB::open_cf(&options, &at, [METAS, ROWS, "body"]).unwrap();
+        options
+    }
+
+    /// Creates a database in which group 1 has one row and the applied position `applied`.
+    fn database(folder: &Path, node: &str, applied: &str, row: &str) -> (PathBuf, String) {
+        let at = folder.join(node);
+        let db = DB::open_cf(&options(), &at, [METAS, ROWS, "body"]).unwrap();
         let put = |family: &str, field: u8, value: &str| {
             let family = db.cf_handle(family).unwrap();
             db.put_cf(family, [0, 0, 0, 1, field], value).unwrap();
@@ -207,6 +205,25 @@ mod tests {
         record.resize(4096, 0);
         fs::write(logged.0.join("wal/0.log"), record).unwrap();
         assert_eq!(compared(&[one, logged]).unwrap(), 1);
+    }
+
+    #[test]
+    fn concealed_rows_are_compared_by_their_real_keys_and_the_keys_of_bodies_not_at_all() {
+        let folder = tempfile::tempdir().unwrap();
+        let old = database(folder.path(), "old", "at 7", "x");
+        let erasable = |node: &str, stored: &[u8]| {
+            let erasable = database(folder.path(), node, "at 7", "deleted");
+            let db = DB::open_cf(&options(), &erasable.0, [METAS, ROWS, "body"]).unwrap();
+            let rows = db.cf_handle(ROWS).unwrap();
+            db.delete_cf(rows, [0, 0, 0, 1, 7]).unwrap();
+            db.put_cf(rows, [0, 0, 0, 1, 254, 7, 99], stored).unwrap();
+            db.put_cf(rows, [0, 0, 0, 1, 255, 1], node).unwrap();
+            erasable
+        };
+        let same = erasable("same", b"\0\0\0\0x");
+        assert_eq!(compared(&[old.clone(), same]).unwrap(), 1);
+        let other_key = erasable("other key", b"\0\0\0\x01kx");
+        assert!(compared(&[old, other_key]).is_err());
     }
 
     #[test]

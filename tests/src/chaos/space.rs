@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::damage::hold;
 use super::stats::{RunStats, is_storm, terms};
-use crate::cluster::{Cluster, http_get};
+use crate::cluster::Cluster;
 use crate::ledger::{Ledger, Verdict};
 use crate::load::{self, Load};
 use crate::wait;
@@ -142,13 +142,8 @@ fn insufficient_storage(verdict: &Verdict) -> usize {
 
 /// Returns the number of messages that a node has acknowledged as durable, from its metrics.
 async fn durable(cluster: &Cluster, name: &str) -> Result<u64> {
-    let metrics = cluster.layout.metrics(name).context("metrics")?;
-    let page = http_get(metrics, "/metrics").await?;
-    let line = page
-        .lines()
-        .find_map(|line| line.strip_prefix("sealane_enqueue_total{outcome=\"DURABLE\"} "));
-    // A node that never led has none.
-    Ok(line.map(str::parse).transpose()?.unwrap_or(0))
+    let series = "sealane_enqueue_total{outcome=\"DURABLE\"}";
+    cluster.metric(name, series).await
 }
 
 async fn full(

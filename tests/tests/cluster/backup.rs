@@ -1,10 +1,13 @@
 //! Backs up a cluster under load and restores it into a fresh one. Every queued message must keep
 //! its attempts, next retry and expiry. A damaged backup is refused before anything is written.
 
+mod all_records;
 mod encrypted;
 mod fixture;
 mod format_1;
 mod format_2;
+mod format_3;
+mod letters;
 mod salvage;
 mod survivor;
 

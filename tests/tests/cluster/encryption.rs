@@ -1,19 +1,21 @@
 //! Checks what a stolen volume reveals: with encryption, without it, and after mail was deleted
 //! or secrets were removed.
 
+mod stolen_disk;
+
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use memchr::memmem;
 use sealane_tests::cluster::Cluster;
 use sealane_tests::layout::new_volume_key;
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, Load};
 use sealane_tests::policy::SERVED;
 use sealane_tests::sink::{Action, Rule, Stage};
+use sealane_tests::volume::VolumeCopy;
 use sealane_tests::wait;
 use serde_json::Value;
 
@@ -26,18 +28,10 @@ const BODY: &str = "quick brown fox";
 const PASSWORD: &str = "Zq7vKp2xWm9Rt4Ly";
 const DKIM_KEY: &str = "PRIVATE KEY";
 
-/// Returns the secrets that occur in the files of a node's volume.
-fn revealed(cluster: &Cluster, node: &str) -> Result<Vec<&'static str>> {
-    let files = contents(&cluster.layout.data(node))?;
-    let found = |text: &&str| {
-        files
-            .values()
-            .any(|f| memmem::find(f, text.as_bytes()).is_some())
-    };
-    Ok([BODY, PASSWORD, DKIM_KEY]
-        .into_iter()
-        .filter(found)
-        .collect())
+/// Returns the secrets that can be read from the files of a node's volume, without its key.
+async fn revealed(cluster: &Cluster, node: &str) -> Result<Vec<&'static str>> {
+    let copy = VolumeCopy::without_key(&cluster.layout, node).await?;
+    Ok(copy.reveals(&[BODY, PASSWORD, DKIM_KEY]))
 }
 
 /// Returns a Destination document whose route has a login.
@@ -122,7 +116,7 @@ async fn existing_volumes_are_encrypted_and_their_keys_rotated_while_mail_flows(
     let mut cluster = builder.start().await?;
     let ledger = store_secrets(&cluster).await?;
     wait::until("secrets on a volume without a key", TIMEOUT, || async {
-        ensure!(revealed(&cluster, NODES[0])? == [BODY, PASSWORD, DKIM_KEY]);
+        ensure!(revealed(&cluster, NODES[0]).await? == [BODY, PASSWORD, DKIM_KEY]);
         Ok(())
     })
     .await?;
@@ -141,7 +135,7 @@ async fn existing_volumes_are_encrypted_and_their_keys_rotated_while_mail_flows(
         let status = cluster.admin_json(&["encryption", "status"]).await?;
         ensure!(column(&status, "state") == ["encrypted"; 3], "{status}");
         for node in NODES {
-            let found = revealed(&cluster, node)?;
+            let found = revealed(&cluster, node).await?;
             ensure!(found.is_empty(), "{node} reveals {found:?}");
         }
         Ok(status)
@@ -200,7 +194,7 @@ async fn delivered_mail_and_removed_secrets_leave_every_idle_volume_though_a_mem
     let until_revealed = async |cluster: &Cluster, nodes: &[&str], expected: &[&str]| {
         wait::until("the secrets on the volumes", TIMEOUT, || async {
             for node in nodes {
-                let found = revealed(cluster, node)?;
+                let found = revealed(cluster, node).await?;
                 ensure!(found == expected, "{node} reveals {found:?}");
             }
             Ok(())

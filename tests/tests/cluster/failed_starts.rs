@@ -1,4 +1,5 @@
-//! Checks that a node which fails at its start leaves a volume that an older version can open.
+//! Checks that a node which fails at its start leaves a volume in its format, so that the version
+//! which wrote it can still open it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,10 +9,16 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use sealane_tests::cluster::Cluster;
+use sealane_tests::volume;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const NODE: &str = "control-plane-1";
 const OTHER: &str = "control-plane-2";
+/// A volume that belongs to [`NODE`].
+const FORMAT_1: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/fixtures/format-1/volume.tar.gz"
+);
 
 /// Returns the content of every file below `folder`, except for the large ballast.
 pub(crate) fn contents(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
@@ -37,6 +44,7 @@ pub(crate) async fn failed_start(cluster: &mut Cluster, name: &str) -> Result<St
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_start_leaves_the_volume_in_its_format() -> Result<()> {
     let mut cluster = Cluster::builder().relays(1).start().await?;
+    cluster.wait_converted(NODE, TIMEOUT).await?;
     for name in [NODE, OTHER] {
         cluster.terminate(name, TIMEOUT).await?;
     }
@@ -51,11 +59,17 @@ async fn a_failed_start_leaves_the_volume_in_its_format() -> Result<()> {
 
     // A node has to open a volume to learn that it belongs to another node.
     let own = cluster.layout.data(OTHER);
+    let mut refuse = async |format: &[u8]| {
+        let log = failed_start(&mut cluster, OTHER).await?;
+        ensure!(log.contains("this is the volume of"), "{log}");
+        ensure!(fs::read(own.join("FORMAT"))? == format && !own.join("db/wal").exists());
+        anyhow::Ok(())
+    };
+    volume::unpack(Path::new(FORMAT_1), &own)?;
+    refuse(&[1]).await?;
     fs::remove_dir_all(&own)?;
     fs::rename(&volume, &own)?;
-    let log = failed_start(&mut cluster, OTHER).await?;
-    ensure!(log.contains("this is the volume of"), "{log}");
-    ensure!(fs::read(own.join("FORMAT"))? == [1] && !own.join("db/wal").exists());
+    refuse(&before[&volume.join("FORMAT")]).await?;
 
     fs::rename(&own, &volume)?;
     for name in [NODE, OTHER] {

@@ -306,3 +306,38 @@ async fn doctor_names_a_failing_directory_and_relays_that_do_not_validate_dnssec
     .await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_says_how_far_back_records_reach_and_how_long_free_space_would_last() -> Result<()> {
+    let builder = Cluster::builder().control_planes(1).relays(1);
+    let builder = builder.settings(|s| {
+        s.shards = 1;
+        s.history = Some("{ keep: 400d, messages: 1000 }".to_owned());
+    });
+    let cluster = builder.delays("[1h]").start().await?;
+    // The shard counts mail from the entry that records its cluster version.
+    wait::until("the findings about a new cluster", TIMEOUT, || async {
+        let doctor = Diagnosis::of(&cluster).await?;
+        doctor.shows("history", &["ok: there are no records", "is 400d"])?;
+        doctor.shows("free space", &["ok: ", SURVIVOR, "has stored no mail"])
+    })
+    .await?;
+
+    // Three messages a day are 1,200 in 400 days.
+    always_reply(&cluster, Stage::Rcpt, "450 4.7.1 greylisted");
+    for domain in ["one.example", "two.example", "three.example"] {
+        defer(&cluster, domain, "greylisted").await?;
+    }
+    wait::until("the warnings", TIMEOUT, || async {
+        let doctor = Diagnosis::of(&cluster).await?;
+        let cut = "history.messages (1000) will cut them to 333d";
+        doctor.shows("history", &["warn: ", cut, "history.messages to 1500 "])?;
+        doctor.shows("proofs", &["warn: ", cut, "trace.retention"])?;
+        doctor.shows("events", &["warn: records go back", "raise events.count"])?;
+        doctor.shows("free space", &["ok: ", SURVIVOR, "without deliveries"])?;
+        ensure!(doctor.exit_code == Some(0), "{doctor:?}");
+        Ok(())
+    })
+    .await?;
+    cluster.pass()
+}

@@ -121,7 +121,8 @@ async fn a_retry_gets_the_first_id_on_any_relay_after_a_failover_and_after_a_res
         .await?;
     cluster.pass()?;
     let builder = Cluster::builder().control_planes(1).relays(1).bare();
-    let mut restored = builder.start().await?;
+    // With more shards, most keys have another home than before.
+    let mut restored = builder.settings(|s| s.shards += 4).start().await?;
     restored.admin_json(&["restore", backup, "--yes"]).await?;
     restored.ready("relay-node-1", TIMEOUT).await?;
     let repeated = send_twice(&restored, &late).await?;

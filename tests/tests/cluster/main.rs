@@ -44,6 +44,7 @@ mod revocation;
 mod roles;
 mod rolling_restart;
 mod route_hosts;
+mod s3;
 mod secrets;
 mod telemetry;
 mod tour;

@@ -196,12 +196,13 @@ async fn check_relay_left_behind(cluster: &mut Cluster, name: &str) -> Result<()
 
 /// Checks that the old program exits on the volume of an upgraded cluster, and leaves it usable.
 async fn check_no_way_back(cluster: &mut Cluster, name: &str) -> Result<()> {
+    cluster.wait_converted(name, TIMEOUT).await?;
     cluster.terminate(name, TIMEOUT).await?;
     let from = cluster.log_length(name);
     Build::Old.start(cluster, name)?;
     wait::until("the old program's refusal", TIMEOUT, || async {
         let log = cluster.log_since(name, from);
-        ensure!(log.contains("changed by a later version"), "{log}");
+        ensure!(log.contains("is not known to this version"), "{log}");
         Ok(())
     })
     .await?;
@@ -230,8 +231,9 @@ async fn an_upgrade_and_a_rollback_keep_mail_and_evidence_intact() -> Result<()>
     hold_mail(&cluster, &ledger).await?;
     let first = SavedEvidence::collect(&cluster, &ledger).await?;
 
-    // All nodes but the last are upgraded, and rolled back. An old program refuses a volume on which
-    // any group has a higher cluster version, so the rollback shows that none has.
+    // All nodes but the last are upgraded, and rolled back. An old program refuses a volume that
+    // has a new format, or on which any group has a higher cluster version. So the rollback shows that
+    // neither has changed.
     let load = start_mail(&cluster, &ledger);
     New.install(&mut cluster, &NODES[..2], &ledger).await?;
     let mixed = SavedEvidence::collect(&cluster, &ledger).await?;

@@ -1,4 +1,4 @@
-//! Deletes the records of an address from all shards.
+//! Removes an address from the records of all groups.
 use super::replies;
 use crate::{
     CallError, Cluster, NODE_TIMEOUT, NodeChannel,
@@ -17,8 +17,8 @@ const MAX_RETRIES: u32 = 2;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Deletes the records of the finished and refused mail from or to an address. It reads the whole
-    /// history, one shard after another, so that it takes one processor at most from the mail.
+    /// Removes an address from the records of finished and refused mail. It reads the whole history,
+    /// one shard after another, so that it takes one processor at most from the mail.
     ///
     /// # Cancel safety
     /// A cancelled call may have deleted some of the records. Repeating it deletes the rest.
@@ -35,9 +35,12 @@ impl Cluster {
         let done = replies(&mut survey, outcomes)?;
         let mut gaps = survey.gaps(&[], done.into_keys());
         // The lists come last, because until now an event could have added the address to one.
-        match Box::pin(self.forget_suppressions(request)).await {
-            Some(removed) => total.removed += u64::from(removed),
-            None => gaps.missing_shards.insert(0, 0),
+        let suppressions = Box::pin(self.forget_suppressions(request)).await;
+        total.removed += u64::from(suppressions.unwrap_or_default());
+        let details = total.details.get_or_insert_default();
+        details.lacks_group_zero |= suppressions.is_none();
+        if details.lacks_group_zero {
+            gaps.missing_shards.insert(0, 0);
         }
         total.gaps = Some(gaps);
         Ok(total)
@@ -81,6 +84,8 @@ impl Cluster {
         let mut request = v1::ForgetInShardRequest {
             forget: Some(forget.clone()),
             shard,
+            // Each further shard would wait for the missing leader too.
+            with_group_zero: !total.details.is_some_and(|d| d.lacks_group_zero),
             ..Default::default()
         };
         let mut retries = 0;
@@ -96,13 +101,53 @@ impl Cluster {
                 }
                 reply => reply?,
             };
-            total.removed += part.removed;
-            total.queued += part.queued;
-            total.events += part.events;
+            add(total, &part);
             if part.position.is_empty() {
                 return Ok(());
             }
             request.position = part.position;
         }
+    }
+}
+
+fn add(total: &mut v1::ForgottenRecords, part: &v1::ForgetInShardReply) {
+    total.removed += part.removed;
+    total.queued += part.queued;
+    total.events += part.events;
+    let all = total.details.get_or_insert_default();
+    let Some(details) = part.details else {
+        // An older node ignores `with_group_zero`.
+        all.needs_upgrade = true;
+        return;
+    };
+    all.shared += details.shared;
+    all.mentions += details.mentions;
+    all.letters += details.letters;
+    all.open_letters += details.open_letters;
+    all.tls_clients += details.tls_clients;
+    all.needs_upgrade |= details.needs_upgrade;
+    all.lacks_group_zero |= details.lacks_group_zero;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_part_from_an_older_node_marks_the_whole_run() {
+        let older = v1::ForgetInShardReply {
+            removed: 2,
+            ..Default::default()
+        };
+        let current = v1::ForgetInShardReply {
+            details: Some(v1::ForgetDetails::default()),
+            ..older.clone()
+        };
+        let mut total = v1::ForgottenRecords::default();
+        let marks = [&current, &older, &current].map(|part| {
+            add(&mut total, part);
+            total.details.is_some_and(|details| details.needs_upgrade)
+        });
+        assert_eq!((marks, total.removed), ([false, true, true], 6));
     }
 }

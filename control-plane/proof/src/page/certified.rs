@@ -3,7 +3,7 @@ use super::rows::{Row, date};
 use sealane_evidence::{
     Keys,
     certified::{Assurance, Finding, Outcome, Proof, ProofError, verify},
-    statement::lines,
+    statement::{lines, restore_caveat},
 };
 
 /// The proof of a certified delivery to one recipient, whatever its outcome.
@@ -72,6 +72,9 @@ impl Acceptance {
                 "\u{2013} deadline",
                 &date(finding.offer.answer_by),
             ));
+        }
+        if let Some(period) = finding.unknown {
+            rows.push(Row::new("\u{2013} restored", &restore_caveat(period)));
         }
         Self {
             rows,

@@ -11,7 +11,12 @@ const MESSAGE: Labels = &[
     ("accepted", "Taken from the sender"),
     ("message-id", "Message-ID"),
     ("size", "Size in bytes"),
+    (
+        "forgotten-recipients",
+        "Further recipients, whose records were removed",
+    ),
     ("clock", "The server's clock"),
+    ("restored", "The server's records were restored"),
 ];
 const OUTCOME: Labels = &[("to", "Recipient"), ("state", "Outcome")];
 const ATTEMPTS: Labels = &[

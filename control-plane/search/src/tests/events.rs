@@ -1,6 +1,7 @@
 //! Scans of a shard's event log.
 use super::*;
 use crate::{Address, EventQuery, EventScan, ScanError};
+use sealane_state::forget::{FoundEvents, Granularity};
 use v1::{EventFilter, event::Kind};
 
 fn logging_shard() -> Shard {
@@ -66,10 +67,10 @@ fn a_filter_takes_addresses_as_people_write_them() {
 
 #[test]
 fn only_the_events_of_a_whole_address_are_to_be_forgotten() {
-    let all = oldest(&two_messages(), &EventFilter::default(), None).unwrap();
-    let ann = Address::parse("ann@A.example").unwrap();
-    let is_hers = all.events.iter().map(|event| ann.is_party_to_event(event));
-    assert!(is_hers.eq([true, true, false, false]));
+    let (shard, ann) = (two_messages(), Address::parse("ann@A.example").unwrap());
+    let mut found = FoundEvents::default();
+    let next = found.read_page(&shard.tables, 0, &ann, Granularity::Parts);
+    assert_eq!((next.unwrap(), found.op.sequences), (Some(4), vec![1, 2]));
 }
 
 #[test]

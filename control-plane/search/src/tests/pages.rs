@@ -2,7 +2,10 @@
 use super::*;
 use bytes::Bytes;
 use proptest::prelude::*;
-use sealane_state::{ReadTables, Table, TableError};
+use sealane_state::{
+    ReadTables, Table, TableError,
+    forget::{FoundRecords, Granularity},
+};
 use std::{cell::Cell, collections::BTreeSet};
 
 /// Delivers message `n` to `m<n>@a.example`.
@@ -132,6 +135,33 @@ fn a_message_changes_its_state_and_leaves_with_the_history() {
         ..Default::default()
     }));
     assert!(shard.find(&filter(&[])).is_empty());
+}
+
+#[test]
+fn a_forgotten_recipient_leaves_the_index_and_the_others_stay() {
+    let mut shard = Shard::new();
+    let mail = envelope("shop@s.example", &["Ann@a.example", "joann@a.example"]);
+    let outcomes = [Outcome::Failed, Outcome::Delivered];
+    shard.accept(1, mail, v1::EntryRecord::default(), &outcomes);
+    let to_ann = filter(&[("to", "<ann@a.example>")]);
+    assert_eq!(shard.find(&to_ann), [1]);
+    let ann = crate::Address::parse("ann@a.example").unwrap();
+    let (mut found, mut position) = (FoundRecords::default(), Vec::new());
+    while found.redactions.is_empty() {
+        position = (found.read_page(&shard.tables, &position, &ann, Granularity::Parts)).unwrap();
+        assert!(!position.is_empty());
+    }
+    shard.commit(Op::ForgetRecords(v1::ForgetRecordsOp {
+        redactions: found.redactions,
+        ..Default::default()
+    }));
+    let left = shard.search(&filter(&[("to", "joann")]));
+    let summary = (left[0].recipient_count, left[0].state());
+    assert_eq!(summary, (1, MailState::Delivered));
+    // An index that still had the address would propose the record, which would then be read.
+    let (tables, query) = (Counting(&shard.tables, Cell::new(0)), query(&to_ann));
+    let page = (shard.index).search(&tables, &query, &Everything, None, 9, &|| true);
+    assert_eq!((page.unwrap().messages.len(), tables.1.get()), (0, 0));
 }
 
 #[test]

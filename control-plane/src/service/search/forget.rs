@@ -1,41 +1,60 @@
-//! Finds the records that name an address in a part of a shard, and has them deleted.
+//! Removes an address from one part of a shard. The parts follow one another:
 //!
-//! It reads the tables and not the search index, because those also hold the messages that are
-//! retained only for their trace records. The events come last, so that those of a message that
-//! leaves the queue meanwhile are not missed.
+//! ```text
+//!  records ─► events ─► group 0
+//! ```
+//!
+//! The events follow the records, so that those of a message that leaves the queue meanwhile are not
+//! missed. [`sealane_state::forget`] decides what each row loses.
 mod events;
+mod group_zero;
+mod records;
 
 use super::{invalid, unreadable};
-use crate::raft::{Group, ProposeError};
+use crate::{
+    members::proposer::Proposer,
+    raft::{Committed, Group, ProposeError},
+};
 use bytes::Bytes;
-use sealane_runtime::{blocking, clock::Clock};
+use sealane_runtime::blocking;
 use sealane_search::Address;
-use sealane_state::{TableError, mail_records};
+use sealane_state::{
+    TableError,
+    forget::{Granularity, REDACTION_VERSION},
+    restore,
+};
 use sealane_types::subject_text;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
 
 /// How long one request reads, in milliseconds.
 const READ_BUDGET_MS: u64 = 2000;
-/// The number of records at which a request stops reading, and deletes them.
-const ENOUGH_RECORDS: usize = 500;
+/// The number of rows at which a request stops reading, and changes them.
+const ENOUGH_ROWS: usize = 500;
 /// Timeout for confirming the leadership, and for committing one entry.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The records that were found in a part of a shard.
-#[derive(Debug, Default)]
-struct Found {
-    ids: Vec<Bytes>,
-    queued: u64,
-    /// Where the next part begins. Empty after the last.
-    position: Vec<u8>,
+/// The first byte of a position in the event log, and in group 0. Positions among the records begin
+/// with a small number.
+const EVENTS: u8 = 0xe0;
+const GROUP_ZERO: u8 = 0xe1;
+
+/// A validated request.
+#[derive(Debug, Clone)]
+struct Forgetting {
+    shard: Group,
+    proposer: Proposer,
+    address: Address,
+    is_dry_run: bool,
+    actor: String,
+    reason: String,
 }
 
 pub(super) async fn run(
-    group: Group,
-    clock: Arc<Clock>,
+    shard: Group,
+    proposer: Proposer,
     request: v1::ForgetInShardRequest,
     actor: String,
 ) -> Result<v1::ForgetInShardReply, Status> {
@@ -48,93 +67,115 @@ pub(super) async fn run(
             "reason: the audit trail keeps it for ever, so it must not name the address",
         ));
     }
-    // A replica that lags could miss records, and would still report success.
-    let confirmed = timeout(QUORUM_TIMEOUT, group.confirm_leading()).await;
-    if !matches!(confirmed, Ok(Ok(()))) {
+    let task = Forgetting {
+        shard,
+        proposer,
+        address,
+        is_dry_run: forget.dry_run,
+        actor,
+        reason,
+    };
+    task.confirm_leading().await?;
+    if task.read(|task, _| task.awaits_restore()).await? {
         return Err(Status::unavailable(
-            "the shard has no leader with a quorum: try again when most of its nodes are up",
+            "the records of a backup are being restored: try again afterwards",
         ));
     }
-    if let Some(after) = events::decode_position(&request.position) {
-        return events::run(group, clock, address, after, forget.dry_run).await;
-    }
-    let (read, position) = (group.clone(), request.position.to_vec());
-    let found = blocking::run(move || find(&read, &clock, &address, position)).await;
-    let found = found.map_err(|e| Status::internal(e.to_string()))?;
-    let found = found.map_err(unreadable)?;
-    let removed = if forget.dry_run {
-        found.ids.len() as u64
-    } else if found.ids.is_empty() && !found.position.is_empty() {
-        0
-    } else {
-        // The last part of a shard is committed even without ids, so that every run is audited.
-        let ids = found.ids;
-        delete(&group, v1::ForgetRecordsOp { ids, actor, reason }).await?
-    };
-    let position = if found.position.is_empty() {
-        events::encode_position(0)
-    } else {
-        found.position
-    };
-    Ok(v1::ForgetInShardReply {
-        removed,
-        queued: found.queued,
-        position: position.into(),
-        events: 0,
-    })
-}
-
-fn find(
-    group: &Group,
-    clock: &Clock,
-    address: &Address,
-    position: Vec<u8>,
-) -> Result<Found, TableError> {
-    let deadline_ms = clock.steady_ms() + READ_BUDGET_MS;
-    let mut found = Found {
-        position,
-        ..Found::default()
-    };
-    loop {
-        let (page, next) = mail_records::walk(&group.store().reader(), &found.position)?;
-        found.position = next;
-        let named = (page.iter()).filter(|mail| address.is_party_to(&mail.envelope, &mail.entry));
-        for mail in named {
-            if mail.is_queued {
-                found.queued += 1;
-            } else {
-                found.ids.push(Bytes::copy_from_slice(mail.id.as_bytes()));
+    let granularity = task.granularity().await?;
+    let mut reply = match &request.position[..] {
+        [GROUP_ZERO, position @ ..] => Box::pin(group_zero::run(&task, position)).await?,
+        [EVENTS, after @ ..] => {
+            let mut reply = Box::pin(events::run(&task, after, granularity)).await?;
+            if reply.position.is_empty() && request.with_group_zero {
+                reply.position = vec![GROUP_ZERO].into();
             }
+            reply
         }
-        let is_enough = found.ids.len() >= ENOUGH_RECORDS || clock.steady_ms() >= deadline_ms;
-        if is_enough || found.position.is_empty() {
-            return Ok(found);
-        }
+        position => Box::pin(records::run(&task, position, granularity)).await?,
+    };
+    reply.details.get_or_insert_default().needs_upgrade |= granularity == Granularity::Whole;
+    Ok(reply)
+}
+
+/// Returns the command that changes nothing, and that a group refuses if a member cannot redact.
+fn require_redaction() -> Op {
+    let version = REDACTION_VERSION;
+    Op::RecordClusterVersion(v1::RecordClusterVersionOp { version })
+}
+
+fn counted(committed: Committed) -> Result<v1::Counted, Status> {
+    match committed.reply.result {
+        Some(Answer::Counted(done)) => Ok(done),
+        _ => Err(Status::internal("unexpected answer of the state machine")),
     }
 }
 
-/// Proposes the command at least once, and until it has handled all its ids. Returns the number of
-/// deleted records.
-async fn delete(group: &Group, mut op: v1::ForgetRecordsOp) -> Result<u64, Status> {
-    let mut removed = 0;
-    loop {
-        let proposal = group.propose(Op::ForgetRecords(op.clone()), Bytes::new());
-        let Some(Answer::Counted(done)) = with_quorum(proposal).await?.reply.result else {
-            return Err(Status::internal("unexpected answer of the state machine"));
-        };
-        removed += u64::from(done.effective);
-        op.ids.drain(..done.accepted.len());
-        if op.ids.is_empty() {
-            return Ok(removed);
+impl Forgetting {
+    /// Fails unless this replica has all that the shard has committed. One that lags could miss
+    /// records, and would still report success.
+    async fn confirm_leading(&self) -> Result<(), Status> {
+        match timeout(QUORUM_TIMEOUT, self.shard.confirm_leading()).await {
+            Ok(Ok(())) => Ok(()),
+            _ => Err(Status::unavailable(
+                "the shard has no leader with a quorum: try again when most of its nodes are up",
+            )),
         }
     }
-}
 
-async fn with_quorum<T>(work: impl Future<Output = Result<T, ProposeError>>) -> Result<T, Status> {
-    match timeout(QUORUM_TIMEOUT, work).await {
-        Ok(Ok(result)) => Ok(result),
-        Ok(Err(ProposeError::Older(why))) => Err(Status::failed_precondition(why)),
-        Ok(Err(error)) => Err(Status::unavailable(error.to_string())),
-        Err(_) => Err(Status::unavailable("the shard has no quorum")),
+    /// Returns whether records are still to come from a backup. They could bring the address back, or
+    /// a message whose letters would be gone by then.
+    fn awaits_restore(&self) -> Result<bool, TableError> {
+        let meta = self.proposer.groups.meta().store().reader();
+        let now_ms = self.proposer.groups.clock().wall_ms();
+        Ok(restore::is_unfinished(&meta, now_ms)?
+            || restore::awaits_rows(&self.shard.store().reader())?)
+    }
+
+    /// Finds out whether the shard can redact. Its log may not show that yet right after an upgrade,
+    /// and a record that is deleted whole cannot be brought back.
+    async fn granularity(&self) -> Result<Granularity, Status> {
+        let recorded = self.shard.recorded_version();
+        if recorded.is_ok_and(|version| version >= REDACTION_VERSION) {
+            return Ok(Granularity::Parts);
+        }
+        match self.commit(require_redaction()).await {
+            Ok(_) => Ok(Granularity::Parts),
+            Err(older) if older.code() == tonic::Code::FailedPrecondition => Ok(Granularity::Whole),
+            Err(status) => Err(status),
+        }
+    }
+
+    /// Commits a command to the shard.
+    async fn commit(&self, op: Op) -> Result<v1::Counted, Status> {
+        let proposal = Box::pin(self.shard.propose(op, Bytes::new()));
+        match timeout(QUORUM_TIMEOUT, proposal).await {
+            Ok(Ok(committed)) => counted(committed),
+            Ok(Err(ProposeError::Older(why))) => Err(Status::failed_precondition(why)),
+            Ok(Err(error)) => Err(Status::unavailable(error.to_string())),
+            Err(_) => Err(Status::unavailable("the shard has no quorum")),
+        }
+    }
+
+    /// Returns the command for records, without any.
+    fn command(&self) -> v1::ForgetRecordsOp {
+        v1::ForgetRecordsOp {
+            actor: self.actor.clone(),
+            reason: self.reason.clone(),
+            ..Default::default()
+        }
+    }
+
+    /// Runs `read` on a blocking thread. Its second argument tells whether it may go on reading.
+    async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Self, &dyn Fn() -> bool) -> Result<T, TableError> + Send + 'static,
+    ) -> Result<T, Status> {
+        let (task, clock) = (self.clone(), self.proposer.groups.shared_clock());
+        let found = blocking::run(move || {
+            let deadline_ms = clock.steady_ms() + READ_BUDGET_MS;
+            read(&task, &|| clock.steady_ms() < deadline_ms)
+        });
+        let found = found.await.map_err(|e| Status::internal(e.to_string()))?;
+        found.map_err(unreadable)
     }
 }

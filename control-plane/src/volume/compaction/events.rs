@@ -1,5 +1,5 @@
 //! Sweeps the expired events from the shards.
-use super::{FULL, SWEEP_LIMIT, SWEEP_TIMEOUT, forget, ms, sweep};
+use super::{SWEEP_LIMIT, SWEEP_TIMEOUT, event_limits, forget, sweep};
 use crate::{
     config::{EventsConfig, HistoryConfig},
     raft::{Group, Groups},
@@ -41,12 +41,11 @@ fn cut_offs(
     shards: u32,
     full: bool,
 ) -> v1::SweepEventsOp {
-    let age_ms = ms(config.max_age(history));
-    let count = config.max_count(history) / u64::from(shards.max(1));
+    let limits = event_limits(config, history, shards);
     v1::SweepEventsOp {
-        before_ms: cut_off(age_ms),
-        held_before_ms: cut_off(age_ms.saturating_add(MAX_HELD_MS)),
-        max_events: (if full { count / FULL } else { count }).max(1),
+        before_ms: cut_off(limits.keep_ms),
+        held_before_ms: cut_off(limits.keep_ms.saturating_add(MAX_HELD_MS)),
+        max_events: limits.in_force(full),
         limit: SWEEP_LIMIT,
     }
 }

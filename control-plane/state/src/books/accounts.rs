@@ -63,7 +63,7 @@ fn subtract(counter: &mut u64, amount: u64) {
     *counter = counter.saturating_sub(amount);
 }
 
-fn add_waiting(account: &mut BookAccount, m: &v1::MessageRecord) {
+pub(super) fn add_waiting(account: &mut BookAccount, m: &v1::MessageRecord) {
     add(&mut account.waiting_after, m.open_recipients.into());
     add(&mut account.waiting_messages, 1);
     add(&mut account.waiting_bytes, m.size);

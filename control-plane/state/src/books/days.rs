@@ -29,7 +29,7 @@ pub(super) fn begin(t: &mut impl WriteTables, now_ms: u64) {
     let kept = v1::KeptDays {
         opened_at_ms: now_ms,
         first_day: day_of(now_ms),
-        closed_days: 0,
+        ..Default::default()
     };
     put(t, TABLE, b"", &kept);
 }

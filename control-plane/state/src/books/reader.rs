@@ -1,6 +1,6 @@
 //! Reading the books. Entries may be applied meanwhile. Each account is one record and so is
 //! consistent in itself, but the open accounts of two holders may be from different moments.
-use super::days;
+use super::{day_of, days};
 use crate::{
     records::{clock, decode, get},
     tables::{ReadTables, Table, TableError},
@@ -40,7 +40,9 @@ pub fn day(t: &impl ReadTables, day: u32) -> Result<v1::ShardDay, TableError> {
             });
         };
         let kept = days::kept(t)?;
-        let (state, accounts) = if day < kept.first_day {
+        let (state, accounts) = if clock(t)?.awaits_rows {
+            (State::Restoring, Vec::new())
+        } else if day < kept.first_day {
             (State::NotKept, Vec::new())
         } else if open.recount_from.is_some() {
             (State::Recounting, Vec::new())
@@ -55,8 +57,11 @@ pub fn day(t: &impl ReadTables, day: u32) -> Result<v1::ShardDay, TableError> {
             holder,
             account: Some(account),
         };
+        let overlaps =
+            |p: &v1::UnknownPeriod| (day_of(p.from_ms)..=day_of(p.until_ms)).contains(&day);
         return Ok(v1::ShardDay {
             shard: 0,
+            unknown: kept.unknown.into_iter().filter(overlaps).collect(),
             state: state.into(),
             accounts: accounts.into_iter().map(held).collect(),
             first_day: kept.first_day,

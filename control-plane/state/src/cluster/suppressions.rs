@@ -39,6 +39,11 @@ fn position_key(shard: u32) -> Vec<u8> {
     [POSITIONS, shard.to_be_bytes().as_slice()].concat()
 }
 
+/// Returns whether the row with this key is the position of a shard.
+pub(crate) fn is_position_key(key: &[u8]) -> bool {
+    key.starts_with(POSITIONS)
+}
+
 fn count_key(submitter: &str) -> Vec<u8> {
     [COUNTS, submitter.as_bytes()].concat()
 }

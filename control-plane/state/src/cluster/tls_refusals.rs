@@ -70,7 +70,19 @@ fn is_over(client: &v1::TlsRefusal, now: u64) -> bool {
     client.last_ms.saturating_add(RETENTION_DAYS * DAY) < now
 }
 
-fn all(t: &impl ReadTables) -> Result<Vec<v1::TlsRefusal>, TableError> {
+/// Removes the last sender of the client with this key, and returns whether it had one.
+pub(crate) fn remove_sender(t: &mut impl WriteTables, key: &[u8]) -> Result<bool, TableError> {
+    let client: Option<v1::TlsRefusal> = get(t, Table::TlsRefusal, key)?;
+    let Some(mut client) = client.filter(|client| !client.sender.is_empty()) else {
+        return Ok(false);
+    };
+    client.sender.clear();
+    t.redact(Table::TlsRefusal, key, &client.encode_to_vec());
+    Ok(true)
+}
+
+/// Returns all stored clients, including those that have expired.
+pub(crate) fn all(t: &impl ReadTables) -> Result<Vec<v1::TlsRefusal>, TableError> {
     let rows = t.scan(
         Table::TlsRefusal,
         b"",

@@ -32,6 +32,16 @@ pub fn range(t: &impl ReadTables) -> Result<Option<v1::EventRange>, TableError> 
 /// Returns up to `limit` of the oldest events after the position `after`. A page of large events is
 /// shorter, so only an empty one shows that there are no more.
 pub fn read(t: &impl ReadTables, after: u64, limit: usize) -> Result<EventPage, TableError> {
+    let mut page = read_stored(t, after, limit)?;
+    for event in &mut page.events {
+        event.recipients.retain(|recipient| !recipient.is_empty());
+    }
+    Ok(page)
+}
+
+/// Like [`read`], for a caller that refers to recipients by their numbers. One that `message forget`
+/// has removed is an empty string here.
+pub fn read_stored(t: &impl ReadTables, after: u64, limit: usize) -> Result<EventPage, TableError> {
     let range = range(t)?.unwrap_or_default();
     let mut page = EventPage {
         position: after.max(range.expired),

@@ -2,12 +2,13 @@
 //! erased in place.
 use super::{MAX_FORGOTTEN, consumers, row::rows_after};
 use crate::{
-    records::put,
+    records::texts,
     step::{ApplyContext, refused},
     tables::{Table, TableError, WriteTables},
 };
+use prost::Message;
 use sealane_records::v1::{self, command_reply::Result as Answer};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of rows that a sweep scans at a time.
 const SCAN_ROWS: usize = 100;
@@ -58,18 +59,21 @@ pub(crate) fn sweep<T: WriteTables>(
 }
 
 /// Replaces events by empty ones, so that the sequence keeps no trace of their content and has no
-/// gap. Replies with the number of events that had any content.
+/// gap, and redacts others. Replies with the number of replaced events that had any content.
 pub(crate) fn forget<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     o: &v1::ForgetEventsOp,
 ) -> Result<Answer, TableError> {
-    if o.sequences.len() > MAX_FORGOTTEN {
+    if o.sequences.len() + o.redactions.len() > MAX_FORGOTTEN {
         return Ok(refused("forget_events.sequences", "too many"));
     }
     let expired = s.clock.events.unwrap_or_default().expired;
     let sequences: BTreeSet<u64> = o.sequences.iter().copied().collect();
+    let redactions = o.redactions.iter().map(|r| (r.sequence, r));
+    let redactions: BTreeMap<u64, &v1::EventRedaction> = redactions.collect();
+    let changed: BTreeSet<&u64> = sequences.iter().chain(redactions.keys()).collect();
     let (mut position, mut erased) = (expired, 0);
-    for sequence in &sequences {
+    for sequence in changed {
         if *sequence <= position {
             continue;
         }
@@ -81,10 +85,21 @@ pub(crate) fn forget<T: WriteTables>(
             if sequences.contains(&sequence) && !event.is_forgotten() {
                 *event = v1::Event::default();
                 erased += 1;
+            } else if let Some(part) = redactions.get(&sequence) {
+                redact(event, part);
             }
         }
-        put(s.tables, Table::Event, &row.key(), &stored);
+        (s.tables).redact(Table::Event, &row.key(), &stored.encode_to_vec());
         position = row.last;
     }
     Ok(counted(erased))
+}
+
+fn redact(event: &mut v1::Event, o: &v1::EventRedaction) {
+    texts::remove(texts::of_event(event), &o.texts);
+    for number in &o.recipients {
+        if let Some(recipient) = event.recipients.get_mut(*number as usize) {
+            recipient.clear();
+        }
+    }
 }

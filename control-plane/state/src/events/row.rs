@@ -24,6 +24,12 @@ pub(super) fn key(last: u64, written_ms: u64) -> [u8; 16] {
     ((u128::from(last) << 64) | u128::from(written_ms)).to_be_bytes()
 }
 
+/// Returns whether the row with this key has only events of `range`.
+pub(crate) fn is_within(key: &[u8], range: v1::EventRange) -> bool {
+    let last = key.first_chunk().map(|last| u64::from_be_bytes(*last));
+    last.is_some_and(|last| range.expired < last && last <= range.last)
+}
+
 fn damaged(reason: &str) -> TableError {
     TableError {
         table: Table::Event,

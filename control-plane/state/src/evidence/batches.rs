@@ -41,7 +41,7 @@ pub(crate) fn add<T: WriteTables>(
     let Some(trace) = entry.and_then(|e| e.relay_trace.as_ref()) else {
         return;
     };
-    let index = s.index.to_be_bytes();
+    let index = s.record_index().to_be_bytes();
     let row = [&merkle::leaf(&trace.hashes)[..], id.as_bytes()].concat();
     s.tables.put(TABLE, &key(RECORD, &[&index]), &row);
     s.tables.put(TABLE, &key(BY_ID, &[id.as_bytes()]), &index);
@@ -50,13 +50,18 @@ pub(crate) fn add<T: WriteTables>(
 /// Adds the root of the current entry's outcomes as its record. An entry that records results has
 /// no other, because the DSN that it may enqueue has no trace field.
 pub(super) fn add_outcomes<T: WriteTables>(s: &mut ApplyContext<'_, T>, root: &Hash) {
-    let index = s.index.to_be_bytes();
+    let index = s.record_index().to_be_bytes();
     s.tables.put(TABLE, &key(RECORD, &[&index]), root);
 }
 
 /// Returns the first log index whose record is not yet in a batch.
-pub(crate) fn first_open(t: &impl ReadTables) -> Result<u64, TableError> {
+fn first_open(t: &impl ReadTables) -> Result<u64, TableError> {
     counter(t, TABLE, b"")
+}
+
+/// Returns the number of the last batch that was closed, or 0 if none was.
+pub(crate) fn last_closed(t: &impl ReadTables) -> Result<u64, TableError> {
+    Ok(first_open(t)?.saturating_sub(1))
 }
 
 /// Returns whether any record is not yet in a batch.

@@ -10,10 +10,16 @@
 //! So there is no receipt without the key in the evidence log, and no key before the receipt. Every
 //! step is idempotent. Rows are keyed by message id and recipient number (u16 BE).
 //!
+//! A delivery that was open when a backup was made gets the step `restore` in the restored cluster,
+//! because the recipient may have answered the lost one.
+//!
 //! Old deliveries are deleted except for their final state. That is kept forever, because a message
 //! that an administrator held may still ask for it much later.
+pub(crate) mod removal;
+
 use super::log;
 use crate::{
+    queries,
     records::{get, prefix_end, put, recipient_key},
     step::{ApplyContext, refused},
     tables::{ReadTables, Table, TableError, WriteTables},
@@ -128,7 +134,37 @@ pub(crate) fn offer<T: WriteTables>(
     };
     let offer = record.offer_id.clone();
     note(s, &mut record, "offer", &offer)?;
+    // The lost cluster may have offered a restored message too.
+    let restore = queries::restore(s.tables)?.unwrap_or_default();
+    if restore.backup_at_ms > 0 && id.time_ms() < restore.begun_at_ms {
+        note_restore(s, &mut record, restore.backup_at_ms)?;
+    }
     Ok(save(s, record))
+}
+
+fn note_restore<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    record: &mut v1::CertifiedRecord,
+    backup_at_ms: u64,
+) -> Result<(), TableError> {
+    note(s, record, "restore", &(backup_at_ms / 1000).to_be_bytes())
+}
+
+/// Stores an open delivery from a backup. It ends at once if an acceptance could not be honoured,
+/// because the backup lacks the message or its key.
+pub(crate) fn restore_open<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    mut record: v1::CertifiedRecord,
+    backup_at_ms: u64,
+    lacks_message: bool,
+) -> Result<(), TableError> {
+    note_restore(s, &mut record, backup_at_ms)?;
+    if lacks_message || record.key.is_empty() {
+        expire(s, record)?;
+    } else {
+        save(s, record);
+    }
+    Ok(())
 }
 
 /// Returns the state of a delivery, after marking its offer as sent if so reported, or expiring it

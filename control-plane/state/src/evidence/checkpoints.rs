@@ -42,9 +42,14 @@ pub(super) fn row_key(size: u64) -> Vec<u8> {
     key(HEAD, &[&size.to_be_bytes()])
 }
 
+/// Returns whether the row with this key is a `CheckpointRecord`.
+pub fn is_record_key(key: &[u8]) -> bool {
+    key.first() == Some(&HEAD)
+}
+
 /// Returns the log sizes of the last checkpoint and of the one before it; 0 means that there is
 /// none.
-fn last_two(t: &impl ReadTables) -> Result<(u64, u64), TableError> {
+pub(super) fn last_two(t: &impl ReadTables) -> Result<(u64, u64), TableError> {
     let Some(row) = t.get(TABLE, b"")? else {
         return Ok((0, 0));
     };
@@ -139,7 +144,7 @@ pub(crate) fn publish<T: WriteTables>(
         let record = v1::CheckpointRecord {
             text: Head { origin, size, root }.text(),
             at_ms: s.now,
-            signatures: Vec::new(),
+            ..Default::default()
         };
         let sizes = [size.to_be_bytes(), last.to_be_bytes()].concat();
         put(s.tables, TABLE, &row_key(size), &record);

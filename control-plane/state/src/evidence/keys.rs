@@ -1,10 +1,11 @@
-//! The keys with which relays sign traces. The newest key is the active one.
+//! The keys with which relays sign traces. The newest key is the active one. Of a key that came from a
+//! backup, only the public half is stored.
 use crate::{
     records::{decode, put},
     step::{ApplyContext, audit, refused},
     tables::{ReadTables, Table, TableError, WriteTables},
 };
-use sealane_evidence::{KeyError, SigningKey};
+use sealane_evidence::{KeyError, PublicKey, SigningKey};
 use sealane_records::v1::{self, command_reply::Result as Answer};
 
 /// Maximum number of keys that a query reads.
@@ -14,6 +15,14 @@ const ALL: usize = 10_000;
 pub fn keys(t: &impl ReadTables) -> Result<Vec<v1::TraceKeyRecord>, TableError> {
     let rows = t.scan(Table::TraceKey, b"", b"", ALL)?.into_iter();
     rows.map(|(_, row)| decode(Table::TraceKey, row)).collect()
+}
+
+/// Returns the public half of a stored key.
+pub fn public_key(record: &v1::TraceKeyRecord) -> Option<PublicKey> {
+    match SigningKey::new(&record.name, &record.seed) {
+        Ok(key) => Some(key.public().clone()),
+        Err(_) => PublicKey::parse(&record.public_key).ok(),
+    }
 }
 
 fn id(name: &str, seed: &[u8]) -> Result<String, KeyError> {
@@ -41,8 +50,10 @@ pub(crate) fn make<T: WriteTables>(
         name: o.name,
         seed: o.seed,
         made_at_ms: s.now,
+        ..Default::default()
     };
-    put(s.tables, Table::TraceKey, &s.index.to_be_bytes(), &record);
+    let key = s.record_index().to_be_bytes();
+    put(s.tables, Table::TraceKey, &key, &record);
     let actor = match o.actor.as_str() {
         "" => "control-plane",
         actor => actor,

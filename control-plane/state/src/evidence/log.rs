@@ -35,6 +35,21 @@ pub fn entry(t: &impl ReadTables, at: u64) -> Result<Option<Bytes>, TableError> 
     t.get(TABLE, &key(ENTRY, &[&at.to_be_bytes()]))
 }
 
+/// Returns whether the log has the subtrees that appending to it reads. Only a log that was salvaged
+/// from a damaged volume can lack them.
+pub fn is_extensible(t: &impl ReadTables) -> Result<bool, TableError> {
+    let size = size(t)?;
+    for level in (0..64_u8).filter(|level| (size >> level) & 1 == 1) {
+        let at = (size >> level) - 1;
+        if t.get(TABLE, &key(NODE, &[&[level], &at.to_be_bytes()]))?
+            .is_none()
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
 /// Appends an entry to the log, and returns its number.
 pub(crate) fn append<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,

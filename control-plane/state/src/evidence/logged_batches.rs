@@ -145,7 +145,7 @@ pub(super) fn append_pending<T: WriteTables>(
     let Some(tree) = JoinedTree::new(&subtrees?) else {
         return Ok(());
     };
-    let entry = proof::entry(ALL_SHARDS, s.index, tree.leaves, &tree.root);
+    let entry = proof::entry(ALL_SHARDS, s.record_index(), tree.leaves, &tree.root);
     let number = log::append(s, &entry)?.to_be_bytes();
     for (batch, position) in pending.batches.iter().zip(tree.positions) {
         // The shard may have deleted the batch while it was pending.
@@ -154,7 +154,7 @@ pub(super) fn append_pending<T: WriteTables>(
         }
         let path = position.path.iter();
         let joined = v1::JoinedBatchRecord {
-            batch: s.index,
+            batch: s.record_index(),
             records: tree.leaves,
             first: position.first,
             path: path.map(|hash| Bytes::copy_from_slice(hash)).collect(),

@@ -118,12 +118,13 @@ pub(crate) fn add_to_batch<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Resul
         return Ok(());
     };
     batches::add_outcomes(s, &tree(&leaves)?.root());
+    let index = s.record_index();
     for leaf in &leaves {
         let by_recipient = key(BY_RECIPIENT, &[&leaf.recipient[..]]);
-        s.tables.put(TABLE, &by_recipient, &s.index.to_be_bytes());
+        s.tables.put(TABLE, &by_recipient, &index.to_be_bytes());
     }
     let record = v1::OutcomesRecord { leaves };
-    put(s.tables, TABLE, &leaves_key(s.index), &record);
+    put(s.tables, TABLE, &leaves_key(index), &record);
     Ok(())
 }
 

@@ -15,6 +15,7 @@
 //! | 0, message id, recipient number (u16 BE), kind (u8) | `PickupRecord` |
 //! | 1, deadline in Unix milliseconds (u64 BE), the key above | empty |
 mod codes;
+pub(crate) mod removal;
 
 use super::certified;
 use crate::{
@@ -67,6 +68,11 @@ pub fn preview(
 pub fn has_link(t: &impl ReadTables, offer: &v1::CertifiedRecord) -> Result<bool, TableError> {
     let key = super::key(RECORD, &[&certified::key(offer)[..], &[OFFER][..]]);
     Ok(get::<v1::PickupRecord>(t, TABLE, &key)?.is_some())
+}
+
+/// Returns whether the row with this key is a `PickupRecord`.
+pub fn is_record_key(key: &[u8]) -> bool {
+    key.first() == Some(&RECORD)
 }
 
 /// Applies one step. Repeating it changes nothing more.

@@ -23,6 +23,11 @@ pub(crate) fn replaced_key(revision: u64, name: &[u8]) -> Vec<u8> {
     [&[DOCUMENT][..], &revision.to_be_bytes(), name].concat()
 }
 
+/// Returns whether the row of the policy history with this key is a `Document`.
+pub fn is_replaced_key(key: &[u8]) -> bool {
+    key.first() == Some(&DOCUMENT)
+}
+
 /// Returns the range of revisions that the history covers, or `None` if no history was ever
 /// recorded.
 pub fn policy_history(t: &impl ReadTables) -> Result<Option<v1::PolicyHistoryRecord>, TableError> {

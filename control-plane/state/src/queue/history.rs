@@ -209,13 +209,13 @@ pub(crate) fn end<T: WriteTables>(
         size: m.size,
         enqueued_at_ms: m.enqueued_at_ms,
         ended_at_ms: s.latest,
-        log_index: s.index,
+        log_index: s.record_index(),
         returned: m.returned,
         recipients: parts(recipients),
         ..Default::default()
     };
     put(s.tables, Table::History, id.as_bytes(), &history);
-    let key = index_key(BY_END, s.index, id);
+    let key = index_key(BY_END, s.record_index(), id);
     put(s.tables, Table::HistoryIndex, &key, &end);
     Ok(())
 }
@@ -365,9 +365,19 @@ pub(crate) fn delete_retained<T: WriteTables>(
     let Some(m) = get::<v1::MessageHistory>(s.tables, Table::History, id.as_bytes())? else {
         return Ok(());
     };
-    let end = index_key(BY_END, m.log_index, id);
-    if s.tables.get(Table::HistoryIndex, &end)?.is_none() {
+    if !is_listed(s.tables, id, &m)? {
         s.tables.delete(Table::History, id.as_bytes());
     }
     Ok(())
+}
+
+/// Returns whether a finished message is still in the history, and not only retained for its trace
+/// record.
+pub(crate) fn is_listed(
+    t: &impl ReadTables,
+    id: MessageId,
+    m: &v1::MessageHistory,
+) -> Result<bool, TableError> {
+    let end = index_key(BY_END, m.log_index, id);
+    Ok(t.get(Table::HistoryIndex, &end)?.is_some())
 }

@@ -6,6 +6,9 @@
 //! | IdempotencyIndex | message id | digest of the key |
 //! | IdempotencyIndex | empty | the message id at which the next sweep resumes |
 //!
+//! A restore into more shards copies a key to its new home. The index there has the message's id with
+//! the number of that shard, so that it stays sorted by time.
+//!
 //! Relays send all submissions with one key to the same shard, so its log puts them in order. Each
 //! has an id of its own, and its relay may repeat or abort it at any later point in the log. These
 //! rules make every such order safe:
@@ -120,6 +123,14 @@ pub(crate) fn store<T: WriteTables>(
         fingerprint,
     };
     put(s.tables, Table::Idempotency, digest, &record);
+    index(s, id, digest)
+}
+
+fn index<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    id: MessageId,
+    digest: &[u8],
+) -> Result<(), TableError> {
     s.tables.put(Table::IdempotencyIndex, id.as_bytes(), digest);
     // The sweep can have passed only an id that is old by the group's time, which happens after a
     // clock was ahead.
@@ -170,6 +181,55 @@ pub(crate) fn restore<T: WriteTables>(
         store(s, id, &key.digest, record.fingerprint)?;
     }
     Ok(Ok(()))
+}
+
+/// Like [`restore`], for the key of a message in another shard. The restore has marked that message as
+/// `kept`, so no abort can free the key.
+pub(crate) fn restore_moved<T: WriteTables>(
+    s: &mut ApplyContext<'_, T>,
+    key: v1::RestoredKey,
+) -> Result<Result<(), Answer>, TableError> {
+    let record = key.record.unwrap_or_default();
+    let local_id = || {
+        let (_, rest) = record.id.split_first()?;
+        MessageId::from_slice(&[&[u8::try_from(s.group.0).ok()?], rest].concat()).ok()
+    };
+    let Some(local_id) = local_id() else {
+        return Ok(Err(refused("moved_keys.record.id", "is no message id")));
+    };
+    if let Err(refusal) = check(&key.digest, &record.fingerprint) {
+        return Ok(Err(refusal));
+    }
+    if s.tables.get(Table::Idempotency, &key.digest)?.is_none() {
+        put(s.tables, Table::Idempotency, &key.digest, &record);
+        index(s, local_id, &key.digest)?;
+    }
+    Ok(Ok(()))
+}
+
+/// Returns whether relays may send a key to shard `to` of a cluster with `shards` shards, given that
+/// they sent it to shard `from` of one with `shards_before`.
+///
+/// The home shard is 1 plus a hash modulo the number of shards. For a key that a client chose, that
+/// hash is the beginning of the digest. A key by content has no fingerprint, and its hash is not
+/// stored, so every shard counts that the old remainder allows.
+pub fn may_be_home(
+    key: &v1::RestoredKey,
+    (from, shards_before): (u32, u32),
+    (to, shards): (u32, u32),
+) -> bool {
+    let is_chosen = key
+        .record
+        .as_ref()
+        .is_some_and(|r| !r.fingerprint.is_empty());
+    if let Some(hash) = key.digest.first_chunk().filter(|_| is_chosen) {
+        return u32::from_be_bytes(*hash).checked_rem(shards) == to.checked_sub(1);
+    }
+    let (mut divisor, mut rest) = (shards, shards_before);
+    while rest > 0 {
+        (divisor, rest) = (rest, divisor % rest);
+    }
+    from.abs_diff(to).is_multiple_of(divisor)
 }
 
 /// Deletes at most `limit` expired keys, oldest first, and returns their number. Each sweep resumes

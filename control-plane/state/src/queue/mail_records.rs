@@ -5,7 +5,7 @@ use crate::{
         history::{self, look_up::of_waiting},
         refusals,
     },
-    records::{decode, get},
+    records::get,
     tables::{ReadTables, Table, TableError},
 };
 use bytes::Bytes;
@@ -14,9 +14,9 @@ use sealane_types::MessageId;
 use std::ops::Range;
 
 /// Number of rows that are read at a time.
-const PAGE: usize = 500;
+pub(super) const PAGE: usize = 500;
 /// Bytes of a message id.
-const ID_BYTES: usize = 16;
+pub(super) const ID_BYTES: usize = 16;
 /// The difference between two ids, read as numbers, that were made one second apart.
 const ONE_SECOND: u128 = 1000 << 72;
 
@@ -50,7 +50,7 @@ pub fn ended_ids(t: &impl ReadTables) -> Result<Vec<MessageId>, TableError> {
             for (key, _) in &rows {
                 ids.push(id_at_end(table, key)?);
             }
-            match next_start(&rows) {
+            match next_start(&rows, PAGE) {
                 Some(next) => start = next,
                 None => break,
             }
@@ -92,9 +92,10 @@ pub fn newest_queued_ids(
     Ok((ids, id_at_end(table, &end.to_be_bytes())?))
 }
 
-/// Returns the key at which a scan continues after `rows`, or `None` if they were the last.
-fn next_start(rows: &[(Bytes, Bytes)]) -> Option<Vec<u8>> {
-    let (last, _) = rows.last().filter(|_| rows.len() == PAGE)?;
+/// Returns the key at which a scan for `limit` rows continues after `rows`, or `None` if they were the
+/// last.
+pub(super) fn next_start(rows: &[(Bytes, Bytes)], limit: usize) -> Option<Vec<u8>> {
+    let (last, _) = rows.last().filter(|_| rows.len() == limit)?;
     Some([&last[..], &[0]].concat())
 }
 
@@ -104,54 +105,4 @@ fn id_at_end(table: Table, key: &[u8]) -> Result<MessageId, TableError> {
         table,
         reason: e.to_string(),
     })
-}
-
-/// The sender, the recipients and the client of a message or a refusal.
-#[derive(Debug)]
-pub struct Parties {
-    pub id: MessageId,
-    pub envelope: v1::Envelope,
-    pub entry: v1::EntryRecord,
-    /// Whether this is a message in the queue.
-    pub is_queued: bool,
-}
-
-/// The tables that [`walk`] reads. The queue comes first, so that a message that finishes meanwhile
-/// is not missed.
-const WALKED: [Table; 3] = [Table::Message, Table::History, Table::Refusal];
-
-/// Reads the next few hundred rows of a walk over everything that is stored, including retained
-/// messages. Returns their parties, and the position at which to continue. The position is empty at
-/// the beginning, and after the end.
-pub fn walk(t: &impl ReadTables, position: &[u8]) -> Result<(Vec<Parties>, Vec<u8>), TableError> {
-    let (&number, start) = position.split_first().unwrap_or((&0, &[]));
-    let Some(&table) = WALKED.get(usize::from(number)) else {
-        return Ok((Vec::new(), Vec::new()));
-    };
-    let rows = t.scan(table, start, b"", PAGE)?;
-    let next = match next_start(&rows) {
-        Some(key) => [vec![number], key].concat(),
-        None if usize::from(number) + 1 < WALKED.len() => vec![number + 1],
-        None => Vec::new(),
-    };
-    let mut found = Vec::new();
-    // The other keys are those of steps and of counts.
-    for (key, value) in rows.into_iter().filter(|(key, _)| key.len() == ID_BYTES) {
-        let (envelope, entry) = match table {
-            Table::Message => {
-                decode::<v1::MessageRecord>(table, value).map(|m| (m.envelope, m.entry))?
-            }
-            Table::History => {
-                decode::<v1::MessageHistory>(table, value).map(|m| (m.envelope, m.entry))?
-            }
-            _ => decode::<v1::RefusalRecord>(table, value).map(|r| (r.envelope, r.entry))?,
-        };
-        found.push(Parties {
-            id: id_at_end(table, &key)?,
-            envelope: envelope.unwrap_or_default(),
-            entry: entry.unwrap_or_default(),
-            is_queued: table == Table::Message,
-        });
-    }
-    Ok((found, next))
 }

@@ -4,7 +4,7 @@ use crate::{
     events,
     evidence::batches,
     queue::{
-        body::{drop_uploads, take_body},
+        body::{awaits_restored_chunks, drop_uploads, take_body},
         fates::{fate, set_fate},
         history, idempotency, notices,
     },
@@ -246,6 +246,7 @@ pub(crate) fn abort<T: WriteTables>(
             Some(_) => return Ok(Answer::Enqueued(duplicate())),
             // The message has finished, and its key has outlived its fate.
             None if idempotency::has_key(s, id)? => return Ok(Answer::Enqueued(duplicate())),
+            None if awaits_restored_chunks(s)? => {}
             None => drop_uploads(s, id)?,
         },
     }

@@ -84,6 +84,26 @@ pub(crate) fn record<T: WriteTables>(
     }))
 }
 
+/// Stores a row from a backup. Refusals are counted again, because this shard may have refusals of its own.
+pub(crate) fn restore(
+    t: &mut impl WriteTables,
+    key: &[u8],
+    value: &[u8],
+) -> Result<(), TableError> {
+    let mut counts = counts(t)?;
+    if key.is_empty() {
+        let restored = RefusalCounts::decode(value).unwrap_or_default();
+        counts.dropped = counts.dropped.saturating_add(restored.dropped);
+        counts.last_dropped_at_ms = counts.last_dropped_at_ms.max(restored.last_dropped_at_ms);
+    } else if t.get(TABLE, key)?.is_none() {
+        t.put(TABLE, key, value);
+        counts.records += 1;
+        counts.first.clear();
+    }
+    put(t, TABLE, b"", &counts);
+    Ok(())
+}
+
 /// Deletes up to `limit` refusals from before `before_ms`, and returns their number. It writes
 /// nothing in a shard that never had a refusal, so older cluster versions sweep alike.
 pub(crate) fn sweep<T: WriteTables>(

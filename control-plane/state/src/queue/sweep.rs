@@ -3,6 +3,7 @@ use crate::{
     books,
     evidence::batches,
     queue::{
+        body::awaits_restored_chunks,
         fates::{DEDUPE_WINDOW_MS, exists, fate, set_fate},
         history, idempotency, refusals, reported,
     },
@@ -82,10 +83,11 @@ fn sweep_uploads<T: WriteTables>(
             s.tables.release_body(p.log_index);
         }
         // This upload can never complete now, so mark its id as aborted, unless the id is already
-        // enqueued or has a fate.
+        // enqueued or has a fate. A restore that was interrupted sends its chunks again.
         if let Some(Ok(id)) = key.get(..16).map(MessageId::from_slice)
             && fate(s, id)?.is_none()
             && !exists(s, id)?
+            && !awaits_restored_chunks(s)?
         {
             set_fate(s, id, Fate::Aborted)?;
         }

@@ -1,12 +1,17 @@
-//! Tests of deleting records ahead of their time.
+//! Tests of deleting records ahead of their time. `growth/forgetting.rs` checks all tables.
+pub(super) mod leader;
+mod letters;
+mod shared;
+
 use super::*;
-use crate::mail_records;
+use crate::forget::{FoundRecords, Granularity};
 
 fn forget(log: &mut Log, numbers: &[u8]) -> (usize, u32) {
     let op = v1::ForgetRecordsOp {
         ids: numbers.iter().map(|n| raw(*n)).collect(),
         actor: "admin/ann".into(),
         reason: "ticket 7".into(),
+        ..Default::default()
     };
     let Answer::Counted(counted) = log.commit(Op::ForgetRecords(op), 0) else {
         panic!()
@@ -35,16 +40,16 @@ fn history_rows(log: &Log) -> usize {
     rows(Table::History) + rows(Table::HistoryIndex)
 }
 
-/// Returns the number of each record that a walk finds, and whether it is queued.
-fn walked(log: &Log) -> Vec<(u64, bool)> {
-    let (mut found, mut position) = (Vec::new(), Vec::new());
+/// Returns the records that a walk finds for the sender of all messages, and the number of her queued
+/// messages.
+fn walked(log: &Log) -> (Vec<Bytes>, u64) {
+    let (mut found, mut position) = (FoundRecords::default(), Vec::new());
     loop {
-        let (parties, next) = mail_records::walk(&log.tables, &position).unwrap();
-        found.extend(parties.iter().map(|p| (p.id.time_ms(), p.is_queued)));
-        if next.is_empty() {
-            return found;
+        let sender = leader::Exact("a@b.example");
+        position = (found.read_page(&log.tables, &position, &sender, Granularity::Parts)).unwrap();
+        if position.is_empty() {
+            return (found.ids, found.queued);
         }
-        position = next;
     }
 }
 
@@ -54,9 +59,9 @@ fn finished_and_refused_mail_is_forgotten_and_queued_mail_stays() {
     finish(&mut log, 1);
     log.commit(enqueue(2, 1, 5, 0), 5);
     log.commit(Op::RecordRefusals(refusals::batch(&[3], 0)), 0);
-    assert_eq!(walked(&log), [(2, true), (1, false), (3, false)]);
+    assert_eq!(walked(&log), (vec![raw(1)], 1));
     assert_eq!(forget(&mut log, &[1, 2, 3, 4]), (4, 2));
-    assert_eq!((walked(&log), history_rows(&log)), (vec![(2, true)], 0));
+    assert_eq!((walked(&log), history_rows(&log)), ((vec![], 1), 0));
     let (_, audit) = queries::audit(&log.tables, 0).unwrap().pop().unwrap();
     assert_eq!(
         [audit.actor, audit.action, audit.detail],
@@ -72,7 +77,7 @@ fn a_message_with_many_steps_is_forgotten_in_several_entries() {
         let key = [&raw(1)[..], &recipient.to_be_bytes(), &[1]].concat();
         crate::WriteTables::put(&mut log.tables, Table::History, &key, b"");
     }
-    assert_eq!(walked(&log), [(1, false)]);
+    assert_eq!(walked(&log), (vec![raw(1)], 0));
     assert_eq!(forget(&mut log, &[1]), (0, 0));
     assert_eq!(forget(&mut log, &[1]), (1, 1));
     assert_eq!(history_rows(&log), 0);

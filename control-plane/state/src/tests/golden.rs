@@ -127,6 +127,8 @@ fn records_are_encoded_as_ever() {
         traffic: None,
         events: None,
         logs_outcomes: false,
+        index_offset: 0,
+        awaits_rows: false,
     };
     check(&record, CLOCK);
     let record = v1::ClockRecord {
@@ -217,6 +219,8 @@ fn records_are_encoded_as_ever() {
         policy: true,
         last: Bytes::from_static(&[1; 4]),
         messages: 9,
+        backup_at_ms: 0,
+        rows: None,
     };
     check(&record, RESTORE);
     let record = v1::PolicyChange {

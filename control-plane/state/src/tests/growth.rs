@@ -3,6 +3,8 @@
 //!
 //! Time is compressed. A round of trace batches takes an hour instead of ten seconds, and, as in
 //! service, there are six rounds to a sweep.
+mod forgetting;
+mod message_sizes;
 mod workload;
 
 use super::{groups::Groups, *};

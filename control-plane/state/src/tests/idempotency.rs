@@ -260,6 +260,56 @@ fn a_restored_key_yields_to_what_relays_have_done_in_the_new_cluster() {
 }
 
 #[test]
+fn a_moved_key_names_the_message_of_another_shard_and_expires_with_the_others() {
+    let mut log = Log::default();
+    log.commit(restore(Step::Open(v1::RestoreOpen::default())), 0);
+    let other = MessageId::new(ShardId::new(7).unwrap(), 1, [1; 9]);
+    let other = Bytes::copy_from_slice(other.as_bytes());
+    let moved = v1::RestoredKey {
+        digest: key(1, 1).digest,
+        record: Some(v1::IdempotencyRecord {
+            id: other.clone(),
+            fingerprint: key(1, 1).fingerprint,
+        }),
+    };
+    let fates = v1::RestoredFates {
+        moved_keys: vec![moved],
+        ..Default::default()
+    };
+    log.commit(restore(Step::Fates(fates)), 0);
+    assert_eq!(recall(&mut log, key(1, 1)), Answer::RepeatedId(other));
+    // A younger key of this shard must not keep the sweep from reaching the moved one.
+    submit(&mut log, 200, key(2, 1));
+    sweep_at(&mut log, RETENTION_MS + 100);
+    assert_eq!(
+        [1, 2].map(|n| recall(&mut log, key(n, 1))),
+        [UNUSED, repeats(200)]
+    );
+}
+
+proptest! {
+    #[test]
+    fn a_key_is_moved_to_wherever_its_home_can_be(hash: u32, before in 1_u32..20, more in 0_u32..20) {
+        let shards = before + more;
+        let (from, home) = (hash % before + 1, hash % shards + 1);
+        let homes = |digest: [u8; 4], fingerprint: &'static [u8]| -> Vec<u32> {
+            let key = v1::RestoredKey {
+                digest: digest.repeat(4).into(),
+                record: Some(v1::IdempotencyRecord { fingerprint: fingerprint.into(), ..Default::default() }),
+            };
+            let may_be_home = |to: &u32| crate::idempotency::may_be_home(&key, (from, before), (*to, shards));
+            (1..=shards).filter(may_be_home).collect()
+        };
+        prop_assert_eq!(homes(hash.to_be_bytes(), b"request"), [home]);
+        let by_content = homes([0; 4], b"");
+        prop_assert!(by_content.contains(&home));
+        if shards.is_multiple_of(before) {
+            prop_assert_eq!(by_content.len(), (shards / before) as usize);
+        }
+    }
+}
+
+#[test]
 fn no_key_is_dropped_for_an_older_member() {
     let submitter = v1::SubmitterDocument {
         deduplicate: true,

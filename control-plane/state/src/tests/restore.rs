@@ -1,5 +1,7 @@
 //! Tests that a backup is restored exactly once, in order, completely, and only into a fresh
 //! cluster.
+mod records;
+
 use super::*;
 use v1::{
     dedupe_record::Fate, restore_cluster_op::Step as Phase, restore_op::Step as Do,
@@ -19,6 +21,7 @@ fn open(hold: &str) -> Op {
     op(Do::Open(v1::RestoreOpen {
         source_cluster: "old".into(),
         hold: hold.into(),
+        ..Default::default()
     }))
 }
 
@@ -293,12 +296,76 @@ fn a_message_that_a_reply_has_named_outlives_an_abort_that_precedes_its_restore(
 }
 
 #[test]
+fn such_a_message_in_chunks_outlives_an_abort_wherever_that_arrives() {
+    let chunk = |seq| {
+        Op::Chunk(v1::BodyChunkOp {
+            id: raw(1),
+            seq,
+            length: 4,
+        })
+    };
+    for (abort_at, is_kept) in [0, 1, 2]
+        .into_iter()
+        .flat_map(|at| [(at, true), (at, false)])
+    {
+        let mut log = opened();
+        log.commit(
+            Op::RecordClusterVersion(v1::RecordClusterVersionOp { version: 14 }),
+            0,
+        );
+        let mut steps = vec![(chunk(0), 4), (chunk(1), 4)];
+        steps.insert(abort_at, (Op::Abort(v1::AbortOp { id: raw(1) }), 0));
+        for (step, body) in steps {
+            log.commit(step, body);
+        }
+        let mut m = stored(1, 0, &[State::Waiting], 8, 2);
+        m.record.as_mut().unwrap().kept = is_kept;
+        progress(log.commit(op(Do::Message(m)), 0));
+        let parts = log.message(1).map(|m| m.record.body.len());
+        assert_eq!(parts, is_kept.then_some(2), "abort at {abort_at}");
+        assert!(
+            log.tables
+                .scan(Table::Upload, b"", b"", 1)
+                .unwrap()
+                .is_empty()
+        );
+    }
+}
+
+#[test]
+fn a_sweep_of_its_chunks_does_not_abort_the_message_of_an_interrupted_restore() {
+    let mut log = opened();
+    log.commit(
+        Op::RecordClusterVersion(v1::RecordClusterVersionOp { version: 14 }),
+        0,
+    );
+    let chunk = || {
+        Op::Chunk(v1::BodyChunkOp {
+            id: raw(1),
+            seq: 0,
+            length: 4,
+        })
+    };
+    log.commit(chunk(), 4);
+    log.now += 1;
+    let sweep = v1::SweepOp {
+        upload_before_ms: u64::MAX,
+        limit: 9,
+        ..Default::default()
+    };
+    log.commit(Op::Sweep(sweep), 0);
+    log.commit(chunk(), 4);
+    progress(log.commit(op(Do::Message(stored(1, 0, &[State::Waiting], 4, 1))), 0));
+    assert!(log.message(1).is_some());
+}
+
+#[test]
 fn an_aborted_id_stays_aborted() {
     let mut log = opened();
     let fates = v1::RestoredFates {
         aborted: vec![raw(1)],
         finished: vec![raw(2)],
-        keys: Vec::new(),
+        ..Default::default()
     };
     progress(log.commit(op(Do::Fates(fates)), 0));
     assert_eq!(

@@ -53,7 +53,7 @@ impl Current {
     }
 }
 
-pub(super) struct Cipher {
+pub(crate) struct Cipher {
     data_key: Prk,
     current: Mutex<Current>,
     subkeys: Mutex<HashMap<KeyId, Arc<LessSafeKey>>>,
@@ -131,7 +131,7 @@ impl Cipher {
     }
 
     /// Decrypts the value of a row. A value that was altered or moved is damage.
-    pub(super) fn open(
+    pub(crate) fn open(
         &self,
         family: Family,
         key: &[u8],

@@ -1,10 +1,10 @@
 //! An engine that seals the values written to another engine, and opens those read from it. The
-//! layers above see plain frames only.
+//! layers above see no sealed frame. A body that has a key of its own passes unchanged.
 use super::{Keyring, cipher::Cipher};
 use crate::{
     engine::{
-        Batch, Encoding, Engine, Erasure, Family, OwnedRow, Payload, Range, Reads, Row,
-        WhenStalled, Written,
+        Batch, Encoding, Engine, Erasure, ErasureScope, Family, OwnedRow, Payload, Range, Reads,
+        Row, WhenStalled, Written,
     },
     error::StoreError,
     layout::{BODY, META, corrupt, extent_key, frame, unverified, verify},
@@ -55,7 +55,7 @@ impl<T> Sealed<T> {
                 key,
                 "the volume is encrypted, and it is not",
             )),
-            Encoding::Plain => Ok(None),
+            Encoding::Plain | Encoding::OwnKey => Ok(None),
         }
     }
 
@@ -137,8 +137,8 @@ impl Engine for SealedEngine {
     fn reclaim(&self, bytes: u64) -> Result<(), StoreError> {
         self.inner.reclaim(bytes)
     }
-    fn erase(&self, bytes: u64) -> Result<Erasure, StoreError> {
-        self.inner.erase(bytes)
+    fn erase(&self, scope: ErasureScope<'_>, bytes: u64) -> Result<Erasure, StoreError> {
+        self.inner.erase(scope, bytes)
     }
     fn stop_background_work(&self) {
         self.inner.stop_background_work();
@@ -207,6 +207,9 @@ impl SealedBatch<'_> {
 
 impl Batch for SealedBatch<'_> {
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
+        if Encoding::OwnKey.is_of(value) {
+            return self.inner.put(family, key, value);
+        }
         let sealed = self.seal(family, key, value);
         self.inner.put(family, key, &sealed);
     }
@@ -215,6 +218,9 @@ impl Batch for SealedBatch<'_> {
         self.inner.put_transient(family, key, &sealed);
     }
     fn put_body(&mut self, key: &[u8], payload: Payload) {
+        if payload.encoding == Encoding::OwnKey {
+            return self.inner.put_body(key, payload);
+        }
         let sealed = Payload {
             encoding: Encoding::Sealed,
             bytes: self.cipher.seal(BODY, key, &payload.bytes).into(),

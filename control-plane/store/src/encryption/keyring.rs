@@ -10,7 +10,7 @@ use crate::{
     error::StoreError,
     files::Files,
     layout::hex,
-    markers::{ENCRYPTED, set_format},
+    markers::{add_encryption, is_encrypted},
 };
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
@@ -35,7 +35,7 @@ struct Wrapped {
 pub(crate) struct Keyring {
     files: Arc<dyn Files>,
     wrapped: Mutex<Wrapped>,
-    /// Set once the volume has format 3.
+    /// Set once the format of the volume is an encrypted one.
     cipher: OnceLock<Cipher>,
     /// Whether the volume was completely encrypted when it was opened. A later completion does not
     /// count, because a pinned snapshot may still show plain values.
@@ -51,8 +51,8 @@ impl Keyring {
         keys: Option<WrappingKeys>,
     ) -> Result<Option<Arc<Self>>, StoreError> {
         let cipher = OnceLock::new();
-        let wrapped = match (format, keys) {
-            (ENCRYPTED, keys) => {
+        let wrapped = match (is_encrypted(format), keys) {
+            (true, keys) => {
                 let found = find(&WrappedKey::read(files.as_ref())?, keys.as_ref())?;
                 let data_key = found.record.data_key(&found.wrapping)?;
                 cipher.get_or_init(|| Cipher::new(&data_key));
@@ -76,18 +76,18 @@ impl Keyring {
         self.wrapped.lock().expect("no panic while held")
     }
 
-    pub(super) fn cipher(&self) -> Option<&Cipher> {
+    pub(crate) fn cipher(&self) -> Option<&Cipher> {
         self.cipher.get()
     }
 
-    /// Makes the data key durable, then format 3, and only then lets values be sealed. On a volume
+    /// Makes the data key durable, then the format, and only then lets values be sealed. On a volume
     /// that is encrypted already, this repairs a damaged or outdated copy of the key.
     pub(crate) fn begin(&self) -> Result<(), StoreError> {
         let Wrapped { record, wrapping } = &*self.wrapped();
         let data_key = record.data_key(wrapping)?;
         record.write(self.files.as_ref())?;
         if self.cipher().is_none() {
-            set_format(self.files.as_ref(), ENCRYPTED)?;
+            add_encryption(self.files.as_ref())?;
             self.cipher.get_or_init(|| Cipher::new(&data_key));
         }
         Ok(())

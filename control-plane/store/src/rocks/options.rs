@@ -6,10 +6,20 @@ use crate::{
 };
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
+    LogLevel,
 };
 
 /// Size of the table files that one compaction reads at most, in bytes.
-pub(super) const MAX_COMPACTION_BYTES: u64 = 256 << 20;
+pub(super) const MAX_COMPACTION_BYTES: u64 = 64 << 20;
+/// The number of the last level, with RocksDB's default of seven levels.
+pub(super) const LAST_LEVEL: i32 = 6;
+/// The smallest and the largest size that table files aim at, in bytes.
+const MIN_FILE_BYTES: u64 = 64 << 10;
+const MAX_FILE_BYTES: u64 = 4 << 20;
+/// Number of table files in a column family above which files get larger.
+const FILES_PER_FAMILY: u64 = 1024;
+/// The column families whose files hold one key series each.
+pub(super) const PARTITIONED: [&str; 2] = [BODY, SM];
 /// Size at which a blob file is full, in bytes.
 pub(super) const BLOB_FILE_BYTES: u64 = 64 << 20;
 /// Length of the group id at the start of a key, in bytes.
@@ -17,7 +27,7 @@ const GROUP_PREFIX_LEN: usize = 4;
 /// Length of the key prefix that identifies a series: group, table and, where a table has several,
 /// row type. Within a series most keys increase over time, because they are log indexes or message
 /// ids.
-const SERIES_PREFIX_LEN: usize = GROUP_PREFIX_LEN + 2;
+pub(super) const SERIES_PREFIX_LEN: usize = GROUP_PREFIX_LEN + 2;
 
 /// Returns the database-wide options.
 ///
@@ -26,17 +36,22 @@ const SERIES_PREFIX_LEN: usize = GROUP_PREFIX_LEN + 2;
 /// earlier one. Without tracking, that gap would go unnoticed.
 pub(super) fn database(o: &Options, tracked: bool) -> Result<rocksdb::Options, rocksdb::Error> {
     // The `rocksdb` crate has no setters for these options. Skipping the flush at shutdown is safe,
-    // because unflushed data is in our WAL.
+    // because unflushed data is in our WAL. The MANIFEST is replaced once it has grown by half, so
+    // that an erasure can bring that about.
     let mut db = rocksdb::Options::default().get_options_from_string(format!(
-        "track_and_verify_wals={tracked};avoid_flush_during_shutdown=true"
+        "track_and_verify_wals={tracked};avoid_flush_during_shutdown=true;\
+         max_manifest_file_size=32768;max_manifest_space_amp_pct=50"
     ))?;
     db.set_atomic_flush(true);
     db.set_paranoid_checks(true);
     db.set_track_and_verify_wals_in_manifest(true);
     db.set_db_write_buffer_size(o.write_buffers);
-    db.set_max_background_jobs(2);
+    // One flush, and a second compaction when the first falls behind, as it does during an erasure.
+    db.set_max_background_jobs(3);
     db.set_max_open_files(descriptors::for_database());
     db.set_bytes_per_sync(1 << 20);
+    // Below this level RocksDB logs row keys.
+    db.set_log_level(LogLevel::Warn);
     db.set_keep_log_file_num(4);
     db.set_max_log_file_size(4 << 20);
     Ok(db)
@@ -62,6 +77,7 @@ pub(super) fn family(
     table.set_metadata_block_size(4 << 10);
     table.set_pin_top_level_index_and_filter(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // `erasure/properties.rs` reads the footer of this format.
     table.set_format_version(5);
     cf.set_block_based_table_factory(&table);
     cf.set_compression_type(DBCompressionType::Lz4);
@@ -90,12 +106,20 @@ pub(super) fn family(
         }
         SM => {
             cf.set_write_buffer_size(records);
-            cf = partition_by_series(&mut cf, SERIES_PREFIX_LEN, 32 << 20)?;
+            // Each erasure rewrites the level that receives flushed files, so keep that tiny.
+            cf = partition_by_series(&mut cf, SERIES_PREFIX_LEN, 128 << 10)?;
         }
         LOG => cf.set_write_buffer_size(records),
         _ => cf.set_write_buffer_size(4 << 20),
     }
     Ok(ColumnFamilyDescriptor::new(name, cf))
+}
+
+/// Returns the size for the files of a partitioned family that has `bytes` bytes. Erasing one row
+/// rewrites a file, so files are as small as their number allows.
+pub(super) fn file_bytes(bytes: u64) -> u64 {
+    let size = (bytes / FILES_PER_FAMILY).next_power_of_two();
+    size.clamp(MIN_FILE_BYTES, MAX_FILE_BYTES)
 }
 
 /// Partitions table files by key series, so that compactions do not rewrite mail that stays queued.
@@ -109,7 +133,7 @@ fn partition_by_series(
     prefix: usize,
     base: u64,
 ) -> Result<rocksdb::Options, rocksdb::Error> {
-    cf.set_target_file_size_base(4 << 20);
+    cf.set_target_file_size_base(file_bytes(0));
     cf.set_max_bytes_for_level_base(base);
     // The `rocksdb` crate has no setter for this option.
     cf.get_options_from_string(format!(

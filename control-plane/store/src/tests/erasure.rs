@@ -1,17 +1,17 @@
-//! Tests that deleted values leave the files of a volume.
+//! Tests that deleted values leave the files of a volume that has the old layout.
 use super::*;
 
 /// A body for a blob file, a body for a table file, a log entry and a row.
-fn values(seed: &str) -> [Bytes; 4] {
+pub(super) fn values(seed: &str) -> [Bytes; 4] {
     [20_000, 1000, 100, 101].map(|length| noise(&format!("{seed} {length}"), length))
 }
 
-fn found(dir: &Path, seed: &str) -> [bool; 4] {
+pub(super) fn found(dir: &Path, seed: &str) -> [bool; 4] {
     values(seed).map(|value| holds(dir, &value[20..60]))
 }
 
 /// Stores the [`values`] under `index` and the index after it.
-fn store(g: &GroupStore, index: u8, seed: &str) {
+pub(super) fn store(g: &GroupStore, index: u8, seed: &str) {
     let [large, small, header, row] = values(seed);
     let first = command(index.into(), header, large);
     append(
@@ -23,7 +23,7 @@ fn store(g: &GroupStore, index: u8, seed: &str) {
     t.commit().unwrap();
 }
 
-fn delete_first(g: &GroupStore) {
+pub(super) fn delete_first(g: &GroupStore) {
     let mut t = g.transaction();
     t.delete(Table::Message, &[1]);
     (1..=2).for_each(|index| t.release_body(index));

@@ -1,10 +1,13 @@
-//! Opening of volumes for the tests of the parent module, with its `KEY`.
+//! Opening of volumes for the tests of the parent module, with its `KEY` and `ERASABLE`.
 use super::*;
 
 pub(super) fn open_with(dir: &Path, mut options: Options) -> Result<Store, StoreError> {
     options.keys = KEY.map(|key| WrappingKeys::parse(key.as_bytes()).unwrap());
     let store = Store::open(dir, options)?;
     store.begin_encryption()?;
+    if ERASABLE {
+        store.begin_erasable_layout()?;
+    }
     Ok(store)
 }
 

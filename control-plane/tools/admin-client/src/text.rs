@@ -1,4 +1,4 @@
-//! Plain text for times, replies and the results of checks.
+//! Plain text for times, sizes, replies and the results of checks.
 use sealane_wire::v1;
 
 /// Formats a duration in milliseconds in one unit, such as "90s" or "3h".
@@ -8,6 +8,25 @@ pub fn age(ms: u64) -> String {
         s @ 120..=7199 => format!("{}m", s / 60),
         s @ 7200..=172_799 => format!("{}h", s / 3600),
         s => format!("{}d", s / 86_400),
+    }
+}
+
+/// Formats a size in bytes with a binary unit, such as "1.2 GiB".
+pub fn size(bytes: u64) -> String {
+    let units = ["KiB", "MiB", "GiB", "TiB"];
+    let mut value = bytes as f64;
+    let mut name = "bytes";
+    for unit in units {
+        if value < 1024.0 {
+            break;
+        }
+        value /= 1024.0;
+        name = unit;
+    }
+    if name == "bytes" {
+        format!("{bytes} bytes")
+    } else {
+        format!("{value:.1} {name}")
     }
 }
 
@@ -59,6 +78,19 @@ pub fn content_check_text(c: &v1::ContentCheck) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sizes_are_formatted_with_binary_units() {
+        for (bytes, text) in [
+            (0, "0 bytes"),
+            (1023, "1023 bytes"),
+            (1024, "1.0 KiB"),
+            (5 << 29, "2.5 GiB"),
+            (u64::MAX, "16777216.0 TiB"),
+        ] {
+            assert_eq!(size(bytes), text);
+        }
+    }
 
     #[test]
     fn a_local_error_is_shown_without_an_smtp_code() {

@@ -1,7 +1,7 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
-    Finding, certified, clock_jumps, fail, held, next_hops, ok, relay_health, replicas, revoked,
-    routes, suppression, timestamps, warn, webhooks, zones,
+    Finding, capacity, certified, clock_jumps, fail, held, next_hops, ok, relay_health, replicas,
+    revoked, routes, suppression, timestamps, warn, webhooks, zones,
 };
 use sealane_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability};
 use sealane_admin_client::{
@@ -27,6 +27,9 @@ pub struct ClusterReport {
     pub held_mail_gaps: Option<v1::Gaps>,
     /// What the relays report about their surroundings.
     pub relays: Vec<v1::RelayReport>,
+    /// How far back records reach, and how long free space would last. These findings are listed
+    /// last, so that the others keep their positions in JSON.
+    pub capacity: Vec<Finding>,
 }
 
 /// Returns the finding for a cluster that could not be asked at all, for the reason `cause`.
@@ -48,7 +51,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         }
     };
     // Ask concurrently, because a node that hangs costs each of these a timeout.
-    let (nodes, reports, (held, held_mail_gaps), routes, timestamps, jump, relays, policy) = tokio::join!(
+    let (nodes, reports, held, routes, timestamps, jump, relays, capacity, policy) = tokio::join!(
         Box::pin(cluster.first_node_list()),
         Box::pin(cluster.peer_reports()),
         Box::pin(held::check(cluster)),
@@ -56,8 +59,10 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         Box::pin(timestamps::check(cluster)),
         Box::pin(clock_jumps::check(cluster)),
         Box::pin(relay_health::fetch(cluster)),
+        Box::pin(capacity::check(cluster)),
         Box::pin(current_within(cluster, NODE_TIMEOUT))
     );
+    let (held, held_mail_gaps) = held;
     let zones = nodes.as_ref().ok().and_then(zones::check);
     let nodes = nodes.ok().map(|reply| reply.nodes);
     let members = nodes.as_deref().unwrap_or_default();
@@ -89,6 +94,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         policy,
         held_mail_gaps,
         relays,
+        capacity,
     }
 }
 

@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 mod acme;
+mod capacity;
 mod certified;
 mod clock_jumps;
 mod cluster;
@@ -52,6 +53,7 @@ pub async fn diagnose(cluster: &Cluster) -> Vec<Finding> {
         all.extend(findings);
     }
     all.extend(check_relay_health(&report.relays));
+    all.extend(report.capacity);
     all
 }
 

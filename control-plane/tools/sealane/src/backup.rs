@@ -1,6 +1,8 @@
 //! `sealane backup create`, `rotate` and `inspect`.
+mod destination;
 pub(crate) mod input_file;
 mod rotation;
+mod s3;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
@@ -16,12 +18,15 @@ use anyhow::Context;
 use bytes::Bytes;
 use clap::Subcommand;
 use data_encoding::HEXLOWER;
+use destination::{Destination, Spool, Truncation};
 use input_file::InputFile;
+use s3::S3Url;
 use sealane_admin::NodeChannel;
 use sealane_backup::{
-    ACME_KEY, ACME_NAME, BackupCipher, Digest, PrivateKeys, RewindPoint, Table, Writer,
+    ACME_KEY, ACME_NAME, BackupCipher, Digest, PrivateKeys, RewindPoint, Table, Writer, group_at,
 };
-use sealane_backup_file::{Encryption, OutputFile};
+use sealane_backup_file::Encryption;
+use sealane_runtime::shutdown;
 use sealane_wire::v1::{self, backup_client::BackupClient, export_frame::Frame};
 use serde_json::json;
 use std::{
@@ -33,35 +38,42 @@ use std::{
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of one gRPC message of the export stream, in bytes.
 const MAX_FRAME_BYTES: usize = 16 << 20;
+/// How often an interrupted export restarts the retry timeout of its group, or the whole upload.
+const MAX_RESTARTS: u32 = 4;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum BackupCommand {
-    /// Back up the queue and the policy to a file, without stopping mail. Needs the role admin or
-    /// backup, and is audited.
+    /// Back up the queue and the policy to a file or to S3, without stopping mail. Needs the role
+    /// admin or backup, and is audited.
     ///
     /// The shards are copied one after another. Every message that was accepted before the command
     /// began is in the backup, unless it was delivered in the meantime. The file gets its final
     /// name only when it is complete. Without --encrypt, anybody who has it can read the messages
     /// and the passwords for next hops.
     ///
-    /// The policy's private keys, such as DKIM keys, are included only if you give a passphrase.
+    /// The policy's private keys, such as DKIM keys, are included only if you give a passphrase. With
+    /// --encrypt, the backup also has the audit trail, history, events, books and evidence.
+    ///
+    /// For S3, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION. Another provider than
+    /// Amazon also needs AWS_ENDPOINT_URL, and a private CA needs AWS_CA_BUNDLE.
     ///
     /// Example: sealane backup create --to /backups/$(date +%F).sealane --encrypt --passphrase-file
     /// /root/backup.passphrase
     Create {
-        /// The file to write. It must not exist yet.
+        /// The file to write, or s3://BUCKET/KEY. It must not exist yet.
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
         /// Encrypt private keys with the passphrase in the first line of this file. Without this
         /// option, private keys are omitted.
         #[arg(long, value_name = "FILE")]
         passphrase_file: Option<PathBuf>,
-        /// Encrypt the whole file with that passphrase, in the age format. `backup inspect` and
-        /// `restore` then need the passphrase too, and `age --decrypt` can open the file.
+        /// Encrypt the whole file with that passphrase, in the age format, and include all records.
+        /// `backup inspect` and `restore` then need the passphrase too, and `age --decrypt` can open the file.
         #[arg(long, requires = "passphrase_file")]
         encrypt: bool,
     },
-    /// Add an encrypted backup to a folder, and delete the oldest ones. For cron jobs and timers.
+    /// Add an encrypted backup to a folder or to S3, and delete the oldest ones. For cron jobs and
+    /// timers.
     ///
     /// The file is named NAME-TIME.sealane, with the time in UTC. Old backups are deleted only after
     /// the new one is complete, and only if they have the same NAME.
@@ -69,11 +81,11 @@ pub(crate) enum BackupCommand {
     /// Example: sealane backup rotate --dir /backups --keep 7 --passphrase-file
     /// /root/backup.passphrase
     Rotate(rotation::RotateArgs),
-    /// Verify a backup file and summarize its contents. Works offline.
+    /// Verify a backup file and summarize its contents. Needs no cluster.
     ///
     /// Example: sealane backup inspect /backups/2026-11-24.sealane -o json
     Inspect {
-        /// A file written by `backup create`.
+        /// A file written by `backup create`, or s3://BUCKET/KEY.
         file: PathBuf,
         /// A file whose first line is the passphrase. A backup made with --encrypt needs it. With
         /// it, the command also checks that the private keys can be decrypted.
@@ -115,16 +127,20 @@ pub(crate) async fn run(
 // ---- create
 
 /// The state of a backup in progress.
-struct BackupJob {
-    /// The output file. It moves into `writer` once the first group has supplied the header.
-    file: Option<OutputFile>,
-    writer: Option<Writer<OutputFile>>,
+struct BackupJob<'a> {
+    destination: &'a mut Destination,
+    /// Encodes into `spool`. It exists once the first group has supplied the header.
+    writer: Option<Writer<Spool>>,
+    /// The encoding of the current frame, on its way to `destination`.
+    spool: Spool,
     /// The position after the last complete group, to which a failed export is rewound.
     mark: Option<RewindPoint>,
     header: v1::BackupHeader,
     progress: Progress,
     /// The serialized keys with which nodes encrypt private keys. Empty without a passphrase.
     seal: Bytes,
+    /// Whether all records are asked for.
+    all_records: bool,
     /// Statistics of the group being copied.
     group: GroupStats,
 }
@@ -140,8 +156,93 @@ struct GroupStats {
     without_keys: Vec<String>,
 }
 
-impl BackupJob {
-    /// Makes one attempt to stream a group from a node into the file.
+/// An export broke off, and the destination cannot discard what it has of that group.
+#[derive(Debug, thiserror::Error)]
+#[error("the export was interrupted: {0}")]
+struct Interrupted(String);
+
+/// The cluster is too old to export all records.
+#[derive(Debug, thiserror::Error)]
+#[error("a node is older than cluster version 14, and cannot export all records")]
+struct LacksRecords;
+
+/// A complete backup.
+struct Stored {
+    header: v1::BackupHeader,
+    groups: Vec<GroupStats>,
+    digest: Digest,
+    /// Size of the file or object, in bytes.
+    bytes: u64,
+}
+
+impl<'a> BackupJob<'a> {
+    fn new(destination: &'a mut Destination, seal: Bytes, all_records: bool) -> Self {
+        Self {
+            destination,
+            writer: None,
+            spool: Spool::default(),
+            mark: None,
+            header: v1::BackupHeader::default(),
+            progress: Progress::new(),
+            seal,
+            all_records,
+            group: GroupStats::default(),
+        }
+    }
+
+    /// Copies all groups, and completes the destination.
+    async fn run(mut self, nodes: &Nodes) -> anyhow::Result<Stored> {
+        // The first group supplies the header, which gives the order of the others.
+        let first = match self.copy_group(nodes, u32::from(self.all_records)).await {
+            Err(error) if error.is::<LacksRecords>() => {
+                eprintln!("warning: {LacksRecords}: this backup has only the queue and the policy");
+                self.all_records = false;
+                self.copy_group(nodes, 0).await?
+            }
+            first => first?,
+        };
+        let mut groups = vec![first];
+        for position in 1..=self.header.shards {
+            groups.push(
+                self.copy_group(nodes, group_at(&self.header, position))
+                    .await?,
+            );
+        }
+        groups.sort_by_key(|group| group.position.group);
+        let writer = self.writer.take().context("nothing was copied")?;
+        let (trailer, digest) = writer.finish()?;
+        self.destination.write(&trailer.take()).await?;
+        Ok(Stored {
+            bytes: self.destination.keep().await?,
+            header: self.header,
+            groups,
+            digest,
+        })
+    }
+
+    /// Exports a group from its leader, and again after a transient error.
+    async fn copy_group(&mut self, nodes: &Nodes, group: u32) -> anyhow::Result<GroupStats> {
+        let mut rewinds = 0;
+        let export = async |channel| {
+            let exported = self.export_group(channel, group).await;
+            let Err(AttemptError::Retry { why, .. }) = &exported else {
+                return exported;
+            };
+            match self.rewind()? {
+                Truncation::Impossible => Err(anyhow::Error::from(Interrupted(why.clone())).into()),
+                // Copying and rewinding a large group can use up the retry timeout, so restart the
+                // timeout. The limit keeps a group that always fails from looping for ever.
+                Truncation::Done if rewinds < MAX_RESTARTS => {
+                    rewinds += 1;
+                    exported.map_err(AttemptError::progressed)
+                }
+                Truncation::Done | Truncation::NotNeeded => exported,
+            }
+        };
+        nodes.at_leader(&format!("group {group}"), export).await
+    }
+
+    /// Makes one attempt to stream a group from a node to the destination.
     async fn export_group(
         &mut self,
         channel: NodeChannel,
@@ -151,6 +252,7 @@ impl BackupJob {
         let call = client.export(v1::ExportRequest {
             group,
             seal: self.seal.clone(),
+            all_records: self.all_records,
         });
         let timed_out = |_| AttemptError::retry("no answer");
         let mut frames = tokio::time::timeout(FRAME_TIMEOUT, call)
@@ -171,10 +273,12 @@ impl BackupJob {
                         .end_group(end.records, &end.sha256)
                         .map_err(|e| AttemptError::retry(e.to_string()))?;
                     self.mark = Some(writer.mark());
+                    self.destination.write(&self.spool.take()).await?;
                     return Ok(std::mem::take(&mut self.group));
                 }
                 None => return Err(AttemptError::retry("the stream ended early")),
             }
+            self.destination.write(&self.spool.take()).await?;
         }
     }
 
@@ -187,8 +291,11 @@ impl BackupJob {
                 position.group
             )));
         }
-        if let Some(file) = self.file.take() {
-            let writer = Writer::new(file, &header).map_err(anyhow::Error::from)?;
+        if header.all_records != self.all_records {
+            return Err(anyhow::Error::from(LacksRecords).into());
+        }
+        if self.writer.is_none() {
+            let writer = Writer::new(self.spool.clone(), &header).map_err(anyhow::Error::from)?;
             self.mark = Some(writer.mark());
             self.writer = Some(writer);
             self.header = header;
@@ -238,18 +345,13 @@ impl BackupJob {
         Ok(())
     }
 
-    /// Truncates the file after the last complete group, discarding what an interrupted export
-    /// wrote. Returns whether there was anything to discard.
-    fn rewind_file(&mut self) -> anyhow::Result<bool> {
+    /// Discards what an interrupted export has written after the last complete group.
+    fn rewind(&mut self) -> anyhow::Result<Truncation> {
         let (Some(writer), Some(mark)) = (&mut self.writer, &self.mark) else {
-            return Ok(false);
+            return Ok(Truncation::NotNeeded);
         };
-        let file = writer.rewind(mark);
-        let interrupted = file.written() > mark.offset();
-        if interrupted {
-            file.truncate(mark.offset())?;
-        }
-        Ok(interrupted)
+        writer.rewind(mark).take();
+        Ok(self.destination.truncate(mark.offset())?)
     }
 }
 
@@ -264,55 +366,40 @@ async fn create(
     seal: Option<BackupCipher>,
     encryption: Option<Encryption>,
 ) -> anyhow::Result<()> {
+    let is_upload = S3Url::object(to)?.is_some();
     let nodes = Nodes::find(connection).await?;
-    let encrypted = encryption.is_some();
-    let file = OutputFile::create(to, encryption)?;
-    let mut job = BackupJob {
-        file: Some(file),
-        writer: None,
-        mark: None,
-        header: v1::BackupHeader::default(),
-        progress: Progress::new(),
-        seal: seal.map(|seal| seal.to_bytes().into()).unwrap_or_default(),
-        group: GroupStats::default(),
-    };
-    let mut groups = Vec::new();
-    let mut next = 0;
-    while next == 0 || next <= job.header.shards {
-        let what = format!("group {next}");
-        let mut timeout_restarted = false;
-        let export = async |channel| {
-            let rewound = job.rewind_file()?;
-            let exported = job.export_group(channel, next).await;
-            // Rewinding a large encrypted file can use up the retry timeout, so restart the
-            // timeout. Doing so only once keeps a group that always fails from looping for ever.
-            if rewound && !timeout_restarted {
-                timeout_restarted = true;
-                return exported.map_err(AttemptError::progressed);
+    let seal: Bytes = seal.map(|seal| seal.to_bytes().into()).unwrap_or_default();
+    // The parts of an upload are invisible and cost money, so a signal has to abort it.
+    let stop = is_upload.then(shutdown::token).unwrap_or_default();
+    let stopped = || anyhow::anyhow!("stopped by a signal");
+    let mut restarts = 0;
+    loop {
+        let created = Box::pin(Destination::create(to, encryption.clone()));
+        let created = stop.run_until_cancelled(created).await;
+        let mut destination = created.ok_or_else(stopped)??;
+        let job = Box::pin(
+            BackupJob::new(&mut destination, seal.clone(), encryption.is_some()).run(&nodes),
+        );
+        let error = match stop.run_until_cancelled(job).await {
+            Some(Ok(stored)) => {
+                print_result(output, to, encryption.is_some(), &stored);
+                return Ok(());
             }
-            exported
+            Some(Err(error)) => error,
+            None => stopped(),
         };
-        groups.push(nodes.at_leader(&what, export).await?);
-        next += 1;
+        destination.discard().await;
+        if !error.is::<Interrupted>() || restarts == MAX_RESTARTS {
+            return Err(error);
+        }
+        restarts += 1;
+        eprintln!("beginning the upload again: {error:#}");
     }
-    let header = job.header.clone();
-    let writer = job.writer.take().context("nothing was copied")?;
-    drop(job);
-    let (file, digest) = writer.finish()?;
-    let bytes = file.keep()?;
-    print_result(output, to, bytes, encrypted, digest, &header, &groups);
-    Ok(())
 }
 
-fn print_result(
-    output: Output,
-    to: &Path,
-    bytes: u64,
-    encrypted: bool,
-    digest: Digest,
-    header: &v1::BackupHeader,
-    groups: &[GroupStats],
-) {
+fn print_result(output: Output, to: &Path, encrypted: bool, stored: &Stored) {
+    let (header, groups) = (&stored.header, &stored.groups);
+    let (digest, bytes) = (stored.digest, stored.bytes);
     let messages: u64 = groups.iter().map(|g| g.messages).sum();
     let without: Vec<&str> = groups
         .iter()
@@ -321,7 +408,7 @@ fn print_result(
     let value = json!({
         "file": to.display().to_string(), "octets": bytes, "sha256": HEXLOWER.encode(&digest),
         "clusterId": header.cluster_id, "createdAt": date(header.created_at_ms), "messages": messages,
-        "withoutKeys": without, "encrypted": encrypted,
+        "withoutKeys": without, "encrypted": encrypted, "allRecords": header.all_records,
         "groups": groups.iter().map(|g| json!({
             "group": g.position.group, "term": g.position.term, "index": g.position.index,
             "records": g.records, "messages": g.messages,
@@ -361,6 +448,7 @@ fn inspect(output: Output, file: &Path, passphrase: Option<&PassphraseFile>) -> 
     let mut found = backup_summary::read(InputFile::open(file, passphrase)?)?;
     if passphrase.is_some() {
         backup_keys::restore_keys(&mut found, passphrase, false)?;
+        backup_keys::cipher_of_rows(&found, passphrase, false)?;
     }
     let c = &found.catalog;
     let value = json!({
@@ -370,7 +458,7 @@ fn inspect(output: Output, file: &Path, passphrase: Option<&PassphraseFile>) -> 
         "messages": found.messages(), "bodyOctets": found.bytes(),
         "policyRevision": found.policy.revision, "documents": found.documents,
         "sealedKeys": found.sealed.iter().map(|(name, _)| name).collect::<Vec<_>>(),
-        "withoutKeys": found.left_out, "encrypted": found.file.is_encrypted(),
+        "withoutKeys": found.left_out, "encrypted": found.file.is_encrypted(), "allRecords": c.header.all_records,
         "heldDestinations": found.holds.iter().map(|h| &h.destination).collect::<Vec<_>>(),
         "revokedIdentities": found.revocations.iter().map(|r| &r.identity).collect::<Vec<_>>(),
         "nodes": found.nodes.iter().map(|n| json!({ "id": n.id, "name": n.name, "address": n.address }))
@@ -414,7 +502,10 @@ fn format_text(file: &Path, found: &BackupSummary) -> String {
         ]);
     }
     let mut notes = String::new();
-    if !found.sealed.is_empty() {
+    if header.all_records {
+        notes.push_str("\nwith all records: audit trail, history, events, books and evidence");
+    }
+    if !found.sealed.is_empty() || found.has_sealed_rows {
         notes.push_str("\nprivate keys are sealed: restore it with its passphrase");
     }
     if !found.left_out.is_empty() {

@@ -4,10 +4,7 @@ use anyhow::{Context, bail};
 use sealane_backup::{ACME_NAME, BackupCipher, SALT_LEN, decrypt_acme, decrypt_documents};
 use sealane_backup_file::{Encryption, MAX_PASSPHRASE_FILE_BYTES, parse_passphrase};
 use sealane_policy::document_key;
-use std::{
-    cell::OnceCell,
-    path::{Path, PathBuf},
-};
+use std::{cell::OnceCell, path::PathBuf};
 use zeroize::Zeroizing;
 
 /// The file given as `--passphrase-file`. It is read when the passphrase is first needed, and only
@@ -25,10 +22,6 @@ impl PassphraseFile {
         }
     }
 
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
-    }
-
     pub(crate) fn passphrase(&self) -> anyhow::Result<&[u8]> {
         if let Some(known) = self.passphrase.get() {
             return Ok(known);
@@ -36,6 +29,18 @@ impl PassphraseFile {
         let content = Zeroizing::new(input::read(&self.path, MAX_PASSPHRASE_FILE_BYTES)?);
         let line = parse_passphrase(&content).with_context(|| self.path.display().to_string())?;
         Ok(self.passphrase.get_or_init(|| line.to_vec().into()))
+    }
+
+    /// Returns the error for a backup whose keys this passphrase does not decrypt.
+    fn mismatch(&self, is_encrypted: bool) -> String {
+        let file = self.path.display();
+        if is_encrypted {
+            format!(
+                "{file}: the passphrase decrypts the backup, but the private keys in it have another one: run `age --decrypt` first, and give their passphrase for the result"
+            )
+        } else {
+            format!("{file}: the passphrase is not the one that the backup was made with")
+        }
     }
 
     /// Returns the encryption of a whole backup with this passphrase.
@@ -77,16 +82,8 @@ pub(crate) fn restore_keys(
         return Ok(missing);
     };
     let passphrase = file.passphrase()?;
-    let wrong_passphrase = || {
-        let file = file.path().display();
-        if summary.file.is_encrypted() {
-            format!(
-                "{file}: the passphrase decrypts the backup, but the private keys in it have another one: run `age --decrypt` first, and give their passphrase for the result"
-            )
-        } else {
-            format!("{file}: the passphrase is not the one that the backup was made with")
-        }
-    };
+    let is_encrypted = summary.file.is_encrypted();
+    let wrong_passphrase = || file.mismatch(is_encrypted);
     let (acme, sealed): (Vec<_>, Vec<_>) =
         (summary.sealed.iter()).partition(|(name, _)| name == ACME_NAME);
     let sealed: Vec<_> = sealed.iter().map(|(_, bytes)| bytes).collect();
@@ -102,6 +99,25 @@ pub(crate) fn restore_keys(
         }
     }
     Ok(missing)
+}
+
+/// Returns what decrypts the secrets in the backup's records, or `None` if it has none. `without`
+/// allows them to be skipped.
+pub(crate) fn cipher_of_rows(
+    summary: &BackupSummary,
+    file: Option<&PassphraseFile>,
+    without: bool,
+) -> anyhow::Result<Option<BackupCipher>> {
+    if !summary.has_sealed_rows || without {
+        return Ok(None);
+    }
+    let file = file.context(
+        "the secrets of certified mail, of pick-up links or of the policy history are sealed in this backup: add --passphrase-file FILE, or --without-keys",
+    )?;
+    let cipher = BackupCipher::of_backup(&summary.catalog.header, file.passphrase()?);
+    cipher
+        .map(Some)
+        .with_context(|| file.mismatch(summary.file.is_encrypted()))
 }
 
 /// Returns lines of advice about documents restored without their private keys, or an empty string

@@ -1,4 +1,6 @@
 //! Verifies a backup file, including every message's body, and summarizes its contents.
+pub(crate) use sealane_admin_client::text::size;
+
 use crate::backup::input_file::InputFile;
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -48,25 +50,6 @@ impl Drop for Progress {
     }
 }
 
-/// Formats a size in bytes with a binary unit, such as "1.2 GiB".
-pub(crate) fn size(bytes: u64) -> String {
-    let units = ["KiB", "MiB", "GiB", "TiB"];
-    let mut value = bytes as f64;
-    let mut name = "bytes";
-    for unit in units {
-        if value < 1024.0 {
-            break;
-        }
-        value /= 1024.0;
-        name = unit;
-    }
-    if name == "bytes" {
-        format!("{bytes} bytes")
-    } else {
-        format!("{value:.1} {name}")
-    }
-}
-
 /// Statistics of one shard in a backup.
 #[derive(Debug, Default)]
 pub(crate) struct Shard {
@@ -97,6 +80,8 @@ pub(crate) struct BackupSummary {
     /// The relays' ACME certificate and its keys, once they are decrypted. Until then they are in
     /// `sealed` or `left_out`, like a document.
     pub(crate) acme: Option<v1::AcmeRecord>,
+    /// Whether records besides the policy have sealed secrets.
+    pub(crate) has_sealed_rows: bool,
     pub(crate) nodes: Vec<v1::NodeRecord>,
     pub(crate) revocations: Vec<v1::Revocation>,
     pub(crate) revoked_api_keys: Option<v1::RevokedApiKeys>,
@@ -143,6 +128,7 @@ pub(crate) fn read(file: InputFile) -> anyhow::Result<BackupSummary> {
         sealed: Vec::new(),
         left_out: Vec::new(),
         acme: None,
+        has_sealed_rows: archive.has_sealed_rows().with_context(refused)?,
         nodes,
         revocations: crate::pki::revocations::in_backup(&mut archive).with_context(refused)?,
         revoked_api_keys: revoked_api_keys(&mut archive).with_context(refused)?,
@@ -252,22 +238,4 @@ fn holds(archive: &mut Archive<InputFile>) -> anyhow::Result<Vec<v1::HoldDestina
         });
     }
     Ok(out)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::size;
-
-    #[test]
-    fn sizes_are_formatted_with_binary_units() {
-        for (bytes, text) in [
-            (0, "0 bytes"),
-            (1023, "1023 bytes"),
-            (1024, "1.0 KiB"),
-            (5 << 29, "2.5 GiB"),
-            (u64::MAX, "16777216.0 TiB"),
-        ] {
-            assert_eq!(size(bytes), text);
-        }
-    }
 }

@@ -65,6 +65,7 @@ pub(crate) async fn run(
         all.extend(telemetry::check("relay-node", relay.telemetry.as_ref()));
     }
     let (mut policy, mut acme_state, mut reports) = (None, None, Vec::new());
+    let mut capacity = Vec::new();
     match connection.cluster().await {
         Ok(cluster) => {
             let report = Box::pin(check_cluster(&cluster)).await;
@@ -80,7 +81,7 @@ pub(crate) async fn run(
                 all.extend(findings);
                 acme_state = state;
             }
-            (policy, reports) = (report.policy, report.relays);
+            (policy, reports, capacity) = (report.policy, report.relays, report.capacity);
         }
         Err(e) => all.push(no_cluster(format!("{e:#}"))),
     }
@@ -99,6 +100,7 @@ pub(crate) async fn run(
         }
     }
     all.extend(check_relay_health(&reports));
+    all.extend(capacity);
     show(&all, output);
     let failed = all.iter().filter(|f| f.severity == Severity::Fail).count();
     if failed > 0 {

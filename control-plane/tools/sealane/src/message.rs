@@ -33,8 +33,10 @@ pub(crate) enum MessageCommand {
     List(list::ListArgs),
     /// Remove the records of the finished and refused mail from or to an address.
     ///
-    /// This cannot be undone, and no proof of delivery can be made for these messages afterwards.
-    /// Its events are erased too, and it leaves all suppression lists, so that it gets mail again.
+    /// This cannot be undone, and no proof can be made afterwards for mail from or to the address.
+    /// The other recipients of a message that it received keep their records and proofs. Its events,
+    /// certified records and pick-up links go too, and it leaves all suppression lists, so that it
+    /// gets mail again.
     /// The audit trail says who removed how many records, but does not name the address. Queued
     /// mail, the hashes in the trace log, backups and log files are not changed.
     Forget(forget::ForgetArgs),
@@ -115,8 +117,9 @@ fn reply_text(reply: Option<&v1::Reply>) -> String {
 fn list(all: &[v1::MessageHistory], more: bool) -> String {
     let mut t = table(&["ID", "RECEIVED", "FROM", "TO", "STATE"]);
     for m in all {
-        let recipients = m.envelope.as_ref().map_or(0, |e| e.recipients.len());
-        let others = match recipients {
+        let recipients = m.envelope.as_ref().map_or(&[][..], |e| &e.recipients);
+        let first = recipients.iter().find(|r| !r.is_forgotten());
+        let others = match recipients.len() {
             0 | 1 => String::new(),
             n => format!(" and {} more", n - 1),
         };
@@ -124,7 +127,7 @@ fn list(all: &[v1::MessageHistory], more: bool) -> String {
             id_text(&m.id),
             when(received_ms(m)),
             format!("<{}>", reverse_path(m)),
-            format!("{}{others}", mailbox(m, 0)),
+            format!("{}{others}", first.map_or("", |r| &r.mailbox)),
             summary(m),
         ]);
     }
@@ -176,6 +179,9 @@ fn format_text(m: &v1::MessageHistory) -> String {
     let content = entry.content.iter().map(content_check_text);
     fact("content", content.collect::<Vec<_>>().join("\n"));
     fact("state", summary(m));
+    if m.forgotten_recipients() > 0 {
+        fact("forgotten recipients", m.forgotten_recipients().to_string());
+    }
     fact("ended", when(m.ended_at_ms));
     fact("expires", when(m.expires_at_ms));
     fact("trace", m.trace.clone().unwrap_or_default().traceparent);
@@ -271,7 +277,7 @@ pub(crate) fn to_json(m: &v1::MessageHistory) -> Value {
                 "signer": c.signer, "encrypted": c.encrypted, "reason": c.reason })).collect::<Vec<_>>() },
         "recipients": recipients.collect::<Vec<_>>(),
         "notDelivered": attempts.collect::<Vec<_>>(), "moreLeftOut": m.more_steps,
-        "subject": entry.subject,
+        "subject": entry.subject, "forgottenRecipients": m.forgotten_recipients(),
     })
 }
 

@@ -112,15 +112,25 @@ fn account_json((holder, a): (&AccountHolder, &BookAccount)) -> Value {
     })
 }
 
+/// Returns the JSON of the time between a backup and its restore.
+pub(crate) fn period_json(period: sealane_wire::v1::UnknownPeriod) -> Value {
+    json!({ "from": date(period.from_ms), "until": date(period.until_ms) })
+}
+
 fn to_json(statement: &Statement, note: &str) -> Value {
     let accounts: Vec<Value> = statement.accounts.iter().map(account_json).collect();
-    json!({
+    let mut value = json!({
         "server": statement.server, "clusterId": statement.cluster_id,
         "day": statement.day.to_string(), "state": state_name(statement),
         "issued": date(statement.issued_ms), "countedFrom": statement.counted_from_ms.map(date),
         "only": statement.only, "balanced": statement.is_balanced(), "accounts": accounts,
         "signed": note,
-    })
+    });
+    // `verify` compares saved JSON with this, so a statement without the line must not gain the field.
+    if !statement.unknown.is_empty() {
+        value["unknown"] = statement.unknown.iter().copied().map(period_json).collect();
+    }
+    value
 }
 
 /// Formats a count, and the `part` of it that has this name unless that is 0.
@@ -166,6 +176,10 @@ fn describe(statement: &Statement) -> String {
     }
     if let Some(from_ms) = statement.counted_from_ms {
         lines.push(format!("The books began at {}.", date(from_ms)));
+    }
+    for period in &statement.unknown {
+        let caveat = sealane_evidence::statement::restore_caveat(*period);
+        lines.push(format!("The books were restored {caveat}."));
     }
     if !statement.is_closed {
         let issued = date(statement.issued_ms);

@@ -1,5 +1,5 @@
 //! The offer, which describes a certified message to its recipient without revealing the content.
-use crate::{Hash, SigningKey, field::Covered, hex, plain, sha256, statement};
+use crate::{Hash, SigningKey, field::Covered, hex, note, plain, sha256, statement};
 use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use data_encoding::HEXLOWER;
 use std::{collections::BTreeMap, fmt};
@@ -168,6 +168,11 @@ impl Offer {
             release_by: time("release-by")?,
         };
         (offer.text() == text).then_some(offer)
+    }
+
+    /// Parses the offer in a signed note, without verifying the signature.
+    pub fn of_note(signed: &str) -> Option<Self> {
+        Self::parse(note::split(signed)?.0)
     }
 
     /// Returns the SHA-256 of the offer's text, by which answers refer to it.

@@ -2,6 +2,7 @@
 use super::{DomainAnswer, MailboxAnswer, Offer, Secret, entry};
 use crate::{Hash, Keys, merkle, note, sha256, statement};
 use data_encoding::{BASE64, HEXLOWER};
+use sealane_records::v1::UnknownPeriod;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -9,6 +10,9 @@ const FORMAT: &str = "sealane-certified/v1";
 /// The format of a proof whose answer is a [`MailboxAnswer`]. A verifier that knows only signed
 /// answers reports it as unsupported.
 const MAILBOX_FORMAT: &str = "sealane-certified-mailbox/v1";
+/// The format of a proof whose delivery was open when a backup was made, and was continued from it.
+/// A verifier that would overlook this reports it as unsupported.
+const RESTORED_FORMAT: &str = "sealane-certified-restored/v1";
 
 /// The proof of a certified delivery, stored as JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +27,8 @@ pub struct Proof {
     pub log: Vec<Logged>,
     /// The signed checkpoint of the log that contains the steps (C2SP tlog-checkpoint).
     pub checkpoint: String,
-    /// The public key that signed the offer and the checkpoint, as a line of a key file.
+    /// The public key that signed the offer and the checkpoint, as a line of a key file. If a restored
+    /// cluster has signed the checkpoint, its key is a second line.
     pub key: String,
 }
 
@@ -100,6 +105,11 @@ pub struct Finding {
     pub assurance: Option<Assurance>,
     /// When the last step was logged, in seconds since 1970.
     pub at: u64,
+    /// Present if the delivery was continued from a backup. An answer that the recipient gave between
+    /// the backup and its restore is not in the proof.
+    pub unknown: Option<UnknownPeriod>,
+    /// The id of the key that signed the checkpoint, if that is not the key of the offer.
+    pub continued_by: Option<String>,
     secret: Option<Secret>,
 }
 
@@ -134,8 +144,12 @@ fn invalid<T>(why: impl Into<String>) -> Result<T, ProofError> {
     Err(ProofError::Invalid(why.into()))
 }
 
-/// Returns the format of a proof with this answer.
-fn format_for(answer: &str) -> &'static str {
+/// Returns the format of a proof with this answer and these steps.
+fn format_for(answer: &str, log: &[Logged]) -> &'static str {
+    let mut lines = log.iter().flat_map(|step| statement::lines(&step.entry));
+    if lines.any(|line| line == ("step", "restore")) {
+        return RESTORED_FORMAT;
+    }
     MailboxAnswer::parse(answer).map_or(FORMAT, |_| MAILBOX_FORMAT)
 }
 
@@ -149,7 +163,7 @@ impl Proof {
         key: String,
     ) -> Self {
         Self {
-            format: format_for(&answer).to_owned(),
+            format: format_for(&answer, &log).to_owned(),
             offer,
             answer,
             log,
@@ -178,7 +192,7 @@ impl Proof {
                     "is no proof of a certified delivery: sealane certified evidence writes one";
                 return Err(ProofError::Unsupported(why.to_owned()));
             }
-            Some(format) if format != FORMAT && format != MAILBOX_FORMAT => {
+            Some(format) if ![FORMAT, MAILBOX_FORMAT, RESTORED_FORMAT].contains(&&*format) => {
                 let why =
                     "its format is not known here: a newer version wrote it, or it was changed";
                 return Err(ProofError::Unsupported(why.to_owned()));
@@ -203,6 +217,7 @@ enum StepKind {
     Refuse,
     Expire,
     Release,
+    Restore,
     /// A step that this version does not know. No valid sequence contains it.
     Unknown,
 }
@@ -215,6 +230,7 @@ impl StepKind {
             "refuse" => Self::Refuse,
             "expire" => Self::Expire,
             "release" => Self::Release,
+            "restore" => Self::Restore,
             _ => Self::Unknown,
         }
     }
@@ -240,10 +256,7 @@ fn step(tx: &str, text: &str) -> Option<LoggedStep> {
 }
 
 /// Verifies that all steps are in the checkpointed log in ascending order, and parses them.
-fn steps(proof: &Proof, tx: &str, keys: &Keys) -> Result<Vec<LoggedStep>, ProofError> {
-    let Some((head, _)) = note::open(&proof.checkpoint, keys) else {
-        return invalid("the head of the log is not signed with the key of the offer");
-    };
+fn steps(proof: &Proof, tx: &str, head: &str) -> Result<Vec<LoggedStep>, ProofError> {
     let mut lines = head.lines().skip(1);
     let size = lines.next().and_then(|size| size.parse::<u64>().ok());
     let root = lines.next().map(|root| BASE64.decode(root.as_bytes()));
@@ -271,6 +284,24 @@ fn steps(proof: &Proof, tx: &str, keys: &Keys) -> Result<Vec<LoggedStep>, ProofE
     Ok(found)
 }
 
+/// Removes the restores that follow the offer from `steps`, and returns the period from the first
+/// backup to the last restore.
+fn take_restores(steps: &mut Vec<LoggedStep>) -> Result<Option<UnknownPeriod>, ProofError> {
+    let mut unknown: Option<UnknownPeriod> = None;
+    while let Some(step) = steps.get(1).filter(|step| step.kind == StepKind::Restore) {
+        let Ok(backup) = step.value.as_slice().try_into().map(u64::from_be_bytes) else {
+            return invalid("the time of a backup in the log cannot be read");
+        };
+        let from_ms = backup.saturating_mul(1000);
+        unknown = Some(UnknownPeriod {
+            from_ms: unknown.map_or(from_ms, |earlier| earlier.from_ms.min(from_ms)),
+            until_ms: step.at.saturating_mul(1000),
+        });
+        steps.remove(1);
+    }
+    Ok(unknown)
+}
+
 /// Verifies a proof against the trusted log keys in `keys`.
 ///
 /// `person` verifies a personally signed answer. It receives the offer, the signed mail and the
@@ -280,7 +311,7 @@ pub fn verify(
     keys: &Keys,
     person: impl FnOnce(&Offer, &[u8], u64) -> Result<(String, bool), ProofError>,
 ) -> Result<Finding, ProofError> {
-    if proof.format != format_for(&proof.answer) {
+    if proof.format != format_for(&proof.answer, &proof.log) {
         return invalid("its format is not that of its answer");
     }
     let Some((text, key)) = note::open(&proof.offer, keys) else {
@@ -289,8 +320,24 @@ pub fn verify(
     let Some(offer) = Offer::parse(text).filter(|offer| offer.log == key.id()) else {
         return invalid("the offer cannot be read, or is for another log");
     };
-    // Only the log named in the offer counts, even if other logs are trusted too.
-    let steps = steps(proof, &offer.tx, &Keys::from(key.clone()))?;
+    // Only the log named in the offer counts, even if other logs are trusted too. A restored cluster
+    // lacks that log's key, so its own counts, and the finding names it.
+    let own = Keys::from(key.clone());
+    let signers = if proof.format == RESTORED_FORMAT {
+        keys
+    } else {
+        &own
+    };
+    let Some((head, head_key)) = note::open(&proof.checkpoint, signers) else {
+        return invalid(match proof.format.as_str() {
+            RESTORED_FORMAT => {
+                "the head of the log is signed with none of the keys that are trusted: the cluster was restored, and has a new one"
+            }
+            _ => "the head of the log is not signed with the key of the offer",
+        });
+    };
+    let mut steps = steps(proof, &offer.tx, head)?;
+    let unknown = take_restores(&mut steps)?;
     let kinds: Vec<StepKind> = steps.iter().map(|s| s.kind).collect();
     let is = |n: usize, value: &[u8]| steps.get(n).is_some_and(|s| s.value == value);
     if !is(0, &offer.id()) {
@@ -309,6 +356,8 @@ pub fn verify(
         signer: String::new(),
         assurance: None,
         at: steps.last().map_or(0, |step| step.at),
+        unknown,
+        continued_by: (head_key != key).then(|| head_key.id()),
         secret: None,
     };
     let offer = &finding.offer;

@@ -1,6 +1,7 @@
 //! The database of one process, on a simulated volume.
-use super::{Disk, io};
+use super::{Disk, io, wrapping_keys};
 use crate::{
+    files::SimFiles,
     image::{Change, Image, apply, get, keys},
     note,
 };
@@ -9,8 +10,9 @@ use rand::Rng;
 use sealane_store::{
     StoreError,
     engine::{Batch, Engine, Family, OwnedRow, Range, Reads, Row, WhenStalled, Written},
+    inspect::Decoder,
 };
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// One process's handle on the simulated database.
 #[derive(Debug)]
@@ -34,6 +36,23 @@ impl SimEngine {
             self.disk.cut_install();
         }
         self.disk.lock().alive(self.generation)
+    }
+
+    /// Gives the checks the volume's data key, if `changes` are the first that are sealed with it.
+    /// Until then, a restart may replace that key.
+    fn unlock_for(&self, changes: &[Change]) -> Result<(), StoreError> {
+        let decoder = self.disk.lock().decoder.clone();
+        let needs_key =
+            |c: &Change| matches!(c, Change::Put(_, _, value) if decoder.needs_key(value));
+        if changes.iter().any(needs_key) {
+            let files = SimFiles {
+                disk: self.disk.clone(),
+                generation: self.generation,
+            };
+            let decoder = Decoder::unlock(Arc::new(files), wrapping_keys())?;
+            self.disk.lock().decoder = decoder;
+        }
+        Ok(())
     }
 }
 
@@ -204,6 +223,7 @@ impl Batch for SimBatch<'_> {
     fn write(self: Box<Self>, when_stalled: WhenStalled) -> Result<Written, StoreError> {
         let disk = &self.engine.disk;
         self.engine.powered()?;
+        self.engine.unlock_for(&self.changes)?;
         {
             let mut v = disk.lock();
             if std::mem::take(&mut v.faults.fail_write) {

@@ -19,9 +19,12 @@ pub(crate) fn open(disk: &Disk) -> Result<Store, StoreError> {
     let options = Options {
         on_fatal: Arc::new(|_| ()),
         drive: Drive::Pump(Arc::new(|| ())),
+        keys: Some(wrapping_keys()),
         ..Options::default()
     };
-    Store::open_on(Arc::new(engine), Arc::new(files), options)
+    let store = Store::open_on(Arc::new(engine), Arc::new(files), options)?;
+    store.begin_encryption()?;
+    Ok(store)
 }
 
 /// Gives the volume a node identity, if it has none yet.
@@ -105,6 +108,7 @@ fn p11_an_install_that_dies_at_any_step_is_finished_or_never_began() {
     for seed in 0..200 {
         let disk = disk(seed);
         let to = open(&disk).unwrap();
+        to.begin_erasable_layout().unwrap();
         belongs_to(&to, 2);
         let group = to.group(GroupId(1));
         let (staged, wanted) = received(&group);

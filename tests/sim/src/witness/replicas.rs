@@ -1,5 +1,5 @@
 //! Reads from the disks which replicas a group has, and how far each one is.
-use super::{Witness, decoded, node};
+use super::{Witness, live_record, node};
 use crate::disk::Disk;
 use prost::Message;
 use sealane_store::{
@@ -13,7 +13,7 @@ impl Witness {
     /// Returns the last entry of a group that any node has applied, and the voters at that entry.
     /// Returns `None` during a change of voters.
     fn last_commit(&self, group: GroupId) -> Option<(LogPosition, Vec<u64>)> {
-        let applied = |disk: &Disk| match decoded(&disk.lock().live, inspect::applied_key(group)) {
+        let applied = |disk: &Disk| match live_record(disk, inspect::applied_key(group)) {
             Some(Record::Applied(applied)) => Some((applied.last?, applied.membership)),
             _ => None,
         };

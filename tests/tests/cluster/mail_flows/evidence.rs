@@ -8,7 +8,7 @@ const TO: &str = "bob@remote.example";
 
 /// Sends messages until one arrives with a signed trace, and returns it. A relay accepts mail
 /// before it has its signing key.
-pub(super) async fn signed(cluster: &Cluster) -> Result<Vec<u8>> {
+pub(crate) async fn signed(cluster: &Cluster) -> Result<Vec<u8>> {
     signed_with(cluster, "x\r\n").await
 }
 

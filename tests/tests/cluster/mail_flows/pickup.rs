@@ -7,7 +7,7 @@ use tokio::task::block_in_place;
 const SENDER: &str = "alice@served.example";
 
 /// Returns the subject and the plain text of each mail that has arrived for `to`.
-fn mails(cluster: &Cluster, to: &str) -> Result<Vec<(String, String)>> {
+pub(crate) fn mails(cluster: &Cluster, to: &str) -> Result<Vec<(String, String)>> {
     let all = cluster.sink.store().list()?.into_iter();
     let read = |mail: Received| -> Result<(String, String)> {
         let bytes = mail.bytes()?;
@@ -32,8 +32,8 @@ async fn word_in_mail(cluster: &Cluster, to: &str, wanted: fn(&str) -> bool) -> 
 }
 
 /// The recipient of a link.
-struct Visitor {
-    mailbox: &'static str,
+pub(crate) struct Visitor {
+    pub(crate) mailbox: &'static str,
     /// The path of the link.
     path: String,
     cookies: tempfile::NamedTempFile,
@@ -41,7 +41,7 @@ struct Visitor {
 
 impl Visitor {
     /// Waits for the link.
-    async fn new(cluster: &Cluster, mailbox: &'static str) -> Result<Self> {
+    pub(crate) async fn new(cluster: &Cluster, mailbox: &'static str) -> Result<Self> {
         let url = word_in_mail(cluster, mailbox, |word| word.contains("/pickup/")).await?;
         let base = cluster.layout.pickup_url().context("no pick-up")?;
         Ok(Self {
@@ -70,12 +70,12 @@ impl Visitor {
         output(&mut self.curl(cluster, 0, suffix)?)
     }
 
-    fn post(&self, cluster: &Cluster, relay: usize, form: &str) -> Result<String> {
+    pub(crate) fn post(&self, cluster: &Cluster, relay: usize, form: &str) -> Result<String> {
         output(self.curl(cluster, relay, "")?.args(["-d", form]))
     }
 
     /// Asks for a code, and waits for it.
-    async fn code(&self, cluster: &Cluster) -> Result<String> {
+    pub(crate) async fn code(&self, cluster: &Cluster) -> Result<String> {
         expect(
             &self.post(cluster, 0, "action=code")?,
             "Your code is on its way",
@@ -90,13 +90,13 @@ fn output(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-fn expect(text: &str, wanted: &str) -> Result<()> {
+pub(crate) fn expect(text: &str, wanted: &str) -> Result<()> {
     ensure!(text.contains(wanted), "no {wanted:?} in {text}");
     Ok(())
 }
 
 /// Submits a message. `rest` is its further header fields and its body.
-async fn submit(cluster: &Cluster, to: &[&str], rest: &str) -> Result<String> {
+pub(crate) async fn submit(cluster: &Cluster, to: &[&str], rest: &str) -> Result<String> {
     let token = load::token();
     let content = format!(
         "{}From: {SENDER}\r\nTo: {}\r\nSubject: Contract\r\nX-Ledger: {token}\r\n{rest}",
@@ -133,6 +133,31 @@ async fn nothing_shows(cluster: &Cluster, visitor: &Visitor, code: &str) -> Resu
         );
     }
     Ok(())
+}
+
+/// Checks that `message forget` removes the offer and the link of a visitor who has answered, and
+/// leaves those of the recipients `answered` and `open`.
+async fn is_forgotten(cluster: &Cluster, who: &Visitor, answered: &str, open: &str) -> Result<()> {
+    let forget = ["message", "forget", "--address", who.mailbox];
+    let dry_run = ["message", "forget", "--dry-run", "--address", who.mailbox];
+    wait::until("the end of the certified message", TIMEOUT, || async {
+        let found = cluster.admin_json(&dry_run).await?;
+        ensure!(found["letters"] == 2 && found["queued"] == 0, "{found}");
+        Ok(())
+    })
+    .await?;
+    let done = cluster.admin_json(&forget).await?;
+    ensure!(done["letters"] == 2 && done["openLetters"] == 0, "{done}");
+    let forget_open = ["message", "forget", "--address", open];
+    let done = cluster.admin_json(&forget_open).await?;
+    ensure!(done["letters"] == 0 && done["openLetters"] == 1, "{done}");
+    wait::until("the list without the forgotten", TIMEOUT, || async {
+        let list = cluster.admin_json(&["certified", "list"]).await?;
+        let is_listed = [who.mailbox, answered, open].map(|to| list.to_string().contains(to));
+        ensure!(is_listed == [false, true, true], "{list}");
+        expect(&who.get(cluster, "")?, "HTTP/1.1 404")
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -258,6 +283,7 @@ async fn an_answer_on_the_page_gives_one_outcome_although_the_leader_dies() -> R
         .iter()
         .filter(|(subject, _)| subject.starts_with("Receipt: "));
     ensure!(receipts.count() == 1, "{reports:?}");
+    is_forgotten(&cluster, &carol, to_bob, to_dan).await?;
     cluster.pass()
 }
 

@@ -81,6 +81,47 @@ async fn submit(cluster: &Cluster) -> Result<(String, String)> {
     Ok((format!("{token}@client.example"), content))
 }
 
+/// Forgets the blind copy's recipient, and checks that the other one keeps all its evidence. `verify`
+/// is the command that checks `proof.html` and its time stamp.
+async fn outlives_a_forgotten_recipient(
+    cluster: &Cluster,
+    folder: &Path,
+    message_id: &str,
+    verify: &str,
+) -> Result<()> {
+    cluster.drained(TIMEOUT).await?;
+    let forget = ["message", "forget", "--address", BLIND];
+    let done = cluster.admin_json(&forget).await?;
+    ensure!(done["removed"] == 1 && done["keptForOthers"] == 1, "{done}");
+    ensure!(done["needsUpgrade"] == false, "{done}");
+    let shown = cluster.admin_json(&["message", "show", message_id]).await?;
+    let message = &shown["messages"][0];
+    ensure!(message["forgottenRecipients"] == 1, "{shown}");
+    ensure!(message["recipients"][0]["mailbox"] == TO, "{shown}");
+    let id = message["id"].as_str().context("id")?;
+    let trace = cluster.admin_json(&["trace", "show", id]).await?;
+    let record = trace["record"].as_str().context("record")?;
+    ensure!(
+        !trace["log"].is_null() && !record.contains("salt"),
+        "{trace}"
+    );
+
+    fs::remove_file(folder.join("proof.html"))?;
+    let write = format!("message proof {id} --to proof.html");
+    for line in [write.as_str(), verify] {
+        let (code, printed) = sealane(cluster, folder, line)?;
+        ensure!(code == Some(0), "{line}: {printed}");
+    }
+    let page = fs::read_to_string(folder.join("proof.html"))?;
+    ensure!(page.contains("whose records were removed"), "{page}");
+    let events = sealane(cluster, folder, &format!("events --id {id}"))?.1;
+    let listed = sealane(cluster, folder, "message list -o json")?.1;
+    for text in [shown.to_string(), trace.to_string(), page, events, listed] {
+        ensure!(text.contains(TO) && !text.contains(BLIND), "{text}");
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stranger_checks_a_proof_and_its_time_with_openssl_alone() -> Result<()> {
     let (authority, folder) = (tempfile::tempdir()?, tempfile::tempdir()?);
@@ -168,5 +209,6 @@ async fn a_stranger_checks_a_proof_and_its_time_with_openssl_alone() -> Result<(
     fs::write(folder.join("proof.html"), page.replace(TO, BLIND))?;
     ensure!(sealane(&cluster, folder, verify)?.0 == Some(1));
     ensure!(shell(folder, &commands[0]).is_err());
+    outlives_a_forgotten_recipient(&cluster, folder, &id, verify).await?;
     cluster.pass()
 }

@@ -98,6 +98,7 @@ fn a_forgotten_event_leaves_no_content_and_no_gap() {
     attempt(&mut log, 1, &outcomes, None);
     let op = Op::ForgetEvents(v1::ForgetEventsOp {
         sequences: vec![2, 0, 1, 99, 2],
+        redactions: Vec::new(),
     });
     assert_eq!(effective(log.commit(op.clone(), 0)), 2);
     assert_eq!(effective(log.commit(op, 0)), 0);

@@ -27,8 +27,10 @@ const PUT: u8 = 1;
 const LOGGED_BODY: u8 = 2;
 const DELETE: u8 = 3;
 const DELETE_RANGE: u8 = 4;
-/// Like `LOGGED_BODY`, for a sealed payload. Only format 3 has it.
+/// Like `LOGGED_BODY`, for a sealed payload. Only formats 3 and 5 have it.
 const SEALED_BODY: u8 = 5;
+/// Like `LOGGED_BODY`, for a body with a key of its own. Only formats 4 and 5 have it.
+const OWN_KEY_BODY: u8 = 6;
 
 /// A decoded record.
 #[derive(Debug, PartialEq, Eq)]
@@ -70,6 +72,7 @@ pub(super) fn head(changes: &[Change], position: u64) -> Vec<u8> {
                 let kind = match payload.encoding {
                     Encoding::Plain => LOGGED_BODY,
                     Encoding::Sealed => SEALED_BODY,
+                    Encoding::OwnKey => OWN_KEY_BODY,
                 };
                 list(kind, BODY, key, facts.as_flattened());
             }
@@ -116,9 +119,10 @@ pub(super) fn decode_head(bytes: &Bytes, position: u64) -> Option<Decoded> {
         let (key, value) = (Key::from_slice(&list.bytes().ok()?), list.bytes().ok()?);
         changes.push(match kind {
             PUT => Change::put(family, key, value),
-            LOGGED_BODY | SEALED_BODY => {
+            LOGGED_BODY | SEALED_BODY | OWN_KEY_BODY => {
                 let encoding = match kind {
                     SEALED_BODY => Encoding::Sealed,
+                    OWN_KEY_BODY => Encoding::OwnKey,
                     _ => Encoding::Plain,
                 };
                 let mut facts = FieldReader::new("wal", value);

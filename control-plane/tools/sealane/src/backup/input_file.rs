@@ -1,4 +1,5 @@
-//! A backup file that is being read, and decrypted if it is encrypted.
+//! A backup that is being read from a file or from S3, and decrypted if it is encrypted.
+use super::s3::{self, S3Url};
 use crate::backup_keys::PassphraseFile;
 use anyhow::{Context, anyhow, bail};
 use sealane_backup_file::{OpenError, is_encrypted};
@@ -26,13 +27,28 @@ pub(crate) struct InputFile {
 }
 
 impl InputFile {
-    /// Opens a backup. The passphrase is used only if the whole file is encrypted.
+    /// Opens a file, or `s3://BUCKET/KEY`. The passphrase is used only if the whole backup is
+    /// encrypted.
     pub(crate) fn open(path: &Path, passphrase: Option<&PassphraseFile>) -> anyhow::Result<Self> {
+        if let Some(url) = S3Url::object(path)? {
+            let object = s3::Reader::open(s3::Object::new(url)?)?;
+            let size = object.size();
+            return Self::new(path, object, size, passphrase);
+        }
+        let file = File::open(path).with_context(|| path.display().to_string())?;
+        let size = file.metadata()?.len();
+        Self::new(path, file, size, passphrase)
+    }
+
+    fn new(
+        path: &Path,
+        mut file: impl Content + 'static,
+        size: u64,
+        passphrase: Option<&PassphraseFile>,
+    ) -> anyhow::Result<Self> {
         let name = path.display();
         let named = |error: OpenError| anyhow!("{name} {error}");
-        let file = File::open(path).with_context(|| name.to_string())?;
-        let size = file.metadata()?.len();
-        let encrypted = is_encrypted(&file).map_err(named)?;
+        let encrypted = is_encrypted(&mut file).map_err(named)?;
         let content: Rc<RefCell<dyn Content>> = match (encrypted, passphrase) {
             (false, _) => Rc::new(RefCell::new(file)),
             (true, None) => bail!("{name} is encrypted: add --passphrase-file FILE"),
@@ -53,7 +69,7 @@ impl InputFile {
         &self.path
     }
 
-    /// Returns the size of the file on disk, in bytes.
+    /// Returns the size of the file or object, in bytes.
     pub(crate) fn size(&self) -> u64 {
         self.size
     }

@@ -1,5 +1,9 @@
-//! `sealane backup rotate`: a series of backups in one folder, of which the newest are kept.
-use super::BackupCommand;
+//! `sealane backup rotate`: a series of backups in one folder or below one prefix in S3, of which
+//! the newest are kept.
+use super::{
+    BackupCommand,
+    s3::{Object, S3Url},
+};
 use crate::{Connection, Output};
 use anyhow::{Context, bail};
 use clap::Args;
@@ -16,7 +20,8 @@ const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
 #[derive(Args, Debug)]
 pub(crate) struct RotateArgs {
-    /// The folder of the backups. It must exist, and have room for one more than --keep.
+    /// The folder of the backups, or s3://BUCKET/PREFIX. It must exist, and have room for one more
+    /// than --keep.
     #[arg(long, value_name = "FOLDER")]
     dir: PathBuf,
     /// How many backups to keep, including the new one.
@@ -39,16 +44,61 @@ pub(super) async fn run(
     connection: &Connection,
     output: Output,
 ) -> anyhow::Result<()> {
-    let series = Series::lock(args.dir, args.name)?;
-    series.remove_unfinished()?;
-    let new = series.file_name(Timestamp::now());
-    let create = BackupCommand::Create {
-        to: series.folder.join(&new),
-        passphrase_file: Some(args.passphrase_file),
-        encrypt: true,
+    let create = |new: &str| {
+        let create = BackupCommand::Create {
+            to: args.dir.join(new),
+            passphrase_file: Some(args.passphrase_file.clone()),
+            encrypt: true,
+        };
+        Box::pin(super::run(create, connection, output))
     };
-    Box::pin(super::run(create, connection, output)).await?;
+    let new = file_name(&args.name, Timestamp::now());
+    if let Some(url) = S3Url::prefix(&args.dir)? {
+        let prefix = Object::new(url)?;
+        create(&new).await?;
+        let pruned = prune_objects(&prefix, &args.name, &new, args.keep).await;
+        return pruned.context("the new backup is complete, but old ones cannot be deleted");
+    }
+    let series = Series::lock(args.dir.clone(), args.name.clone())?;
+    series.remove_unfinished()?;
+    create(&new).await?;
     series.prune(&new, args.keep)
+}
+
+fn file_name(series: &str, at: Timestamp) -> String {
+    format!("{series}-{}.sealane", at.strftime(TIME_FORMAT))
+}
+
+/// Whether [`file_name`] can have returned `file` for this series.
+fn is_of_series(series: &str, file: &str) -> bool {
+    let time = file.strip_prefix(series);
+    let time = time.and_then(|rest| rest.strip_prefix('-')?.strip_suffix(".sealane"));
+    time.is_some_and(|time| DateTime::strptime(TIME_FORMAT, time).is_ok())
+}
+
+/// Returns the oldest backups among `files`, without which `keep` are left. `new` stays even if a
+/// wrong clock has made others look newer.
+fn expired(series: &str, mut files: Vec<String>, new: &str, keep: NonZeroUsize) -> Vec<String> {
+    files.retain(|file| is_of_series(series, file) && file != new);
+    files.sort();
+    files.truncate(files.len().saturating_sub(keep.get() - 1));
+    files
+}
+
+async fn prune_objects(
+    prefix: &Object,
+    series: &str,
+    new: &str,
+    keep: NonZeroUsize,
+) -> anyhow::Result<()> {
+    let mut names = prefix.list(&format!("{series}-")).await?;
+    // A prefix has no lock. Two runs at once would delete each other's backups if both could delete
+    // a later one.
+    names.retain(|name| name.as_str() < new);
+    for name in expired(series, names, new, keep) {
+        prefix.delete(&name).await?;
+    }
+    Ok(())
 }
 
 /// The backups of one name in a folder. No other `rotate` changes them while this value exists.
@@ -77,17 +127,6 @@ impl Series {
         }
     }
 
-    fn file_name(&self, at: Timestamp) -> String {
-        format!("{}-{}.sealane", self.name, at.strftime(TIME_FORMAT))
-    }
-
-    /// Whether [`Self::file_name`] can have returned `file`.
-    fn contains(&self, file: &str) -> bool {
-        let time = file.strip_prefix(&self.name);
-        let time = time.and_then(|rest| rest.strip_prefix('-')?.strip_suffix(".sealane"));
-        time.is_some_and(|time| DateTime::strptime(TIME_FORMAT, time).is_ok())
-    }
-
     /// Returns the names of all files in the folder, sorted.
     fn files(&self) -> anyhow::Result<Vec<String>> {
         let unreadable = || self.folder.display().to_string();
@@ -109,20 +148,17 @@ impl Series {
         for file in self.files()? {
             let inner = file.strip_prefix('.').and_then(|f| f.strip_suffix(".part"));
             let target = inner.and_then(|inner| inner.rsplit_once('.'));
-            if target.is_some_and(|(target, _pid)| self.contains(target)) {
+            if target.is_some_and(|(target, _pid)| is_of_series(&self.name, target)) {
                 self.remove(&file)?;
             }
         }
         Ok(())
     }
 
-    /// Deletes the oldest backups until `keep` are left. `new` stays even if a wrong clock has made
-    /// others look newer.
+    /// Deletes the oldest backups until `keep` are left.
     fn prune(&self, new: &str, keep: NonZeroUsize) -> anyhow::Result<()> {
-        let files = self.files()?;
-        let earlier = files.iter().filter(|f| self.contains(f) && *f != new);
-        let mut expired = earlier.rev().skip(keep.get() - 1);
-        expired.try_for_each(|file| self.remove(file))
+        let expired = expired(&self.name, self.files()?, new, keep);
+        expired.iter().try_for_each(|file| self.remove(file))
     }
 }
 
@@ -159,7 +195,7 @@ mod tests {
             "notes.txt",
         ];
         let (_folder, series) = series(&files);
-        let new = series.file_name("2026-01-03T03:00:00Z".parse().unwrap());
+        let new = file_name("mail", "2026-01-03T03:00:00Z".parse().unwrap());
         series.prune(&new, NonZeroUsize::new(2).unwrap()).unwrap();
         assert_eq!(left(&series), files[1..]);
     }
@@ -179,7 +215,7 @@ mod tests {
     fn the_temporary_file_of_a_killed_backup_is_deleted() {
         let foreign = ".other-20260101T030000Z.sealane.1.part";
         let (folder, series) = series(&[foreign]);
-        let to = folder.path().join(series.file_name(Timestamp::UNIX_EPOCH));
+        let to = folder.path().join(file_name("mail", Timestamp::UNIX_EPOCH));
         let _unfinished = OutputFile::create(&to, None).unwrap();
         assert_eq!(left(&series).len(), 2);
         series.remove_unfinished().unwrap();

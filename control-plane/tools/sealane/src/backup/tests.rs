@@ -1,5 +1,6 @@
 //! Tests of writing and reading backup files, with and without encryption.
 use super::*;
+use sealane_backup_file::OutputFile;
 use std::{
     fs,
     io::{Read, Seek, SeekFrom, Write},

@@ -12,6 +12,7 @@ use sealane_evidence::{
     certified::{
         Assurance, Finding, Offer, Outcome, Proof, ProofError, ReplyText, read_offer, verify,
     },
+    statement::restore_caveat,
 };
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -168,6 +169,8 @@ pub(super) fn run(files: &Files, wanted: Assurance, output: Output) -> u8 {
         signer,
         assurance,
         at,
+        unknown,
+        continued_by,
         ..
     } = &found;
     let caveat = caveat(*assurance, status);
@@ -177,6 +180,7 @@ pub(super) fn run(files: &Files, wanted: Assurance, output: Output) -> u8 {
         "outcome": outcome.word(), "status": status, "tx": offer.tx, "from": offer.from, "to": offer.to,
         "sent": date(offer.sent * 1000), "at": date(at * 1000), "signer": signer, "assurance": assurance,
         "log": offer.log, "keysGiven": is_given, "messageMatches": about,
+        "unknown": unknown.map(crate::statement::period_json), "continuedBy": continued_by,
     });
     print(output, &value, || {
         let mut text = String::new();
@@ -190,6 +194,12 @@ pub(super) fn run(files: &Files, wanted: Assurance, output: Output) -> u8 {
             ("log", &offer.log),
         ] {
             text.push_str(&format!("{name:<12} {}\n", sanitize(value)));
+        }
+        if let Some(period) = unknown {
+            text.push_str(&format!("restored     {}\n", restore_caveat(*period)));
+        }
+        if let Some(key) = continued_by {
+            text.push_str(&format!("continued in {}\n", sanitize(key)));
         }
         let whose = if is_given {
             ""

@@ -1,6 +1,7 @@
 //! Checks this machine's processes: free disk space, readiness and listening ports.
 use super::{Finding, fail, ok, warn};
-use crate::{backup_summary::size, local_config::Listeners, setup::services};
+use crate::{local_config::Listeners, setup::services};
+use sealane_admin_client::text::size;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,

@@ -10,8 +10,13 @@ use sealane_wire::v1;
 use serde_json::json;
 
 /// What the command cannot remove. docs/search.md has the whole list.
-const WHAT_STAYS: &str = "The trace log keeps its hashes, which name nobody. Backups, log files, \
-    pick-up links and the records of certified delivery are not changed.";
+const WHAT_STAYS: &str = "The trace log keeps its hashes, which name nobody. Backups and log files \
+    are not changed.";
+/// What a cluster with an older node does differently.
+const NEEDS_UPGRADE: &str = "A control-plane node runs an older version, so records go whole, also \
+    for their other recipients. The address may remain in pick-up links, in the records of \
+    certified delivery, in `tls refused` and in texts about other people's mail. Run this again \
+    when all nodes are upgraded.";
 
 #[derive(Args, Debug)]
 pub(crate) struct ForgetArgs {
@@ -40,33 +45,53 @@ pub(super) async fn run(
     let done = cluster.forget_address(&request).await.map_err(call_error)?;
     report_gaps(done.gaps.as_ref());
     let missing = missing_shards(done.gaps.as_ref());
+    let details = done.details.unwrap_or_default();
     let value = json!({
         "removed": done.removed, "queued": done.queued, "dryRun": request.dry_run,
         "events": done.events, "shardsMissing": missing,
+        "keptForOthers": details.shared, "mentions": details.mentions,
+        "letters": details.letters, "openLetters": details.open_letters,
+        "tlsClients": details.tls_clients, "needsUpgrade": details.needs_upgrade,
     });
-    print(output, &value, || {
-        let mut lines = vec![if request.dry_run {
-            format!("Records that would be removed: {}.", done.removed)
-        } else {
-            format!("Records removed: {}.", done.removed)
-        }];
-        lines.push(if request.dry_run {
-            format!("Events that would be erased: {}.", done.events)
-        } else {
-            format!("Events erased: {}.", done.events)
-        });
-        if done.queued > 0 {
-            lines.push(format!(
-                "Queued messages with this address: {}. They stay. Run this again when they have left the queue.",
-                done.queued
-            ));
-        }
-        lines.push(WHAT_STAYS.to_owned());
-        lines.join("\n")
-    });
+    print(output, &value, || text(&done, request.dry_run));
     ensure!(
         missing.is_empty(),
         "the missing shards may still have records: run this again when they have a leader"
     );
     Ok(())
+}
+
+fn text(done: &v1::ForgottenRecords, is_dry_run: bool) -> String {
+    let details = done.details.unwrap_or_default();
+    let would = if is_dry_run { "that would be " } else { "" };
+    let mut lines = vec![format!("Records {would}removed: {}.", done.removed)];
+    if details.shared > 0 {
+        let shared = details.shared;
+        lines.push(format!(
+            "Of these, messages whose other recipients keep their part and their proofs: {shared}."
+        ));
+    }
+    lines.push(format!("Events {would}erased: {}.", done.events));
+    for (what, count) in [
+        ("Certified records and pick-up links", details.letters),
+        ("Senders in `tls refused`", details.tls_clients),
+        ("Mentions in other people's mail", details.mentions),
+    ] {
+        lines.extend((count > 0).then(|| format!("{what} {would}removed: {count}.")));
+    }
+    if done.queued > 0 {
+        lines.push(format!(
+            "Queued messages with this address: {}. They stay. Run this again when they have left the queue.",
+            done.queued
+        ));
+    }
+    if details.open_letters > 0 {
+        lines.push(format!(
+            "Certified records and pick-up links that are still in use: {}. They stay. Run this again when their messages have left the queue.",
+            details.open_letters
+        ));
+    }
+    lines.extend(details.needs_upgrade.then(|| NEEDS_UPGRADE.to_owned()));
+    lines.push(WHAT_STAYS.to_owned());
+    lines.join("\n")
 }

@@ -1,4 +1,4 @@
-//! The values of an encrypted volume, opened without the product's code.
+//! The values of an encrypted volume.
 //!
 //! `key_file.rs` and `cipher.rs` in `control-plane/store/src/encryption` define the formats.
 
@@ -10,15 +10,15 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
 use data_encoding::HEXLOWER;
 
-use super::wal::Rows;
-
-const SEALED: u8 = 2;
-const CRC_BYTES: usize = 4;
-
 /// The data key of one volume.
-pub(super) struct DataKey(Prk);
+pub(crate) struct DataKey(Prk);
 
-fn open(key: UnboundKey, nonce: &[u8], associated: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn open(
+    key: UnboundKey,
+    nonce: &[u8],
+    associated: &[u8],
+    sealed: &[u8],
+) -> Option<Vec<u8>> {
     let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
     let mut bytes = sealed.to_vec();
     let opened = LessSafeKey::new(key).open_in_place(nonce, Aad::from(associated), &mut bytes);
@@ -27,7 +27,7 @@ fn open(key: UnboundKey, nonce: &[u8], associated: &[u8], sealed: &[u8]) -> Opti
 
 impl DataKey {
     /// Unwraps the data key of `volume` with the key in `key_file`.
-    pub(super) fn of(volume: &Path, key_file: &Path) -> Result<Self> {
+    pub(crate) fn of(volume: &Path, key_file: &Path) -> Result<Self> {
         let wrapping = HEXLOWER.decode(fs::read(key_file)?.trim_ascii())?;
         let record = fs::read(volume.join("KEY"))?;
         let unwrap = || {
@@ -45,21 +45,10 @@ impl DataKey {
         ))
     }
 
-    /// Replaces each sealed record of a column family with its value.
-    pub(super) fn open_all(&self, family: &str, rows: &mut Rows) -> Result<()> {
-        for (key, record) in rows {
-            if let Some((&SEALED, rest)) = record.split_first() {
-                let value = self.open_row(family, key, rest);
-                *record = value.with_context(|| format!("{family} {key:02x?} does not open"))?;
-            }
-        }
-        Ok(())
-    }
-
-    fn open_row(&self, family: &str, key: &[u8], framed: &[u8]) -> Option<Vec<u8>> {
-        let (id, rest) = framed.split_at_checked(12)?;
-        let (counter, rest) = rest.split_at_checked(4)?;
-        let (sealed, _crc) = rest.split_last_chunk::<CRC_BYTES>()?;
+    /// Opens the sealed payload of a row.
+    pub(super) fn open(&self, family: &str, key: &[u8], payload: &[u8]) -> Option<Vec<u8>> {
+        let (id, rest) = payload.split_at_checked(12)?;
+        let (counter, sealed) = rest.split_at_checked(4)?;
         let subkey = self.0.expand(&[id], &AES_256_GCM).ok()?.into();
         let associated = [family.as_bytes(), &[0], key].concat();
         open(subkey, &[&[0; 8], counter].concat(), &associated, sealed)
