@@ -23,8 +23,8 @@ use sealane_state::Erased;
 use std::{collections::BTreeSet, time::Duration};
 
 /// How often, and how many times, an erasure looks whether the replaced files are deleted.
-const DELETION_POLL_INTERVAL: Duration = Duration::from_millis(20);
-const DELETION_POLLS: usize = 500;
+const DELETION_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const DELETION_POLLS: usize = 100;
 
 impl Tables {
     /// Returns the sequence number of the latest write.
@@ -202,8 +202,16 @@ impl Tables {
                 return Ok(Erasure::Done);
             }
             std::thread::sleep(DELETION_POLL_INTERVAL);
+            self.delete_obsolete_files()?;
         }
         Ok(Erasure::InUse)
+    }
+
+    /// Deletes the files that a point look-up was reading when a compaction replaced them. RocksDB
+    /// would leave them until its next flush or compaction.
+    fn delete_obsolete_files(&self) -> Result<(), StoreError> {
+        self.db.disable_file_deletions()?;
+        Ok(self.db.enable_file_deletions()?)
     }
 
     fn names_on_disk(&self, is_wanted: fn(&str) -> bool) -> Result<BTreeSet<String>, StoreError> {

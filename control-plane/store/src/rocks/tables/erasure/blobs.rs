@@ -46,6 +46,7 @@ impl Tables {
             for file in self.files(BODY)? {
                 self.compact_files(BODY, &[file], |_| true, true)?;
             }
+            self.delete_obsolete_files()?;
             let before = old.len();
             old = &old & &blob_files()?;
             if old.len() == before {
