@@ -3,7 +3,7 @@
 //! A round begins every half of that time. It notes what each group has applied, gives lagging
 //! members a sixth of the time to fetch those entries, purges them, and lets the store rewrite the
 //! files that hold deleted data. That leaves a third of the time for the rewriting. If nothing was
-//! deleted since the last complete round began, a round changes no file.
+//! deleted and no mail has arrived since the last complete round began, a round changes no file.
 use super::disk::Space;
 use crate::{
     metrics::Metrics,
@@ -53,13 +53,13 @@ pub(crate) async fn run(volume: Volume, within: Duration, stop: CancellationToke
         return;
     }
     let rounds = async {
-        let mut erased_deletions = None;
+        let mut done = None;
         loop {
             let next = Instant::now() + within / 2;
             let began_ms = volume.groups.clock().wall_ms();
-            let deletions = Some(volume.store.deletions());
-            if deletions == erased_deletions || round(&volume, within).await {
-                erased_deletions = deletions;
+            let work = Some(volume.store.erasure_work());
+            if work == done || round(&volume, within).await {
+                done = work;
                 volume.metrics.erased_until(began_ms);
             }
             sleep_until(next).await;

@@ -79,8 +79,8 @@ pub(crate) struct Core {
     pub(crate) erasable: Arc<ErasableEngine>,
     /// The engine below that, if a key is configured.
     pub(crate) sealed: Option<Arc<SealedEngine>>,
-    /// See [`crate::Store::deletions`].
-    pub(crate) deletions: AtomicU64,
+    /// See [`crate::Store::erasure_work`].
+    pub(crate) erasure_work: AtomicU64,
     pub(crate) syncer: Syncer,
     pub(crate) hwm: Arc<Mutex<HighWaterMark>>,
     pub(crate) files: Arc<dyn Files>,
@@ -175,9 +175,9 @@ impl Core {
         self.or_poison(batch.write(WhenStalled::Wait).map(drop))
     }
 
-    /// Notes that a write which has returned has left something to erase.
-    pub(crate) fn count_deletion(&self) {
-        self.deletions.fetch_add(1, Ordering::Release);
+    /// Notes that a write which has returned has left work for an erasure.
+    pub(crate) fn note_erasure_work(&self) {
+        self.erasure_work.fetch_add(1, Ordering::Release);
     }
 
     pub(crate) fn sync(&self) -> Result<(), StoreError> {

@@ -111,6 +111,10 @@ impl GroupStore {
                 sizes.push(e.position.index, cost(e) as u64);
             }
         }
+        let has_body = |e: &StoredEntry| matches!(&e.payload, StoredPayload::Command { body, .. } if !body.is_empty());
+        if entries.iter().any(has_body) {
+            self.core.note_erasure_work();
+        }
         self.recent().push(entries);
         self.core.syncer.submit(self.id(), wrote, done);
         Ok(())
@@ -265,7 +269,7 @@ impl GroupStore {
             }
             Ok(())
         })?;
-        self.core.count_deletion();
+        self.core.note_erasure_work();
         self.core.sync()
     }
 
@@ -333,7 +337,7 @@ impl GroupStore {
             }
             Ok(())
         })?;
-        self.core.count_deletion();
+        self.core.note_erasure_work();
         Ok(())
     }
 

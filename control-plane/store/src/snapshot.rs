@@ -295,7 +295,7 @@ impl GroupStore {
             done.delete(META, &meta_key(group, MetaField::Installing));
             Ok(())
         })?;
-        self.core.count_deletion();
+        self.core.note_erasure_work();
         self.core.sync()?;
         discard(self.core.files.as_ref(), &source.name);
         tracing::info!(%group, index = last, octets = source.bytes, kept_bodies = referenced.len(), "snapshot installed");

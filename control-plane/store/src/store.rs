@@ -203,7 +203,7 @@ impl Store {
             engine,
             erasable,
             sealed,
-            deletions: AtomicU64::new(0),
+            erasure_work: AtomicU64::new(0),
             syncer,
             hwm,
             files,

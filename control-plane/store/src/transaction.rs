@@ -180,7 +180,7 @@ impl ApplyTxn {
             Ok(())
         })?;
         if !self.released.is_empty() || self.overlay.values().any(|row| row.needs_erasure) {
-            core.count_deletion();
+            core.note_erasure_work();
         }
         if let Some(Row { value, .. }) = self.overlay.get(&(Table::Clock, Key::new())) {
             group

@@ -142,7 +142,6 @@ fn retire(database: &Database, boundary: u64) -> Result<(), StoreError> {
         Ok(retired)
     })?;
     database.tables.flush()?;
-    database.tables.fit_file_size();
     for segment in retired {
         segment.remove()?;
     }

@@ -13,13 +13,8 @@ use rocksdb::{
 pub(super) const MAX_COMPACTION_BYTES: u64 = 64 << 20;
 /// The number of the last level, with RocksDB's default of seven levels.
 pub(super) const LAST_LEVEL: i32 = 6;
-/// The smallest and the largest size that table files aim at, in bytes.
-const MIN_FILE_BYTES: u64 = 64 << 10;
-const MAX_FILE_BYTES: u64 = 4 << 20;
-/// Number of table files in a column family above which files get larger.
-const FILES_PER_FAMILY: u64 = 1024;
-/// The column families whose files hold one key series each.
-pub(super) const PARTITIONED: [&str; 2] = [BODY, SM];
+/// Size at which a table file of a key series is full, in bytes.
+pub(super) const TABLE_FILE_BYTES: u64 = 4 << 20;
 /// Size at which a blob file is full, in bytes.
 pub(super) const BLOB_FILE_BYTES: u64 = 64 << 20;
 /// Length of the group id at the start of a key, in bytes.
@@ -115,13 +110,6 @@ pub(super) fn family(
     Ok(ColumnFamilyDescriptor::new(name, cf))
 }
 
-/// Returns the size for the files of a partitioned family that has `bytes` bytes. Erasing one row
-/// rewrites a file, so files are as small as their number allows.
-pub(super) fn file_bytes(bytes: u64) -> u64 {
-    let size = (bytes / FILES_PER_FAMILY).next_power_of_two();
-    size.clamp(MIN_FILE_BYTES, MAX_FILE_BYTES)
-}
-
 /// Partitions table files by key series, so that compactions do not rewrite mail that stays queued.
 ///
 /// New keys are appended to each series, so a flushed file spans all series, and by default would
@@ -133,7 +121,7 @@ fn partition_by_series(
     prefix: usize,
     base: u64,
 ) -> Result<rocksdb::Options, rocksdb::Error> {
-    cf.set_target_file_size_base(file_bytes(0));
+    cf.set_target_file_size_base(TABLE_FILE_BYTES);
     cf.set_max_bytes_for_level_base(base);
     // The `rocksdb` crate has no setter for this option.
     cf.get_options_from_string(format!(

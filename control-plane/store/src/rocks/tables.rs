@@ -50,8 +50,6 @@ pub(super) struct Tables {
     /// The share of blob files that compactions currently rewrite; see [`blob_gc_age_cutoff`].
     /// An erasure holds the lock while it runs.
     age_cutoff: Mutex<u64>,
-    /// The size that the files of each family in [`options::PARTITIONED`] aim at, in bytes.
-    file_bytes: Mutex<[u64; options::PARTITIONED.len()]>,
 }
 
 fn handle(db: &DB, family: Family) -> &ColumnFamily {
@@ -104,11 +102,8 @@ fn descriptors(
 
 impl Tables {
     fn new(db: DB) -> Self {
-        Self {
-            db,
-            age_cutoff: Mutex::new(0),
-            file_bytes: Mutex::new(options::PARTITIONED.map(|_| options::file_bytes(0))),
-        }
+        let age_cutoff = Mutex::new(0);
+        Self { db, age_cutoff }
     }
 
     pub(super) fn property(&self, family: Family, name: &str) -> Result<u64, StoreError> {
@@ -143,9 +138,7 @@ impl Tables {
             // once without tracking to create the file.
             drop(open(DBRecoveryMode::TolerateCorruptedTailRecords, false)?);
         }
-        let (tables, cut) = Self::recover(|mode| open(mode, true))?;
-        tables.fit_file_size();
-        Ok((tables, cut))
+        Self::recover(|mode| open(mode, true))
     }
 
     /// Like [`Self::open`], but changes no file. Refuses a database that is open elsewhere, because
@@ -243,21 +236,6 @@ impl Tables {
     pub(super) fn flush(&self) -> Result<(), StoreError> {
         let all = FAMILIES.map(|family| handle(&self.db, family));
         Ok(self.db.flush_cfs_opt(&all, &FlushOptions::default())?)
-    }
-
-    /// Adapts the size of new table files to that of their family. After a failure, as on a full
-    /// disk, the next call tries again.
-    pub(super) fn fit_file_size(&self) {
-        let mut current = self.file_bytes.lock().expect("no panic while held");
-        for (family, current) in options::PARTITIONED.into_iter().zip(&mut *current) {
-            let size = self.property(family, "rocksdb.live-sst-files-size");
-            let wanted = size.map_or(*current, options::file_bytes);
-            let option = ("target_file_size_base", &*wanted.to_string());
-            let set = || self.db.set_options_cf(handle(&self.db, family), &[option]);
-            if wanted != *current && set().is_ok() {
-                *current = wanted;
-            }
-        }
     }
 
     pub(super) fn now(&self) -> Lookup<'_> {

@@ -31,11 +31,11 @@ impl Store {
         Ok(is_needed.then(|| Conversion::to_erasable(self.core.clone(), shards)))
     }
 
-    /// Returns a number that grows with each write that leaves something to erase. It begins anew
-    /// with each process.
+    /// Returns a number that grows with each write that leaves work for an erasure: a deletion, or
+    /// a body, which it moves out of the WAL. It begins anew with each process.
     #[must_use]
-    pub fn deletions(&self) -> u64 {
-        self.core.deletions.load(Ordering::Acquire)
+    pub fn erasure_work(&self) -> u64 {
+        self.core.erasure_work.load(Ordering::Acquire)
     }
 
     /// Removes from the files what was deleted or redacted before the call, with about `bytes` bytes

@@ -106,15 +106,15 @@ fn one_deletion_replaces_a_small_part_of_the_files_and_none_replaces_nothing() {
     g.purge(at(messages)).unwrap();
     erase(&s);
 
-    let (before, deletions) = (data_files(dir.path()), s.deletions());
+    let (before, deletions) = (data_files(dir.path()), s.erasure_work());
     change(&g, |t| t.put(Table::Clock, b"", b"later"));
-    assert_eq!(s.deletions(), deletions);
+    assert_eq!(s.erasure_work(), deletions);
     change(&g, |t| {
         t.delete(Table::Message, &2500u64.to_be_bytes());
         t.put(Table::Message, &u64::from(u32::MAX).to_be_bytes(), b"new");
         t.release_body(2500);
     });
-    assert!(s.deletions() > deletions);
+    assert!(s.erasure_work() > deletions);
     erase(&s);
     let mut new = data_files(dir.path());
     new.retain(|name, _| !before.contains_key(name));

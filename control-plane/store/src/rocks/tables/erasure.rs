@@ -2,11 +2,12 @@
 //!
 //! RocksDB drops such a value only when a compaction meets both it and its successor, which on a
 //! quiet node may never happen. So an erasure compacts the key range of each file that has a
-//! tombstone down to the last level. Files are small and hold one series, so this touches little
+//! tombstone down to the last level. A file holds one series, so this touches little
 //! else, and a file of expired rows disappears without a successor. RocksDB divides the work into
 //! compactions of at most [`MAX_COMPACTION_BYTES`], and runs its own between them.
 mod blobs;
 mod properties;
+mod queue_files;
 mod ranges;
 
 use super::{Tables, handle};
@@ -54,6 +55,7 @@ impl Tables {
         let erasure = match scope {
             ErasureScope::Deletions(overwritten) => {
                 self.erase_rows(overwritten)?;
+                self.split_queue_files()?;
                 self.compact_to_last_level(LOG, TableFile::has_tombstones)?;
                 self.drop_deleted_bodies()?;
                 Erasure::Done

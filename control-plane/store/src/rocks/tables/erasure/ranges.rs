@@ -8,6 +8,7 @@ use rocksdb::LiveFile;
 pub(super) struct TableFile {
     pub(super) name: String,
     pub(super) level: i32,
+    pub(super) bytes: u64,
     /// Its smallest key.
     pub(super) first: Vec<u8>,
     /// Its largest key.
@@ -21,6 +22,7 @@ impl From<LiveFile> for TableFile {
         Self {
             name: file.name.trim_start_matches('/').to_owned(),
             level: file.level,
+            bytes: file.size as u64,
             first: file.start_key.unwrap_or_default(),
             last: file.end_key.unwrap_or_default(),
             counts: Counts::default(),

@@ -1,0 +1,46 @@
+//! Keeping the files of queued mail small.
+//!
+//! Other records expire in the order of their keys, but any message of a backlog may be the next to
+//! leave, and erasing its rows rewrites their files. Small files for all tables would slow all mail,
+//! because each compaction costs RocksDB time for every file that exists.
+use super::{Tables, handle, ranges::TableFile};
+use crate::{
+    error::StoreError,
+    layout::{BODY_KEY_TABLE, SM},
+    rocks::options::TABLE_FILE_BYTES,
+};
+use sealane_state::Table;
+
+const QUEUE_TABLES: [u8; 3] = [Table::Message as u8, Table::Recipient as u8, BODY_KEY_TABLE];
+/// The smallest size that these files aim at, in bytes.
+const MIN_FILE_BYTES: u64 = 64 << 10;
+/// Number of these files above which they get larger.
+const MAX_FILES: u64 = 1024;
+
+fn is_of_queue(file: &TableFile) -> bool {
+    let table = file.first.get(4);
+    file.level > 0 && table.is_some_and(|table| QUEUE_TABLES.contains(table))
+}
+
+impl Tables {
+    /// Divides the large files of queued mail, which automatic compactions have written.
+    pub(super) fn split_queue_files(&self) -> Result<(), StoreError> {
+        let files = self.files(SM)?;
+        let queue = files.iter().filter(|file| is_of_queue(file));
+        let bytes: u64 = queue.map(|file| file.bytes).sum();
+        let size = (bytes / MAX_FILES).clamp(MIN_FILE_BYTES, TABLE_FILE_BYTES);
+        let is_large = |file: &TableFile| is_of_queue(file) && file.bytes > 3 * size;
+        if !files.iter().any(is_large) {
+            return Ok(());
+        }
+        self.set_file_size(size)?;
+        let split = self.compact_files(SM, &files, is_large, true);
+        self.set_file_size(TABLE_FILE_BYTES)?;
+        split
+    }
+
+    fn set_file_size(&self, bytes: u64) -> Result<(), StoreError> {
+        let option = ("target_file_size_base", &*bytes.to_string());
+        Ok(self.db.set_options_cf(handle(&self.db, SM), &[option])?)
+    }
+}
