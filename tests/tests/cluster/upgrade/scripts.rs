@@ -36,6 +36,16 @@ const CORRECTED: &[(&str, &str, &str)] = &[
         "A warm-up counts for each receiver, which may have several domains.",
     ),
     (
+        "--encrypt",
+        "].records = ",
+        "An encrypted backup has all records.",
+    ),
+    (
+        "backup rotate",
+        "].records = ",
+        "Its backups are encrypted.",
+    ),
+    (
         "doctor",
         "replicas of each group",
         "The text goes on to say how many nodes may fail.",
