@@ -29,6 +29,7 @@ mod egress;
 mod encryption;
 mod events;
 mod explain;
+mod help;
 mod import;
 mod input;
 mod kubernetes;
@@ -54,7 +55,7 @@ mod trace;
 mod webhook;
 mod x509;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use sealane_admin::states;
 use sealane_wire::v1::change_node_request::Action as Change;
 use std::{ffi::OsString, io::IsTerminal, path::PathBuf, process::ExitCode};
@@ -336,7 +337,10 @@ fn main() -> ExitCode {
         // A worker keeps the one connection alive while a command waits for an editor or an answer.
         (cli, Some(flags), Builder::new_multi_thread())
     } else {
-        let cli = Cli::try_parse().unwrap_or_else(|e| exit_unparsed(&e));
+        let cli = help::grouped(Cli::command())
+            .try_get_matches()
+            .and_then(|matches| Cli::from_arg_matches(&matches))
+            .unwrap_or_else(|e| exit_unparsed(&e));
         (cli, None, Builder::new_current_thread())
     };
     let runtime = match runtime.worker_threads(1).enable_all().build() {

@@ -232,8 +232,9 @@ pub(super) fn lost_results(old: [&Outcomes; 2], found: &Outcomes) -> Vec<String>
 pub(super) fn check_coverage(program: &Path, path: &[&str]) -> Result<()> {
     let help = tools::run(Command::new(program).args(path).arg("-h"))?;
     let help = String::from_utf8(help.stdout)?;
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let listed = listed.take_while(|line| !line.is_empty());
+    // The commands follow the usage, under one heading or in groups.
+    let listed = help.lines().skip_while(|line| !line.starts_with("Usage:"));
+    let listed = listed.take_while(|line| !matches!(*line, "Arguments:" | "Options:"));
     for name in listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()) {
         if !matches!(name, "" | "help") {
             check_coverage(program, &[path, &[name]].concat())?;

@@ -1,5 +1,5 @@
 //! The command line of `kubectl sealane`: that of `sealane`, with kubectl's flags.
-use crate::Cli;
+use crate::{Cli, help};
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 
@@ -97,7 +97,7 @@ fn command() -> clap::Command {
     for name in ["setup", "join", "context", "completion", "man"] {
         command = command.mut_subcommand(name, |subcommand| subcommand.hide(true));
     }
-    command
+    help::grouped(command)
 }
 
 fn read(matches: &ArgMatches) -> Result<(Cli, Flags), clap::Error> {
@@ -134,6 +134,17 @@ mod tests {
     #[test]
     fn no_flag_of_kubectl_clashes_with_one_of_a_command() {
         command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_has_the_flags_of_kubectl_and_no_commands_for_this_machine() {
+        let text = command().render_help().to_string();
+        for part in ["kubectl sealane [OPTIONS]", "\nOperate:", "\nKubernetes:"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+        for part in ["\n  setup ", "\nReference:"] {
+            assert!(!text.contains(part), "{part}: {text}");
+        }
     }
 
     #[test]
