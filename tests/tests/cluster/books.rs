@@ -102,7 +102,7 @@ fn verify_offline(cluster: &Cluster) -> Result<()> {
         cluster.layout.root.join("statement"),
         cluster.layout.root.join("trace-keys"),
     );
-    let fetch = ["statement", "--day", "today", "--submitter", SHOP, "--to"];
+    let fetch = ["statement", "--day", "today", "--submitter", SHOP, "--out"];
     tools::run(cluster.layout.admin().args(fetch).arg(&file))?;
     let listed = tools::run(cluster.layout.admin().args(["trace", "keys"]))?;
     fs::write(&keys, listed.stdout)?;

@@ -94,7 +94,7 @@ impl Site {
 
     /// Returns the command for an encrypted backup.
     fn create(&self, cluster: &Cluster, key: &str) -> Command {
-        let mut command = self.sealane(cluster, &["backup", "create", "--to", &url(key)]);
+        let mut command = self.sealane(cluster, &["backup", "create", "--out", &url(key)]);
         command.args(["--encrypt", &self.passphrase_option]);
         command
     }
@@ -204,7 +204,7 @@ async fn a_disturbed_upload_replaces_nothing_and_leaves_no_parts() -> Result<()>
     ensure!(site.server.get("taken")? == b"theirs");
     site.holds_only(&["taken"])?;
 
-    let create = site.sealane(&cluster, &["backup", "create", "--to", &url("again")]);
+    let create = site.sealane(&cluster, &["backup", "create", "--out", &url("again")]);
     let interrupted = site.stalled(create).await?;
     cluster.kill("control-plane-1")?;
     cluster.start("control-plane-1")?;
@@ -265,7 +265,7 @@ async fn rotation_in_s3_deletes_only_earlier_backups_of_its_own_series() -> Resu
     fails(spawn(restore)?, "include backup-29990101T000000Z.sealane, ").await?;
 
     // SeaweedFS would create a bucket for an upload.
-    let create = site.sealane(&cluster, &["backup", "create", "--to=s3://absent/key"]);
+    let create = site.sealane(&cluster, &["backup", "create", "--out=s3://absent/key"]);
     fails(spawn(create)?, "the bucket does not exist").await?;
     cluster.pass()
 }

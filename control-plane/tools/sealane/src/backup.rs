@@ -58,12 +58,12 @@ pub(crate) enum BackupCommand {
     /// For S3, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION. Another provider than
     /// Amazon also needs AWS_ENDPOINT_URL, and a private CA needs AWS_CA_BUNDLE.
     ///
-    /// Example: sealane backup create --to /backups/$(date +%F).sealane --encrypt --passphrase-file
+    /// Example: sealane backup create --out /backups/$(date +%F).sealane --encrypt --passphrase-file
     /// /root/backup.passphrase
     Create {
         /// The file to write, or s3://BUCKET/KEY. It must not exist yet.
-        #[arg(long, value_name = "FILE")]
-        to: PathBuf,
+        #[arg(long, alias = "to", value_name = "FILE")]
+        out: PathBuf,
         /// Encrypt private keys with the passphrase in the first line of this file. Without this
         /// option, private keys are omitted.
         #[arg(long, value_name = "FILE")]
@@ -110,7 +110,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     match command {
         BackupCommand::Create {
-            to,
+            out,
             passphrase_file,
             encrypt,
         } => {
@@ -120,7 +120,7 @@ pub(crate) async fn run(
                 .as_ref()
                 .filter(|_| encrypt)
                 .map(PassphraseFile::encryption);
-            create(connection, output, &to, seal, encryption.transpose()?).await
+            create(connection, output, &out, seal, encryption.transpose()?).await
         }
         BackupCommand::Rotate(args) => rotation::run(args, connection, output).await,
         BackupCommand::List { dir } => listing::run(&dir, output).await,

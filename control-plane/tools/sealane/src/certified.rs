@@ -33,8 +33,8 @@ pub(crate) enum CertifiedCommand {
         /// The transaction id from `certified list`.
         tx: String,
         /// The file to write, such as receipt.json.
-        #[arg(long)]
-        to: PathBuf,
+        #[arg(long, alias = "to", value_name = "FILE")]
+        out: PathBuf,
     },
     /// Verify a receipt. Works offline.
     ///
@@ -119,18 +119,18 @@ pub(crate) async fn run(
             let record = found.record.unwrap_or_default();
             print(output, &json_of(&record), || format_text(&record));
         }
-        CertifiedCommand::Evidence { tx, to } => {
+        CertifiedCommand::Evidence { tx, out } => {
             let found = find(connection, &tx).await?;
-            let name = || format!("--to {}", to.display());
+            let name = || format!("--out {}", out.display());
             let file = std::fs::File::options()
                 .write(true)
                 .create_new(true)
-                .open(&to);
+                .open(&out);
             let mut file = file.with_context(name)?;
             file.write_all(found.proof.as_bytes()).with_context(name)?;
             say!(
                 "{}: check it with sealane certified verify, or send it on",
-                to.display()
+                out.display()
             );
         }
         CertifiedCommand::Verify {

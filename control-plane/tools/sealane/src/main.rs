@@ -561,7 +561,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::{Cli, connect, exit_code};
-    use clap::{Command, CommandFactory};
+    use clap::{Command, CommandFactory, Parser};
 
     fn assert_documented(command: &Command, path: &str) {
         assert!(command.get_about().is_some(), "{path} has no help text");
@@ -581,6 +581,23 @@ mod tests {
     fn every_command_and_flag_has_help_text() {
         Cli::command().debug_assert();
         assert_documented(&Cli::command(), "sealane");
+    }
+
+    #[test]
+    fn the_file_to_write_is_named_by_out_or_its_alias_to() {
+        for command in [
+            "backup create",
+            "certified evidence TX",
+            "message proof ID",
+            "node invite 2",
+            "statement",
+        ] {
+            for flag in ["--out", "--to"] {
+                let line = format!("sealane {command} {flag} a.file");
+                let parsed = Cli::try_parse_from(line.split(' ')).map(|cli| cli.command);
+                assert!(parsed.is_ok(), "{line}: {parsed:?}");
+            }
+        }
     }
 
     #[test]

@@ -36,8 +36,13 @@ pub(crate) struct ProofArgs {
     #[arg(long, default_value = "", hide_default_value = true)]
     recipient: String,
     /// The HTML file to write. An existing file is not overwritten.
-    #[arg(long, required_unless_present = "message")]
-    to: Option<PathBuf>,
+    #[arg(
+        long,
+        alias = "to",
+        value_name = "FILE",
+        required_unless_present = "message"
+    )]
+    out: Option<PathBuf>,
     /// Check that this copy (.eml), for example from a Sent folder, is the message. If it is not, the
     /// exit status is 1.
     #[arg(long, value_name = "FILE")]
@@ -64,7 +69,7 @@ pub(crate) async fn run(
         .map(|path| copy::compare(statement, path));
     let compared = compared.transpose()?;
     let mut lines = Vec::new();
-    if let Some(to) = &args.to {
+    if let Some(to) = &args.out {
         save(&fetched, to)?;
         let warnings = warnings(to, &args.recipient, statement.recipients.len());
         for warning in &warnings {
@@ -84,7 +89,7 @@ pub(crate) async fn run(
         "id": statement.message.get("id"),
         "recipients": statement.recipients.iter().map(verify::recipient_json).collect::<Vec<_>>(),
         "message": copy::to_json(&compared),
-        "page": args.to.as_ref().map(|to| to.display().to_string()),
+        "page": args.out.as_ref().map(|to| to.display().to_string()),
     });
     lines.push(copy::describe(&compared));
     lines.extend(statement.recipients.iter().map(verify::describe_recipient));
@@ -101,8 +106,8 @@ fn warnings(to: &Path, recipient: &str, named: usize) -> Vec<String> {
     let mut warnings = Vec::new();
     if is_address {
         warnings.push(format!(
-            "--to is the file to write, and nothing was sent. For a page about only that address, use \
-             --recipient {name} --to proof.html"
+            "{name} is the file to write, and nothing was sent. For a page about only that address, use \
+             --recipient {name} --out proof.html"
         ));
     }
     if recipient.trim().is_empty() && (is_address || named > 1) {
@@ -140,7 +145,7 @@ async fn by_message_id(connection: &Connection, id: &str) -> anyhow::Result<Mess
 
 /// Writes the page to a new file, and says on standard error what a later page would prove beyond it.
 fn save(fetched: &Fetched, to: &Path) -> anyhow::Result<()> {
-    let name = || format!("--to {}", to.display());
+    let name = || format!("--out {}", to.display());
     let file = std::fs::File::options()
         .write(true)
         .create_new(true)
@@ -184,7 +189,7 @@ mod tests {
             ("ann@example.org/proof", "", 1, [false, false]),
         ] {
             let text = warnings(Path::new(to), recipient, named).concat();
-            let found = ["--to is the file", "blind copies"].map(|words| text.contains(words));
+            let found = ["nothing was sent", "blind copies"].map(|words| text.contains(words));
             assert_eq!(found, expected, "{to}: {text}");
         }
     }

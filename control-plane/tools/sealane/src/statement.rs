@@ -41,13 +41,13 @@ pub(crate) struct StatementArgs {
     #[arg(long, value_name = "NAME")]
     submitter: Vec<String>,
     /// Also write the signed text to this file. An existing file is not overwritten.
-    #[arg(long, value_name = "FILE")]
-    to: Option<PathBuf>,
+    #[arg(long, alias = "to", value_name = "FILE")]
+    out: Option<PathBuf>,
 }
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum StatementCommand {
-    /// Verify a statement: the file of --to, or the JSON output. Works offline.
+    /// Verify a statement: the file of --out, or the JSON output. Works offline.
     ///
     /// Exit status: 0 if it is as the server signed it, and balances; 1 if it was changed; 2 if its
     /// key is not in KEYS; 3 if an account does not balance; 64 if the command line is wrong, or a
@@ -75,10 +75,10 @@ pub(crate) async fn run(
     let nodes = connection.entries()?;
     let signed = fetch(&nodes, args.day, &args.submitter).await;
     let signed = signed.map_err(call_error)?;
-    if let Some(to) = &args.to {
+    if let Some(to) = &args.out {
         let file = File::options().write(true).create_new(true).open(to);
         let written = file.and_then(|mut file| file.write_all(signed.note.as_bytes()));
-        written.with_context(|| format!("--to {}", to.display()))?;
+        written.with_context(|| format!("--out {}", to.display()))?;
     }
     let statement = &signed.statement;
     let value = to_json(statement, &signed.note);

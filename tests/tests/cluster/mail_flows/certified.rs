@@ -76,7 +76,7 @@ async fn a_domain_accepts_certified_mail_and_a_third_party_verifies_the_receipt(
     std::fs::write(file("KEYS"), keys.stdout)?;
     let tx = delivery["tx"].as_str().context("tx")?;
     let mut evidence = cluster.layout.admin();
-    evidence.args(["certified", "evidence", tx, "--to"]);
+    evidence.args(["certified", "evidence", tx, "--out"]);
     tools::run(evidence.arg(file("receipt.json")))?;
 
     let mut alone = Command::new("unshare");

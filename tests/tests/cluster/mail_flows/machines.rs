@@ -140,7 +140,7 @@ fn join(first: &Machine, machine: &mut Machine, number: &str) -> Result<()> {
         number,
         "--address",
         &address,
-        "--to",
+        "--out",
         "/invitation",
     ])?;
     ensure!(invited["wantedCopies"] == 3, "{invited}");

@@ -107,11 +107,11 @@ async fn outlives_a_forgotten_recipient(
     );
 
     fs::remove_file(folder.join("proof.html"))?;
-    let to = format!("--to={}", folder.join("blind.html").display());
+    let to = format!("--out={}", folder.join("blind.html").display());
     let of_forgotten = ["message", "proof", id, "--recipient", BLIND, &to];
     let refusal = format!("{:?}", cluster.admin_json(&of_forgotten).await);
     ensure!(refusal.contains("has been forgotten"), "{refusal}");
-    let write = format!("message proof {id} --to proof.html");
+    let write = format!("message proof {id} --out proof.html");
     for line in [write.as_str(), verify] {
         let (code, printed) = sealane(cluster, folder, line)?;
         ensure!(code == Some(0), "{line}: {printed}");
@@ -177,7 +177,7 @@ async fn a_stranger_checks_a_proof_and_its_time_with_openssl_alone() -> Result<(
         folder.join("KEYS"),
         sealane(&cluster, folder, "trace keys")?.1,
     )?;
-    let write = format!("message proof {id} --recipient {TO} --to proof.html");
+    let write = format!("message proof {id} --recipient {TO} --out proof.html");
     let verify = "proof verify proof.html --keys KEYS --timestamp-ca authority.pem";
     wait::until("the time stamp", TIMEOUT, || async {
         let _ = fs::remove_file(folder.join("proof.html"));

@@ -172,7 +172,7 @@ mod tests {
         }
         assert!(!needs_cluster(&parsed("console --config a").0.command));
         assert!(needs_cluster(&parsed("console").0.command));
-        for line in ["queue list", "policy get", "backup create --to a"] {
+        for line in ["queue list", "policy get", "backup create --out a"] {
             assert!(needs_cluster(&parsed(line).0.command), "{line}");
         }
     }

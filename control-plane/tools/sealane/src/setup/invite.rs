@@ -34,8 +34,8 @@ pub(crate) struct InviteArgs {
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
     /// The file to write; - is standard output. Default: NAME.invitation.
-    #[arg(long, value_name = "FILE")]
-    to: Option<PathBuf>,
+    #[arg(long, alias = "to", value_name = "FILE")]
+    out: Option<PathBuf>,
     /// The replication factor to use once there are enough machines: 1, 3, 5 or 7. Default: 3, or
     /// the current or already requested factor if that is higher.
     #[arg(long, value_name = "N")]
@@ -159,7 +159,7 @@ fn write(to: &Path, text: &str) -> anyhow::Result<()> {
     }
     let name = || {
         format!(
-            "{} (an old invitation? delete it, or name another file with --to)",
+            "{} (an old invitation? delete it, or name another file with --out)",
             to.display()
         )
     };
@@ -227,7 +227,7 @@ pub(crate) async fn run(
         .first(|c| async move { AdminClient::new(c).want_copies(request).await })
         .await?;
     let to = args
-        .to
+        .out
         .unwrap_or_else(|| PathBuf::from(format!("{}.invitation", args.name)));
     write(&to, &serde_json::to_string_pretty(&invitation)?)?;
     let peer = args
