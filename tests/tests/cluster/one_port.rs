@@ -190,6 +190,7 @@ async fn one_port_serves_the_whole_cluster_with_the_callers_rights() -> Result<(
         }
     }
     let list: Value = serde_json::from_slice(&laptop.run("victor", "queue list").await?.stdout)?;
+    ensure!(list["missingShards"] == json!(foreign_shards), "{list}");
     ensure!(list["shardsMissing"] == json!(foreign_shards), "{list}");
     cluster.pass()?;
 

@@ -1,7 +1,7 @@
 //! `sealane audit`: the log of administrative actions.
 use crate::{
     Connection, Output,
-    connect::{missing_shards, report_gaps},
+    connect::{report_gaps, with_missing_shards},
     show::{date, print, table},
 };
 use clap::Args;
@@ -29,7 +29,8 @@ pub(crate) async fn run(
     let records = all.iter().map(|(group, e)| {
         json!({ "at": date(e.at_ms), "actor": e.actor, "action": e.action, "detail": e.detail, "group": group })
     });
-    let value = json!({ "records": records.collect::<Vec<_>>(), "shardsMissing": missing_shards(trail.gaps.as_ref()) });
+    let value = json!({ "records": records.collect::<Vec<_>>() });
+    let value = with_missing_shards(value, trail.gaps.as_ref());
     print(output, &value, || {
         let mut t = table(&["AT", "WHO", "WHAT", "DETAIL"]);
         for (_, e) in &all {

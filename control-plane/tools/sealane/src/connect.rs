@@ -169,6 +169,18 @@ pub(crate) fn report_gaps(gaps: Option<&v1::Gaps>) {
     }
 }
 
+/// Adds `missingShards` to the JSON object `reply`, and the same list as `shardsMissing`, which
+/// existing scripts read. A new reply needs only `missingShards`, the name in the gRPC API.
+pub(crate) fn with_missing_shards(
+    mut reply: serde_json::Value,
+    gaps: Option<&v1::Gaps>,
+) -> serde_json::Value {
+    for name in ["missingShards", "shardsMissing"] {
+        reply[name] = serde_json::json!(missing_shards(gaps));
+    }
+    reply
+}
+
 pub(crate) fn missing_shards(gaps: Option<&v1::Gaps>) -> &[u32] {
     gaps.map_or(&[], |gaps| &gaps.missing_shards)
 }

@@ -1,7 +1,7 @@
 //! `sealane message forget`: removes the records of one address.
 use crate::{
     Connection, Output,
-    connect::{call_error, missing_shards, report_gaps},
+    connect::{call_error, missing_shards, report_gaps, with_missing_shards},
     show::print,
 };
 use anyhow::ensure;
@@ -48,11 +48,12 @@ pub(super) async fn run(
     let details = done.details.unwrap_or_default();
     let value = json!({
         "removed": done.removed, "queued": done.queued, "dryRun": request.dry_run,
-        "events": done.events, "shardsMissing": missing,
+        "events": done.events,
         "keptForOthers": details.shared, "mentions": details.mentions,
         "letters": details.letters, "openLetters": details.open_letters,
         "tlsClients": details.tls_clients, "needsUpgrade": details.needs_upgrade,
     });
+    let value = with_missing_shards(value, done.gaps.as_ref());
     print(output, &value, || text(&done, request.dry_run));
     ensure!(
         missing.is_empty(),

@@ -2,7 +2,7 @@
 use super::letter;
 use crate::{
     Connection, Output,
-    connect::{call_error, missing_shards, report_gaps},
+    connect::{call_error, report_gaps, with_missing_shards},
     queue::truncate,
     show::{date, print, table},
 };
@@ -155,8 +155,8 @@ pub(super) async fn run(
         "messages": found.messages.iter().map(to_json).collect::<Vec<_>>(),
         "nextPageToken": found.next_page_token,
         "droppedRefusals": found.dropped_refusals,
-        "shardsMissing": missing_shards(found.gaps.as_ref()),
     });
+    let value = with_missing_shards(value, found.gaps.as_ref());
     print(output, &value, || match found.messages.as_slice() {
         [] if args.subject.is_empty() => "no mail matches".to_owned(),
         [] => "no mail matches; subjects are kept only with history.subjects: true".to_owned(),

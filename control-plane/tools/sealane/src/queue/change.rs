@@ -2,7 +2,7 @@
 use super::Selection;
 use crate::{
     Connection, Output,
-    connect::{call_error, report_gaps},
+    connect::{call_error, report_gaps, with_missing_shards},
     show::print,
 };
 use anyhow::bail;
@@ -54,9 +54,9 @@ impl Change {
         let done = done.map_err(interrupted)?;
         let value = json!({
             "changed": done.changed, "missing": done.missing, "delivering": done.delivering, "destinations": held,
-            "shardsMissing": selection.gaps.missing_shards,
             "notWithdrawn": done.not_withdrawn, "accepted": done.accepted, "opened": done.opened,
         });
+        let value = with_missing_shards(value, Some(&selection.gaps));
         print(output, &value, || {
             self.format_result(&done, &held, &destination)
         });

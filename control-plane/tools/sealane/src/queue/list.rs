@@ -2,7 +2,7 @@
 use super::{reason_name, truncate};
 use crate::{
     Connection, Output,
-    connect::{missing_shards, report_gaps},
+    connect::{report_gaps, with_missing_shards},
     show::{age, date, now_ms, print, table},
 };
 use clap::{Args, ValueEnum};
@@ -136,9 +136,10 @@ pub(super) async fn run(
     report_gaps(reply.gaps.as_ref());
     let total = (!connection.is_limited()).then_some(reply.total_waiting);
     let value = json!({
-        "totalWaiting": total, "shardsMissing": missing_shards(reply.gaps.as_ref()),
+        "totalWaiting": total,
         "messages": reply.messages.iter().map(message_json).collect::<Vec<_>>(),
     });
+    let value = with_missing_shards(value, reply.gaps.as_ref());
     print(output, &value, || {
         let mut t = table(&[
             "ID", "AGE", "SIZE", "FROM", "TO", "STATE", "TRIES", "REASON",

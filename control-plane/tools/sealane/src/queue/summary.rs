@@ -2,7 +2,7 @@
 use super::{reason_name, truncate};
 use crate::{
     Connection, Output,
-    connect::{missing_shards, report_unreached},
+    connect::{missing_shards, report_unreached, with_missing_shards},
     show::{age, date, now_ms, print, table},
 };
 use anyhow::bail;
@@ -54,9 +54,10 @@ pub(super) async fn run(
             })
         });
         let value = json!({
-            "waiting": summary.waiting, "shardsMissing": missing_shards(summary.gaps.as_ref()),
+            "waiting": summary.waiting,
             "destinations": destinations.collect::<Vec<_>>(),
         });
+        let value = with_missing_shards(value, summary.gaps.as_ref());
         print(output, &value, || format_text(&summary));
         return Ok(());
     }
