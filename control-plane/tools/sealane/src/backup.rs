@@ -94,7 +94,7 @@ pub(crate) enum BackupCommand {
     ///
     /// Example: sealane backup inspect /backups/2026-11-24.sealane -o json
     Inspect {
-        /// A file written by `backup create`, or s3://BUCKET/KEY.
+        /// A backup file, or s3://BUCKET/KEY.
         file: PathBuf,
         /// A file whose first line is the passphrase. A backup made with --encrypt needs it. With
         /// it, the command also checks that the private keys can be decrypted.

@@ -32,18 +32,18 @@ pub(crate) enum CertifiedCommand {
     Evidence {
         /// The transaction id from `certified list`.
         tx: String,
-        /// The file to write, such as receipt.json.
+        /// The file to write, such as receipt.json. An existing file is not overwritten.
         #[arg(long, alias = "to", value_name = "FILE")]
         out: PathBuf,
     },
     /// Verify a receipt. Works offline.
     ///
     /// Exit status: 0 if the recipient signed for the message and its key was published, which does
-    /// not show that it reached their mailbox; 1 if the file was changed
-    /// or forged; 2 if it is valid but does not prove receipt; 3 if the signature does not meet
-    /// --assurance; 4 if it is from a newer version or is not an evidence file; 64 if a file cannot
-    /// be read. An answer on the pick-up page has no signature of the recipient, so it gives 0 only
-    /// with --assurance mailbox.
+    /// not show that it reached their mailbox; 1 if the file was changed or forged, or is about
+    /// another message than --message; 2 if it is valid but does not prove receipt; 3 if the
+    /// signature does not meet --assurance; 4 if it is from a newer version or is not an evidence
+    /// file; 64 if a file cannot be read. An answer on the pick-up page has no signature of the
+    /// recipient, so it gives 0 only with --assurance mailbox.
     ///
     /// Example: sealane certified verify receipt.json --message letter.eml --keys KEYS
     Verify {

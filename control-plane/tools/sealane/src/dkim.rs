@@ -59,7 +59,7 @@ pub(crate) struct RotateArgs {
     subdomains: bool,
     /// Number of days for which the old records must stay published. Signatures are valid for seven
     /// days.
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(0..=3650))]
+    #[arg(long, value_name = "DAYS", default_value_t = 8, value_parser = clap::value_parser!(u16).range(0..=3650))]
     keep: u16,
     /// Check DNS only once. If a record is missing, the new keys stay unused until a later run
     /// finds it.

@@ -29,11 +29,11 @@ pub(crate) struct EventsArgs {
     /// Wait for new events. It goes on through failovers and outages of the control plane.
     #[arg(short, long)]
     follow: bool,
-    /// Begin behind the event that had this cursor. Fails if an event after it has expired. Default:
+    /// Begin after the event that had this cursor. Fails if an event after it has expired. Default:
     /// begin with the oldest event that is kept.
     #[arg(long, value_name = "CURSOR", conflicts_with = "cursor_file")]
     after: Option<String>,
-    /// Begin behind the cursor in this file, if the file exists, and keep the latest cursor in it.
+    /// Begin after the cursor in this file, if the file exists, and keep the latest cursor in it.
     #[arg(long, value_name = "FILE")]
     cursor_file: Option<PathBuf>,
     /// Only events since then: 2h, yesterday, 2026-03-01 or "2026-03-01 14:30" in UTC, or

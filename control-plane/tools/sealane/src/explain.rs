@@ -38,7 +38,7 @@ pub(crate) struct DestinationArgs {
     domain: String,
     /// A DNS server as address:port; may be repeated. Default: this machine's name servers.
     /// Corresponds to the relay's `resolver.nameservers`.
-    #[arg(long, alias = "name-server")]
+    #[arg(long = "name-server", alias = "nameserver", value_name = "ADDRESS")]
     nameserver: Vec<SocketAddr>,
     /// How DNSSEC is validated: auto, require, server or ignore. Corresponds to the relay's
     /// `resolver.dnssec`.

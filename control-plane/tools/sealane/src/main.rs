@@ -94,21 +94,28 @@ const EXIT_CODES: &str = "Exit codes:
   1   refused or failed; `doctor`: a check failed
   2   wrong command line
   64  wrong input file
-  69  no control-plane node answered: try again later";
+  69  no control-plane node answered: try again later
+`statement`, `content check` and the `verify` commands have their own: see their --help.";
 
 #[derive(Args, Debug, Clone, Default)]
 struct Connection {
     /// Control-plane gRPC addresses, comma-separated; tried in turn.
-    #[arg(long, global = true, env = "SEALANE_CONTROL", value_delimiter = ',')]
+    #[arg(
+        long,
+        global = true,
+        env = "SEALANE_CONTROL",
+        value_name = "ADDRESS",
+        value_delimiter = ','
+    )]
     control: Vec<String>,
-    /// Your client certificate (role admin, viewer or helpdesk).
-    #[arg(long, global = true, env = "SEALANE_CERT")]
+    /// Your client certificate (role admin, viewer, helpdesk or backup).
+    #[arg(long, global = true, env = "SEALANE_CERT", value_name = "FILE")]
     cert: Option<PathBuf>,
     /// The private key of your certificate.
-    #[arg(long, global = true, env = "SEALANE_KEY")]
+    #[arg(long, global = true, env = "SEALANE_KEY", value_name = "FILE")]
     key: Option<PathBuf>,
     /// The cluster's CA certificate.
-    #[arg(long, global = true, env = "SEALANE_CA")]
+    #[arg(long, global = true, env = "SEALANE_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
     /// The connection of `kubectl sealane`, which takes the place of the addresses and files.
     #[arg(skip)]
@@ -136,8 +143,7 @@ enum Output {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Set up this server as a mail relay: certificates, configuration, services and a first
-    /// policy.
+    /// Set up this server: certificates, configuration, services and a first policy.
     ///
     /// Running it again creates what is missing and changes nothing else. It stops if it would have
     /// to overwrite a file that it did not write.
@@ -176,7 +182,7 @@ enum Command {
     /// Create a CA and identities for clusters outside Kubernetes, or revoke an identity.
     #[command(subcommand)]
     Pki(pki::PkiCommand),
-    /// Show the cluster's status, or raise its replication factor.
+    /// Show the cluster's status, raise its replication factor, or confirm its time.
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Manage control-plane and relay nodes.
@@ -188,7 +194,7 @@ enum Command {
     /// Inspect and manage queued mail.
     #[command(subcommand)]
     Queue(queue::QueueCommand),
-    /// Find queued, finished and refused mail, and show what happened to it.
+    /// Find queued, finished and refused mail, prove its delivery, or remove its records.
     #[command(subcommand)]
     Message(message::MessageCommand),
     /// Print what happened to mail as JSON lines, oldest first, for a SIEM or a script.
@@ -197,13 +203,13 @@ enum Command {
     ///   sealane events --follow --cursor-file events.cursor
     #[command(verbatim_doc_comment)]
     Events(events::EventsArgs),
-    /// Manage the policy: served domains, submitters and destinations.
+    /// Manage the policy: served domains, submitters, destinations and rules.
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
     /// Manage the addresses to which a submitter's mail is refused after a bounce or a complaint.
     #[command(subcommand)]
     Suppression(suppression::SuppressionCommand),
-    /// Explain how mail would be delivered, and why.
+    /// Explain to which hosts and with which TLS mail for a domain would be delivered.
     #[command(subcommand)]
     Explain(explain::ExplainCommand),
     /// Manage DKIM signing keys.
@@ -226,21 +232,23 @@ enum Command {
     Tls(tls_report::TlsCommand),
     /// Show who changed nodes, the policy or messages, and who made backups.
     Audit(audit::AuditArgs),
-    /// Work with S/MIME and OpenPGP signatures and encryption.
+    /// Check a message's S/MIME or OpenPGP protection, or import S/MIME keys.
     #[command(subcommand)]
     Content(content::ContentCommand),
-    /// Verify a message's signed trace, or show what is recorded about it.
+    /// Verify a message's signed trace, show its evidence, or manage the signing keys.
     #[command(subcommand)]
     Trace(trace::TraceCommand),
     /// Verify the proof page of a message.
     #[command(subcommand)]
     Proof(proof::ProofCommand),
     /// Show the signed statement of a day: what became of the mail of each submitter.
+    ///
+    /// The exit status is 3 if an account does not balance.
     Statement(statement::StatementArgs),
     /// Certified delivery: receipts that a court can check, and answers to offers.
     #[command(subcommand)]
     Certified(certified::CertifiedCommand),
-    /// Create or inspect backups of the queue, with message bodies, and of the policy.
+    /// Create, rotate, list or inspect backups of the queue, the policy and the records.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Restore a backup into a fresh cluster.

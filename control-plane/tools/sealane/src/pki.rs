@@ -77,8 +77,8 @@ pub(crate) enum AuthorityCommand {
         /// An IP address for the certificate; may be repeated.
         #[arg(long)]
         ip: Vec<IpAddr>,
-        /// Where to write; default: the CA's folder.
-        #[arg(long)]
+        /// The folder to write NAME.crt and NAME.key to. Default: the CA's folder.
+        #[arg(long, value_name = "DIR")]
         out: Option<PathBuf>,
         /// Days of validity.
         #[arg(long, default_value_t = 365)]

@@ -41,8 +41,7 @@ const NOT_FRESH: &str = "not restored; only a fresh cluster is restored into: em
 
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
-    /// A file written by `backup create`, or s3://BUCKET/KEY. `backup create --help` names the AWS_*
-    /// variables.
+    /// A backup file, or s3://BUCKET/KEY. `backup create --help` names the AWS_* variables.
     #[arg(required_unless_present = "abandon")]
     file: Option<PathBuf>,
     /// Hold all restored mail with this reason, so that none is sent until it is released.

@@ -64,7 +64,7 @@ pub(crate) struct ListArgs {
     /// Show at most this many messages.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
-    /// Continue behind an earlier page, with the token that it gave and the same conditions.
+    /// Continue after an earlier page, with the token that it gave and the same conditions.
     #[arg(long, default_value = "", hide_default_value = true)]
     page_token: String,
 }

@@ -31,7 +31,7 @@ pub(crate) enum RevocationCommand {
     Revoke {
         /// The name in the certificate, or ROLE/NAME.
         name: String,
-        /// Why it is revoked, for the list and the audit log.
+        /// Why it is revoked, for the list and the audit trail.
         #[arg(long, default_value = "", hide_default_value = true)]
         reason: String,
         /// A new certificate of this identity, which stays valid; may be repeated.

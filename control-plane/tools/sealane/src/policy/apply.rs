@@ -20,10 +20,10 @@ pub(crate) struct ApplyArgs {
     /// Show what would change, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Refuse unless the policy is at this revision.
+    /// Refuse unless the policy is at this revision. 0 accepts any revision.
     #[arg(long, default_value_t = 0)]
     expected_revision: u64,
-    /// Remove a document, as Kind/name.
+    /// Remove a document, as Kind/name; may be repeated.
     #[arg(long, value_parser = sealane_policy::parse_key)]
     remove: Vec<String>,
     /// Wait until all connected relays use the new policy. After a minute, fail and list those that

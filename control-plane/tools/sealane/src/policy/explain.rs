@@ -29,12 +29,13 @@ pub(crate) struct ExplainArgs {
     #[arg(long)]
     client_name: Option<String>,
     /// The name that the client gives in EHLO, for Access rules.
-    #[arg(long, default_value = "")]
+    #[arg(long, default_value = "", hide_default_value = true)]
     helo: String,
     /// The subject, as the reader sees it, for Flow rules.
     #[arg(long)]
     subject: Option<String>,
-    /// A header field for Flow rules, such as "List-Id: news". "List-Id:" is a missing field.
+    /// A header field for Flow rules, such as "List-Id: news". "List-Id:" is a missing field. May be
+    /// repeated.
     #[arg(long, value_parser = field, value_name = "FIELD")]
     header: Vec<(String, String)>,
     /// The size of the message in bytes, for Flow rules.
@@ -49,8 +50,8 @@ pub(crate) struct ExplainArgs {
     /// Explain the policy of this revision.
     #[arg(long, conflicts_with = "file")]
     revision: Option<u64>,
-    /// Explain the policy as it would be after `apply -f` of this file; without --control, the file
-    /// alone.
+    /// Explain the policy as it would be after `apply -f` of this file; - is standard input. If
+    /// neither --control nor a context names a cluster, explain the file alone.
     #[arg(short, long)]
     file: Option<String>,
 }

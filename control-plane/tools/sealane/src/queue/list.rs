@@ -18,16 +18,16 @@ const MAX_REASON_CHARS: usize = 110;
 #[derive(Args, Debug)]
 pub(crate) struct ListArgs {
     /// Only messages with a recipient in this domain.
-    #[arg(long, default_value = "")]
+    #[arg(long, default_value = "", hide_default_value = true)]
     destination: String,
     /// Only messages whose sender contains this text. "<>" selects the null sender, as in bounces.
-    #[arg(long, default_value = "")]
+    #[arg(long, default_value = "", hide_default_value = true)]
     from: String,
     /// Only messages with a recipient that contains this text.
-    #[arg(long, default_value = "")]
+    #[arg(long, default_value = "", hide_default_value = true)]
     to: String,
     /// Only the message with this Message-ID field.
-    #[arg(long, default_value = "")]
+    #[arg(long, default_value = "", hide_default_value = true)]
     message_id: String,
     /// Only messages accepted at least this long ago, such as 30m, 4h or 2d.
     #[arg(long)]

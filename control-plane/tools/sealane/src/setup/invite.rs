@@ -33,7 +33,7 @@ pub(crate) struct InviteArgs {
     /// it joins.
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
-    /// The file to write; - is standard output. Default: NAME.invitation.
+    /// The file to write, which must not exist yet; - is standard output. Default: NAME.invitation.
     #[arg(long, alias = "to", value_name = "FILE")]
     out: Option<PathBuf>,
     /// The replication factor to use once there are enough machines: 1, 3, 5 or 7. Default: 3, or
