@@ -8,7 +8,7 @@ mod segment;
 
 pub(super) use segment::Segment;
 
-use super::{change::Change, held::HeldRows};
+use super::{change::Change, held::HeldRows, pending::PendingChanges};
 use crate::error::StoreError;
 use bytes::Bytes;
 use segment::Writer;
@@ -53,6 +53,7 @@ pub(super) struct Wal {
     last: Arc<Segment>,
     writer: Writer,
     end: u64,
+    pub(super) pending: PendingChanges,
     pub(super) held: HeldRows,
 }
 
@@ -150,6 +151,7 @@ impl Wal {
             sealed: VecDeque::new(),
             writer: Writer::new(&last),
             end: last.start,
+            pending: PendingChanges::default(),
             held: HeldRows::default(),
             last,
         }
@@ -216,7 +218,7 @@ impl Wal {
     pub(super) fn extent(&self) -> Extent {
         Extent {
             begin: self.sealed.front().unwrap_or(&self.last).start,
-            stored: self.held.since().unwrap_or(self.end),
+            stored: self.held.since().or(self.pending.since).unwrap_or(self.end),
             end: self.end,
         }
     }
