@@ -28,7 +28,7 @@ mod logs;
 mod namespaces;
 mod status;
 
-pub use builder::Builder;
+pub use builder::{Builder, encryption_wanted};
 pub use namespaces::{Loss, Namespaces};
 pub use status::{http_get, http_ok, number};
 pub(crate) use status::{in_place, settled};

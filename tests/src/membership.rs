@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, http_ok, number};
+use crate::cluster::{Builder, Cluster, http_ok, number};
 use crate::ledger::{Ledger, Verdict};
 use crate::load::{self, Load};
 use crate::wait;
@@ -137,7 +137,9 @@ pub async fn balanced(cluster: &Cluster, names: &[&str]) -> Result<()> {
             even(&replicas) && even(&leaders),
             "{replicas:?} {leaders:?}"
         );
-        ensure!(replicas.iter().sum::<u64>() == 24 && leaders.iter().sum::<u64>() == 8);
+        let shards = u64::from(cluster.layout.settings.shards);
+        ensure!(replicas.iter().sum::<u64>() == 3 * shards);
+        ensure!(leaders.iter().sum::<u64>() == shards);
         Ok((replicas, leaders))
     })
     .await?;
@@ -175,14 +177,14 @@ pub struct ResizeResult {
 /// # Errors
 /// When mail is lost, damaged, doubled, refused for good or of unknown outcome; when replicas and
 /// leaders are not spread evenly after a step.
-pub async fn grow_and_shrink(connections: usize, pause: Duration) -> Result<ResizeResult> {
+pub async fn grow_and_shrink(
+    builder: Builder,
+    connections: usize,
+    pause: Duration,
+) -> Result<ResizeResult> {
     let names: Vec<String> = (1..=5).map(|n| short(&n.to_string())).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let mut cluster = Cluster::builder()
-        .control_planes(5)
-        .initial_nodes(3)
-        .start()
-        .await?;
+    let mut cluster = builder.control_planes(5).initial_nodes(3).start().await?;
     balanced(&cluster, &names[..3]).await?;
     let ledger = Arc::new(Ledger::default());
     let began = Instant::now();

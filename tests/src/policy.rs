@@ -23,8 +23,13 @@ pub fn demo(next_hop: SocketAddr, delays: &str) -> String {
 /// Like [`demo`], but the submitter also has an API key.
 #[must_use]
 pub fn demo_with_api_key(next_hop: SocketAddr, delays: &str) -> String {
-    let key = format!("apiKeys: [{{ id: {API_KEY_ID}, secret: {API_SECRET} }}]\n");
-    demo_with(next_hop, delays, &key)
+    demo_with(next_hop, delays, &api_key_line())
+}
+
+/// Returns the line of a Submitter document that gives it the demo API key.
+#[must_use]
+pub fn api_key_line() -> String {
+    format!("apiKeys: [{{ id: {API_KEY_ID}, secret: {API_SECRET} }}]\n")
 }
 
 fn demo_with(next_hop: SocketAddr, delays: &str, submitter_lines: &str) -> String {

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use sealane_tests::cluster::{Cluster, encryption_wanted};
 use sealane_tests::membership;
 use serde::Serialize;
 
@@ -35,7 +36,9 @@ pub(crate) fn run(smoke: bool) -> Result<Figures> {
     } else {
         CONNECTIONS
     };
-    let grown = runtime("main", 2)?.block_on(membership::grow_and_shrink(connections, PAUSE))?;
+    let builder = Cluster::builder().settings(|s| s.encryption = encryption_wanted());
+    let resizing = membership::grow_and_shrink(builder, connections, PAUSE);
+    let grown = runtime("main", 2)?.block_on(resizing)?;
     eprintln!("   {grown}");
     Ok(Figures {
         seconds: grown.seconds,

@@ -190,6 +190,8 @@ pub(crate) struct Report {
     /// Whether this was a smoke run, whose figures are meaningless.
     smoke: bool,
     cores: usize,
+    /// Whether the volumes were encrypted. Those of the case `erasure` always are.
+    encryption: bool,
     rows: Vec<Row>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failover: Option<failover::Figures>,
@@ -210,6 +212,7 @@ impl Report {
         Self {
             smoke,
             cores: std::thread::available_parallelism().map_or(0, Into::into),
+            encryption: sealane_tests::cluster::encryption_wanted(),
             rows: Vec::new(),
             failover: None,
             growth: None,
@@ -294,6 +297,9 @@ impl fmt::Display for Report {
 impl Report {
     /// Writes a line for each result that has no column in the table.
     fn write_notes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.encryption {
+            writeln!(f, "(unencrypted volumes, unlike those of a new cluster)")?;
+        }
         if self.smoke {
             writeln!(f, "(smoke run: these figures measure nothing)")?;
         }

@@ -111,6 +111,8 @@ impl Testbed {
             .next_hop(sink.address)
             .settings(|s| {
                 s.shards = shards;
+                // The defaults of `sealane setup`. A volume key also switches all erasure on.
+                s.encryption = cluster::encryption_wanted();
                 "60s".clone_into(&mut s.lease);
             });
         let cluster = main.block_on(change(builder).start())?;
@@ -124,8 +126,8 @@ impl Testbed {
         Ok(bed)
     }
 
-    /// Waits for the steady state, so that start-up is not measured: leaders are balanced, the
-    /// destination's quotas are granted, and every relay has delivered a message.
+    /// Waits for the steady state, so that start-up is not measured: leaders are balanced, volumes
+    /// are converted, the destination's quotas are granted, and every relay has delivered mail.
     async fn settle(&self, nodes: usize, hold: bool) -> Result<()> {
         wait::until("leaders spread over the nodes", SETTLE_TIMEOUT, || async {
             let status = self.cluster.admin_json(&["cluster", "status"]).await?;
@@ -143,6 +145,16 @@ impl Testbed {
             Ok(())
         })
         .await?;
+        for node in &self.cluster.layout.control_planes {
+            wait::until("an erasable volume", SETTLE_TIMEOUT, || async {
+                // Earlier builds have neither that layout nor the metric.
+                let page = cluster::http_get(node.metrics, "/metrics").await?;
+                let is_converting = page.lines().any(|line| line == "sealane_volume_erasable 0");
+                ensure!(!is_converting, "{} is converting its volume", node.name);
+                Ok(())
+            })
+            .await?;
+        }
         if hold {
             // The sink defers all mail, so a warm-up message would stay queued and distort the
             // count.
@@ -212,7 +224,8 @@ impl Testbed {
                 policy::SERVED
             )
         });
-        let documents: Vec<String> = served.chain(rules).chain(wide).collect();
+        let submitter = case.submitted.then(|| strict_submitter(case));
+        let documents: Vec<String> = served.chain(rules).chain(wide).chain(submitter).collect();
         if documents.is_empty() {
             return Ok(());
         }
@@ -269,6 +282,20 @@ impl Testbed {
         let targets = self.cluster.targets(kind);
         targets.iter().map(|t| t.address).collect()
     }
+}
+
+/// Returns the document of the demo submitter, with the checks that `sealane setup` writes.
+fn strict_submitter(case: &Case) -> String {
+    let (name, password) = (policy::SUBMITTER, policy::PASSWORD);
+    let key = if case.api {
+        policy::api_key_line()
+    } else {
+        String::new()
+    };
+    format!(
+        "kind: Submitter\nname: {name}\npassword: {password}\n{key}\
+         senders: [\"@client.example\"]\nfrom: strict\n"
+    )
 }
 
 /// Starts the cluster of a case.

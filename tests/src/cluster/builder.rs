@@ -15,8 +15,15 @@ use crate::sink::{Sink, SinkConfig};
 use crate::{ports, tools};
 
 /// The environment variable that turns the encryption of volumes on (1) or off (0). Without it,
-/// only the clusters of the chaos tests are encrypted, which are those with [`Builder::disks`].
+/// only the clusters of the benchmark and those with [`Builder::disks`] are encrypted.
 const ENCRYPTION: &str = "SEALANE_TEST_ENCRYPTION";
+
+/// Returns whether the benchmark and the chaos tests encrypt their volumes. They do so, like
+/// `sealane setup`, unless the environment opts out.
+#[must_use]
+pub fn encryption_wanted() -> bool {
+    !std::env::var(ENCRYPTION).is_ok_and(|value| value == "0")
+}
 
 /// The configuration of a test cluster.
 #[derive(Debug)]
@@ -107,7 +114,7 @@ impl Builder {
     #[must_use]
     pub fn disks(mut self) -> Self {
         self.disks = true;
-        self.settings.encryption = !std::env::var(ENCRYPTION).is_ok_and(|value| value == "0");
+        self.settings.encryption = encryption_wanted();
         self
     }
 

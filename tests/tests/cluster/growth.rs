@@ -29,7 +29,7 @@ async fn mail_flows(cluster: &Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_become_five_and_three_again_under_load() -> Result<()> {
-    let grown = grow_and_shrink(30, Duration::from_millis(40)).await?;
+    let grown = grow_and_shrink(Cluster::builder(), 30, Duration::from_millis(40)).await?;
     println!("{grown}");
     Ok(())
 }
