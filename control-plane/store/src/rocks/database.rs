@@ -2,6 +2,7 @@
 use super::{
     change::Change,
     overlay::Overlay,
+    pending::without_overwritten,
     tables::Tables,
     wal::{Extent, Wal},
 };
@@ -244,7 +245,7 @@ impl Database {
         let passing = changes
             .iter()
             .filter(|c| wal.held.write_through(c, position));
-        let passing: Vec<&Change> = passing.collect();
+        let passing = without_overwritten(passing.collect());
         self.tables.write(passing, Some(wal.extent()))?;
         self.state().overlay.written_through(&changes);
         let Extent { stored, end, .. } = wal.extent();
