@@ -1,9 +1,6 @@
 //! An in-memory cache of the bodies that this relay has just accepted, so that it can deliver them
 //! without fetching them from the queue.
-use crate::{
-    budget::{BodyBudget, Reservation},
-    delivery::EarlySignatures,
-};
+use crate::budget::{BodyBudget, Reservation};
 use bytes::Bytes;
 use prometheus_client::metrics::gauge::Gauge;
 use sealane_types::MessageId;
@@ -34,8 +31,6 @@ pub(crate) struct Collected {
     /// The pieces so far, or `None` if collection was abandoned.
     pieces: Option<Vec<Bytes>>,
     reservation: Option<Reservation>,
-    /// The DKIM signatures of the whole body, if they were made at acceptance.
-    pub(crate) signatures: Option<Arc<EarlySignatures>>,
 }
 
 impl Collected {
@@ -67,7 +62,6 @@ impl Collected {
 struct CachedBody {
     pieces: Arc<[Bytes]>,
     reservation: Arc<Reservation>,
-    signatures: Option<Arc<EarlySignatures>>,
 }
 
 #[derive(Debug, Default)]
@@ -126,7 +120,6 @@ impl BodyCache {
             kept: self.clone(),
             pieces: Some(Vec::new()),
             reservation: None,
-            signatures: None,
         }
     }
 
@@ -141,7 +134,6 @@ impl BodyCache {
         let cached = CachedBody {
             pieces: pieces.into(),
             reservation: Arc::new(reservation),
-            signatures: body.signatures.take(),
         };
         bodies.by_id.insert(id, cached);
     }
@@ -152,11 +144,6 @@ impl BodyCache {
         let bodies = self.lock();
         let body = bodies.by_id.get(&id)?;
         Some((body.pieces.clone(), body.reservation.clone()))
-    }
-
-    /// Returns the DKIM signatures that are cached with a body.
-    pub(crate) fn signatures(&self, id: MessageId) -> Option<Arc<EarlySignatures>> {
-        self.lock().by_id.get(&id)?.signatures.clone()
     }
 
     /// Removes a body that is no longer needed.

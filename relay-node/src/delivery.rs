@@ -36,7 +36,7 @@ pub(crate) mod tests;
 
 pub(crate) use call_out::{CalloutClient, CalloutResult};
 pub use engine::DeliveryEngine;
-pub(crate) use prepare::signing::{EarlySignatures, EarlySigner, SigningJob};
+pub(crate) use prepare::signing::SigningQueue;
 pub use queue_control::QueueControl;
 pub use report::metrics::{ConnectionKind, DeliveryMetrics};
 pub use run::{DeliveryContext, run};

@@ -9,7 +9,7 @@ pub use control::{Body, BodyError, ControlPlane, Renewal};
 pub(crate) use result::HopFailure;
 pub use result::{Deferral, DeliveryResult, OutcomeKind, RecipientOutcome};
 
-use crate::{delivery::EarlySignatures, protection::RewrittenContent};
+use crate::protection::RewrittenContent;
 use sealane_policy::{FinalRecipient, Mail};
 use sealane_types::{
     DomainName, MAX_RECIPIENTS, Mailbox, MessageId, Notify, Returned, ReversePath, TraceContext,
@@ -82,8 +82,6 @@ pub struct Lease {
     pub(crate) relay_trace: Option<v1::RelayTrace>,
     /// The signed, encrypted or decrypted content that is sent instead of the queue's copy.
     pub(crate) made: Option<Arc<RewrittenContent>>,
-    /// The DKIM signatures that this relay made when it accepted the message.
-    pub(crate) early_signatures: Option<Arc<EarlySignatures>>,
     /// The routes, copies and author that Flow rules chose. `None` if they chose none.
     pub(crate) flow: Option<Arc<v1::FlowDelivery>>,
     /// What acceptance has decided about the message. `None` if there was nothing to store.
@@ -200,7 +198,6 @@ impl Lease {
             own: false,
             relay_trace: None,
             made: None,
-            early_signatures: None,
             flow: None,
             plan: None,
             arrival: None,
@@ -316,7 +313,6 @@ impl TryFrom<v1::Lease> for Lease {
             own: l.own,
             relay_trace: l.relay_trace,
             made: None,
-            early_signatures: None,
             flow: l.flow.map(Arc::from),
             plan: l.plan.map(Arc::from),
             arrival: l.arrival.map(Arc::from),

@@ -6,7 +6,7 @@ use crate::{
     certified::{self, Certifier, letters::Outbox},
     config::{Certificates, RelayNodeConfig},
     crl_answers,
-    delivery::{self, CalloutClient, DeliveryContext, DeliveryMetrics, EarlySigner},
+    delivery::{self, CalloutClient, DeliveryContext, DeliveryMetrics, SigningQueue},
     health::HealthReporter,
     ingress::{self, Api, HttpsServer, IngressContext},
     metrics::IngressMetrics,
@@ -236,12 +236,13 @@ async fn serve(
         pickups: pickups.clone(),
         resolver: resolver.clone(),
     });
+    let signing_queue = Arc::new(SigningQueue::new(kept.clone()));
     let handover = Handover {
         deliver: deliver.clone(),
         kept: kept.clone(),
         reports: inbox,
         requests: request_inbox,
-        signer: Arc::new(EarlySigner::new(policy.clone())),
+        signing_queue: signing_queue.clone(),
     };
     let (call_outs, asked) = CalloutClient::new();
     let inspector = Inspector::new(config, resolver.clone()).context("checks")?;
@@ -285,6 +286,7 @@ async fn serve(
         options: config.delivery.clone(),
         body_budget: config.body_budget.0 / 4,
         kept: kept.clone(),
+        signing_queue,
         metrics: delivery_metrics,
         sessions,
         protector,

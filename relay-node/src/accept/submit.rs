@@ -255,11 +255,8 @@ impl Enqueue {
             client, handover, ..
         } = &*self.queue;
         submission.lease = handover.wanted(&submission);
-        let mut signing = None;
-        if rest.is_empty()
-            && let Some(job) = handover.signing_job(&submission, &first)
-        {
-            signing = job.start().await;
+        if submission.lease && !submission.entry.submitter.is_empty() {
+            handover.signing_queue.admit().await;
         }
         let deadline = self.deadline();
         let key = self.key.as_ref().map(IdempotencyKey::wire);
@@ -285,9 +282,6 @@ impl Enqueue {
                 }
                 settled => {
                     if let Ok(durable) = &settled {
-                        if let Some(signing) = signing {
-                            self.sent.signatures = signing.finish().await;
-                        }
                         self.sent.push(&first);
                         self.sent.push(&rest);
                         handover.accepted(&submission, durable, &mut self.sent);
@@ -295,8 +289,6 @@ impl Enqueue {
                     return self.outcome(settled);
                 }
             }
-            // A new id changes the header, which the signatures may cover.
-            signing = None;
             first = prefix.rename(&first, self.id);
             submission.id = self.id;
             submission.entry.relay_trace = prefix.relay_trace();

@@ -1,7 +1,6 @@
 //! Transactions without a transport. The queue is a mock that only reports mail as durable.
 mod authors;
 mod certified;
-mod dkim;
 pub(crate) mod fake_queue;
 mod flow;
 mod hooks;
@@ -17,7 +16,7 @@ mod trace;
 use super::{Acceptor, Client, Handover, Transaction};
 use crate::{
     body_cache::BodyCache, config::RelayNodeConfig, crl_answers::RequestInbox,
-    delivery::EarlySigner, metrics::IngressMetrics, tls_reports::Inbox,
+    delivery::SigningQueue, metrics::IngressMetrics, tls_reports::Inbox,
 };
 use bytes::Bytes;
 use fake_queue::{FakeQueue, StoredMessage};
@@ -132,7 +131,7 @@ pub(crate) async fn acceptor(
         kept: BodyCache::new(2 << 20),
         reports: Inbox::new(policy.clone()).0,
         requests: RequestInbox::new(policy.clone()).0,
-        signer: Arc::new(EarlySigner::new(policy.clone())),
+        signing_queue: Arc::new(SigningQueue::new(BodyCache::new(0))),
     };
     let metrics = IngressMetrics::register(&mut Registry::default());
     let acceptor = Acceptor::new(&config(), submit, handover, policy, metrics, never);

@@ -15,7 +15,12 @@ use super::{
     DeliveryMetrics, DeliveryOptions,
     limits::{slots::SlotTable, warm_up::WarmUps},
     plan::{flow, pickup},
-    prepare::{Prepared, form::Form, rewrite, signing::Signing},
+    prepare::{
+        Prepared,
+        form::Form,
+        rewrite,
+        signing::{Signing, SigningQueue, may_be_signed},
+    },
     report::{account, ledger::Ledger},
     send::{
         connect::{Connector, Requirement, Requirements},
@@ -102,6 +107,8 @@ pub struct DeliveryEngine<C> {
     pub(crate) tokens: AccessTokens,
     pub(crate) warm_ups: WarmUps,
     pub(crate) signing: Signing,
+    /// The queue in which newly accepted mail is signed.
+    pub(crate) signing_queue: Option<Arc<SigningQueue>>,
     pub(crate) protector: Arc<Protector>,
     pub(crate) directories: Arc<Directories>,
     /// The acceptor, whose hooks and rules judge the content that is decrypted here.
@@ -171,6 +178,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             tokens,
             warm_ups: WarmUps::default(),
             signing: Signing::default(),
+            signing_queue: None,
             protector: Arc::new(protector),
             directories: Arc::default(),
             acceptor: None,
@@ -396,6 +404,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Err(gone) => return Ok(HopFailure::own((4, 3, 5), gone.to_string()).for_all(lease)),
         };
         let grouping = self.group(lease, &policy, &destination).await?;
+        let signatures = match &self.signing_queue {
+            Some(queue) if may_be_signed(lease, &policy) => {
+                Box::pin(queue.sign(&self.signing, lease, &policy)).await
+            }
+            _ => None,
+        };
         let mut turns = Turns::new(lease, &policy, &destination, grouping.provider);
         let until = Instant::now() + resource_timeout(lease);
         if turns.counts_for_domain(0) {
@@ -433,7 +447,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         };
         let making = Instant::now();
         let prepared = match Box::pin(self.prepare(lease, clock, &policy)).await {
-            Ok(prepared) => prepared,
+            Ok(prepared) => prepared.with_signatures(signatures),
             Err(unprepared) => return unprepared.outcomes(lease),
         };
         cx.until += making.elapsed();

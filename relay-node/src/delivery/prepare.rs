@@ -25,6 +25,7 @@ use crate::{
     lease::{ControlPlane, Deferral, HopFailure, Lease, LeaseClock, RecipientOutcome},
     protection::OutboundMessage,
 };
+use bytes::Bytes;
 use sealane_content::MAX_MESSAGE_BYTES;
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::blocking;
@@ -36,6 +37,8 @@ pub(crate) struct Prepared<'a> {
     queued: &'a Lease,
     /// The lease with the content that this relay has made, if the queue's copy is not what is sent.
     rewritten: Option<Box<Lease>>,
+    /// The DKIM-Signature fields for the content before any re-encoding, if they exist already.
+    signatures: Option<Bytes>,
 }
 
 /// Why a lease cannot be prepared.
@@ -88,7 +91,14 @@ impl<'a> Prepared<'a> {
         Ok(Self {
             queued,
             rewritten: None,
+            signatures: None,
         })
+    }
+
+    /// Adopts the DKIM-Signature `fields` of the queue's copy, if that copy is what is sent.
+    pub(crate) fn with_signatures(mut self, fields: Option<Bytes>) -> Self {
+        self.signatures = fields.filter(|_| self.lease().made.is_none());
+        self
     }
 
     pub(crate) fn lease(&self) -> &Lease {

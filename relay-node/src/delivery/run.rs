@@ -1,6 +1,6 @@
 //! The delivery task, which receives leases and spawns an attempt for each.
 use super::{
-    DeliveryEngine, DeliveryMetrics, DeliveryOptions, QueueControl,
+    DeliveryEngine, DeliveryMetrics, DeliveryOptions, QueueControl, SigningQueue,
     call_out::{self, CalloutRequest},
     limits::{addresses, quota_task},
     queue_control::Memory,
@@ -54,6 +54,8 @@ pub struct DeliveryContext {
     pub body_budget: u64,
     /// The cache of bodies that this relay accepted itself.
     pub(crate) kept: BodyCache,
+    /// The queue in which those bodies are signed with DKIM.
+    pub(crate) signing_queue: Arc<SigningQueue>,
     /// Limits and timeouts.
     pub options: DeliveryOptions,
     /// The delivery metrics.
@@ -96,6 +98,7 @@ pub async fn run(context: DeliveryContext, shutdown: CancellationToken) {
         context.options,
         context.metrics,
     );
+    engine.signing_queue = Some(context.signing_queue);
     engine.sessions = context.sessions;
     engine.protector = context.protector;
     engine.directories = context.acceptor.directories.clone();
@@ -133,7 +136,7 @@ pub async fn run(context: DeliveryContext, shutdown: CancellationToken) {
             }
             () = engine.pool.woken() => spawn_quits(&engine, engine.idle_over(), &mut closing),
             work = client.lease() => match work {
-                Some(work) => start(&engine, work, &context.kept, &mut attempts),
+                Some(work) => start(&engine, work, &mut attempts),
                 None => break,
             },
         }
@@ -168,12 +171,7 @@ fn notice_retry(engine: &DeliveryEngine<QueueControl>) {
     }
 }
 
-fn start(
-    engine: &Arc<DeliveryEngine<QueueControl>>,
-    work: LeasedWork,
-    kept: &BodyCache,
-    attempts: &mut JoinSet<()>,
-) {
+fn start(engine: &Arc<DeliveryEngine<QueueControl>>, work: LeasedWork, attempts: &mut JoinSet<()>) {
     notice_retry(engine);
     let reference = v1::LeaseRef {
         id: work.lease.id.clone(),
@@ -181,8 +179,7 @@ fn start(
         until_ms: 0,
     };
     match Lease::try_from(work.lease) {
-        Ok(mut lease) => {
-            lease.early_signatures = kept.signatures(lease.key.id);
+        Ok(lease) => {
             let clock = LeaseClock::new(work.received, lease.length);
             let engine = Arc::clone(engine);
             attempts.spawn(async move { Box::pin(engine.deliver(lease, clock)).await });

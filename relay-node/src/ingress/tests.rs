@@ -35,7 +35,7 @@ use crate::{
         SessionLimits,
     },
     crl_answers::{RequestInbox, Requests},
-    delivery::EarlySigner,
+    delivery::SigningQueue,
     metrics::IngressMetrics,
     resolve::{Resolver, ResolverOptions},
     tls_reports::{Arrived, Inbox},
@@ -264,7 +264,7 @@ impl Relay {
             kept: BodyCache::new(1 << 20),
             reports: inbox,
             requests: request_inbox,
-            signer: Arc::new(EarlySigner::new(policy.clone())),
+            signing_queue: Arc::new(SigningQueue::new(BodyCache::new(0))),
         };
         submit.led_shard(Instant::now() + TIMEOUT).await.unwrap();
         let mut changes = submit.changes();

@@ -3,10 +3,9 @@
 use crate::{
     body_cache::{BodyCache, Collected},
     crl_answers::RequestInbox,
-    delivery::{EarlySigner, SigningJob},
+    delivery::SigningQueue,
     tls_reports::Inbox,
 };
-use bytes::Bytes;
 use sealane_client::{Content, DeliverClient, Durable, Submission};
 use sealane_wire::v1;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ pub struct Handover {
     pub(crate) kept: BodyCache,
     pub(crate) reports: Inbox,
     pub(crate) requests: RequestInbox,
-    pub(crate) signer: Arc<EarlySigner>,
+    pub(crate) signing_queue: Arc<SigningQueue>,
 }
 
 impl Handover {
@@ -27,23 +26,9 @@ impl Handover {
     pub(crate) fn wanted(&self, submission: &Submission) -> bool {
         !self.deliver.is_paused()
             && submission.entry.hold.is_empty()
-// Only a lease from the leader shows whether the cluster can complete a plan.
-&& (submission.envelope.plan.as_ref()).is_none_or(|plan| plan.unresolved.is_empty())
+            // Only a lease from the leader shows whether the cluster can complete a plan.
+            && (submission.envelope.plan.as_ref()).is_none_or(|plan| plan.unresolved.is_empty())
             && submission.envelope.destination().is_some()
-    }
-
-    /// Returns the work of signing `content` with DKIM, if this relay expects to deliver it.
-    pub(crate) fn signing_job(
-        &self,
-        submission: &Submission,
-        content: &Bytes,
-    ) -> Option<Box<SigningJob>> {
-        if !submission.lease || submission.envelope.release_at_ms > 0 {
-            return None;
-        }
-        let submitter = &submission.entry.submitter;
-        self.signer
-            .prepare(submitter, content, || expected_lease(submission))
     }
 
     /// Handles a message that has become durable: caches its body for a while and, if this relay

@@ -45,7 +45,7 @@ impl Form {
         Self {
             wanted: lease.long_lines && !lease.smtputf8,
             found: None,
-            signatures: None,
+            signatures: (prepared.signatures.clone()).map(|fields| (false, Ok(fields))),
             trace: None,
         }
     }

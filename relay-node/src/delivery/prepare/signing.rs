@@ -1,8 +1,7 @@
 //! DKIM signing of submissions and of mail that the cluster generates.
-mod allowance;
-mod early;
+mod queue;
 
-pub(crate) use early::{EarlySignatures, EarlySigner, SigningJob};
+pub(crate) use queue::SigningQueue;
 
 use super::survey::read;
 use crate::{
@@ -18,7 +17,7 @@ use sealane_dkim::{Key, NoAuthor, Reader, Signer};
 use sealane_policy::{PolicySnapshot, in_use};
 use sealane_runtime::{blocking, pem, world};
 use sealane_seven_bit::Converter;
-use sealane_types::{DomainName, Mailbox};
+use sealane_types::{DomainName, Mailbox, MessageId};
 use sealane_wire::v1;
 use std::{
     collections::HashMap,
@@ -65,11 +64,6 @@ impl Signing {
         content: &Content<'_, C>,
         policy: &PolicySnapshot,
     ) -> Result<Result<Bytes, UnsignedCause>, Ending> {
-        let is_as_stored = content.plan.is_none() && lease.made.is_none();
-        let early = lease.early_signatures.as_ref().filter(|_| is_as_stored);
-        if let Some(fields) = early.and_then(|early| early.reuse(self, lease, policy)) {
-            return Ok(Ok(fields));
-        }
         let is_binary = lease.binary && content.plan.is_none();
         let choose = |authors| match self.choose_signers(lease, authors, policy) {
             // Only text can be signed (RFC 6376 section 5.3).
@@ -111,7 +105,7 @@ impl Signing {
         // A message without a body may have no empty line that ends its header.
         let chosen = chosen.unwrap_or_else(|| choose(content.authors.clone()));
         Ok(chosen.and_then(|signers| match signers {
-            Some(signers) => blocking::in_place(|| signatures(lease, &signers, &content)),
+            Some(signers) => blocking::in_place(|| signatures(lease.key.id, &signers, &content)),
             None => Ok(Bytes::new()),
         }))
     }
@@ -162,7 +156,7 @@ fn domain_of(address: &str) -> Option<DomainName> {
 
 /// Returns one DKIM-Signature field for each signer that succeeds. It is an error if none does.
 fn signatures(
-    lease: &Lease,
+    id: MessageId,
     signers: &[Signer],
     content: &sealane_dkim::Content,
 ) -> Result<Bytes, UnsignedCause> {
@@ -172,7 +166,7 @@ fn signatures(
         match signer.sign(content, now) {
             Some(field) => fields.push_str(&field),
             None => {
-                tracing::error!(message_id = %lease.key.id, domain = signer.domain, selector = signer.selector, "DKIM key failed: the message goes without its signature");
+                tracing::error!(message_id = %id, domain = signer.domain, selector = signer.selector, "DKIM key failed: the message goes without its signature");
             }
         }
     }

@@ -341,7 +341,6 @@ pub(super) fn lease(mailboxes: &[&str]) -> Lease {
         own: false,
         relay_trace: None,
         made: None,
-        early_signatures: None,
         flow: None,
         plan: None,
         arrival: None,

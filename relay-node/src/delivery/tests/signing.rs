@@ -7,13 +7,14 @@ use super::{
     valid,
 };
 use crate::{
-    delivery::{EarlySigner, report::metrics::UnsignedCause},
+    body_cache::BodyCache,
+    delivery::{SigningQueue, prepare::signing::Signing, report::metrics::UnsignedCause},
     lease::{Lease, OutcomeKind},
 };
 use sealane_dkim::{Algorithm, Key, Reader, Signer};
 use sealane_policy::PolicySnapshot;
 use sealane_wire::v1::{self, document::Kind};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 const ANN: &str = "From: Ann <ann@origin.example>\r\nSubject: x\r\n\r\n";
 
@@ -76,7 +77,9 @@ async fn sent(
         documents: policy(&key.to_pem().unwrap()),
         ..Setup::route_to(server.address, &authority.roots)
     };
-    let outcomes = Box::pin(setup.build().deliver(message)).await;
+    let mut bench = setup.build();
+    bench.engine.signing_queue = Some(Arc::new(signing_queue(&message, content)));
+    let outcomes = Box::pin(bench.deliver(message)).await;
     assert_eq!(outcomes[0].kind, OutcomeKind::Delivered, "{outcomes:?}");
     let sent = server.seen(|s| String::from_utf8(s.contents[0].clone()).unwrap());
     let sent = sent
@@ -182,101 +185,33 @@ async fn nobody_gets_a_signature_for_a_domain_that_is_not_his() {
     assert!(own.starts_with("DKIM-Signature:"));
 }
 
-/// Signs a message at acceptance under this policy `revision`, and delivers it after `age` under
-/// revision 1. The early signature has the selector `early`. Returns the selector that arrives.
-async fn selector_sent(
-    revision: u64,
-    age: Duration,
-    submitter: &str,
-    secure: &'static [&'static str],
-) -> Option<String> {
-    let pem = Key::generate(Algorithm::Ed25519).unwrap().to_pem().unwrap();
-    let content: &'static [u8] = format!("{ANN}für dich\r\n").into_bytes().leak();
-    let mut message = Lease {
-        submitter: "app".into(),
-        eight_bit: true,
-        size: content.len() as u64,
-        ..lease(&[BOB])
-    };
-    let mut documents = policy(&pem);
-    if let Some(Kind::DkimKey(document)) = &mut documents[0].kind {
-        document.keys[0].selector = "early".into();
-    }
-    let set = v1::PolicySet {
-        revision,
-        documents,
-    };
-    let at_acceptance = PolicySnapshot::from_wire(&set).unwrap();
-    let signer = EarlySigner::new(tokio::sync::watch::channel(None).1);
-    let job = signer.job(message.clone(), content.into(), &at_acceptance);
-    message.early_signatures = job.unwrap().start().await.unwrap().finish().await;
-    assert!(message.early_signatures.is_some());
-    message.submitter = submitter.into();
-    tokio::time::pause();
-    tokio::time::advance(age).await;
-    tokio::time::resume();
-
-    let (authority, certificate) = valid();
-    let server = FakeServer::start(Script {
-        secure,
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
-    let setup = Setup {
-        body: pieces(vec![content]),
-        documents: policy(&pem),
-        ..Setup::route_to(server.address, &authority.roots)
-    };
-    let outcomes = Box::pin(setup.build().deliver(message)).await;
-    assert_eq!(outcomes[0].kind, OutcomeKind::Delivered, "{outcomes:?}");
-    let sent = server.seen(|s| String::from_utf8(s.contents[0].clone()).unwrap());
-    let (selector, _) = sent.split_once("; s=")?.1.split_once(';')?;
-    let mut reader = Reader::default();
-    reader.push(&sent.as_bytes()[sent.find("\r\nFrom:").unwrap() + 2..sent.len() - 3]);
-    let (time, _) = sent.split_once("\tt=").unwrap().1.split_once(';').unwrap();
-    let der = sealane_runtime::pem::private_key(pem.as_bytes()).unwrap();
-    let signer = Signer {
-        domain: "origin.example".into(),
-        selector: selector.into(),
-        key: Key::from_der(der.secret_der()).unwrap(),
-    };
-    let again = signer.sign(&reader.finish().unwrap(), time.parse().unwrap());
-    assert!(sent.starts_with(&again.unwrap()), "{sent}");
-    Some(selector.to_owned())
+/// Returns a signing queue whose cache has `content` as the body of `message`.
+fn signing_queue(message: &Lease, content: &[u8]) -> SigningQueue {
+    let cache = BodyCache::new(4 << 20);
+    let mut body = cache.collect();
+    body.push(&bytes::Bytes::copy_from_slice(content));
+    cache.keep(message.key.id, &mut body);
+    SigningQueue::new(cache)
 }
 
 #[tokio::test]
-async fn an_early_signature_is_sent_only_if_delivery_would_make_an_equivalent_one() {
-    const EIGHT_BIT: &[&str] = &["8BITMIME"];
-    const SEVEN_BIT: &[&str] = &["SIZE"];
-    for (case, revision, seconds, submitter, secure, expected) in [
-        ("unchanged", 1, 0, "app", EIGHT_BIT, Some("early")),
-        ("other policy", 2, 0, "app", EIGHT_BIT, Some("s1")),
-        ("too old", 1, 301, "app", EIGHT_BIT, Some("s1")),
-        ("re-encoded", 1, 0, "app", SEVEN_BIT, Some("s1")),
-        ("not allowed", 1, 0, "eve", EIGHT_BIT, None),
-    ] {
-        let age = Duration::from_secs(seconds);
-        let sent = Box::pin(selector_sent(revision, age, submitter, secure)).await;
-        assert_eq!(sent.as_deref(), expected, "{case}");
-    }
-}
-
-#[tokio::test]
-async fn a_message_with_a_long_header_is_not_signed_early() {
+async fn only_a_small_message_with_a_short_header_is_signed_before_its_turn() {
     let pem = Key::generate(Algorithm::Ed25519).unwrap().to_pem().unwrap();
     let set = v1::PolicySet {
         revision: 1,
         documents: policy(&pem),
     };
     let snapshot = PolicySnapshot::from_wire(&set).unwrap();
-    let signer = EarlySigner::new(tokio::sync::watch::channel(None).1);
-    for (fields, is_signed) in [(1_000, true), (2_000, false)] {
-        let content = format!("{}{ANN}hello\r\n", "Comments: x\r\n".repeat(fields));
+    let signing = Signing::default();
+    for (fields, lines, is_signed) in [(1_000, 9_000, true), (2_000, 1, false), (0, 40_000, false)]
+    {
+        let content = "Comments: x\r\n".repeat(fields) + ANN + &"hello\r\n".repeat(lines);
         let mut message = lease(&[BOB]);
+        message.size = content.len() as u64;
         by_app(&mut message);
-        let job = signer.job(message, content.into(), &snapshot);
-        assert_eq!(job.is_some(), is_signed, "{fields}");
+        let queue = signing_queue(&message, content.as_bytes());
+        let signatures = queue.sign(&signing, &message, &snapshot).await;
+        assert_eq!(signatures.is_some(), is_signed, "{fields} {lines}");
     }
 }
 
