@@ -6,8 +6,7 @@ mod tests;
 
 pub(crate) use header::is_displayed;
 
-use crate::{Hash, field::tag, hex, sha256};
-use aws_lc_rs::digest::{Context, SHA256};
+use crate::{Hash, Sha256, field::tag, hex, sha256};
 use data_encoding::HEXLOWER;
 use header::HeaderHasher;
 use sealane_records::v1;
@@ -233,33 +232,5 @@ impl Hasher {
             body: trimmed.unwrap_or(self.body).finish(),
             extra,
         }
-    }
-}
-
-/// SHA-256 of a stream.
-#[derive(Clone)]
-struct Sha256(Context);
-
-impl Sha256 {
-    fn update(&mut self, bytes: &[u8]) {
-        self.0.update(bytes);
-    }
-
-    fn finish(self) -> Hash {
-        let mut hash = [0; 32];
-        hash.copy_from_slice(self.0.finish().as_ref());
-        hash
-    }
-}
-
-impl Default for Sha256 {
-    fn default() -> Self {
-        Self(Context::new(&SHA256))
-    }
-}
-
-impl fmt::Debug for Sha256 {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Sha256")
     }
 }

@@ -27,6 +27,7 @@ pub mod certified;
 pub mod checkpoint;
 mod cover;
 pub mod field;
+mod hash;
 pub mod joined;
 mod key;
 pub mod merkle;
@@ -40,6 +41,7 @@ mod verify;
 pub mod witness;
 
 pub use cover::{Covered, Hasher};
+pub use hash::Sha256;
 pub use key::{KeyError, Keys, PublicKey, SigningKey};
 pub use reseal::{MAX_FIELD_GROWTH, StoredField, reseal};
 pub use verify::{Hop, Status, Verdict, is_malformed, verify};

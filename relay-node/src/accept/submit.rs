@@ -11,10 +11,10 @@ use bytes::Bytes;
 use sealane_client::{
     Content, KeyStatus, Submission, SubmitClient, SubmitError, Upload, UploadError,
 };
+use sealane_evidence::Sha256;
 use sealane_smtp::Durable;
 use sealane_types::{MessageId, Reply, ShardId, TraceContext};
 use sealane_wire::v1;
-use sha2::{Digest, Sha256};
 use shard_choice::{SETTLE_TIMEOUT, ShardSearch, choose_id};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -116,7 +116,7 @@ impl Enqueue {
             queue,
             trace,
             upload: None,
-            digest: Sha256::new(),
+            digest: Sha256::default(),
         })
     }
 
@@ -226,7 +226,7 @@ impl Enqueue {
         self.sent.push(&last);
         let content = upload.finish(last).await;
         submission.content = content.map_err(|e| upload_failed(self.id, &e))?;
-        submission.sha256 = self.digest.clone().finalize().into();
+        submission.sha256 = self.digest.clone().finish();
         submission.lease = self.sent.is_whole() && handover.wanted(&submission);
         let settled = if deadline.saturating_duration_since(Instant::now()) < SETTLE_TIMEOUT {
             Err(SubmitError::Transient("too late to be settled".into()))
@@ -262,8 +262,10 @@ impl Enqueue {
         let key = self.key.as_ref().map(IdempotencyKey::wire);
         let mut search = ShardSearch::new(deadline, key.and(self.home));
         loop {
-            let digest = Sha256::new_with_prefix(&first).chain_update(&rest);
-            submission.sha256 = digest.finalize().into();
+            let mut digest = Sha256::default();
+            digest.update(&first);
+            digest.update(&rest);
+            submission.sha256 = digest.finish();
             submission.content = Content::at_once(first.clone(), rest.clone());
             let settled = client
                 .submit_with_key(submission.clone(), key, deadline)
