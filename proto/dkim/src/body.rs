@@ -1,9 +1,11 @@
 //! The SHA-256 of a body in its canonical form (RFC 6376 sections 3.4.3 and 3.4.4).
 use aws_lc_rs::digest::{Context, SHA256};
-use memchr::{memchr2, memchr2_iter};
+use memchr::memchr2;
 
 /// Bytes that are buffered before each hash update.
 const BUFFER_BYTES: usize = 8 << 10;
+/// The number of bytes that [`canonical_prefix`] checks at once.
+const BLOCK_BYTES: usize = 64;
 
 /// The canonicalization algorithm for a body. We sign with the default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -66,7 +68,9 @@ impl BodyHash {
                 }
                 b' ' | b'\t' if relaxed => self.space = true,
                 _ => {
-                    let end = if relaxed {
+                    let end = if let Some(length) = canonical_prefix(bytes, relaxed) {
+                        Some(length)
+                    } else if relaxed {
                         let ends_word = |c: &u8| matches!(c, b' ' | b'\t' | b'\r' | b'\n');
                         bytes.iter().position(ends_word)
                     } else {
@@ -90,8 +94,13 @@ impl BodyHash {
         if std::mem::take(&mut self.space) {
             self.ready.push(b' ');
         }
-        self.ready.extend_from_slice(text);
-        self.flush_at(BUFFER_BYTES);
+        if text.len() >= BUFFER_BYTES {
+            self.flush_at(0);
+            self.hash.update(text);
+        } else {
+            self.ready.extend_from_slice(text);
+            self.flush_at(BUFFER_BYTES);
+        }
     }
 
     fn flush_at(&mut self, min_bytes: usize) {
@@ -115,6 +124,26 @@ impl BodyHash {
         out.copy_from_slice(self.hash.finish().as_ref());
         out
     }
+}
+
+/// Returns the length of a prefix that canonicalisation leaves as it is, whatever follows, or `None`
+/// if the first block has none. `bytes` must begin with a byte that is kept. This is the fast path.
+fn canonical_prefix(bytes: &[u8], relaxed: bool) -> Option<usize> {
+    let is_kept = |before: u8, byte: u8| {
+        let is_reduced = (byte == b'\t') | ((before == b' ') & ((byte == b' ') | (byte == b'\r')));
+        ((byte == b'\n') == (before == b'\r')) & !(relaxed & is_reduced)
+    };
+    let behind = bytes.get(1..)?.as_chunks::<BLOCK_BYTES>().0;
+    let blocks = bytes.as_chunks::<BLOCK_BYTES>().0.iter().zip(behind);
+    let blocks = blocks.take_while(|(before, block)| {
+        // `fold` has no early exit, so the compiler can vectorize the comparison.
+        let pairs = before.iter().zip(block.iter());
+        pairs.fold(true, |ok, (before, byte)| ok & is_kept(*before, *byte))
+    });
+    let checked = bytes.get(..blocks.count() * BLOCK_BYTES)?;
+    // White space and line ends count only if text follows.
+    let is_text = |byte: &u8| !(matches!(byte, b'\r' | b'\n') || (relaxed && *byte == b' '));
+    checked.iter().rposition(is_text).map(|last| last + 1)
 }
 
 /// The hashes that a signature over a received body may have.
@@ -172,13 +201,12 @@ impl ReceivedBodyHash {
 /// Whether `bytes` has a bare CR or LF. A trailing CR is checked with the next chunk, for which
 /// `after_cr` is true.
 fn has_bare_line_end(after_cr: bool, bytes: &[u8]) -> bool {
-    let is_bare = |at: usize| match bytes[at] {
-        b'\r' => bytes.get(at + 1).is_some_and(|next| *next != b'\n'),
-        _ if at == 0 => !after_cr,
-        _ => bytes[at - 1] != b'\r',
-    };
-    (after_cr && bytes.first().is_some_and(|first| *first != b'\n'))
-        || memchr2_iter(b'\r', b'\n', bytes).any(is_bare)
+    let is_bare = |after_cr: bool, byte: &u8| (*byte == b'\n') != after_cr;
+    let begins = bytes.first().is_some_and(|first| is_bare(after_cr, first));
+    let pairs = bytes.iter().zip(bytes.get(1..).unwrap_or_default());
+    pairs.fold(begins, |found, (before, byte)| {
+        found | is_bare(*before == b'\r', byte)
+    })
 }
 
 #[cfg(test)]
@@ -208,6 +236,33 @@ mod tests {
         ] {
             for cut in 1..=body.len().max(1) {
                 assert_eq!(hash(body, cut), plain(relaxed), "{body:?} cut {cut}");
+            }
+        }
+    }
+
+    /// Single bytes never take the fast path, so they are the reference.
+    #[test]
+    fn the_fast_path_changes_no_hash_whatever_stands_at_the_edge_of_a_block() {
+        let agree = |body: &[u8]| {
+            for form in [Canonicalization::Simple, Canonicalization::Relaxed] {
+                let hashes = |cut: usize| {
+                    let mut hash = ReceivedBodyHash::new(form);
+                    body.chunks(cut).for_each(|piece| hash.push(piece));
+                    hash.finish()
+                };
+                let expected = hashes(1);
+                for cut in [BLOCK_BYTES + 1, usize::MAX] {
+                    assert_eq!(hashes(cut), expected, "{form:?} cut {cut} {body:?}");
+                }
+            }
+        };
+        agree(" some words\r\n\r\n".repeat(1000).as_bytes());
+        for n in 0..625_usize {
+            let edge = [1, 5, 25, 125].map(|digit| b"a \t\r\n"[n / digit % 5]);
+            for before in BLOCK_BYTES - 4..=BLOCK_BYTES {
+                for behind in [0, BLOCK_BYTES] {
+                    agree(&[vec![b'x'; before], edge.to_vec(), vec![b'x'; behind]].concat());
+                }
             }
         }
     }
