@@ -19,6 +19,23 @@ pub(crate) enum Rules {
     FlowEdits,
 }
 
+/// The processes of one program.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub(crate) enum Tier {
+    ControlPlane,
+    Relays,
+}
+
+impl Tier {
+    /// Returns whether the process of this name belongs to the tier.
+    pub(crate) fn has(self, process: &str) -> bool {
+        process.starts_with(match self {
+            Self::ControlPlane => "control-plane",
+            Self::Relays => "relay-node",
+        })
+    }
+}
+
 /// The workload and cluster configuration of one benchmark case.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Case {
@@ -32,6 +49,9 @@ pub(crate) struct Case {
     pub(crate) messages: usize,
     pub(crate) shards: u32,
     pub(crate) nodes: usize,
+    pub(crate) relays: usize,
+    /// The tier whose processes each get a CPU quota.
+    pub(crate) limited: Option<Tier>,
     /// The number of policy documents added to the demo policy.
     pub(crate) documents: usize,
     pub(crate) rules: Rules,
@@ -62,6 +82,8 @@ const BASE: Case = Case {
     messages: 30_000,
     shards: 8,
     nodes: 3,
+    relays: 2,
+    limited: None,
     documents: 0,
     rules: Rules::Demo,
     submitted: false,
@@ -82,6 +104,25 @@ const SUBMITTED: Case = Case {
     peer: false,
     ..BASE
 };
+
+/// Returns a case of `scale-out`, with `count` limited processes and a load in proportion to them.
+fn limited(name: &'static str, tier: Tier, count: usize) -> Case {
+    let (nodes, relays) = match tier {
+        Tier::ControlPlane => (count, 1),
+        Tier::Relays => (BASE.nodes, count),
+    };
+    Case {
+        name,
+        connections: 50 * count,
+        messages: 4_000 * count,
+        shards: 12,
+        nodes,
+        relays,
+        limited: Some(tier),
+        peer: false,
+        ..BASE
+    }
+}
 
 /// Every case.
 pub(crate) fn all() -> Vec<Case> {
@@ -240,9 +281,17 @@ pub(crate) fn all() -> Vec<Case> {
             peer: false,
             ..BASE
         },
+        limited("3-limited-nodes", Tier::ControlPlane, 3),
+        limited("6-limited-nodes", Tier::ControlPlane, 6),
+        limited("1-limited-relay", Tier::Relays, 1),
+        limited("2-limited-relays", Tier::Relays, 2),
     ]
 }
 
+/// All cases with limited processes. The next two names select those of one tier.
+pub(crate) const SCALE_OUT: &str = "scale-out";
+pub(crate) const SCALE_OUT_NODES: &str = "scale-out-nodes";
+pub(crate) const SCALE_OUT_RELAYS: &str = "scale-out-relays";
 /// Leaders killed while mail flows: `crate::failover`.
 pub(crate) const FAILOVER: &str = "failover";
 /// Nodes added and removed while mail flows: `crate::growth`.
@@ -285,10 +334,17 @@ pub(crate) fn select(names: &[String]) -> Result<Selection> {
             erasure: true,
         });
     }
+    let limiting = |tier: Tier| all().into_iter().filter(move |c| c.limited == Some(tier));
     let mut out = Selection::default();
     for name in names {
         match (name.as_str(), known.iter().find(|case| case.name == name)) {
             (_, Some(case)) => out.cases.push(case.clone()),
+            (SCALE_OUT, None) => {
+                out.cases.extend(limiting(Tier::ControlPlane));
+                out.cases.extend(limiting(Tier::Relays));
+            }
+            (SCALE_OUT_NODES, None) => out.cases.extend(limiting(Tier::ControlPlane)),
+            (SCALE_OUT_RELAYS, None) => out.cases.extend(limiting(Tier::Relays)),
             (FAILOVER, None) => out.failover = true,
             (GROWTH, None) => out.growth = true,
             (CONNECTIONS, None) => out.connections = true,
@@ -305,6 +361,14 @@ impl Case {
     /// Returns the case `base`, with which all others are compared.
     pub(crate) fn base() -> Self {
         BASE
+    }
+
+    /// Returns the number of processes in a tier.
+    pub(crate) fn processes(&self, tier: Tier) -> usize {
+        match tier {
+            Tier::ControlPlane => self.nodes,
+            Tier::Relays => self.relays,
+        }
     }
 
     /// Returns a one-line description for the user.
@@ -334,6 +398,7 @@ impl Case {
             counted(self.connections, "connection"),
             counted(self.per_connection, "message") + " a connection",
             counted(self.nodes, "node"),
+            counted(self.relays, "relay"),
             counted(self.shards as usize, "shard"),
         ];
         if self.documents > 0 {
@@ -347,6 +412,10 @@ impl Case {
             Rules::FlowEdits => Some("Flow rules edit every header"),
         };
         let optional = [
+            self.limited.map(|tier| match tier {
+                Tier::ControlPlane => "a tenth of a core for each node",
+                Tier::Relays => "a tenth of a core for each relay",
+            }),
             self.submitted.then_some("submitted"),
             self.api.then_some("through the HTTP API"),
             self.checked.then_some("SPF and DMARC checked"),
@@ -368,6 +437,12 @@ impl Case {
         }
         self.arrives_signed
             .then(|| Inspection::new(results, self.messages))
+    }
+
+    /// Scales the number of messages to `percent` of the usual one.
+    pub(crate) fn scaled(mut self, percent: u16) -> Self {
+        self.messages = (self.messages * usize::from(percent)).div_ceil(100);
+        self
     }
 
     /// Scales the case down for a smoke run.

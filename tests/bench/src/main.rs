@@ -14,6 +14,7 @@ mod answers;
 mod api;
 mod backlog;
 mod cases;
+mod cgroup;
 mod connections;
 mod dkim;
 mod erasure;
@@ -35,11 +36,15 @@ mod sink;
 mod times;
 mod waiting;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
+
+use crate::cases::Case;
+use crate::cgroup::Cgroup;
+use crate::report::{Figures, Report};
 
 /// Benchmarks Sealane, alone or against another mail server with the same workload in the same run.
 #[derive(Debug, Parser)]
@@ -50,12 +55,19 @@ struct Args {
     /// Also run the cases on this mail server, and print the ratio.
     #[arg(long, value_enum)]
     peer: Option<Peer>,
+    /// Also run the cases of the main table on the build in this folder, and print the ratio. The
+    /// folder needs control-plane, relay-node and sealane.
+    #[arg(long, value_name = "FOLDER")]
+    against: Option<PathBuf>,
+    /// Send this percentage of the usual number of messages, in the cases of the main table.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..))]
+    percent: u16,
     /// Send only a few hundred messages per case, to check that the benchmark works. The figures
     /// are meaningless.
     #[arg(long)]
     smoke: bool,
-    /// Number of runs per case, alternating with the peer. The run with the median delivery rate is
-    /// reported.
+    /// Number of runs per case, alternating with the peer and the other build. The run with the
+    /// median delivery rate is reported.
     #[arg(long, default_value_t = 1)]
     repeat: usize,
     /// Size of the backlog in the case `waiting`, in messages.
@@ -71,6 +83,9 @@ struct Args {
     /// report.
     #[arg(long)]
     profile: bool,
+    /// Keep the samples beside the flame graphs, for `perf report`.
+    #[arg(long, requires = "profile")]
+    keep_perf: bool,
     /// Print the report as the Markdown table of docs/performance.md.
     #[arg(long)]
     markdown: bool,
@@ -94,6 +109,12 @@ fn main() -> Result<()> {
         for case in cases::all() {
             println!("{:<24} {}", case.name, case.describe());
         }
+        println!(
+            "{:<24} the four cases with limited processes, as root; {} and {} are its halves",
+            cases::SCALE_OUT,
+            cases::SCALE_OUT_NODES,
+            cases::SCALE_OUT_RELAYS
+        );
         println!(
             "{:<24} leaders killed with -9 while mail flows: the longest gap in acceptance",
             cases::FAILOVER
@@ -123,38 +144,8 @@ fn main() -> Result<()> {
         return Ok(());
     }
     let selected = cases::select(&args.cases)?;
-    let mut report = report::Report::new(args.smoke);
-    let rsa_period = Duration::from_millis(if args.smoke { 50 } else { 2000 });
-    for case in selected.cases {
-        let case = if args.smoke { case.small() } else { case };
-        eprintln!("== {} ({})", case.name, case.describe());
-        let with_postfix = args.peer == Some(Peer::Postfix) && case.peer;
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-        // Alternate between the two systems, so that changes in the machine's speed affect both.
-        for _ in 0..args.repeat.max(1) {
-            let run =
-                run::sealane(&case, rsa_period).with_context(|| format!("case {}", case.name))?;
-            eprintln!("   sealane: {}", run.line());
-            ours.push(run);
-            if with_postfix {
-                let run = postfix::run(&case)
-                    .with_context(|| format!("case {} on Postfix", case.name))?;
-                eprintln!("   postfix: {}", run.line());
-                theirs.push(run);
-            }
-        }
-        let ours = report::median(ours).context("no run")?;
-        let theirs = report::median(theirs);
-        if args.profile {
-            let folder = args.report.with_file_name(case.name);
-            for graph in run::profiled(&case, &folder)? {
-                eprintln!("   profile: {}", graph.display());
-            }
-        }
-        report.add(&case, ours, theirs);
-        // Save the results so far, because a later case may fail.
-        report.write(&args.report)?;
-    }
+    let mut report = Report::new(args.smoke);
+    run_table(&args, &runnable(&args, selected.cases)?, &mut report)?;
     if selected.failover {
         eprintln!("== {}", cases::FAILOVER);
         let kills = if args.smoke { 1 } else { 5 };
@@ -208,5 +199,86 @@ fn main() -> Result<()> {
         println!("{report}");
     }
     println!("JSON: {}", args.report.display());
+    Ok(())
+}
+
+/// Scales the cases as the options say. Those that need a cgroup are skipped if none can be created,
+/// unless the user named them.
+fn runnable(args: &Args, mut cases: Vec<Case>) -> Result<Vec<Case>> {
+    if cases.iter().any(|case| case.limited.is_some())
+        && let Err(error) = Cgroup::probe()
+    {
+        if !args.cases.is_empty() {
+            return Err(error);
+        }
+        eprintln!("== {} is skipped: {error:#}", cases::SCALE_OUT);
+        cases.retain(|case| case.limited.is_none());
+    }
+    let scale = |case: Case| {
+        let case = if args.smoke { case.small() } else { case };
+        case.scaled(args.percent)
+    };
+    Ok(cases.into_iter().map(scale).collect())
+}
+
+/// Checks that a folder has the programs of a cluster. Returns its absolute path, because each
+/// process starts in a folder of its own.
+fn build_in(folder: &Path) -> Result<PathBuf> {
+    for name in ["control-plane", "relay-node", "sealane"] {
+        let program = folder.join(name);
+        ensure!(program.is_file(), "{} is missing", program.display());
+    }
+    Ok(folder.canonicalize()?)
+}
+
+/// The runs of one case, by system.
+#[derive(Debug, Clone, Default)]
+struct Runs {
+    sealane: Vec<Figures>,
+    against: Vec<Figures>,
+    peer: Vec<Figures>,
+}
+
+/// Runs the cases of the main table. Whatever is compared runs in turn, so that changes in the
+/// machine's speed affect both sides: the systems, and the two cases of each half of `scale-out`.
+fn run_table(args: &Args, cases: &[Case], report: &mut Report) -> Result<()> {
+    let program = std::env::current_exe()?;
+    let own = build_in(program.parent().context("folder of this program")?)?;
+    let other = args.against.as_deref().map(build_in).transpose()?;
+    let rsa_period = Duration::from_millis(if args.smoke { 50 } else { 2000 });
+    let rsa_period = rsa_period * u32::from(args.percent) / 100;
+    for compared in cases.chunk_by(|a, b| a.limited.is_some() && a.limited == b.limited) {
+        let mut all_runs = vec![Runs::default(); compared.len()];
+        for _ in 0..args.repeat.max(1) {
+            for (case, runs) in compared.iter().zip(&mut all_runs) {
+                eprintln!("== {} ({})", case.name, case.describe());
+                let logged = |system: &str, run: Result<Figures>| {
+                    run.inspect(|figures| eprintln!("   {system}: {}", figures.line()))
+                        .with_context(|| format!("case {} ({system})", case.name))
+                };
+                let run = run::sealane(case, &own, rsa_period);
+                runs.sealane.push(logged("sealane", run)?);
+                if let Some(other) = &other {
+                    let run = run::measure_and_inspect(case, other);
+                    runs.against.push(logged("against", run)?);
+                }
+                if args.peer == Some(Peer::Postfix) && case.peer {
+                    runs.peer.push(logged("postfix", postfix::run(case))?);
+                }
+            }
+        }
+        for (case, runs) in compared.iter().zip(all_runs) {
+            let [ours, peer, against] = [runs.sealane, runs.peer, runs.against].map(report::median);
+            report.add(case, ours.context("no run")?, peer, against);
+            // Save the results so far, because a later case may fail.
+            report.write(&args.report)?;
+            if args.profile {
+                let folder = args.report.with_file_name(case.name);
+                for graph in run::profiled(case, &own, &folder, args.keep_perf)? {
+                    eprintln!("   profile: {}", graph.display());
+                }
+            }
+        }
+    }
     Ok(())
 }

@@ -51,11 +51,12 @@ impl Profile {
         })
     }
 
-    /// Stops sampling, draws one SVG per process, and returns their paths.
+    /// Stops sampling, draws one SVG per process, and returns their paths. perf's own files are large,
+    /// and are deleted unless `keep_samples` is set.
     ///
     /// # Errors
     /// When a process gave no samples.
-    pub(crate) fn finish(mut self) -> Result<Vec<PathBuf>> {
+    pub(crate) fn finish(mut self, keep_samples: bool) -> Result<Vec<PathBuf>> {
         for recorder in self.recorders.values_mut() {
             signal::kill(Pid::from_raw(recorder.id().cast_signed()), Signal::SIGINT)?;
         }
@@ -63,6 +64,9 @@ impl Profile {
         for (name, recorder) in &mut self.recorders {
             recorder.wait()?;
             drawn.push(draw(&self.folder, name).with_context(|| format!("flame graph of {name}"))?);
+            if !keep_samples {
+                std::fs::remove_file(self.folder.join(format!("{name}.perf")))?;
+            }
         }
         Ok(drawn)
     }
@@ -94,6 +98,5 @@ fn draw(folder: &Path, name: &str) -> Result<PathBuf> {
     let mut options = Drawing::default();
     options.title = name.to_owned();
     flamegraph::from_files(&mut options, &[folded], File::create(&svg)?)?;
-    std::fs::remove_file(&data)?;
     Ok(svg)
 }

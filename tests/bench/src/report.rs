@@ -1,5 +1,6 @@
 //! The benchmark's results, and their output as text, Markdown and JSON.
 
+mod comparison;
 mod markdown;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use comfy_table::{CellAlignment, Table};
 use serde::Serialize;
 
 use crate::cases::Case;
+use crate::cgroup;
 use crate::connections;
 use crate::erasure;
 use crate::failover;
@@ -23,7 +25,11 @@ use crate::rsa;
 use crate::times::Times;
 use crate::waiting;
 
+use comparison::{Ratio, ScaleOut};
 pub(crate) use markdown::Markdown;
+
+/// The replication factor of every cluster with enough nodes.
+const REPLICAS: f64 = 3.0;
 
 /// Latency percentiles, in milliseconds.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
@@ -77,8 +83,12 @@ pub(crate) struct Figures {
     /// CPU seconds per 1,000 messages of the load generator and the sink, by thread name.
     pub own_cpu_per_1000: BTreeMap<String, f64>,
     pub(crate) syncs: BTreeMap<String, Syncs>,
-    /// Messages per sync, of the node that synced most.
+    /// Messages per sync, of the node that synced most. With more nodes than replicas, only a node's
+    /// even share of the messages counts.
     pub(crate) messages_per_sync: f64,
+    /// The fraction of its CPU quota that each limited process used.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) quota_used: BTreeMap<String, f64>,
     /// Bytes written to disk per byte of message body, as the mean over the processes that store
     /// the queue.
     pub(crate) written_per_body_byte: f64,
@@ -110,6 +120,8 @@ impl Figures {
         let body = (case.messages * case.size) as f64;
         let written = storage_nodes.iter().sum::<u64>() as f64 / storage_nodes.len().max(1) as f64;
         let max = syncs.values().map(|s| s.syncs).max().unwrap_or(0);
+        let per_node = n * (REPLICAS / case.nodes as f64).min(1.0);
+        let quota_seconds = cgroup::CORES * times.delivering().as_secs_f64();
         Self {
             messages: case.messages,
             accepted_per_second: times.accepted_count() as f64 / times.accepting().as_secs_f64(),
@@ -123,7 +135,12 @@ impl Figures {
                 .map(|(k, u)| (k.clone(), per_1000(u.cpu_seconds)))
                 .collect(),
             own_cpu_per_1000: own.into_iter().map(|(k, s)| (k, per_1000(s))).collect(),
-            messages_per_sync: if max == 0 { 0.0 } else { n / max as f64 },
+            messages_per_sync: if max == 0 { 0.0 } else { per_node / max as f64 },
+            quota_used: processes
+                .iter()
+                .filter(|(name, _)| case.limited.is_some_and(|tier| tier.has(name)))
+                .map(|(name, u)| (name.clone(), u.cpu_seconds / quota_seconds))
+                .collect(),
             syncs,
             written_per_body_byte: written / body,
             peak_memory: processes
@@ -172,6 +189,13 @@ struct Row {
     accepted_ratio: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     delivered_ratio: Option<f64>,
+    /// The figures of the build that `--against` names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    against: Option<Figures>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    against_ratio: Option<Ratio>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scale_out: Option<ScaleOut>,
 }
 
 impl Row {
@@ -223,15 +247,26 @@ impl Report {
         }
     }
 
-    pub(crate) fn add(&mut self, case: &Case, sealane: Figures, peer: Option<Figures>) {
+    pub(crate) fn add(
+        &mut self,
+        case: &Case,
+        sealane: Figures,
+        peer: Option<Figures>,
+        against: Option<Figures>,
+    ) {
         let ratio = |of: fn(&Figures) -> f64| peer.as_ref().map(|p| of(&sealane) / of(p));
-        self.rows.push(Row {
+        let mut row = Row {
             case: case.clone(),
             accepted_ratio: ratio(|f| f.accepted_per_second),
             delivered_ratio: ratio(|f| f.delivered_per_second),
+            against_ratio: against.as_ref().map(|other| Ratio::of(&sealane, other)),
+            scale_out: None,
             sealane,
             peer,
-        });
+            against,
+        };
+        row.scale_out = self.rows.last().and_then(|last| ScaleOut::of(&row, last));
+        self.rows.push(row);
     }
 
     /// Writes the report to `path` as JSON, and beside it as Markdown.
@@ -288,15 +323,16 @@ impl fmt::Display for Report {
             column.set_cell_alignment(CellAlignment::Right);
         }
         if !self.rows.is_empty() {
-            writeln!(f, "{table}")?;
+            writeln!(f, "{table}\n")?;
         }
         self.write_notes(f)
     }
 }
 
 impl Report {
-    /// Writes a line for each result that has no column in the table.
+    /// Writes the results that have no column in the main table.
     fn write_notes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        comparison::write(self, f)?;
         if !self.encryption {
             writeln!(f, "(unencrypted volumes, unlike those of a new cluster)")?;
         }

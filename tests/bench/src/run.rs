@@ -10,11 +10,12 @@ use anyhow::{Result, bail, ensure};
 use sealane_tests::cluster::{self, Cluster, number};
 use sealane_tests::load::ListenerKind;
 use sealane_tests::policy;
-use sealane_tests::{tools, wait};
+use sealane_tests::{membership, tools, wait};
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::cases::{Case, Rules};
+use crate::cgroup::Cgroup;
 use crate::load;
 use crate::measure::{self, Syncs, Usage};
 use crate::profile::Profile;
@@ -77,6 +78,8 @@ pub(crate) struct Testbed {
     pub(crate) main: Runtime,
     pub(crate) sink: Sink,
     pub(crate) cluster: Cluster,
+    /// The cgroups of limited processes, which must be dropped after the cluster.
+    cgroups: Vec<Cgroup>,
     /// The runtime on which the sink runs, which must outlive it.
     _sinks: Runtime,
 }
@@ -120,10 +123,26 @@ impl Testbed {
             main,
             sink,
             cluster,
+            cgroups: Vec::new(),
             _sinks: sinks,
         };
+        if nodes > bed.cluster.layout.replicas() {
+            bed.main.block_on(bed.activate_spares())?;
+        }
         bed.main.block_on(bed.settle(nodes, hold))?;
         Ok(bed)
+    }
+
+    /// Makes all control-plane nodes active, and waits until each has its share of the replicas.
+    async fn activate_spares(&self) -> Result<()> {
+        let nodes = self.cluster.layout.control_planes.iter();
+        let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
+        for &name in &names {
+            // The command fails until the node has joined, and leaves an active node as it is.
+            let add = ["node", "add", name, "--no-wait"];
+            wait::until(name, SETTLE_TIMEOUT, || self.cluster.admin_json(&add)).await?;
+        }
+        membership::balanced(&self.cluster, &names).await
     }
 
     /// Waits for the steady state, so that start-up is not measured: leaders are balanced, volumes
@@ -298,9 +317,11 @@ fn strict_submitter(case: &Case) -> String {
     )
 }
 
-/// Starts the cluster of a case.
-fn prepare(case: &Case, sender: &Sender) -> Result<Testbed> {
-    let bed = Testbed::start_with(case.nodes, case.shards, case.hold, |cluster| {
+/// Starts the cluster of a case from the programs in the folder `build`. CPU quotas apply only once
+/// it has settled.
+fn prepare(case: &Case, build: &Path, sender: &Sender) -> Result<Testbed> {
+    let mut bed = Testbed::start_with(case.nodes, case.shards, case.hold, |cluster| {
+        let cluster = cluster.binaries(build.to_owned()).relays(case.relays);
         let cluster = if case.api { cluster.api() } else { cluster };
         match sender.name_server() {
             Some(address) => cluster.settings(|s| {
@@ -314,20 +335,25 @@ fn prepare(case: &Case, sender: &Sender) -> Result<Testbed> {
     if case.slow_host {
         bed.sink.slow_down();
     }
+    for (name, pid) in bed.pids()? {
+        if case.limited.is_some_and(|tier| tier.has(&name)) {
+            bed.cgroups.push(Cgroup::limit(pid)?);
+        }
+    }
     Ok(bed)
 }
 
-/// Runs a case on Sealane, with two relays and the case's number of control-plane nodes. If the
-/// relays sign, the machine's rate of signatures is measured for `rsa_period` before and after.
+/// Runs a case like [`measure_and_inspect`]. If the relays sign, the machine's rate of signatures
+/// is measured for `rsa_period` before and after.
 ///
 /// # Errors
 /// When it does not start, mail is lost, or the delivered mail fails its inspection.
-pub(crate) fn sealane(case: &Case, rsa_period: Duration) -> Result<Figures> {
+pub(crate) fn sealane(case: &Case, build: &Path, rsa_period: Duration) -> Result<Figures> {
     if case.rules != Rules::Dkim {
-        return measure_and_inspect(case);
+        return measure_and_inspect(case, build);
     }
     let before = rsa::signatures_per_second(rsa_period)?;
-    let mut figures = measure_and_inspect(case)?;
+    let mut figures = measure_and_inspect(case, build)?;
     // Take the higher rate, so that a slow moment of the machine cannot flatter the share.
     let signatures_per_second = before.max(rsa::signatures_per_second(rsa_period)?);
     figures.rsa_limit = Some(rsa::Limit {
@@ -337,9 +363,13 @@ pub(crate) fn sealane(case: &Case, rsa_period: Duration) -> Result<Figures> {
     Ok(figures)
 }
 
-fn measure_and_inspect(case: &Case) -> Result<Figures> {
+/// Runs a case on the programs in the folder `build`.
+///
+/// # Errors
+/// When they do not start, mail is lost, or the delivered mail fails its inspection.
+pub(crate) fn measure_and_inspect(case: &Case, build: &Path) -> Result<Figures> {
     let sender = Sender::new(case)?;
-    let bed = prepare(case, &sender)?;
+    let bed = prepare(case, build, &sender)?;
     let inspection = case.inspection(RESULTS).map(|new| bed.sink.inspect(new));
     let figures = bed.measure_with(case, sender.messages(case)?)?;
     if let Some(inspection) = inspection {
@@ -354,12 +384,19 @@ fn measure_and_inspect(case: &Case) -> Result<Figures> {
 ///
 /// # Errors
 /// When there is no profiler, or mail is lost.
-pub(crate) fn profiled(case: &Case, folder: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn profiled(
+    case: &Case,
+    build: &Path,
+    folder: &Path,
+    keep_samples: bool,
+) -> Result<Vec<PathBuf>> {
     let sender = Sender::new(case)?;
-    let (bed, messages) = (prepare(case, &sender)?, sender.messages(case)?);
+    let (bed, messages) = (prepare(case, build, &sender)?, sender.messages(case)?);
     let profile = Profile::start(folder, &bed.pids()?)?;
     bed.measure_with(case, messages)?;
-    profile.finish()
+    let graphs = profile.finish(keep_samples)?;
+    bed.cluster.pass()?;
+    Ok(graphs)
 }
 
 /// The load of one run, and where it goes.

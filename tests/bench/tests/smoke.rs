@@ -2,32 +2,43 @@
 //! including the comparison with Postfix.
 #![forbid(unsafe_code)]
 
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-#[test]
-fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
+const BENCH: &str = env!("CARGO_BIN_EXE_sealane-bench");
+
+/// Runs the benchmark with `--smoke`, and returns its report as JSON and as Markdown.
+fn smoke(command: &mut Command) -> Result<(Value, String)> {
     let folder = tempfile::tempdir()?;
     let report = folder.path().join("report.json");
-    let output = Command::new(env!("CARGO_BIN_EXE_sealane-bench"))
-        .args(["base", "64k-waits", "1-node"])
-        .args(["16k-signed", "16k-judged", "mx", "api"])
-        .args(["failover", "idle", "idle-and-slow", "waiting"])
-        .args(["--smoke", "--peer", "postfix", "--report"])
+    let output = command
+        .args(["--smoke", "--report"])
         .arg(&report)
         .output()?;
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(output.status.success(), "{stderr}");
     let markdown = std::fs::read_to_string(report.with_extension("md"))?;
-    let report: Value = serde_json::from_slice(&std::fs::read(&report)?)?;
+    Ok((serde_json::from_slice(&std::fs::read(&report)?)?, markdown))
+}
+
+#[test]
+fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
+    let (report, markdown) = smoke(
+        Command::new(BENCH)
+            .args(["base", "64k-waits"])
+            .args(["16k-signed", "16k-judged", "mx", "api"])
+            .args(["failover", "idle", "idle-and-slow", "waiting"])
+            .args(["--peer", "postfix"]),
+    )?;
     ensure!(
         report["smoke"] == Value::Bool(true),
         "a smoke run does not say so"
     );
     let rows = report["rows"].as_array().context("rows")?;
-    ensure!(rows.len() == 7, "{} rows", rows.len());
+    ensure!(rows.len() == 6, "{} rows", rows.len());
     for row in rows {
         let name = &row["case"]["name"];
         for figures in [Some(&row["sealane"]), row.get("peer")]
@@ -102,16 +113,40 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
 }
 
 #[test]
+fn a_case_is_compared_with_another_build() -> Result<()> {
+    let build = Path::new(BENCH).parent().context("folder")?;
+    let args = ["1-node", "--percent", "25", "--against"];
+    let (report, markdown) = smoke(Command::new(BENCH).args(args).arg(build))?;
+    let row = &report["rows"][0];
+    for figures in [&row["sealane"], &row["against"]] {
+        ensure!(figures["messages"] == 50, "{figures}");
+        ensure!(figures["duplicates"] == 0, "{figures}");
+        let per_sync = figures["messages_per_sync"].as_f64();
+        ensure!(per_sync > Some(0.0), "nothing was synced: {figures}");
+    }
+    let ratio = row["against_ratio"]["delivered"].as_f64();
+    ensure!(ratio > Some(0.0), "no ratio: {row}");
+    ensure!(markdown.contains("`1-node`, other build"), "{markdown}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs writable CPU cgroups, and starts four clusters"]
+fn scale_out_reports_gains_and_the_use_of_each_quota() -> Result<()> {
+    let (report, markdown) = smoke(Command::new(BENCH).args(["scale-out", "--percent", "25"]))?;
+    for (row, processes) in [(&report["rows"][1], 6), (&report["rows"][3], 2)] {
+        let used = row["sealane"]["quota_used"].as_object();
+        ensure!(used.is_some_and(|used| used.len() == processes), "{row}");
+        let gain = row["scale_out"]["sealane"]["delivered"].as_f64();
+        ensure!(gain > Some(0.0), "no ratio: {row}");
+    }
+    ensure!(markdown.contains("quota used"), "{markdown}");
+    Ok(())
+}
+
+#[test]
 fn the_case_erasure_measures_rounds_and_both_rates() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let report = folder.path().join("report.json");
-    let output = Command::new(env!("CARGO_BIN_EXE_sealane-bench"))
-        .args(["erasure", "--smoke", "--report"])
-        .arg(&report)
-        .output()?;
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.success(), "{stderr}");
-    let report: Value = serde_json::from_slice(&std::fs::read(&report)?)?;
+    let (report, _) = smoke(Command::new(BENCH).arg("erasure"))?;
     let erasure = &report["erasure"];
     let backlog = &erasure["backlogs"][0];
     ensure!(
