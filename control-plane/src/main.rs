@@ -1,4 +1,4 @@
-//! `control-plane --config FILE [--name NAME] [--zone ZONE] [salvage --to FILE | force-new-cluster]`
+//! `control-plane --config FILE [--name NAME] [--zone ZONE] [salvage --out FILE | force-new-cluster]`
 #![forbid(unsafe_code)]
 
 use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
@@ -34,7 +34,7 @@ enum Command {
     /// Use it when the node refuses its volume and no other node has the mail. The node must be
     /// stopped. The volume is only read. `sealane restore` puts the backup into a new cluster.
     ///
-    /// Example: control-plane salvage --config /etc/sealane/control-plane.yaml --to
+    /// Example: control-plane salvage --config /etc/sealane/control-plane.yaml --out
     /// /backups/salvaged.sealane
     Salvage(salvage::Arguments),
     /// Make this node a cluster of one, after most nodes are lost for good.

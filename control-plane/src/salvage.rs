@@ -35,8 +35,8 @@ use std::{
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     /// The backup to write. It must not exist yet, and must be outside `dataDir`.
-    #[arg(long, value_name = "FILE")]
-    to: PathBuf,
+    #[arg(long, alias = "to", value_name = "FILE")]
+    out: PathBuf,
     /// A file whose first line is a passphrase. With it, the whole backup is encrypted, and includes
     /// the policy's private keys and all records, such as the history and the evidence.
     #[arg(long, value_name = "FILE")]
@@ -56,10 +56,10 @@ pub async fn run(config: &ControlPlaneConfig, arguments: &Arguments) -> anyhow::
 }
 
 fn salvage(volume: &Path, options: Options, arguments: &Arguments) -> anyhow::Result<Report> {
-    let to = &arguments.to;
+    let to = &arguments.out;
     ensure!(
         !is_within(to, volume),
-        "--to: {} is inside dataDir, which must stay unchanged: name a file elsewhere",
+        "--out: {} is inside dataDir, which must stay unchanged: name a file elsewhere",
         to.display()
     );
     let keys = arguments.passphrase_file.as_deref().map(|file| {

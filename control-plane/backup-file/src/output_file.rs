@@ -127,7 +127,7 @@ impl TempPath {
     fn beside(to: &Path) -> io::Result<Self> {
         let name = to
             .file_name()
-            .ok_or_else(|| io::Error::other("--to needs the name of a file"))?;
+            .ok_or_else(|| io::Error::other("--out needs the name of a file"))?;
         let hidden = format!(".{}.{}.part", name.to_string_lossy(), std::process::id());
         Ok(Self {
             path: folder(to).join(hidden),
