@@ -29,6 +29,7 @@ pub mod fuzzing;
 mod hook;
 mod preflight;
 mod report;
+mod rsa;
 mod spf;
 mod verifier;
 

@@ -6,7 +6,7 @@
 //!
 //! Each verification first runs without keys. That is cheap, and settles what needs no DNS query,
 //! such as an expired signature or a changed body.
-use crate::domain::normalize;
+use crate::{domain::normalize, rsa};
 use hickory_resolver::{
     TokioResolver,
     config::{ResolveHosts, ResolverConfig},
@@ -131,7 +131,7 @@ impl Verifier {
                 Missing::Bogus | Missing::Temporary(_) => no_answer(),
             })
         })?;
-        first_key(&texts).map(|(key, _)| key)
+        first_key(&texts).map(|(key, record)| rsa::accelerate(key, record))
     }
 }
 
