@@ -11,6 +11,12 @@ const HEADER_LIMITS: Limits = Limits {
 };
 /// Bytes of From fields whose encoded-words are decoded.
 const MAX_ENCODED_FROM_BYTES: usize = 8 << 10;
+/// The most signatures of a message that is cheap to verify: its author's and its provider's.
+const MAX_CHEAP_SIGNATURES: usize = 2;
+/// The longest signature of such a message, in bytes. It is that of RSA-2048.
+const MAX_CHEAP_SIGNATURE_BYTES: usize = 256;
+/// The most header fields of such a message.
+const MAX_CHEAP_FIELDS: usize = 100;
 
 /// The error for a header that exceeds the size or field limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -28,6 +34,7 @@ pub struct Evidence {
     /// Two body hashes per canonicalization: of the body with its line endings repaired, and of the
     /// body exactly as received. A signature may match either.
     hashes: Vec<(Canonicalization, [[u8; 32]; 2])>,
+    has_costly_signatures: bool,
 }
 
 impl Default for Evidence {
@@ -37,6 +44,7 @@ impl Default for Evidence {
             header: Vec::new(),
             bodies: Vec::new(),
             hashes: Vec::new(),
+            has_costly_signatures: false,
         }
     }
 }
@@ -82,9 +90,9 @@ impl Evidence {
         self.arriving.is_some()
     }
 
-    /// Whether the header has a DKIM or ARC signature that can be verified.
-    pub fn has_signatures(&self) -> bool {
-        !self.bodies.is_empty() || !self.hashes.is_empty()
+    /// Whether verifying the DKIM and ARC signatures may take long enough to delay other sessions.
+    pub fn has_costly_signatures(&self) -> bool {
+        self.has_costly_signatures
     }
 
     /// Starts a body hash for each canonicalization that a SHA-256 signature uses. SHA-1 is not
@@ -99,6 +107,7 @@ impl Evidence {
                 forms.push(*form);
             }
         }
+        self.has_costly_signatures = !forms.is_empty() && !is_cheap(&message);
         let hasher = |form| {
             let ours = match form {
                 Canonicalization::Simple => sealane_dkim::Canonicalization::Simple,
@@ -160,6 +169,15 @@ impl Evidence {
     }
 }
 
+/// Whether a message has no ARC chain, and only a few ordinary signatures over a few fields.
+fn is_cheap(message: &AuthenticatedMessage<'_>) -> bool {
+    let signatures = &message.dkim_headers;
+    message.ams_headers.is_empty()
+        && message.headers.len() <= MAX_CHEAP_FIELDS
+        && signatures.len() <= MAX_CHEAP_SIGNATURES
+        && (signatures.iter()).all(|s| s.header.b.len() <= MAX_CHEAP_SIGNATURE_BYTES)
+}
+
 /// Turns encoded-words into plain text in the From fields beyond [`MAX_ENCODED_FROM_BYTES`]: for
 /// each one that never ends, mail-auth's address parser reads the rest of the field. Only our copy
 /// changes. Signatures over such a field fail, and DMARC still sees its domains.
@@ -216,6 +234,23 @@ mod tests {
                 );
                 assert_eq!(found.from, expected.from);
             }
+        }
+    }
+
+    #[test]
+    fn only_a_few_ordinary_signatures_are_cheap() {
+        let arc = "ARC-Message-Signature: i=1; a=rsa-sha256; d=l.example; s=x; h=From; bh=AA==; b=AA==\r\n";
+        let long = format!(" b={}", "AAAA".repeat(100));
+        for (header, is_costly) in [
+            (SIGNED.to_owned(), false),
+            (SIGNED.repeat(2), true),
+            (SIGNED.replace(" b=", &long), true),
+            (format!("{arc}{SIGNED}"), true),
+            ("A: b\r\n".repeat(MAX_CHEAP_FIELDS) + SIGNED, true),
+        ] {
+            let mut evidence = Evidence::default();
+            evidence.push(format!("{header}\r\n").as_bytes()).unwrap();
+            assert_eq!(evidence.has_costly_signatures(), is_costly, "{header}");
         }
     }
 

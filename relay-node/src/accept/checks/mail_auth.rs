@@ -93,7 +93,7 @@ impl Check for MailAuth {
         let rule = rule.unwrap_or_default();
         // If the header never ended, it has not been searched for signatures yet, so assume that it
         // has some.
-        let is_costly = evidence.has_signatures()
+        let is_costly = evidence.has_costly_signatures()
             || evidence.is_in_header()
             || evidence.kept() > blocking::MAX_INLINE_BYTES;
         let checking = Box::pin(checker.check(evidence, &session, &rule.sealers));
