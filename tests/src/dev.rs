@@ -3,10 +3,15 @@
 //! One folder (`.run`) holds everything: the files of [`crate::layout`], `state.json` (the process
 //! ids), `cluster.env` (the same for shell scripts), and the sink's mail. Every command locks the
 //! folder, so `make kill` is safe while `make run` runs in the foreground.
+//!
+//! The release archive has this program too, so it must need neither the source tree, nor root, nor
+//! a package beyond a minimal Debian. `make test-archive` checks that.
 
 mod banner;
 mod console;
 mod env_file;
+mod hint;
+mod send;
 mod start;
 mod state;
 mod stop;
@@ -21,13 +26,15 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::sink::{Sink, SinkConfig};
 
+const DEFAULT_DIR: &str = ".run";
+
 /// A local Sealane cluster: 3 control-plane nodes, 2 relay nodes, a TLS mail sink, the console, a
 /// demo policy.
 #[derive(Debug, Parser)]
 #[command(name = "sealane-dev", version)]
 pub struct Cli {
     /// Where the cluster keeps its files.
-    #[arg(long, global = true, default_value = ".run", value_name = "DIR")]
+    #[arg(long, global = true, default_value = DEFAULT_DIR, value_name = "DIR")]
     dir: PathBuf,
     #[command(subcommand)]
     command: Command,
@@ -37,6 +44,8 @@ pub struct Cli {
 enum Command {
     /// Start a fresh cluster. Mail of an earlier, stopped run is removed.
     Run(RunArgs),
+    /// Send a test message through the cluster.
+    Send,
     /// SIGKILL one process.
     Kill {
         /// control-plane-1..3, relay-node-1..2, sink, console
@@ -129,6 +138,7 @@ struct SinkArgs {
 pub fn main(cli: Cli) -> Result<ExitCode> {
     match cli.command {
         Command::Run(args) => start::run(&cli.dir, &args),
+        Command::Send => send::send(&cli.dir),
         Command::Kill { name } => stop::kill(&cli.dir, &name),
         Command::Start { name } => start::start_one(&cli.dir, &name),
         Command::Stop { name: None } => stop::stop(&cli.dir),

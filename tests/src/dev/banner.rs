@@ -6,6 +6,8 @@ use std::path::Path;
 
 use data_encoding::BASE64;
 
+use super::env_file::{self, quoted};
+use super::hint;
 use super::state::State;
 use crate::api::{self, SEND_PATH};
 use crate::policy::{API_KEY_ID, API_SECRET, PASSWORD, SERVED, SUBMITTER};
@@ -50,9 +52,9 @@ pub(super) fn welcome(state: &State, folder: &Path, detached: bool) -> String {
         format!("{} (--destination), always over TLS", state.destination)
     };
     let end = if detached {
-        "`make stop` ends it."
+        format!("`{}` ends it.", hint::command(folder, "stop", None))
     } else {
-        "Ctrl-C stops all of it. A line per message delivered to the sink follows."
+        "Ctrl-C stops all of it. A line per message delivered to the sink follows.".to_owned()
     };
     format!(
         "
@@ -66,7 +68,11 @@ Sealane runs: {control} control-plane nodes, {relays} relay nodes, a mail sink, 
   API key {API_KEY_ID}   secret {API_SECRET}
   all mail goes to {goes}
 
-Send a message, from another terminal:
+Send a message, from another terminal in this folder:
+
+  {send}
+
+Or with swaks or openssl, if you have them:
 
   swaks --server {first_submission} --tls --auth PLAIN --auth-user {SUBMITTER} --auth-password {PASSWORD} \\
     --from {SUBMITTER}@{SERVED} --to you@remote.example --header 'Subject: hello' --body 'Hello over STARTTLS'
@@ -78,7 +84,7 @@ Send a message, from another terminal:
    printf 'Subject: hello\\r\\n\\r\\nHello over TLS\\r\\n.\\r\\n'; sleep 2; printf 'QUIT\\r\\n'; sleep 1) |
     openssl s_client -quiet -connect {first_submissions}
 
-Or with the API of Amazon SES:
+Or with curl and the API of Amazon SES:
 
   curl --cacert {ca} --oauth2-bearer {API_SECRET} \\
     {api_url}{SEND_PATH} --json '{message}'
@@ -89,20 +95,28 @@ Look inside:
   sealane cluster status
   sealane queue list
 
-Open the console. The link works once; `make console` prints another:
+Open the console. The link works once; `{console}` prints another:
 
   {link}
 
-Break it:  make kill NAME=control-plane-1   make start NAME=control-plane-1
+Break it, and repair it:
+
+  {kill}
+  {start}
+
 Logs: {logs}
 
 {end}",
         control = layout.control_planes.len(),
         relays = layout.relays.len(),
-        ca = super::env_file::quoted(&layout.ca().display().to_string()),
+        ca = quoted(&layout.ca().display().to_string()),
         api_url = layout.api_url().unwrap_or_default(),
         message = api::message("hello"),
-        env = folder.join(super::env_file::NAME).display(),
+        env = quoted(&folder.join(env_file::NAME).display().to_string()),
+        send = hint::command(folder, "send", None),
+        console = hint::command(folder, "console", None),
+        kill = hint::command(folder, "kill", Some("control-plane-1")),
+        start = hint::command(folder, "start", Some("control-plane-1")),
         link = super::console::link(state).unwrap_or_default(),
         logs = folder.join("log").display(),
     )

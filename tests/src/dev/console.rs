@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use super::hint;
 use super::state::{RunFolder, State};
 use crate::process::Spec;
 
@@ -69,7 +70,8 @@ pub(super) fn print_link(dir: &Path) -> Result<ExitCode> {
     let state = RunFolder::open(dir, false)?.state()?;
     ensure!(
         state.processes.contains_key(NAME),
-        "the console does not run: `make start NAME={NAME}` starts it"
+        "the console does not run: `{}` starts it",
+        hint::command(dir, "start", Some(NAME))
     );
     // The link has the form http://NAME:PORT/PATH.
     let last = link(&state)?;

@@ -20,7 +20,7 @@ case ":$PATH:" in *":${SEALANE%/*}:"*) ;; *) PATH="${SEALANE%/*}:$PATH" ;; esac
 pub(super) fn text(state: &State) -> String {
     let layout = &state.layout;
     let mut out = String::from(
-        "# The running cluster, for shells: `. .run/cluster.env`. Kept true by make run, kill, start, stop.\n",
+        "# The running cluster, for shells: `. .run/cluster.env`. Updated by run, kill, start and stop.\n",
     );
     let mut put = |name: &str, value: &str| {
         let _infallible = writeln!(out, "{name}={}", quoted(value));

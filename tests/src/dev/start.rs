@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use super::state::{RunFolder, SINK, State};
-use super::{RunArgs, banner, console, runtime, stop, supervise};
+use super::{RunArgs, banner, console, hint, runtime, stop, supervise};
 use crate::cluster::{http_ok, in_place, settled};
 use crate::layout::{ControlPlane, Layout, Relay, Settings};
 use crate::{policy, tools};
@@ -33,7 +33,9 @@ pub(super) fn run(dir: &Path, args: &RunArgs) -> Result<ExitCode> {
             banner::processes(&state)
         );
         eprintln!(
-            "Stop it with `make stop`, or start another one beside it:\n  make run ARGS=\"--dir .run2 --port-offset 1000\""
+            "Stop it with `{}`, or start another one beside it:\n  {}",
+            hint::command(dir, "stop", None),
+            hint::run_with("--dir .run2 --port-offset 1000")
         );
         return Ok(ExitCode::FAILURE);
     }
@@ -156,7 +158,8 @@ fn free_ports(state: &State) -> Result<()> {
         seen.push(address);
         if let Err(error) = TcpListener::bind(address) {
             bail!(
-                "cannot listen on {address}: {error}\nChoose other ports, for example: make run ARGS=\"--port-offset 1000\""
+                "cannot listen on {address}: {error}\nChoose other ports, for example: {}",
+                hint::run_with("--port-offset 1000")
             );
         }
     }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
-use super::{console, env_file};
+use super::{console, env_file, hint};
 use crate::layout::Layout;
 use crate::process::{Lifetime, ProcessId, Spec};
 
@@ -49,7 +49,7 @@ impl RunFolder {
         if make {
             fs::create_dir_all(path).with_context(|| format!("making {}", path.display()))?;
         } else if !path.join(STATE).exists() {
-            bail!("no cluster in {}: `make run` starts one", path.display());
+            bail!(no_cluster(path));
         }
         let path = path
             .canonicalize()
@@ -83,12 +83,7 @@ impl RunFolder {
 
     /// Loads the state, and fails if the folder has no cluster.
     pub(super) fn state(&self) -> Result<State> {
-        self.load()?.with_context(|| {
-            format!(
-                "no cluster in {}: `make run` starts one",
-                self.path.display()
-            )
-        })
+        self.load()?.with_context(|| no_cluster(&self.path))
     }
 
     /// Writes `state.json` and `cluster.env`, each atomically by rename.
@@ -130,6 +125,11 @@ impl RunFolder {
         }
         Ok(())
     }
+}
+
+fn no_cluster(path: &Path) -> String {
+    let run = hint::command(path, "run", None);
+    format!("no cluster in {}: `{run}` starts one", path.display())
 }
 
 impl State {

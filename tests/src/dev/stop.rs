@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use nix::sys::signal::Signal;
 
 use super::state::{RunFolder, SINK, State};
-use super::{banner, console};
+use super::{banner, console, hint};
 
 /// How long processes may take to exit after SIGTERM. A relay node first drains its sessions.
 const GRACE: Duration = Duration::from_secs(20);
@@ -27,8 +27,9 @@ pub(super) fn kill(dir: &Path, name: &str) -> Result<ExitCode> {
     folder.save(&state)?;
     anyhow::ensure!(gone, "{name} (pid {}) does not go away", id.pid);
     println!(
-        "{name} (pid {}) was killed; `make start NAME={name}` starts it again",
-        id.pid
+        "{name} (pid {}) was killed; `{}` starts it again",
+        id.pid,
+        hint::command(dir, "start", Some(name))
     );
     Ok(ExitCode::SUCCESS)
 }
@@ -41,7 +42,10 @@ pub(super) fn stop_one(dir: &Path, name: &str) -> Result<ExitCode> {
     anyhow::ensure!(state.processes.contains_key(name), "{name} does not run");
     end(&mut state, &[name.to_owned()]);
     folder.save(&state)?;
-    println!("{name} ended; `make start NAME={name}` starts it again");
+    println!(
+        "{name} ended; `{}` starts it again",
+        hint::command(dir, "start", Some(name))
+    );
     Ok(ExitCode::SUCCESS)
 }
 

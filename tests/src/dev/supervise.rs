@@ -13,7 +13,7 @@ use anyhow::Result;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::state::{RunFolder, SINK, State};
-use super::{console, runtime, stop};
+use super::{console, hint, runtime, stop};
 
 const TICK: Duration = Duration::from_millis(200);
 
@@ -107,8 +107,9 @@ fn load(folder: &RunFolder, interrupt: &Interrupt) -> Result<Option<State>> {
     if !dead.is_empty() && !interrupt.came() {
         for name in &dead {
             println!(
-                "{name} ended by itself; log: {}; `make start NAME={name}` starts it again\n{}",
+                "{name} ended by itself; log: {}; `{}` starts it again\n{}",
                 state.layout.log(name).display(),
+                hint::command(&folder.path, "start", Some(name.as_str())),
                 state.tail(name)
             );
         }

@@ -181,6 +181,11 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
     let response = String::from_utf8_lossy(&response);
     ensure!(response.contains("MessageId"), "{response}");
 
+    // So does the one that needs no mail client, although the folder is not the default.
+    let own = stdout.lines().find(|line| line.ends_with(" send"));
+    let own = own.with_context(|| format!("no `send` command: {stdout}"))?;
+    tools::run(Command::new("sh").args(["-c", own]))?;
+
     // Kill one process. `cluster.env` must reflect that.
     let victim = pid(&folder, "PID_CONTROL_PLANE_1")?;
     ensure!(runs(victim), "control-plane-1 does not run");
