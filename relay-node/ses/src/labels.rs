@@ -39,7 +39,7 @@ pub struct Label {
 /// The labels of one message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Labels {
-    /// EmailTags or Tags, or else the tags in X-SES-MESSAGE-TAGS.
+    /// EmailTags or Tags, or else the tags in all X-SES-MESSAGE-TAGS fields.
     pub tags: Vec<Label>,
     /// ConfigurationSetName, or else X-SES-CONFIGURATION-SET. Empty if there is neither.
     pub configuration_set: String,
@@ -54,6 +54,7 @@ impl Labels {
         configuration_set: Option<String>,
         header: &Header<'_>,
     ) -> Result<Self, Error> {
+        let reads_tags = tags.is_empty();
         let mut labels = Self {
             tags,
             configuration_set: configuration_set.unwrap_or_default(),
@@ -65,8 +66,8 @@ impl Labels {
                 labels.fields.push(Label { name, value });
             } else if field.is(CONFIGURATION_SET_FIELD) && labels.configuration_set.is_empty() {
                 labels.configuration_set = field.text();
-            } else if field.is(TAGS_FIELD) && labels.tags.is_empty() {
-                labels.tags = parse_tags(&field.text());
+            } else if field.is(TAGS_FIELD) && reads_tags && labels.tags.len() <= MAX_LABELS {
+                labels.tags.extend(parse_tags(&field.text()));
             }
         }
         labels.check().map(|()| labels)

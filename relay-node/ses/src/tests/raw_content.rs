@@ -76,12 +76,16 @@ fn labels_come_from_parameters_and_from_the_header() {
         value: value.into(),
     };
     let kept = "x-tag: one\r\nX-Metadata: {\"a\":\r\n 1}\r\n";
-    let removed = "X-SES-CONFIGURATION-SET: set\r\nX-SES-MESSAGE-TAGS: a=1, b=2\r\n";
+    let removed = "X-SES-CONFIGURATION-SET: set\r\nX-SES-MESSAGE-TAGS: a=1, b=2\r\n\
+                   X-SES-MESSAGE-TAGS: d=4\r\n";
     let request = raw(&format!("{HEADER}{removed}{kept}\r\n"));
     let mail = send(&request).unwrap();
     assert_eq!(content(&mail), format!("{HEADER}{kept}\r\n"));
     assert_eq!(mail.labels.configuration_set, "set");
-    assert_eq!(mail.labels.tags, [label("a", "1"), label("b", "2")]);
+    assert_eq!(
+        mail.labels.tags,
+        [label("a", "1"), label("b", "2"), label("d", "4")]
+    );
     let fields = [label("X-Tag", "one"), label("X-Metadata", "{\"a\": 1}")];
     assert_eq!(mail.labels.fields, fields);
 
@@ -89,6 +93,7 @@ fn labels_come_from_parameters_and_from_the_header() {
     assert_eq!(send(&request).unwrap().labels.tags, [label("c", "3")]);
     for fields in [
         "X-Tag: x\r\n".repeat(101),
+        "X-SES-MESSAGE-TAGS: a=1\r\n".repeat(101),
         format!("X-Tag: {:9000}x\r\n", "x"),
     ] {
         let error = send(&raw(&format!("{HEADER}{fields}"))).unwrap_err();
