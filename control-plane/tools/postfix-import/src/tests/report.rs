@@ -41,6 +41,18 @@ fn unknown_replaced_and_untranslated_lines_are_listed() {
 }
 
 #[test]
+fn a_variable_of_a_service_that_is_not_imported_is_no_unknown_setting() {
+    let master = format!(
+        "{MASTER}10025 inet n - n - - smtpd\n -o smtpd_client_restrictions=$limit,permit\n"
+    );
+    let main = "limit = check_sasl_access static:DUNNO";
+    let imported = imported(main, &[("master.cf", &master)]);
+    assert_eq!(imported.outcome("limit"), Outcome::NotNeeded);
+    let user = "10025/inet: smtpd_client_restrictions";
+    assert_eq!(imported.outcome(user), Outcome::NotPossible);
+}
+
+#[test]
 fn a_password_is_only_in_the_policy_and_only_on_request() {
     let files = [(
         "p",

@@ -43,14 +43,29 @@ pub(super) fn report(main: Scope<'_>, listeners: &Listeners<'_>, router: &Router
         .services
         .iter()
         .flat_map(|s| s.overrides.values());
-    for Setting { origin, .. } in overrides.chain(main.postfix.settings.values()) {
-        if main.report.has_outcome(origin) {
-            continue;
+    let (expanded, others): (Vec<_>, Vec<_>) = overrides
+        .chain(main.postfix.settings.values())
+        .map(|setting| &setting.origin)
+        .filter(|origin| !main.report.has_outcome(origin))
+        .partition(|origin| main.postfix.is_variable(origin));
+    for origin in expanded {
+        main.report.mark_custom(origin, "variable");
+        main.report
+            .translated(origin, "It is expanded where other settings refer to it.");
+    }
+    // Only an expansion finds variables, and nothing has expanded the overrides of a service that
+    // is not imported.
+    for service in &main.postfix.services {
+        for setting in service.overrides.values() {
+            let _ = main.of(Some(service)).expand(&setting.value);
         }
+    }
+    for origin in others {
         if main.postfix.is_variable(origin) {
+            let note = "It is a variable, with no effect of its own. The overrides in master.cf \
+                        that refer to it are not imported, and are listed separately.";
             main.report.mark_custom(origin, "variable");
-            main.report
-                .translated(origin, "It is expanded where other settings refer to it.");
+            main.report.not_needed(origin, note);
         } else {
             main.report.not_possible(origin, advice::UNKNOWN);
         }
