@@ -51,6 +51,30 @@ fn an_alias_domain_without_a_postmaster_is_a_step_of_the_verdict() {
 }
 
 #[test]
+fn an_address_without_an_alias_in_an_alias_domain_goes_to_no_smart_host() {
+    let imported = imported(
+        "relayhost = [smart.example]\nvirtual_alias_domains = a.example\n\
+         virtual_alias_maps = hash:/etc/postfix/v\n\
+         sender_dependent_relayhost_maps = hash:/etc/postfix/s",
+        &[
+            (
+                "v",
+                "info@a.example x@b.example\nold@a.example gone@a.example\n",
+            ),
+            ("s", "news@clinic.example [bulk.example]\n"),
+        ],
+    );
+    for (from, host) in [(ANN, "smart"), ("news@clinic.example", "bulk")] {
+        let found = |user: &str| imported.deliveries(from, &format!("{user}@a.example"));
+        assert_eq!(found("info"), format!("x@b.example {host}.example:25"));
+        assert_eq!(found("postmaster"), "postmaster@a.example mx");
+        assert_eq!(found("gone"), "gone@a.example mx");
+        assert_eq!(found("old"), "gone@a.example mx");
+    }
+    assert!(!imported.accepts(OUTSIDE, "", "gone@a.example"));
+}
+
+#[test]
 fn virtual_mailboxes_go_to_dovecot() {
     let imported = imported(
         "virtual_mailbox_maps = hash:/etc/postfix/m\nvirtual_transport = lmtp:unix:private/dovecot-lmtp",

@@ -153,16 +153,19 @@ impl Routes<'_, '_> {
 
         let mut names = self.router.names();
         names.extend(self.domains.names().cloned());
-        let keeps_route = |name: &str| {
-            let class = self.domains.class(name);
-            class != Class::VirtualAlias && overrules(&self.router.hop(self.domains, name), class)
+        let keeps_route = |name: &str| match self.domains.class(name) {
+            Class::VirtualAlias => self.domains.has_only_listed_aliases(name),
+            class => overrules(&self.router.hop(self.domains, name), class),
         };
         let mut kept: Vec<&String> = names.iter().filter(|name| keeps_route(name)).collect();
         // Wider patterns come first, because the last rule wins.
         kept.sort_by_key(|name| (name.split('.').count(), !name.starts_with('.')));
         let mut routes: Vec<(Value, Condition)> = Vec::new();
         for name in kept.into_iter().filter(|_| !senders.is_empty()) {
-            let route = self.route(&self.router.hop(self.domains, name), None);
+            let route = match self.domains.class(name) {
+                Class::VirtualAlias => Some(Value::from("mx")),
+                _ => self.route(&self.router.hop(self.domains, name), None),
+            };
             routes.extend(route.zip(Condition::of(Field::To, [format!("@{name}")])));
         }
         routes.dedup_by(|next, last| last.0 == next.0 && last.1.absorb(&next.1));

@@ -108,6 +108,19 @@ impl Domains {
         domain.map_or(Class::Default, |domain| domain.class)
     }
 
+    /// Whether this is a virtual alias domain in which only the listed aliases exist.
+    ///
+    /// Postfix gives its other addresses to error(8). The policy has no such route, so they get `mx`,
+    /// which leads back to the relays and bounces as a loop. An Access rule would have to repeat
+    /// the aliases, and would refuse each one that is added later.
+    pub(crate) fn has_only_listed_aliases(&self, name: &str) -> bool {
+        self.all.get(name).is_some_and(|domain| {
+            domain.class == Class::VirtualAlias
+                && !domain.has_catch_all()
+                && matches!(domain.recipients, Recipients::Listed(_))
+        })
+    }
+
     pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
         self.all.keys()
     }
@@ -167,6 +180,7 @@ impl Domains {
             let route = match &delivery {
                 Delivery::Route(route) => Some(route.clone()),
                 Delivery::Mx if router.is_routed_above(self, name) => Some("mx".into()),
+                Delivery::Refused if self.has_only_listed_aliases(name) => Some("mx".into()),
                 Delivery::Mx | Delivery::Refused => None,
                 Delivery::Impossible => {
                     let note = format!(
@@ -197,8 +211,8 @@ impl Domains {
             }
             if domain.class == Class::VirtualAlias && !domain.aliases.contains_key("postmaster") {
                 let step = "Give each virtual alias domain an alias for postmaster, and check that \
-                            the members of its aliases exist. Otherwise their mail takes the \
-                            default route.";
+                            the members of its aliases exist. Otherwise their mail is accepted, \
+                            but reaches no mailbox.";
                 report.needs_step(&Origin::built_in("alias domains"), step);
             }
             let recipients = match recipients {
