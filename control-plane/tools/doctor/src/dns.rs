@@ -5,7 +5,10 @@ use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use sealane_dns_records::reverse;
 use sealane_next_hop::{Missing, Resolver, ResolverOptions};
 use sealane_wire::v1::{self, document::Kind};
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
 
 /// The records that a DNS query found, possibly none. `Err` means that the lookup itself failed.
 type Answer = Result<Vec<RData>, String>;
@@ -102,6 +105,7 @@ fn served(policy: &v1::PolicySet) -> Vec<Domain> {
         Kind::Domain(d) if !d.name.starts_with('.') => Some(Domain {
             name: d.name.clone(),
             has_route: !d.alias_of.is_empty()
+                || has_only_aliases(d)
                 || d.route
                     .as_ref()
                     .map_or_else(|| routed(&d.name), names_a_server),
@@ -110,6 +114,28 @@ fn served(policy: &v1::PolicySet) -> Vec<Domain> {
         _ => None,
     };
     kinds().filter_map(domain).collect()
+}
+
+/// Whether every address that the domain accepts is an alias, so that no mail needs its route.
+fn has_only_aliases(domain: &v1::DomainDocument) -> bool {
+    let names: BTreeSet<String> = (domain.aliases.iter())
+        .map(|alias| alias.local_part.to_ascii_lowercase())
+        .collect();
+    let is_alias = |user: &str| names.contains(&user.to_ascii_lowercase());
+    // An alias that is its own member means the real mailbox.
+    let has_mailbox_here = |alias: &v1::Alias| {
+        let mut members = alias.mailboxes.iter().filter_map(|m| m.rsplit_once('@'));
+        members.any(|(user, name)| {
+            name.eq_ignore_ascii_case(&domain.name)
+                && (user.eq_ignore_ascii_case(&alias.local_part) || !is_alias(user))
+        })
+    };
+    let is_closed = !domain.recipients.is_empty() || is_alias("*");
+    is_closed
+        && domain.directory.is_empty()
+        && is_alias("postmaster")
+        && domain.recipients.iter().all(|user| is_alias(user.as_str()))
+        && !domain.aliases.iter().any(has_mailbox_here)
 }
 
 /// Returns the text of each TXT record, with its strings joined.
@@ -197,7 +223,7 @@ fn evaluate_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
             (true, false) => fail(
                 subject,
                 format!("its MX record leads to {host}, and the policy has no route: its mail is bounced (5.4.6)"),
-                "name your mailbox server as `route` of the Domain document",
+                "name your mailbox server as `route` of the Domain document. If it has only aliases, add one for postmaster",
             ),
             (false, _) => {
                 let found = match domain.exchanges.join(", ") {
@@ -288,6 +314,27 @@ mod tests {
         };
         let found: Vec<_> = (served(&policy).into_iter().map(|d| (d.name, d.has_route))).collect();
         assert_eq!(found, [("b.example".to_owned(), true)]);
+    }
+
+    #[test]
+    fn a_domain_whose_addresses_are_all_aliases_needs_no_route() {
+        for (recipients, aliases, expected) in [
+            ("[postmaster]", "postmaster: [x@b.example]", true),
+            ("[postmaster]", "info: [x@b.example]", false),
+            ("[postmaster]", "postmaster: [x@a.example]", false),
+            ("[postmaster]", "postmaster: [postmaster@a.example]", false),
+            ("[ann]", "postmaster: [x@b.example]", false),
+            ("any", "postmaster: [x@b.example]", false),
+        ] {
+            let yaml = format!(
+                "kind: Domain\nname: a.example\nrecipients: {recipients}\naliases:\n  {aliases}\n"
+            );
+            let policy = v1::PolicySet {
+                revision: 1,
+                documents: sealane_policy::parse_with_passwords(&yaml, "t").unwrap().0,
+            };
+            assert_eq!(served(&policy)[0].has_route, expected, "{yaml}");
+        }
     }
 
     #[test]
