@@ -57,7 +57,12 @@ async fn follow(
             }
             Err(e) => {
                 tracing::debug!(%address, error = %format!("{e:#}"), "no key for traces");
-                backoff.pause()
+                // Only the leader of group 0 can generate the first key, so ask every node before
+                // pausing.
+                match turn % addresses.len() {
+                    0 => backoff.pause(),
+                    _ => Duration::ZERO,
+                }
             }
         };
         tokio::select! {
