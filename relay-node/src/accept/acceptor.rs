@@ -14,9 +14,18 @@ use sealane_client::{SubmitClient, SuppressionClient, ThrottleClient, UsageClien
 use sealane_directory::Directories;
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
-use std::sync::Arc;
-use tokio::sync::watch;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 use tokio_util::sync::CancellationToken;
+
+/// How long a relay's first transactions wait for the trace key. It outlasts one call to a silent node.
+const TRACE_KEY_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The policy, the queue, the memory budget and the services that checks consult. There is one per
 /// process, shared by all transports.
@@ -49,6 +58,8 @@ pub struct Acceptor {
     pub(super) trust: Arc<TrustCache>,
     policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
     trace_key: watch::Receiver<Option<Arc<SigningKey>>>,
+    /// When transactions stop waiting for the trace key. The first one that has to wait sets it.
+    trace_key_deadline: OnceLock<Instant>,
 }
 
 impl Acceptor {
@@ -92,6 +103,7 @@ impl Acceptor {
             trust: Arc::new(TrustCache::new()),
             policy,
             trace_key: watch::channel(None).1,
+            trace_key_deadline: OnceLock::new(),
         }
     }
 
@@ -170,6 +182,19 @@ impl Acceptor {
     /// Returns the throttle, which logins share with Access rules.
     pub(crate) fn throttle(&self) -> Arc<Throttle> {
         self.throttle.clone()
+    }
+
+    /// Waits for the first trace key, which may arrive after the policy. All transactions share one
+    /// deadline, so a cluster that is too old to have a key delays mail only once.
+    pub(super) async fn wait_for_trace_key(&self) {
+        if self.trace_key.borrow().is_some() {
+            return;
+        }
+        let deadline = *self
+            .trace_key_deadline
+            .get_or_init(|| Instant::now() + TRACE_KEY_TIMEOUT);
+        let mut key = self.trace_key.clone();
+        let _ = Box::pin(timeout_at(deadline, key.changed())).await;
     }
 
     /// Returns the key for traces, or `None` until the control plane has sent one.

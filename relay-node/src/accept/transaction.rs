@@ -64,6 +64,7 @@ impl Transaction {
         parameters: MailParameters,
     ) -> Result<Self, Refused> {
         let policy = acceptor.policy().ok_or_else(Refused::no_policy)?;
+        acceptor.wait_for_trace_key().await;
         let envelope = Envelope::new(policy, client, reverse_path, parameters);
         let mut checks = Checks::default();
         let checked = contained(pin!(checks.mail(Context::new(&acceptor, &envelope)))).await;

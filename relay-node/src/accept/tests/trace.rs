@@ -56,3 +56,35 @@ async fn the_record_covers_a_message_that_left_in_pieces() {
         assert_eq!(accepted(submitter(), parts).await, Status::Partial);
     }
 }
+
+async fn without_key() -> (Fixture, watch::Sender<Option<Arc<SigningKey>>>) {
+    let mut fixture = Fixture::start(Vec::new()).await;
+    let (sender, receiver) = watch::channel(None);
+    let acceptor = Arc::into_inner(fixture.acceptor).unwrap();
+    fixture.acceptor = Arc::new(acceptor.signing(receiver));
+    (fixture, sender)
+}
+
+#[tokio::test]
+async fn mail_that_comes_before_the_trace_key_waits_for_it() {
+    let (fixture, sender) = without_key().await;
+    let mut begun = Box::pin(fixture.data(submitter(), "bob@served.example"));
+    assert!(futures_util::FutureExt::now_or_never(&mut begun).is_none());
+    sender.send_replace(Some(key()));
+    let mut transaction = begun.await;
+    write(&mut transaction, HEADER).await;
+    assert_eq!(finish(transaction).await, 250);
+    let (enqueue, _) = fixture.kept.lock().unwrap().pop().unwrap();
+    assert!(enqueue.entry.unwrap().relay_trace.is_some());
+}
+
+#[tokio::test]
+async fn a_cluster_without_a_trace_key_delays_mail_only_once() {
+    let (fixture, _sender) = without_key().await;
+    tokio::time::pause();
+    for expected_seconds in [6, 0] {
+        let start = tokio::time::Instant::now();
+        let _transaction = fixture.mail(submitter()).await;
+        assert_eq!(start.elapsed().as_secs(), expected_seconds);
+    }
+}
