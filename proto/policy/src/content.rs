@@ -31,24 +31,38 @@ const OTHERWISE: [(&str, Otherwise); 3] = [
     ("tag", Otherwise::Tag),
 ];
 
+/// A rule that requires mail to be signed or encrypted. See docs/content.md.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlContent {
     kind: KindName,
+    /// The name of the rule.
     name: String,
+    /// The envelope senders to which the rule applies: `user@domain`, `@domain`, or `@.domain` for
+    /// all subdomains. Default: anybody.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     from: Words,
+    /// The envelope recipients to which the rule applies, written like `from`. One matching
+    /// recipient is enough. Default: anybody.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     to: Words,
+    /// The accepted kinds of signature, out of `smime`, `openpgp` and `pem`. One of them has to
+    /// pass. Default: not required.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     signed: Words,
+    /// The accepted kinds of encryption, out of `smime`, `openpgp` and `pem`. One of them has to
+    /// pass. Default: not required.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     encrypted: Words,
-    /// Accept OpenPGP only as PGP/MIME, and not inline in a text part.
+    /// If `true`, OpenPGP counts only as PGP/MIME, not inside the text. Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     mime_only: bool,
+    /// Whose signatures are trusted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     trust: Option<YamlTrust>,
+    /// What happens to mail that fails the rule. `reject` refuses it. `hold` accepts the mail and
+    /// holds it for all recipients until you decide. `tag` delivers it with the result in its
+    /// header. Default: `reject`. See docs/operations.md#waiting-mail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     otherwise: Option<Word>,
 }
@@ -56,14 +70,21 @@ pub(crate) struct YamlContent {
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct YamlTrust {
+    /// Trusted issuers of S/MIME and PEM certificates, or single certificates.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     roots_pem: String,
+    /// The senders' keys, from `gpg --export --armor`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     openpgp_keys: String,
+    /// With `address`, the signer has to be the From address. With `domain`, any address in its
+    /// domain will do. Default: `address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     signer: Option<Word>,
+    /// The issuers' certificate revocation lists, in PEM. See docs/content.md#revoked-certificates.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     revocations_pem: String,
+    /// A mailbox or alias of yours at which others can ask for the lists in `revocationsPem` (RFC
+    /// 1424). See docs/content.md#revoked-certificates.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     revocations_address: String,
 }

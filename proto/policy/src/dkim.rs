@@ -28,30 +28,42 @@ const STATES: [(&str, State); 3] = [
     ("retired", State::Retired),
 ];
 
+/// The keys that sign a domain's mail. See docs/policy.md#dkim-signed-mail.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlDkimKey {
     kind: KindName,
+    /// The signing domain.
     name: String,
+    /// Whether the keys also sign for subdomains that have no document of their own. Default:
+    /// `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     subdomains: bool,
+    /// The domain's keys. Up to four can be active.
     keys: Vec<YamlKey>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct YamlKey {
+    /// The name of the key. Its DNS record is at `SELECTOR._domainkey.DOMAIN`.
     selector: Word,
+    /// `rsa` (2048 bits) or `ed25519`. Not all receivers support Ed25519, so keep an RSA key as
+    /// well. Default: `rsa`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     algorithm: Option<String>,
+    /// `active` signs, `pending` waits for its DNS record, and `retired` no longer signs. Default:
+    /// `active`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     state: Option<String>,
-    /// The private key as PEM. It is never shown again. If omitted, the stored key is kept, or a
-    /// new one is generated.
+    /// The key in PEM format. It is never shown. If you omit it, the stored key is kept, or the
+    /// cluster generates one.
     #[serde(default, skip_serializing)]
     private_key: Option<String>,
+    /// The `p=` value of the DNS record, as `sealane policy get` shows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     public_key: Option<String>,
+    /// The last day on which a retired key's record is needed, as `sealane policy get` shows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     published_until: Option<String>,
 }

@@ -16,12 +16,17 @@ use warm_up::YamlWarmUp;
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlEgress {
+    /// The source address. If no relay node has this address, mail stays in the queue.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     address: String,
+    /// The name sent in EHLO.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     hostname: String,
+    /// A SOCKS5 proxy without authentication, such as `10.0.0.5:1080`. Use it instead of `address`,
+    /// for example on Kubernetes.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     proxy: String,
+    /// Daily limits for a new source address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     warm_up: Option<YamlWarmUp>,
 }

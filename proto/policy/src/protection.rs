@@ -22,15 +22,21 @@ use sealane_types::DomainName;
 use serde::{Deserialize, Serialize};
 use smime::YamlSmime;
 
+/// How the relays sign, encrypt and decrypt a domain's mail. See docs/content.md.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlProtection {
     kind: KindName,
+    /// The domain.
     name: String,
+    /// The keys that sign outgoing mail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sign: Option<YamlSign>,
+    /// The recipients for whom outgoing mail is encrypted, and their keys. For mail from `<>`, the
+    /// strictest setting of all domains that the submitter may send from applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     encrypt: Option<YamlEncrypt>,
+    /// Whether incoming mail is decrypted. Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     decrypt: bool,
 }
@@ -38,8 +44,12 @@ pub(crate) struct YamlProtection {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct YamlSign {
+    /// `certificate` and `key` of the domain in PEM, or a list of them for its users. One entry may
+    /// have `default: true`. Errors count the others as "user 1", "user 2" and so on. Default: no
+    /// S/MIME signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     smime: Option<YamlSmime>,
+    /// The domain's OpenPGP key. Default: no OpenPGP signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     openpgp: Option<YamlOpenpgp>,
 }
@@ -47,7 +57,7 @@ struct YamlSign {
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct YamlOpenpgp {
-    /// Never shown.
+    /// The output of `gpg --export-secret-keys --armor`, without a passphrase. It is never shown.
     #[serde(default, skip_serializing)]
     key: String,
 }
@@ -61,18 +71,26 @@ impl std::fmt::Debug for YamlOpenpgp {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct YamlEncrypt {
+    /// The recipients whose mail must be encrypted: `user@domain`, `@domain`, `@.domain` for its
+    /// subdomains, or `"*"`. Default: nobody.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     require: Words,
+    /// The recipients whose mail is encrypted if they have a key, written like `require`. Default:
+    /// nobody.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     prefer: Words,
+    /// The recipients' S/MIME certificates, in PEM.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     certificates: String,
+    /// The recipients' OpenPGP keys.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     openpgp_keys: String,
-    /// Whether keys are looked up that are not given here.
+    /// Whether keys that are not in the document are looked up. Default: `true`.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     look_up: bool,
-    /// What happens to mail that must be encrypted if its recipient has no key: reject or pickup.
+    /// What happens to mail that must be encrypted if its recipient has no key: `reject` or
+    /// `pickup`. With `pickup`, a recipient without a key reads the message in a browser. Default:
+    /// `reject`. See docs/pickup.md.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     otherwise: Option<Word>,
 }

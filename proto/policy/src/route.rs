@@ -40,20 +40,27 @@ enum Entry {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("anyOf" = [{ "required": ["host"] }, { "required": ["socket"] }]))]
 struct Fields {
+    /// The name or address of the next hop. Either this or `socket` is required.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     host: Option<String>,
+    /// The TCP port. It is required with `smtpsRelay`. Default: `24` for LMTP, else `465` with
+    /// `implicitTls`, else `25`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     port: Option<u32>,
+    /// Whether the connection begins with TLS, instead of using STARTTLS. Default: `false`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     implicit_tls: Option<bool>,
+    /// Whether this is a partner's port for relays, which implies `implicitTls`. Default: `false`.
+    /// See docs/configuration.md#a-port-for-relays.
     #[serde(default, skip_serializing_if = "Not::not")]
     smtps_relay: bool,
-    /// Whether the host speaks LMTP instead of SMTP.
+    /// Whether the host speaks LMTP instead of SMTP. Default: `false`.
     #[serde(default, skip_serializing_if = "Not::not")]
     lmtp: bool,
     /// The path of an LMTP server's Unix socket, in place of a host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     socket: Option<String>,
+    /// The login at the next hop. See docs/policy.md#routes-and-logins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     login: Option<Login>,
     /// The limits that all mail to this host, port and login shares, whatever its domain.

@@ -46,60 +46,98 @@ pub(crate) const DEFAULT_ORDER: u32 = 100;
 const DEFAULT_SLOW_DELAY_MS: u64 = 5000;
 const DEFAULT_GREYLIST_DELAY_MS: u64 = 300_000;
 
+/// Rules that accept, slow, defer or reject mail. See docs/incoming.md#access-rules.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlAccess {
     kind: KindName,
+    /// The name of the document.
     name: Word,
+    /// The position among the documents of this kind, which are sorted by `order`, then by name.
+    /// Default: `100`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     order: Option<u32>,
+    /// 1 to 1000 rules. The first whose conditions all match decides. A condition with a list
+    /// matches if any value does.
     rules: Vec<YamlRule>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct YamlRule {
+    /// The name of the rule in replies and in the log.
     name: Word,
+    /// Whose mail the rule applies to: `mx` for unauthenticated clients, `submission` for
+    /// submitters, or both. A submitter that relays on port 25 counts as `submission`. Default:
+    /// `mx`. See docs/incoming.md#rules-for-one-port.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     listener: Words,
     /// The listeners that the client may have connected to: `mx`, `submission`, `submissions`,
     /// `smtpsRelay` or `https`. Without `listener`, the rule applies to all of their clients.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     via: Words,
+    /// The client's address: `192.0.2.7`, `192.0.2.0/24` or `192.0.2.*`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     client: Words,
+    /// The client's forward-confirmed reverse DNS name. `.partner.example` matches all names below
+    /// that domain.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     client_name: Words,
+    /// The name that the client sent in EHLO, written like `clientName`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     helo: Words,
+    /// The envelope sender: `user@domain`, `@domain`, or `@.domain` for all subdomains.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     from: Words,
+    /// The envelope recipient, written like `from`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     to: Words,
-    /// Whether the rule also sees the addresses behind the one that the client named. Default: true.
+    /// Whether the rule also sees the addresses behind the one that the client named. Default:
+    /// `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     follow_aliases: Option<bool>,
+    /// The state of the sender's domain in DNS: `exists`, `missing`, or `nomail` (null MX).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from_domain: Option<Word>,
+    /// The TLS version: `1.2` or `1.3`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls: Option<Word>,
+    /// The client's certificate, written as for a Submitter. This needs `login.clientCa`. A mail
+    /// server's certificate may have the extended key usage `clientAuth` or `serverAuth`, and a
+    /// submitter's needs `clientAuth`. One that lists no usages is valid for both. See
+    /// docs/policy.md#submitter-users-programs-and-devices.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     certificate: Words,
+    /// Up to 10 DNS lists, each a zone or a mapping. No list is queried unless a rule names it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     lists: Vec<YamlList>,
+    /// The rule matches if the weights of the `lists` that contain the client's address add up to
+    /// at least this. Default: `1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     score: Option<u32>,
+    /// An expression in CEL, of at most 1000 bytes. If its evaluation fails, the client gets 451.
     #[serde(default, rename = "if", skip_serializing_if = "Option::is_none")]
     condition: Option<String>,
+    /// A number and a period from `1s` to `1d`, such as `100/1h`. The rule matches only the mail
+    /// that exceeds it. See docs/incoming.md#rates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rate: Option<String>,
+    /// What `rate` counts separately: each `client` (IPv6: /64), `network` (/24 or /48),
+    /// `submitter`, `fromDomain` or `toDomain`. With a list of these, each combination has a
+    /// counter. Default: one counter for all mail.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     per: Words,
+    /// What `rate` counts: `messages` or `recipients`. Default: `messages`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     count: Option<Word>,
+    /// The decision: `accept`, `slow` (accept after `delay`), `tempfail` (450), `reject` (550) or
+    /// `greylist`.
     then: Word,
+    /// For `slow`, the time before the reply, at most `1m`. For `greylist`, the time after which a
+    /// retry is accepted, from `1s` to `1d`. Default: `5s` for `slow`, `5m` for `greylist`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     delay: Option<String>,
+    /// A text for the reply: one line of at most 300 ASCII characters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     text: Option<String>,
 }
@@ -132,9 +170,13 @@ pub(crate) struct YamlList(Fields);
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Fields {
+    /// The DNS zone of the list.
     zone: String,
+    /// The answers that mean that a client is listed. Lists use 127.255.255.0/24 to refuse a query.
+    /// Default: `127`.0.0.0/8 except 127.255.255.0/24.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     answers: Words,
+    /// What the list contributes towards the rule's `score`. Default: `1`.
     #[serde(default = "one")]
     weight: u32,
 }

@@ -12,27 +12,46 @@ use sealane_records::v1::{self, tls_requirement::Level};
 use sealane_yaml::closest_name;
 use serde::{Deserialize, Serialize};
 
+/// How mail for a recipient domain is delivered. Each of the sections `route`, `tls`, `retry`,
+/// `limits` and `egress` is taken as a whole from the most specific document that has it. See
+/// docs/policy.md#destination-how-mail-goes-out.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlDestination {
     kind: KindName,
+    /// A domain, `.partner.example` for all its subdomains, or `"*"` for all domains, including
+    /// your own. With `mx`, it is the provider's name in commands and in the reasons for waiting,
+    /// and a domain of that name counts as one of its domains.
     name: String,
-    /// Host names and `.suffixes`. The domains whose MX hosts all match share this document's limits.
+    /// Makes the document a provider, for the domains whose MX hosts all match. Host names, and
+    /// `.suffixes` for all hosts below a name. If several providers match a host, the longest
+    /// pattern wins, and then the first provider by name. See docs/providers.md.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     mx: Option<Words>,
+    /// The next hop: `host`, `host:port`, `mx`, a mapping, or a list of up to 10 of these, of which
+    /// the first that works is used. Default: the MX hosts. See docs/routes.md.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     route: Option<YamlRoute>,
+    /// How the next hop must be authenticated. Default: the level `encrypt`, or `secure` for a
+    /// route with a login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls: Option<YamlTls>,
+    /// When deferred mail is retried, reported as delayed, and bounced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     retry: Option<Box<YamlRetry>>,
+    /// The limits of connections and messages. The domains of a provider share them. Without this
+    /// field, they share one set of those of `"*"`, or of the defaults. See docs/policy.md#limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     limits: Option<YamlLimits>,
+    /// Whether the document has its own metrics, with the label `destination`. Only the first 100
+    /// such documents, sorted by name, get them. Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     watch: bool,
+    /// The source of outgoing connections. See docs/policy.md#where-mail-comes-from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     egress: Option<Box<YamlEgress>>,
-    /// Rules for the replies of the hosts. The first that matches decides, before the built-in ones.
+    /// Rules for the replies of the hosts. The first that matches decides, before the built-in
+    /// ones. See docs/replies.md.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     replies: Vec<YamlReplyRule>,
     /// `send` or `bounce`: what happens at a host without SMTPUTF8 to a message that needs the
@@ -44,11 +63,17 @@ pub(crate) struct YamlDestination {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct YamlTls {
+    /// The requirement for the next hop. See docs/policy.md#tls-levels.
     level: String,
+    /// For `secure` and `peer`, the names for which the certificate may be valid. Default: the
+    /// route's host, or else the recipient domain.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     names: Words,
+    /// For `secure` and `peer`, the only CAs to trust, or the host's own certificate, in PEM.
+    /// Default: the public CAs.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     roots_pem: String,
+    /// For `fingerprint`, the SHA-256 digests of the accepted public keys.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     pins: Words,
 }
@@ -56,14 +81,22 @@ struct YamlTls {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct YamlRetry {
+    /// The intervals between attempts, with 10 % jitter. The last one repeats. Default:
+    /// `[1m, 5m, 15m, 30m, 1h, 1h, 2h, 4h]`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     delays: Words,
+    /// How long a message is retried before it is bounced. Raising it affects only new mail.
+    /// Default: `5d`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     lifetime: Option<String>,
+    /// Replaces `lifetime` when TLS is the reason why delivery fails. Default: `1d`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_lifetime: Option<String>,
+    /// When the sender is notified that the message is delayed: `10m` or more, or `never`. Default:
+    /// `4h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     delay_notice: Option<String>,
+    /// Replaces `delayNotice` when TLS is the reason why delivery fails. Default: `1h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_delay_notice: Option<String>,
 }
@@ -71,12 +104,16 @@ struct YamlRetry {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlLimits {
+    /// The maximum number of open connections, including idle ones. Default: `20`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     connections: Option<u32>,
+    /// The maximum number of messages on one connection before QUIT. Default: `100`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     messages_per_connection: Option<u32>,
+    /// The maximum rate of MAIL commands, whatever the reply. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     messages_per_minute: Option<u32>,
+    /// The maximum rate of connection attempts. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     connections_per_minute: Option<u32>,
 }

@@ -45,43 +45,64 @@ const USER_SENDERS: [(&str, UserSenders); 3] = [
     ("listed", UserSenders::Listed),
 ];
 
+/// A server that knows recipients or checks logins. See docs/directory.md.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlDirectory {
     kind: KindName,
+    /// The name by which Domains and Submitters refer to the directory.
     name: String,
-    /// `ldap`, which is the default, `dovecot` or `socketmap`.
+    /// `ldap`, `dovecot` or `socketmap`. Default: `ldap`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     protocol: Option<Word>,
-    /// `ldaps://host`, or `ldap://host` for StartTLS; for other protocols `unix:/path` or
-    /// `tls://host:port`. A list is tried in order.
+    /// Up to 8 servers, tried in order. `ldaps://` uses port 636. `ldap://` uses port 389 and
+    /// StartTLS, and never continues without TLS. The other protocols take `unix:/PATH` or
+    /// `tls://HOST:PORT`. See docs/directory.md#sockets.
     url: Words,
-    /// `activeDirectory` or `openldap`.
+    /// `activeDirectory` or `openldap`. It supplies the filters and attributes. See
+    /// docs/directory.md#filters-and-attributes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     schema: Option<Word>,
+    /// The DN below which entries are searched.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     base: String,
+    /// The account that searches, which only needs to read. Active Directory also takes
+    /// `relay@clinic.example` as `dn`. Without `bind`, searches are anonymous.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     bind: Option<DirectoryBind>,
+    /// How the server's certificate is checked: `rootsPem`, `names` or `pins`. By default it must
+    /// come from a public CA or the relay node's `trustedCas`, and be valid for the host of `url`.
+    /// See docs/policy.md#a-servers-certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls: Option<YamlServerTls>,
+    /// LDAP filters. Default: those of `schema`. See docs/directory.md#filters-and-attributes.
     #[serde(default, skip_serializing_if = "is_default")]
     filters: DirectoryFilters,
+    /// The names of LDAP attributes. Default: those of `schema`. See
+    /// docs/directory.md#filters-and-attributes.
     #[serde(default, skip_serializing_if = "is_default")]
     attributes: DirectoryAttributes,
-    /// `firstAddress`, `primarySmtp`, or `recipient` for a check without rewriting.
+    /// Which of an entry's addresses gets its mail: `firstAddress`, `primarySmtp`, or `recipient`
+    /// for a check without rewriting. Default: `firstAddress`. See docs/directory.md#recipients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deliver_to: Option<Word>,
+    /// The maps of a socketmap server.
     #[serde(default, skip_serializing_if = "is_default")]
     maps: DirectoryMaps,
-    /// The addresses that users may send as: `own`, `any` or `listed`.
+    /// The addresses that users may send as: `own`, `any` or `listed`. Default: `own`. See
+    /// docs/directory.md#a-users-senders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     user_senders: Option<Word>,
     /// The login names that may send as `user@domain` or `@domain`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     owners: BTreeMap<String, Words>,
+    /// The time that a server has for a connection and for each request, at most `20s`. Default:
+    /// `5s`, or `10s` for Dovecot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     timeout: Option<String>,
+    /// How long a relay node reuses an answer or a successful login. An unknown address is cached
+    /// for at most a minute. A change to any field but `userSenders` and `owners` empties the
+    /// cache. Default: `5m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cache: Option<String>,
 }
@@ -89,8 +110,9 @@ pub(crate) struct YamlDirectory {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct DirectoryBind {
+    /// The distinguished name of the account.
     dn: String,
-    /// It is never shown again. If omitted, the stored one is kept.
+    /// The account's password. It is never shown again. If omitted, the stored one is kept.
     #[serde(default, skip_serializing)]
     password: Option<String>,
 }
@@ -98,8 +120,10 @@ struct DirectoryBind {
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct DirectoryFilters {
+    /// The entries that receive mail. It must also match groups.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     recipients: String,
+    /// The entries that may log in.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     logins: String,
 }
@@ -107,10 +131,13 @@ struct DirectoryFilters {
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct DirectoryAttributes {
+    /// The addresses. `deliverTo` selects the primary one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     addresses: Option<Words>,
+    /// The login names. The first one found is logged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     logins: Option<Words>,
+    /// A group's members, as DNs, login names or addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     members: Option<Words>,
 }
@@ -118,8 +145,12 @@ struct DirectoryAttributes {
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct DirectoryMaps {
+    /// Up to 8 maps like those of `virtual_alias_maps`. They are asked first, in order. A value is
+    /// a list of addresses, or `@domain` for the same local part in that domain.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     aliases: Words,
+    /// Up to 8 maps like those of `virtual_mailbox_maps`. Any value means that the recipient
+    /// exists.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     recipients: Words,
 }
@@ -269,6 +300,7 @@ pub(crate) enum YamlRecipients {
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DirectoryReference {
+    /// The name of the Directory that knows the recipients.
     directory: Word,
 }
 

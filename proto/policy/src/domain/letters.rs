@@ -63,16 +63,17 @@ pub(crate) fn style(field: &v1::Letters) -> Style {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlLetters {
-    /// The name of the organisation, such as `Example Bank`.
+    /// The name in the From field, above the text and beside the sender's address. Up to 100
+    /// characters.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     organisation: String,
     /// `en` or `de`. Default: `en`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     language: Option<Word>,
-    /// The time zone of dates, such as `Europe/Berlin`. Default: `UTC`.
+    /// The IANA time zone of dates, such as `Europe/Berlin`. Default: `UTC`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     time_zone: String,
-    /// Plain texts that are added to the built-in ones.
+    /// Plain texts that are added to the built-in ones. Each has up to 2000 characters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     texts: Option<YamlLetterTexts>,
 }
@@ -80,16 +81,22 @@ pub(crate) struct YamlLetters {
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 struct YamlLetterTexts {
+    /// A text that follows the opening of an offer of certified mail.
     #[serde(skip_serializing_if = "String::is_empty")]
     offer: String,
+    /// A text that follows the opening of a receipt.
     #[serde(skip_serializing_if = "String::is_empty")]
     receipt: String,
+    /// A text that follows the opening of the notice about a protected message.
     #[serde(skip_serializing_if = "String::is_empty")]
     pickup: String,
+    /// A text that follows the opening of a bounce.
     #[serde(skip_serializing_if = "String::is_empty")]
     bounce: String,
+    /// A text that follows the opening of a delay notice.
     #[serde(skip_serializing_if = "String::is_empty")]
     delay: String,
+    /// A text at the end of every mail.
     #[serde(skip_serializing_if = "String::is_empty")]
     footer: String,
 }

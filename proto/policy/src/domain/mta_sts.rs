@@ -87,12 +87,14 @@ impl PolicySnapshot {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlMtaSts {
-    /// `enforce`, `testing` or `none`.
+    /// `enforce`; `testing`, in which senders only report failures; or `none`, which withdraws a
+    /// policy. `setup --acme` writes `testing`.
     mode: Word,
-    /// The hosts in the domain's MX records. `*.example.org` stands for one label.
+    /// The hosts in the domain's MX records. `*.example.org` stands for one label. It is required,
+    /// except with the mode `none`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     mx: Words,
-    /// How long senders may cache the policy. Default: 7d.
+    /// How long senders cache the policy, up to `365d`. Default: `7d`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     max_age: Option<Word>,
 }

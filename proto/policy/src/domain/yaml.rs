@@ -15,39 +15,64 @@ use sealane_records::v1;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// A domain for which the relays accept mail. See docs/policy.md#domain-recipients-and-aliases.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlDomain {
     kind: KindName,
+    /// The domain, or `.example.org` for all its subdomains. See docs/addresses.md#subdomains.
     name: String,
+    /// The local parts that unauthenticated clients may send to, in any letter case. `postmaster`
+    /// and the aliases are always accepted. Instead of a list, write `any`, `ask` or
+    /// `{ directory: NAME }`. Default: `any`. See docs/policy.md#recipients-that-the-next-hop-knows
+    /// and docs/directory.md.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recipients: Option<YamlRecipients>,
+    /// The character that begins an address extension. With `"+"`, mail for `bob+news` is accepted
+    /// if mail for `bob` is, and the address is not rewritten.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recipient_delimiter: Option<String>,
+    /// Local parts that expand to up to 1000 mailboxes or further aliases in any domain. One
+    /// message may expand to 10,000 recipients. `"*"` is a catch-all. See
+    /// docs/addresses.md#a-catch-all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     aliases: Option<BTreeMap<Word, Words>>,
-    /// The domain whose mailboxes get this domain's mail.
+    /// The domain whose mailboxes get this domain's mail. See
+    /// docs/addresses.md#one-domain-as-the-alias-of-another.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     alias_of: Option<String>,
-    /// Whether mail that is forwarded to other sites gets a rewritten envelope sender.
+    /// With `true`, mail that is forwarded to other sites gets a rewritten envelope sender.
+    /// Otherwise it may fail SPF there. Default: `false`. See
+    /// docs/addresses.md#forwarding-to-other-sites-srs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     srs: bool,
-    /// Whether proofs name the subject and the attachments of this domain's mail.
+    /// With `true`, the proof of a message from or to the domain names its subject and attachments.
+    /// Default: `false`. See docs/proofs.md#subject-and-attachments.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     proof_manifest: bool,
+    /// The recipient or alias at which you receive TLS reports. See docs/policy.md#tls-reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_reports: Option<Word>,
+    /// The MTA-STS policy that the relays serve for the domain. See docs/certificates.md#mta-sts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     mta_sts: Option<Box<YamlMtaSts>>,
+    /// `follow` rejects mail that fails DMARC if the author's domain asks for that. `observe` only
+    /// tags it. Default: `follow`. See docs/incoming.md#spf-dkim-dmarc-and-arc.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     dmarc: Option<Word>,
+    /// Domains of mailing lists. Mail with their ARC seal is accepted although it fails DMARC.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     trusted_sealers: Words,
+    /// With `accept`, the domain signs for certified mail on behalf of its users. See
+    /// docs/certified.md.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     certified: Option<Word>,
-    /// How offers, receipts and bounces read: organisation, language, time zone and own texts.
+    /// The organisation's name, language, time zone and own texts in bounces, offers and receipts.
+    /// See docs/letters.md.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     letters: Option<Box<YamlLetters>>,
+    /// The route to your mailbox server: `host`, `host:port`, `mx`, a mapping, or a list of up to
+    /// 10 of these, of which the first that works is used. See docs/routes.md.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     route: Option<YamlRoute>,
 }

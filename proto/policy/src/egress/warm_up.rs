@@ -20,8 +20,13 @@ const MAX_DAYS: usize = 366;
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlWarmUp {
+    /// The first day of `perDay`, as `YYYY-MM-DD`.
     begins: String,
+    /// For each day (UTC), the number of attempts that the whole cluster may make from this address
+    /// to each receiver. After the last day there is no limit.
     per_day: Vec<u32>,
+    /// The source of mail above the day's limit. By default it is sent by relay nodes that do not
+    /// have the new address. If there are none, it stays queued until the next day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     otherwise: Option<Box<YamlEgress>>,
 }

@@ -14,13 +14,18 @@ use sealane_records::v1::{FlowDocument, FlowRule, HeaderField, access_rule::List
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// Rules that edit, copy, hold or route mail. See docs/flow.md.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlFlow {
     kind: KindName,
+    /// The name of the document.
     name: Word,
+    /// The position among the documents of this kind, which are sorted by `order`, then by name.
+    /// Default: `100`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     order: Option<u32>,
+    /// The rules. Every rule whose conditions all match acts, in order.
     rules: Vec<YamlFlowRule>,
 }
 
@@ -28,61 +33,87 @@ pub(crate) struct YamlFlow {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct YamlFlowRule {
+    /// The name of the rule, which `sealane message show` lists if the rule has acted.
     name: Word,
-    /// `mx`, `submission` or both. Default: `mx`, or `submission` in a rule with `submitter`,
-    /// `hideClient` or `certified`.
+    /// Whose mail the rule applies to: `mx`, `submission` or both. Default: `mx`, or `submission`
+    /// in a rule with `submitter`, `hideClient` or `certified`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     listener: Words,
     /// The listeners that the client may have connected to: `mx`, `submission`, `submissions`,
     /// `smtpsRelay` or `https`. Without `listener`, the rule applies to all of their clients.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     via: Words,
+    /// The names of Submitter documents. It implies `listener: submission`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     submitter: Words,
+    /// The client's address: `192.0.2.7`, `192.0.2.0/24` or `192.0.2.*`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     client: Words,
+    /// The client's forward-confirmed reverse DNS name. `.partner.example` matches all names below
+    /// that domain.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     client_name: Words,
+    /// The name that the client sent in EHLO, written like `clientName`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     helo: Words,
+    /// The envelope sender: `user@domain`, `@domain`, or `@.domain` for all subdomains.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     from: Words,
+    /// The envelope recipient, written like `from`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     to: Words,
-    /// Whether the rule also sees the addresses behind the one that the client named. Default: true.
+    /// Whether the rule also sees the addresses behind the one that the client named. Default:
+    /// `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     follow_aliases: Option<bool>,
+    /// The state of the sender's domain in DNS: `exists`, `missing`, or `nomail` (null MX).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from_domain: Option<Word>,
+    /// The TLS version: `1.2` or `1.3`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls: Option<Word>,
+    /// The client's certificate, as in an Access rule.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     certificate: Words,
+    /// Up to 10 DNS lists, each a zone or a mapping. No list is queried unless a rule names it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     lists: Vec<YamlList>,
+    /// The rule matches if the weights of the `lists` that contain the client's address add up to
+    /// at least this. Default: `1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     score: Option<u32>,
+    /// An expression in CEL, as in an Access rule. It can also use `subject`, `header('NAME')` and
+    /// `size`. See docs/flow.md#conditions.
     #[serde(default, rename = "if", skip_serializing_if = "Option::is_none")]
     condition: Option<String>,
-    /// Whether the relay's Received field omits the client's address and EHLO name.
+    /// With `true`, leaves the client out of the relay's Received field. Default: `false`. See
+    /// docs/flow.md#hide-a-users-address.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     hide_client: bool,
+    /// Removes every field with one of these names, including those that earlier rules added.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     remove_headers: Words,
+    /// Adds these fields above the client's. To replace a field, name it in `removeHeaders` too.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     add_headers: BTreeMap<Word, Word>,
+    /// Puts this text in front of the subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     subject_prefix: Option<Word>,
+    /// Replaces the envelope sender and the address in the From field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rewrite_from: Option<Word>,
-    /// Whether the message is delivered only against a receipt.
+    /// With `true`, delivers the message only against a receipt. Default: `false`. See
+    /// docs/flow.md#certified-delivery.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     certified: bool,
+    /// Also delivers the message to these addresses.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     copy_to: Words,
-    /// The reason for holding the message, which operators see.
+    /// Keeps the message in the queue until an operator releases it. The text is shown as the
+    /// reason. See docs/operations.md#waiting-mail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     hold: Option<Word>,
+    /// Delivers the message by this route. See docs/policy.md#routes-and-logins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     route: Option<YamlRoute>,
 }

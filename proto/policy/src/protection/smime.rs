@@ -25,11 +25,12 @@ pub(super) enum YamlSmime {
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct YamlSmimeKey {
+    /// The certificate, in PEM.
     certificate: String,
-    /// Never shown.
+    /// The certificate's private key, in PEM. It is never shown.
     #[serde(default, skip_serializing)]
     key: String,
-    /// In a list: whether this is the key of the whole domain.
+    /// In a list: whether this is the key of the whole domain. Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     default: bool,
 }

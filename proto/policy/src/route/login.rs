@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Login {
+    /// The login name.
     username: String,
     /// The password for the next hop. It is never shown again. If omitted, the stored one is kept.
     #[serde(default, skip_serializing)]
@@ -19,19 +20,23 @@ pub(super) struct Login {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Oauth {
-    /// The https URL of the token endpoint.
+    /// The https URL of the token endpoint. Its certificate must come from a CA that Mozilla
+    /// trusts, or from the relay node's `trustedCas`.
     token_url: String,
+    /// The client's id, which is sent in the body of the request.
     client_id: String,
-    /// It is never shown again. If omitted, the stored one is kept.
+    /// The client's secret, which is sent in the body of the request. It is never shown again. If
+    /// omitted, the stored one is kept. A public client has a `refreshToken` and no secret.
     #[serde(default, skip_serializing)]
     client_secret: Option<String>,
     /// The scopes to request, separated by spaces.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     scope: String,
-    /// The default is refreshToken if one is given, and clientCredentials otherwise.
+    /// The grant type. Default: `refreshToken` if one is given, else `clientCredentials`.
     #[serde(default)]
     grant: Option<YamlGrant>,
-    /// It is never shown again. If omitted with `grant: refreshToken`, the stored one is kept.
+    /// A refresh token that you have obtained from the provider. It is never shown again. If
+    /// omitted with `grant: refreshToken`, the stored one is kept.
     #[serde(default, skip_serializing)]
     refresh_token: Option<String>,
 }

@@ -39,9 +39,11 @@ const SECRET_LENGTH: RangeInclusive<usize> = 32..=128;
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlApiKey {
-    /// The access key id, which no other key of the policy may have.
+    /// The access key id, which no other key of the policy may have. It has 3 to 128 letters,
+    /// digits, `-`, `.` or `_`.
     id: Word,
-    /// The secret access key. Without it, the stored one is kept.
+    /// The secret access key: 32 to 128 random characters of hex or base64, such as the output of
+    /// `openssl rand -hex 20`. Without it, the stored secret of this key is kept.
     #[serde(default, skip_serializing)]
     secret: Option<String>,
 }

@@ -13,10 +13,11 @@ use std::{fmt, num::NonZeroU64};
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlQuota {
-    /// The number of messages.
+    /// The number of the submitter's messages that may wait in the whole cluster. A message counts
+    /// until its last recipient has a final result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     messages: Option<u64>,
-    /// Their total size, such as `2GiB`.
+    /// The total size of the messages that may wait, with the unit `KiB`, `MiB` or `GiB`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     size: Option<Word>,
 }

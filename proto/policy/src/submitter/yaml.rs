@@ -20,56 +20,88 @@ use schemars::JsonSchema;
 use sealane_records::v1;
 use serde::{Deserialize, Serialize};
 
+/// A user, program or device that may send mail. See
+/// docs/policy.md#submitter-users-programs-and-devices.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlSubmitter {
     kind: KindName,
+    /// The submitter's name, which is also its login name.
     name: String,
+    /// The password. It is hashed on the machine where you apply the file.
     #[serde(default, skip_serializing)]
     password: Option<String>,
+    /// An alternative to `password`: the hashes that `sealane policy verifier` prints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     password_verifier: Option<String>,
+    /// Trusted networks, such as `[10.0.8.0/24]`, no larger than `/8`. Clients there need TLS but
+    /// no login. If several submitters' networks contain a client, the most specific one wins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     networks: Option<Words>,
+    /// Client certificates that log in as this submitter. Give the SHA-256 of the public key in
+    /// hex, or a host name, mail address or URI in a certificate issued by a CA in
+    /// `login.clientCa`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     certificates: Option<Words>,
+    /// The submitter's identities in tokens from configured issuers. Mail addresses match in any
+    /// letter case, and other names exactly. As its login name, the client may send the submitter's
+    /// name, or the token's subject, `email`, `preferred_username` or `upn`. See
+    /// docs/configuration.md#logins-with-certificates-and-tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tokens: Option<Words>,
-    /// The keys of the HTTP API. Without this field, the stored keys are kept. `[]` removes all.
+    /// All keys with which programs send as this submitter through the HTTP API. Applying the
+    /// document removes those that the list lacks, so `[]` removes all. They do not go on record as
+    /// revoked. Default: the stored keys. See docs/api-keys.md.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     api_keys: Option<Vec<YamlApiKey>>,
-    /// The Directory whose users log in as this submitter.
+    /// The Directory whose users log in as this submitter, with their own passwords. See
+    /// docs/directory.md#logins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     directory: Option<Word>,
+    /// The addresses that it may use in MAIL FROM: `user@domain`, `@domain`, `@.domain` for all
+    /// subdomains, or `"*"`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     senders: Words,
-    /// The domain that completes an address without one, such as `root`.
+    /// The domain that completes an address such as `root`. See
+    /// docs/addresses.md#cron-jobs-and-scripts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     default_domain: Option<String>,
-    /// `mx` lets its networks and certificates relay on port 25. Default: `submission`.
+    /// Where the submitter may send: `submission` for ports 587 and 465, `mx` for port 25, or both.
+    /// Port 25 knows it by its networks and certificates. Default: `submission`. See
+    /// docs/addresses.md#exchange-and-other-mail-servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     listener: Option<Words>,
-    /// `bulk`: other mail goes first. Default: `normal`.
+    /// `normal` or `bulk`. With `bulk`, other mail goes first. Default: `normal`. See
+    /// docs/providers.md#send-bulk-mail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     priority: Option<Word>,
-    /// Whether it may pass on mail with senders of other organisations.
+    /// Whether it may also use senders of other organisations. Senders in your own domains still
+    /// need `senders`. Your own domains are those with a Domain or Protection document, or with
+    /// DKIM keys. Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     forwards: bool,
-    /// Whether a message that it sends again within 24 hours is accepted only once.
+    /// With `true`, a message that it sends again within 24 hours is accepted only once. Default:
+    /// `false`. See docs/idempotency.md#with-smtp.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     deduplicate: bool,
-    /// Whether its mail is refused for addresses that do not exist, or whose owners complained.
+    /// With `true`, its mail to addresses that do not exist or have complained is refused. Default:
+    /// `false`. See docs/suppression.md.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     suppress: bool,
-    /// Whether the HTTP API leaves out suppressed recipients, instead of refusing the request.
+    /// With `true`, the HTTP API leaves out suppressed recipients instead of refusing the request.
+    /// Default: `false`. See docs/suppression.md#skip-suppressed-recipients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     skip_suppressed: bool,
-    /// The most of its mail that may wait in the queue. Further mail is deferred.
+    /// How much of its mail may wait in the queue: `messages`, `size` or both. Further mail is
+    /// deferred. See docs/statements.md#quotas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     quota: Option<Box<YamlQuota>>,
-    /// `strict`: From and Sender may name only what `senders` allows. Default: `any`.
+    /// With `any`, the header may name any author. With `strict`, it may name only addresses in
+    /// `senders`. Default: `any`. See docs/policy.md#authors-in-the-header.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<Word>,
+    /// The source address of its mail. It replaces the Destination's `egress` as a whole. See
+    /// docs/policy.md#where-mail-comes-from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     egress: Option<Box<YamlEgress>>,
 }

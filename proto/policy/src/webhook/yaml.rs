@@ -16,27 +16,34 @@ use serde::{Deserialize, Serialize};
 const FORMATS: [(&str, WebhookFormat); 2] =
     [("ses", WebhookFormat::Ses), ("sns", WebhookFormat::Sns)];
 
+/// An endpoint to which the cluster posts what happened to mail. See docs/webhooks.md.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlWebhook {
     kind: KindName,
+    /// Up to 64 letters, digits, `.`, `_` and `-`. A policy has at most 100 webhooks.
     name: String,
-    /// `https://host/path`. A user name and password in it become Basic authentication.
+    /// An `https://` URL. `http://` is allowed only for a loopback address. A percent-encoded
+    /// `user:password@` in it is sent as Basic authentication.
     url: String,
-    /// The signing key: `whsec_` and Base64. It is never shown again. If omitted, the stored one is
-    /// kept.
+    /// The signing key: `whsec_` and 24 to 64 bytes in Base64. It is never shown again. Default:
+    /// the stored one.
     #[serde(default, skip_serializing)]
     secret: Option<String>,
-    /// `accepted`, `delivered`, `delayed`, `bounced`, `complained`, `suppressed`, `deleted`.
-    /// Default: all.
+    /// Any of `accepted`, `delivered`, `delayed`, `bounced`, `complained`, `suppressed` and
+    /// `deleted`. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     events: Option<Words>,
-    /// The Submitters whose mail is reported. Default: all mail, including incoming mail.
+    /// The Submitters whose mail is reported. Without this field, incoming mail and the cluster's
+    /// own bounces are reported too. Default: all mail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     submitters: Option<Words>,
-    /// `ses`, which is the default, or `sns`.
+    /// The format of requests: `ses` or `sns`. `sns` wraps each event as Amazon SNS does. Default:
+    /// `ses`. See docs/webhooks.md#handlers-for-amazon-sns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     format: Option<Word>,
+    /// How the server's certificate is checked: `rootsPem`, `names` or `pins`. Default: the public
+    /// CAs. See docs/policy.md#a-servers-certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls: Option<YamlServerTls>,
 }

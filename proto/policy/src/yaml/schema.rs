@@ -1,4 +1,5 @@
-//! The JSON Schema of a policy document, made from the types that read it.
+//! The JSON Schema of a policy document, made from the types that read it. The doc comments of
+//! their fields are written for users: `make reference` turns them into the manual.
 use crate::{
     access::YamlAccess,
     content::YamlContent,
@@ -18,7 +19,7 @@ use serde_json::{Value, json};
 fn of<T: JsonSchema>(generator: &mut SchemaGenerator, kind: &str) -> Value {
     let mut schema = T::json_schema(generator).to_value();
     if let Some(field) = schema.pointer_mut("/properties/kind") {
-        *field = json!({ "const": kind });
+        *field = json!({ "const": kind, "description": "The kind of the document." });
     }
     schema
 }
@@ -40,7 +41,7 @@ pub fn schema() -> Value {
     ];
     let mut definitions = Value::Object(generator.take_definitions(true));
     if let Some(level) = definitions.pointer_mut("/YamlTls/properties/level") {
-        *level = json!({ "enum": LEVELS.map(|(name, _)| name) });
+        level["enum"] = json!(LEVELS.map(|(name, _)| name));
     }
     json!({
         "$schema": "https://json-schema.org/draft/2020-12/schema",

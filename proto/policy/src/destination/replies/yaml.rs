@@ -8,26 +8,36 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct YamlReplyRule {
-    /// connect, mail, rcpt, data, end-of-data or unknown.
+    /// What the reply answers: `connect` (the greeting, EHLO, STARTTLS or AUTH), `mail`, `rcpt`,
+    /// `data` or `end-of-data`. A late bounce has the stage `unknown`. See
+    /// docs/suppression.md#late-bounces-and-complaints.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     stage: Words,
-    /// Reply codes, such as 550, 4xx or none.
+    /// The reply code, such as `550`, `55x` or `4xx`. `none` matches a late bounce that quotes no
+    /// reply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     code: Option<Codes>,
-    /// Enhanced statuses, such as 5.1.1, 4.7.x or none.
+    /// The enhanced status, such as `5.1.1` or `4.7.x`, or `none`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     status: Words,
-    /// Phrases of which one must occur.
+    /// Phrases of up to 100 ASCII characters, in any letter case. They match whole words, unless
+    /// `*` at the start or end allows further letters. One of them must occur.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     words: Words,
     /// Phrases of which none may occur.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     unless: Words,
+    /// Why the attempt failed. See docs/replies.md#causes.
     #[schemars(schema_with = "causes")]
     cause: String,
+    /// Which mail is paused. `recipient` pauses nothing. Default: `recipient`. See
+    /// docs/replies.md#scopes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "scopes")]
     scope: Option<String>,
+    /// `transient`, `permanent`, or `suppress`, which is permanent and also suppresses the address.
+    /// The last two need the scope `recipient`. The default is `permanent` for `unknown-recipient`
+    /// with that scope, and otherwise `transient`. See docs/suppression.md.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "bounces")]
     bounce: Option<String>,
