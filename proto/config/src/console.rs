@@ -17,41 +17,48 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// Upper bound of `connections`.
 const MAX_CONNECTIONS: usize = 100_000;
 
-/// The file that `sealane console --config` reads. docs/console.md describes each field.
+/// The configuration of the console as a service: the file that `sealane console --config` reads.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ConsoleConfig {
-    /// The address at which browsers reach the console.
+    /// The address at which browsers reach the console, without a path. Requests for another host
+    /// name are refused.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub url: Url,
     /// The address of the HTTPS listener.
     pub listen: SocketAddr,
-    /// The certificate that browsers get.
+    /// The PEM files of the certificate that browsers see.
     pub certificate: PublicCertificate,
-    /// The gRPC addresses (host:port) of control-plane nodes.
+    /// The addresses of one or more control-plane nodes. The console finds the others.
     pub control_plane: Vec<String>,
-    /// Workload identity for mTLS with the control plane.
+    /// The PEM files of an identity with the role `console`.
     pub identity: IdentityConfig,
     /// The provider at which people log in.
     pub oidc: OidcConfig,
-    /// The role of each group.
+    /// The roles of the provider's groups. The first entry that names one of a person's groups
+    /// decides their role.
     pub roles: Vec<GroupRole>,
     /// The limits of a login session.
     #[serde(default)]
     pub sessions: SessionLimits,
-    /// The maximum number of concurrent connections.
+    /// The maximum number of connections, up to 100000.
     #[serde(default = "default_connections")]
     pub connections: usize,
-    /// The maximum number of concurrent connections from one address.
+    /// The maximum number of connections from one IPv4 address or IPv6 /64, up to 100000. Raise it
+    /// behind a proxy.
     #[serde(default = "default_connections_per_address")]
     pub connections_per_address: usize,
-    /// The relays' host names, for the Domains page.
+    /// The relays' host names, for the Domains page. Default: those that the relays announce for
+    /// ACME. See docs/console.md#domains.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub hostnames: Vec<Hostname>,
-    /// The DNS server that the Domains page queries.
+    /// The DNS server that the Domains page queries, as address:port. Default: this machine's.
     pub name_server: Option<SocketAddr>,
-    /// The HTTP listener of /metrics, /livez and /readyz.
+    /// The address of a plain HTTP listener for `/livez`, `/readyz` and `/metrics`.
     pub metrics_listen: Option<SocketAddr>,
-    /// Logs and traces.
+    /// The log, as for the other processes. See docs/telemetry.md.
     #[serde(default)]
     pub telemetry: TelemetryConfig,
 }
@@ -66,22 +73,28 @@ fn default_connections_per_address() -> usize {
 
 /// The OpenID provider, and the console as its client.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct OidcConfig {
-    /// Kept as written, because the provider's tokens must name exactly this text.
+    /// The provider's HTTPS URL, exactly as its tokens name it, with or without a final slash.
     pub issuer: String,
-    /// The name of the console at the provider.
+    /// The client's id at the provider.
     pub client_id: String,
-    /// `None` for a public client.
+    /// A file with the client's secret. Leave it out for a public client.
     pub client_secret_file: Option<PathBuf>,
-    /// The CAs that replace the public ones.
+    /// A PEM file with the only CAs that the provider's certificate may come from. Default:
+    /// Mozilla's roots.
     pub ca: Option<PathBuf>,
-    /// The scopes to request besides `openid`. `None` chooses from those that the provider lists.
+    /// The scopes to request besides `openid`. Default: those of `profile`, `email` and `groups`
+    /// that the provider lists.
     pub scopes: Option<Vec<String>>,
-    /// The claim that lists a person's groups.
+    /// The claim with a person's groups. It may be a path, such as `realm_access.roles`. Default:
+    /// `groups`.
     #[serde(default = "default_groups_claim")]
     pub groups_claim: String,
-    /// The claim that names a person.
+    /// The claim with the name for the audit log. Choose one that people cannot change themselves.
+    /// If it is missing, or is an `email` that the provider marks as unverified, `sub` is used.
+    /// Default: `email`.
     #[serde(default = "default_name_claim")]
     pub name_claim: String,
 }
@@ -96,11 +109,15 @@ fn default_name_claim() -> String {
 
 /// The limits of a login session.
 #[derive(Debug, Clone, Copy, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct SessionLimits {
-    /// How long a session lasts after its last request.
+    /// How long a session lasts without use. The updates of a live page do not count as use.
+    /// Default: `30m`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub idle_timeout: ConfigSpan,
-    /// How long a session lasts after the login.
+    /// How long a session lasts after the login. Default: `8h`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub lifetime: ConfigSpan,
 }
 

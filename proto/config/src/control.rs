@@ -20,74 +20,93 @@ const DEFAULT_ERASE_WITHIN: Duration = Duration::from_secs(3600);
 /// The allowed values of `eraseWithin`, in seconds.
 const ERASE_WITHIN: RangeInclusive<u64> = 10..=365 * 24 * 3600;
 
-/// The file given with `--config`.
+/// The configuration of a control-plane node: the file that `control-plane --config` reads.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ControlPlaneConfig {
-    /// The node's name, as in its certificate: `spiffe://<cluster>/control/<name>`. It may be given
-    /// with `--name` instead.
+    /// The node's name, as in its identity. It is recorded on the volume, and cannot change. It is
+    /// required, unless `--name` or `SEALANE_NAME` overrides it.
     #[serde(default)]
     pub name: String,
-    /// The address of the gRPC listener.
+    /// Address and port on which the node serves other nodes and `sealane`.
     pub listen: SocketAddr,
-    /// The `host:port` at which other members and relays reach this node. Default: `listen`.
+    /// The `host:port` at which others reach this node. Required if `listen` is a wildcard address.
+    /// Default: `listen`.
     pub advertise: Option<String>,
-    /// The node's failure domain, such as a building. The replicas of each group are spread over
-    /// zones. It may be given with `--zone` instead. Default: none.
+    /// The node's zone: up to 63 letters, digits, `.`, `_` and `-`, in any case. `--zone` or
+    /// `SEALANE_ZONE` overrides it, unless that is empty. See docs/zones.md.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "String"))]
     pub zone: Zone,
-    /// The directory of the node's volume, with its database, node id and staged snapshots.
+    /// The folder of the queue, preferably on a file system of its own.
     pub data_dir: PathBuf,
-    /// Workload identity for mTLS.
+    /// The files from `sealane pki issue --role control`, and `ca.crt`.
     pub identity: IdentityConfig,
     /// The cluster to bootstrap or to join.
     pub cluster: ClusterConfig,
-    /// The name of this mail system in DSNs (Reporting-MTA, RFC 3464).
+    /// Your mail system's name in bounces and other DSNs.
     pub hostname: String,
-    /// How long a relay's lease on a message lasts without renewal. After that the leader revokes
-    /// it.
+    /// How long a relay node may be silent before its messages go to another one. Change it only
+    /// while nothing is being delivered. It must be at least `5s`, and the same on all nodes.
+    /// Default: `60s`.
     #[serde(default = "default_lease")]
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub lease: ConfigSpan,
-    /// The number of consecutive relays that may die while holding a message's lease before the
-    /// message is held. 0 disables this. Default 2.
+    /// A message is held once this many relay nodes in a row have died while delivering it. `0`
+    /// turns this off. It must be the same on all nodes. Default: `2`. See
+    /// docs/operations.md#a-message-that-crashes-relay-nodes.
     #[serde(default = "default_hold_after_relay_deaths")]
     pub hold_after_relay_deaths: u32,
-    /// Logging and OpenTelemetry tracing.
+    /// The log, and the export to an OpenTelemetry collector. See docs/telemetry.md.
     #[serde(default)]
     pub telemetry: TelemetryConfig,
-    /// The address of the HTTP listener for /metrics, /livez and /readyz.
+    /// Address and port of `/metrics`, `/livez` and `/readyz`, over HTTP without authentication.
     pub metrics_listen: Option<SocketAddr>,
     /// Raft timing.
     #[serde(default)]
     pub raft: RaftConfig,
-    /// Maximum bytes of submitted message bodies that this node processes at once.
+    /// Memory for message bodies that are passing through the node. It must be at least `8MiB`.
+    /// Default: `128MiB`.
     #[serde(default = "default_in_flight")]
+    #[cfg_attr(test, schemars(with = "crate::schema::Size"))]
     pub in_flight: ByteSize,
-    /// Free space on the volume below which new mail is refused.
+    /// With less free space than this, the node accepts no mail. It must be at least 1.25 ×
+    /// `diskBallast`. Default: `512MiB`. See docs/operations.md#a-volume-is-full.
     #[serde(default = "default_reserve")]
+    #[cfg_attr(test, schemars(with = "crate::schema::Size"))]
     pub disk_reserve: ByteSize,
-    /// Size of the ballast file, which reserves space so that a node with a full volume can
-    /// continue or restart. 0 disables it.
+    /// Space reserved so that the node can start on a full volume. `0` reserves none. Default:
+    /// `256MiB`.
     #[serde(default = "default_ballast")]
+    #[cfg_attr(test, schemars(with = "crate::schema::Size"))]
     pub disk_ballast: ByteSize,
     /// The periodic scan of the volume for latent damage.
     #[serde(default)]
     pub scrub: ScrubConfig,
-    /// Encryption of the volume.
+    /// Encryption of the volume. See docs/encryption.md.
     #[serde(default)]
     pub encryption: EncryptionConfig,
-    /// The time within which deleted data leaves the volume's files. 0s disables this. Default 1h.
-    /// Setting it also erases removed secrets from the policy history, as encryption does.
+    /// The time within which deleted data leaves the volume's files. Setting it, or `encryption`,
+    /// also erases removed keys and passwords from the policy history. `0s` switches both off.
+    /// Other values are from `10s` to `365d`. Default: `1h`. See
+    /// docs/encryption.md#erasure-of-deleted-data and
+    /// docs/encryption.md#removed-keys-and-passwords.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Option<crate::schema::Duration>"))]
     pub erase_within: Option<ConfigSpan>,
     /// How long the time after a clock jump or a long downtime must last before it is accepted
-    /// without an administrator. Default 30m.
+    /// without `sealane cluster confirm-time`. Default: `30m`. See docs/clocks.md.
     #[serde(default = "default_accept_clock_jump_after")]
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub accept_clock_jump_after: ConfigSpan,
-    /// Retention of the history of finished messages.
+    /// For how long, and for how many messages, you can look up the outcome. Whichever limit is
+    /// reached first applies. Without `trace.retention`, they also limit inclusion proofs. See
+    /// docs/growth.md#when-records-are-deleted.
     #[serde(default)]
     pub history: HistoryConfig,
-    /// Retention of the event log.
+    /// Retention of the event log. It must be the same on all nodes. See
+    /// docs/events.md#how-long-events-are-kept.
     #[serde(default)]
     pub events: EventsConfig,
     /// The evidence log of signed traces: retention, public listener and witnesses.
@@ -97,14 +116,19 @@ pub struct ControlPlaneConfig {
 
 /// Retention of the history of finished messages.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct HistoryConfig {
-    /// How long a message's history is kept after the message ends. Default 7d.
+    /// How long a message's history is kept after the message ends. `0s` keeps it for about a
+    /// minute. Default: `7d`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub keep: ConfigSpan,
-    /// Maximum number of messages in the history, over all shards. The oldest are deleted first.
-    /// Default 1000000.
+    /// The maximum number of messages in the history, over all shards. The oldest are deleted
+    /// first, so the default lasts seven days only up to 142,000 messages a day. It must be at
+    /// least 1000, and the same on all nodes. For the space that they take, see docs/growth.md.
     pub messages: u64,
-    /// Whether the subject of each message is kept, so that it can be searched for. Default false.
+    /// Whether subjects and the names of authors are kept, so that you can search for them. It must
+    /// be the same on all nodes. Default: `false`. See docs/search.md#subjects.
     pub subjects: bool,
 }
 
@@ -120,12 +144,15 @@ impl Default for HistoryConfig {
 
 /// Settings of the scrub, which periodically reads the whole volume to find damage.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ScrubConfig {
-    /// Interval between the starts of two passes. Default 24h.
+    /// Interval between the starts of two passes. Default: `24h`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub every: ConfigSpan,
     /// Maximum read rate, in bytes per second. It also limits the encryption of existing data.
-    /// Default 8MiB.
+    /// Default: `8MiB`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Size"))]
     pub rate: ByteSize,
 }
 
@@ -140,21 +167,23 @@ impl Default for ScrubConfig {
 
 /// Settings for bootstrapping or joining a cluster.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ClusterConfig {
-    /// Whether to bootstrap a new cluster if the volume is empty and no peer belongs to one. Set
-    /// this on exactly one node.
+    /// Set `true` on exactly one node. That node bootstraps a new cluster when a majority of it and
+    /// its `peers` is reachable, and none of them belongs to a cluster yet. Default: `false`.
     #[serde(default)]
     pub bootstrap: bool,
-    /// The gRPC addresses of other control-plane nodes, through which a node with an empty volume
-    /// joins.
+    /// The `host:port` of other control-plane nodes. A node with an empty volume joins through
+    /// them.
     #[serde(default)]
     pub peers: Vec<String>,
-    /// The number of queue shards, fixed at bootstrap.
+    /// The number of parts of the queue, 1 to 255. It is fixed at bootstrap. See
+    /// docs/performance.md#scale.
     #[serde(default = "default_shards")]
     pub shards: u32,
-    /// The replication factor with which the cluster is bootstrapped. A shard accepts mail once it
-    /// has this many replicas.
+    /// The replication factor at bootstrap: 1, 3, 5 or 7. The cluster accepts mail once it has that
+    /// many nodes. Default: `3`.
     #[serde(default = "default_replicas")]
     pub replicas: u32,
 }
@@ -162,18 +191,28 @@ pub struct ClusterConfig {
 /// Raft timing and log retention. The election timeout should be at least ten times the slowest
 /// usual disk sync.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct RaftConfig {
-    /// Interval between a leader's heartbeats.
+    /// The interval between a leader's heartbeats. It must exceed the slowest round trip between
+    /// nodes. For distant sites, use `400ms`. It must be at least `20ms`, and the same on all
+    /// nodes. Default: `150ms`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub heartbeat: ConfigSpan,
-    /// Lower bound of the randomised election timeout.
+    /// Lower bound of the randomised election timeout. It must be at least three heartbeats, and
+    /// should be ten times a typical disk sync. For distant sites, use `1600ms`. Default: `600ms`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub election_min: ConfigSpan,
-    /// Upper bound of the randomised election timeout.
+    /// Upper bound of the randomised election timeout. For distant sites, use `3200ms`. Default:
+    /// `1200ms`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub election_max: ConfigSpan,
     /// Maximum number of applied entries that each group keeps for lagging members. Entries that
-    /// all members have are purged at once.
+    /// all members have are purged at once. A node that is further behind, or away for more than a
+    /// sixth of `eraseWithin`, may get a snapshot.
     pub keep_entries: u64,
-    /// Maximum size of the entries kept for lagging members, in bytes.
+    /// Maximum size of the entries that each group keeps for lagging members. Default: `256MiB`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Size"))]
     pub keep_size: ByteSize,
 }
 

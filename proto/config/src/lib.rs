@@ -4,11 +4,16 @@
 //! The programs and the operator use the same types, so the operator refuses exactly what would keep
 //! a pod from starting. Nothing here opens a file: each program checks those that its configuration
 //! names, before anything binds.
+//!
+//! The doc comments of fields are written for users: `make reference` turns them into the manual.
 #![forbid(unsafe_code)]
 
 pub mod console;
 pub mod control;
 pub mod relay;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod schema;
 mod service_url;
 pub mod telemetry;
 
@@ -20,23 +25,25 @@ use std::path::PathBuf;
 
 /// The paths of the PEM files of a workload's identity.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct IdentityConfig {
-    /// Certificate chain, end entity first.
+    /// The PEM file with the certificate chain, end entity first.
     pub certificate: PathBuf,
-    /// The certificate's private key.
+    /// The PEM file with the certificate's private key.
     pub key: PathBuf,
-    /// The cluster's CA certificates.
+    /// The PEM file with the cluster's CA certificates.
     pub ca: PathBuf,
 }
 
 /// A certificate chain and its private key, as PEM or DER files.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PublicCertificate {
-    /// The certificate chain, with the end-entity certificate first.
+    /// The PEM or DER file with the certificate, followed by its intermediates.
     pub certificate: PathBuf,
-    /// The private key.
+    /// The file with the private key, which must not have a passphrase.
     pub key: PathBuf,
 }
 

@@ -30,46 +30,53 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 /// Maximum bytes of an instance name: about twice the length of a Kubernetes host name.
 const MAX_INSTANCE_BYTES: usize = 128;
 
-/// The file given with `--config`.
+/// The configuration of a relay node: the file that `relay-node --config` reads.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RelayNodeConfig {
-    /// The name of this relay, as in its certificate's `spiffe://<cluster>/relay/<name>`. Relays
-    /// that share a certificate need different names here, and the cluster knows each of them as
-    /// `<certificate's name>/<name>`. It may be given with `--name` instead.
+    /// The node's name: letters, digits, `.`, `_` and `-`. Use the name in its identity. Nodes that
+    /// share an identity need different names, and the cluster knows each of them as
+    /// `IDENTITY/NAME`. It is required, unless `--name` or `SEALANE_NAME` overrides it.
     #[serde(default)]
     pub name: String,
-    /// Our name in greetings, in EHLO and in Received headers.
+    /// The fully qualified name in greetings, EHLO and Received fields.
     pub hostname: String,
-    /// The addresses on which mail is received.
+    /// The addresses on which mail is received. At least one of the four SMTP listeners is
+    /// required.
     pub listeners: Listeners,
-    /// The TLS certificate of the listeners.
+    /// The certificate for `hostname` that clients see: a pair of files, a list of pairs, or
+    /// `acme`. See docs/configuration.md#several-names.
     pub certificate: Certificates,
     /// The client certificate for next hops whose TLS level is `peer`. Default: the first
-    /// certificate of the listeners.
+    /// certificate of the listeners. See docs/configuration.md#a-client-certificate.
     #[serde(default)]
     pub client_certificate: Option<PublicCertificate>,
-    /// Workload identity for mTLS with the control plane.
+    /// The files from `sealane pki issue --role relay`, and `ca.crt`.
     pub identity: IdentityConfig,
-    /// gRPC addresses (host:port) of control-plane nodes. The remaining nodes are discovered
-    /// through these.
+    /// The `host:port` of control-plane nodes. One reachable node is enough to find the others.
     pub control_plane: Vec<String>,
-    /// The memory for message bodies over all connections, in bytes: half for inbound mail and half
-    /// for outbound mail. Default 256MiB.
+    /// Memory for message bodies, half for incoming and half for outgoing mail. It must be at least
+    /// `8MiB`. Default: `256MiB`.
     #[serde(default = "default_body_budget")]
+    #[cfg_attr(test, schemars(with = "crate::schema::Size"))]
     pub body_budget: ByteSize,
-    /// The maximum size of a message in bytes, including its header. Default 64MiB, which is 50 MiB
-    /// plus room for what is added in transit.
+    /// The maximum size of a message with its header, at least `64KiB`. The default is 50 MiB plus
+    /// room for what is added in transit. Larger messages get 552. A single line may be 16 MiB
+    /// long. Default: `64MiB`.
     #[serde(default = "default_max_message_size")]
+    #[cfg_attr(test, schemars(with = "crate::schema::Size"))]
     pub max_message_size: ByteSize,
-    /// The maximum number of concurrent SMTP connections per listener. Default 1000.
+    /// Concurrent connections per listener. Further clients have to wait, so raise it if many
+    /// clients are slow. Default: `1000`.
     #[serde(default = "default_connections")]
     pub connections: usize,
-    /// The maximum number of concurrent connections per listener from one address (for IPv6, from
-    /// one /64). Loopback addresses are exempt. Default 100.
+    /// The maximum number of concurrent connections per listener from one IPv4 address or IPv6 /64,
+    /// except loopback. Further ones get 421. Default: `100`.
     #[serde(default = "default_connections_per_address")]
     pub connections_per_address: usize,
-    /// Authentication methods other than passwords: client certificates and tokens.
+    /// Authentication methods other than passwords: client certificates and tokens. See
+    /// docs/configuration.md#logins-with-certificates-and-tokens.
     #[serde(default)]
     pub login: LoginConfig,
     /// Sender authentication and external filters that run before mail is accepted.
@@ -87,81 +94,99 @@ pub struct RelayNodeConfig {
     /// Links with which recipients answer offers and read messages in a browser.
     #[serde(default)]
     pub pickup: PickupConfig,
-    /// A PEM or DER file of CAs to trust for other servers' certificates, in addition to Mozilla's
-    /// roots. Default: none.
+    /// File with CAs to trust for mail servers, MTA-STS, directories and the ACME server, in
+    /// addition to Mozilla's.
     #[serde(default)]
     pub trusted_cas: Option<PathBuf>,
-    /// Whether to connect to loopback, private and link-local addresses that come from DNS. Static
-    /// routes may always use them. Default false.
+    /// Whether MX records may point to private, loopback and link-local addresses. If not, such
+    /// mail is bounced (5.4.4). Routes may always use them. Default: `false`.
     #[serde(default)]
     pub allow_private_destinations: bool,
-    /// Logs and traces.
+    /// The log, and the export to an OpenTelemetry collector. A filter stricter than `info`
+    /// suppresses the mail log. See docs/telemetry.md.
     #[serde(default)]
     pub telemetry: TelemetryConfig,
-    /// HTTP listener of /metrics, /livez, /readyz.
+    /// Address and port of `/metrics`, `/livez` and `/readyz`, over HTTP without authentication.
     pub metrics_listen: Option<SocketAddr>,
-    /// How long sessions and deliveries may take to finish after SIGTERM. Default 30s.
+    /// Time to finish sessions and deliveries after SIGTERM. Keep it above
+    /// `sessions.enqueueTimeout`. Default: `30s`.
     #[serde(default = "default_drain_timeout")]
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub drain_timeout: ConfigSpan,
 }
 
 /// Addresses to listen on; at least one.
 #[derive(Debug, Clone, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Listeners {
-    /// Mail for served domains, STARTTLS required (port 25).
+    /// Address and port (25) for other mail servers, which must use STARTTLS.
     pub mx: Option<SocketAddr>,
-    /// Submission, STARTTLS and AUTH required (port 587).
+    /// Address and port (587) for users who log in, with STARTTLS.
     pub submission: Option<SocketAddr>,
-    /// Submission over implicit TLS, AUTH required (port 465).
+    /// Address and port (465) for users who log in, with implicit TLS.
     pub submissions: Option<SocketAddr>,
-    /// Mail for served domains from the relays of other clusters and partners, over implicit TLS
-    /// 1.3 with certificates on both sides.
+    /// Address and port for partners' relays. It uses implicit TLS 1.3, with certificates on both
+    /// sides. See docs/configuration.md#a-port-for-relays.
     pub smtps_relay: Option<SocketAddr>,
-    /// HTTPS, for the sending API, MTA-STS policies, ACME challenges and pick-up (port 443).
+    /// Address and port (443) for the HTTP API, MTA-STS policies, ACME challenges and pick-up. See
+    /// docs/api.md, docs/certificates.md and docs/pickup.md.
     pub https: Option<SocketAddr>,
     /// The networks of load balancers that announce the client in a PROXY header (version 1 or 2).
     /// Connections from these networks must begin with that header, and it is never accepted from
-    /// others. Default: none.
+    /// others. See docs/configuration.md#behind-a-load-balancer.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub proxy_protocol_from: Vec<Network>,
 }
 
 /// Limits and timeouts of inbound SMTP sessions (RFC 5321 section 4.5.3).
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct SessionLimits {
-    /// The maximum number of recipients per message; at least 100. Default 1000.
+    /// The maximum number of recipients per message, from 100 to 10000. Further ones get 452.
     pub recipients: usize,
-    /// The number of protocol errors after which a session is closed with 421. Default 20.
+    /// The number of protocol errors after which a session is closed with 421. Default: `20`.
     pub errors: u32,
-    /// The number of failed authentications after which a session is closed with 421. Default 3.
+    /// The number of failed authentications after which a session is closed with 421. Default: `3`.
     pub auth_failures: u32,
-    /// The maximum length of a command line, in bytes. Default 4096.
+    /// The maximum length of a command line, from 1024 to 65536 bytes.
     pub command_line: usize,
-    /// The timeout for a command, measured from the end of the previous one. Default 5m.
+    /// The timeout for a command, measured from the end of the previous one. Default: `5m`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub command_timeout: ConfigSpan,
-    /// The command timeout before TLS, and before AUTH where that is required. Default 60s.
+    /// The command timeout before TLS, and before AUTH where that is required. Default: `60s`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub early_timeout: ConfigSpan,
-    /// The timeout for receiving a block of message content, and for writing a reply. Default 3m.
+    /// The timeout for receiving a block of message content, and for writing a reply. Default:
+    /// `3m`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub data_timeout: ConfigSpan,
-    /// The timeout for the TLS handshake. Default 30s.
+    /// The timeout for the TLS handshake. Default: `30s`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub handshake_timeout: ConfigSpan,
-    /// The minimum average transfer rate of message content, in bytes per second. It applies after
-    /// the first 30 seconds. Default 512.
+    /// The minimum average rate of a message in bytes per second, enforced after half a minute. A
+    /// message may take at most 50 minutes. Default: `512`.
     pub minimum_rate: u64,
-    /// The time allowed from the final dot to the reply. If the queue cannot accept the message in
-    /// this time, the client gets 451. Default 27s.
+    /// The longest time from the end of a message to the reply. Applications and load balancers
+    /// often time out after 50 s, and the message is then sent twice, so raise it only if all
+    /// clients are mail servers. It may be from `8s` to `5m`. If the queue cannot accept the
+    /// message in this time, the client gets 451. Default: `27s`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub enqueue_timeout: ConfigSpan,
-    /// How long a message waits for memory from the body budget before it is deferred with 452.
-    /// Default 30s.
+    /// How long a message waits for memory from `bodyBudget` before it gets 452. Default: `30s`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub budget_timeout: ConfigSpan,
-    /// Whether `mx` rejects mail from a sender domain that does not exist. Default true.
+    /// On `mx`, check the sender's domain: 450 if it does not exist, 550 if it has a null MX, 451
+    /// if DNS fails. Default: `true`.
     pub sender_domains: bool,
-    /// Whether `mx` rejects clients that send without waiting for the greeting or a required reply.
-    /// Default true.
+    /// On `mx`, reply 554 to clients that send commands before the reply to EHLO, or that pipeline
+    /// after HELO. Default: `true`.
     pub early_talkers: bool,
-    /// How long `mx` delays its greeting, to detect clients that do not wait for it. Default 0s.
+    /// On `mx`, delay the greeting by this long, and reply 554 to clients that send anything
+    /// meanwhile. It may be at most `1m`. Default: `0s`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub greeting_pause: ConfigSpan,
 }
 

@@ -10,29 +10,36 @@ use std::path::PathBuf;
 /// The telemetry settings of a process. An absent field of the export falls back on its `OTEL_*`
 /// variable.
 #[derive(Debug, Clone, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct TelemetryConfig {
-    /// The collector's URL, such as "https://host:4317".
+    /// The collector's URL, such as `https://host:4317`. With HTTP, `/v1/traces`, `/v1/metrics` or
+    /// `/v1/logs` is appended to its path.
     pub otlp_endpoint: Option<String>,
-    /// The transport. The default is gRPC.
+    /// `grpc`, usually on port 4317, or `http/protobuf`, usually on port 4318 or 443. Default:
+    /// `grpc`.
     pub otlp_protocol: Option<Protocol>,
-    /// The compression of requests. The default is none.
+    /// `gzip`, the only value, compresses each request. Default: no compression.
     pub otlp_compression: Option<Compression>,
-    /// What is exported. The default is traces only.
+    /// What is exported. Default: `[traces]`.
     pub otlp_signals: Option<Vec<Signal>>,
-    /// A file with header fields for each request, as `name=value` pairs.
+    /// A file of `name=value` pairs, separated by line ends or commas. In a value, write a comma as
+    /// `%2C` and a percent sign as `%25`. The values are never logged.
     pub otlp_headers_file: Option<PathBuf>,
-    /// A PEM file with the CAs that replace the public ones.
+    /// A PEM file with the CAs that may issue the collector's certificate. The public CAs are built
+    /// in, and the system's store is not read. Default: the public CAs.
     pub otlp_ca: Option<PathBuf>,
-    /// A PEM file with a client certificate.
+    /// A PEM file with a client certificate for the collector.
     pub otlp_certificate: Option<PathBuf>,
-    /// A PEM file with that certificate's private key.
+    /// A PEM file with the private key of `otlpCertificate`.
     pub otlp_key: Option<PathBuf>,
-    /// The fraction of new traces that is exported, from 0 to 1. The default is 1.
+    /// The fraction of messages that is traced. The relay node that accepts a message decides, and
+    /// all other processes follow it. Logs and metrics are not sampled. Default: `1`.
     pub sample_ratio: Option<f64>,
-    /// The format of the log.
+    /// The format of the log. Default: `text`.
     pub log_format: LogFormat,
-    /// The log filter, in the syntax of `RUST_LOG`. The default level is "info".
+    /// Log levels, in the syntax of `RUST_LOG`. The filter also applies to the export. Default:
+    /// `info,openraft=error,opentelemetry=off`.
     pub log_filter: Option<String>,
 }
 
@@ -67,6 +74,7 @@ pub fn is_ratio(number: f64) -> bool {
 
 /// The format of the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
     /// Human-readable text.
@@ -78,6 +86,7 @@ pub enum LogFormat {
 
 /// A transport of OTLP.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum Protocol {
     /// gRPC, usually on port 4317.
     #[default]
@@ -91,6 +100,7 @@ pub enum Protocol {
 /// A compression of OTLP requests. There is no value `none`, because opentelemetry-otlp would not
 /// let it win over `OTEL_EXPORTER_OTLP_COMPRESSION`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Compression {
     /// gzip, which every collector has to accept.
@@ -99,6 +109,7 @@ pub enum Compression {
 
 /// A kind of telemetry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Signal {
     /// The spans of each message.

@@ -5,22 +5,24 @@ use serde::{Deserialize, Deserializer};
 
 /// One entry of `roles`.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct GroupRole {
     /// The name of the group at the provider.
     pub group: String,
     /// The role of its members.
     pub role: PersonalRole,
-    /// The domains to whose mail the role is limited.
+    /// The domains to whose mail the role is limited. Default: no limit.
     #[serde(default, deserialize_with = "limits")]
     pub domains: Vec<String>,
-    /// The submitters to whose mail the role is limited.
+    /// The submitters to whose mail the role is limited. Default: no limit.
     #[serde(default, deserialize_with = "limits")]
     pub submitters: Vec<String>,
 }
 
 /// A role that a person can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum PersonalRole {
     /// May read and change everything.

@@ -5,13 +5,17 @@ use std::{path::PathBuf, time::Duration};
 
 /// Settings of encryption at rest. It is off unless a key file or a key command is given.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct EncryptionConfig {
-    /// A file with one key per line. The first is used, and the others can still open the volume.
+    /// A file of at most 16 KiB with up to 16 keys, one per line. The first is used, and the others
+    /// can still open the volume.
     pub key_file: Option<PathBuf>,
-    /// A program and its arguments. It prints what the key file would contain.
+    /// Instead of a file: a program and its arguments. It prints what the file would contain, and
+    /// exits with 0.
     pub key_command: Option<Vec<String>>,
-    /// How long one run of the key command may take. Default 30s.
+    /// How long one run of the key command may take, from `1s` to `60s`. Default: `30s`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub key_command_timeout: ConfigSpan,
 }
 

@@ -13,12 +13,15 @@ const EVENTS_PER_MESSAGE: u64 = 2;
 
 /// The section `events`.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct EventsConfig {
-    /// How long an event is kept. Default: `history.keep`.
+    /// The age at which an event is deleted. `0s` keeps it for one to two minutes. Default:
+    /// `history.keep`.
+    #[cfg_attr(test, schemars(with = "Option<crate::schema::Duration>"))]
     pub keep: Option<ConfigSpan>,
-    /// Maximum number of events, over all shards. The oldest are deleted first. Default: twice
-    /// `history.messages`.
+    /// The number of events over all shards, at least 1000. Each shard keeps an equal part, and a
+    /// tenth of that while its leader's volume is full. Default: twice `history.messages`.
     pub count: Option<u64>,
 }
 

@@ -15,24 +15,33 @@ const TIMESTAMP_INTERVALS: RangeInclusive<Duration> =
 
 /// Settings of the evidence log of signed traces.
 #[derive(Debug, Clone, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct TraceConfig {
-    /// How long the records whose hashes are in the log are kept. By default trace records are kept
-    /// as long as the message history, and certified deliveries for 90d.
+    /// How long evidence records are kept. If it is set, `history.messages` does not limit them. It
+    /// must be at least `history.keep`, and the same on all nodes. Default: as the history, and
+    /// `90d` for certified deliveries. See docs/evidence.md#what-is-kept and
+    /// docs/growth.md#other-records.
+    #[cfg_attr(test, schemars(with = "Option<crate::schema::Duration>"))]
     pub retention: Option<ConfigSpan>,
-    /// The address of the public HTTPS listener that serves the log without authentication.
+    /// The address of the public HTTPS listener that serves the log without authentication. It
+    /// needs `certificate` and `key`. See docs/evidence.md#who-watches-the-log.
     pub listen: Option<SocketAddr>,
-    /// The PEM file with that listener's certificate.
+    /// The PEM file with the certificate for `listen`.
     pub certificate: Option<PathBuf>,
-    /// The PEM file with that listener's private key.
+    /// The PEM file with the private key of `certificate`.
     pub key: Option<PathBuf>,
-    /// The file that lists witnesses outside the cluster (C2SP tlog-policy).
+    /// The file that lists witnesses outside the cluster (C2SP tlog-policy). It must be the same on
+    /// all nodes. See docs/evidence.md#who-watches-the-log.
     pub witnesses: Option<PathBuf>,
-    /// The URL of the authority that stamps the log's checkpoints (RFC 3161).
+    /// The URL of the authority that stamps the log's checkpoints (RFC 3161). It must be the same
+    /// on all nodes. See docs/proofs.md#time-stamps.
     pub timestamps: Option<String>,
-    /// The CA certificates below which that authority must be: a PEM file, or its text.
+    /// The CA certificates of the time-stamping authority: the path of a PEM file, or its text. A
+    /// stamp from another issuer is discarded. Default: any issuer.
     pub timestamp_ca: Option<String>,
-    /// The minimum time between two time stamps. Default: 1m.
+    /// The minimum time between two requests for a time stamp, from `1s` to `1d`. Default: `1m`.
+    #[cfg_attr(test, schemars(with = "Option<crate::schema::Duration>"))]
     pub timestamp_interval: Option<ConfigSpan>,
 }
 

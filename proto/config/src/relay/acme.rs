@@ -6,18 +6,19 @@ use std::path::PathBuf;
 
 /// The CA from which the cluster obtains its certificate (RFC 8555).
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AcmeConfig {
-    /// The https URL of the CA's directory.
+    /// The https URL of the CA's directory. If relays name different ones, the relay that started
+    /// last decides, and a change causes a new order.
     pub directory: String,
-    /// The contact address of the account. Default: none.
+    /// The contact address of the account.
     pub email: Option<String>,
-    /// Names for the certificate besides `hostname`, `resolver.exchangeNames` and the MTA-STS policy
-    /// hosts. Default: none.
+    /// Names for the certificate besides `hostname`, `resolver.exchangeNames` and the MTA-STS
+    /// policy hosts. Wildcards are not possible.
     #[serde(default)]
     pub names: Vec<String>,
-    /// A file of CAs to trust for the directory's own certificate, in addition to Mozilla's roots
-    /// and `trustedCas`. Default: none.
+    /// A file of CAs to trust for the directory's server, besides Mozilla's roots and `trustedCas`.
     pub ca: Option<PathBuf>,
 }
 

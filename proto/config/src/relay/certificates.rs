@@ -35,11 +35,30 @@ impl<'de> Deserialize<'de> for Certificates {
 
 /// The setting as a map.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct Fields {
+    /// The PEM or DER file with the certificate, followed by its intermediates. It is required
+    /// without `acme`.
     certificate: Option<PathBuf>,
+    /// The file with the private key of `certificate`, which must not have a passphrase.
     key: Option<PathBuf>,
+    /// Obtains the certificate by ACME, in place of files. It needs `listeners.https`. See
+    /// docs/certificates.md#configuration.
     acme: Option<AcmeConfig>,
+}
+
+#[cfg(test)]
+impl schemars::JsonSchema for Certificates {
+    fn schema_name() -> std::borrow::Cow<'static, str> {
+        "Certificates".into()
+    }
+
+    fn json_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        let map = generator.subschema_for::<Fields>();
+        let list = generator.subschema_for::<Vec<PublicCertificate>>();
+        schemars::json_schema!({ "anyOf": [map, list] })
+    }
 }
 
 struct MapOrList;

@@ -8,14 +8,18 @@ use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 /// The `checks` section of the configuration. The policy decides what is done with the SPF and DKIM
 /// results.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ChecksConfig {
-    /// Whether to verify SPF, DKIM, DMARC and ARC of mail that arrives on `listeners.mx`. Default
-    /// true.
+    /// Check SPF, DKIM, DMARC and ARC on `mx` and `smtpsRelay`. Set `false` if the node has no DNS.
+    /// Default: `true`. See docs/incoming.md#spf-dkim-dmarc-and-arc.
     pub senders: bool,
-    /// The timeout for the DNS look-ups of each of these verifications. Default 5s.
+    /// Timeout for the DNS look-ups of each check, and for looking up the client's name for rspamd
+    /// and milters. Default: `5s`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub timeout: ConfigSpan,
-    /// External filters, which are called in this order. Default: none.
+    /// Programs that check mail before it is accepted. They are asked in this order. See
+    /// docs/filters.md.
     pub hooks: Vec<HookConfig>,
 }
 
@@ -31,66 +35,74 @@ impl Default for ChecksConfig {
 
 /// The configuration of one external filter.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct HookConfig {
-    /// The name of the hook in Authentication-Results, metrics and logs.
+    /// The name in Authentication-Results, metrics and logs: up to 40 letters, digits and hyphens.
     pub name: String,
-    /// The URL of the hook. Plain `http` is allowed only to the local machine. For a milter it is
-    /// `unix:/path` or `inet:127.0.0.1:PORT`, and for a policy service also `tls:HOST:PORT`.
+    /// An `https` URL, or an `http` URL with a loopback address. For a milter or a policy service,
+    /// `unix:/path` or `inet:127.0.0.1:PORT`. For a policy service also `tls:HOST:PORT`.
     pub url: String,
-    /// The protocol that the hook speaks.
+    /// The protocol that the hook speaks. `policy` is Postfix's policy delegation.
     pub protocol: HookProtocol,
-    /// The part of the message that a JSON hook receives. Default header.
+    /// How much of the message a `json` program gets: `envelope`, `header` or `content`. Default:
+    /// `header`.
     #[serde(default)]
     pub send: HookSend,
-    /// The timeout for the hook's response. Default 60s for a milter, and 10s for the other
-    /// protocols.
+    /// How long to wait for the answer, at most `60s`. Default: `60s` for a milter, else `10s`.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Option<crate::schema::Duration>"))]
     pub timeout: Option<ConfigSpan>,
-    /// What happens to a message if the hook fails or times out. Default tempfail for a milter or a
-    /// policy service, and accept for the other protocols.
+    /// What happens to mail if the hook does not answer: `accept`, or `tempfail` (451). Default:
+    /// `tempfail` for a milter or a policy service, else `accept`.
     #[serde(default)]
     pub on_failure: Option<OnFailure>,
-    /// Whether the hook also filters submissions. Default false.
+    /// Whether the hook checks the mail of submitters that have logged in, or use the HTTP API.
     #[serde(default)]
     pub submissions: bool,
-    /// Whether the hook filters mail that is not a submission. Default true.
+    /// Whether the hook checks the mail of unauthenticated clients.
     #[serde(default = "yes")]
     pub mx: bool,
-    /// Whether the hook filters the mail of trusted clients: submitters that have not logged in, but
-    /// are known by their network or, on port 25, by their certificate. Default: as `submissions`.
+    /// Whether the hook filters the mail of trusted clients: submitters that have not logged in,
+    /// but are known by their network or, on port 25, by their certificate. Default: as
+    /// `submissions`. See docs/filters.md#which-mail-a-hook-gets.
     #[serde(default)]
     pub trusted_clients: Option<bool>,
     /// The only listeners on which the hook filters mail. Default: all.
     #[serde(default)]
     pub via: Option<Vec<HookListener>>,
-    /// Whether a milter or rspamd is told that a trusted client has logged in. Default true.
+    /// Whether a milter or rspamd is told that a trusted client has logged in. Write `false` for a
+    /// hook that signs. Default: `true`. See docs/filters.md#hooks-that-sign.
     #[serde(default)]
     pub trust_is_login: Option<bool>,
-    /// A milter's macro `{daemon_name}`. Default `ORIGINATING` for a login, and else `hostname`.
+    /// A fixed value for a milter's macro `{daemon_name}`, like Postfix's
+    /// `milter_macro_daemon_name`. Default: `ORIGINATING` for a login, else `hostname`.
     #[serde(default)]
     pub daemon_name: Option<String>,
-    /// Whether the hook gets the message after Flow rules have edited it. Default false.
+    /// Whether the hook gets the message after Flow rules have edited it. Only policy services and
+    /// other such hooks may follow it in the list. Default: `false`.
     #[serde(default)]
     pub after_flow: bool,
-    /// Whether a milter is asked about each recipient at RCPT. Default false.
+    /// Whether a milter is asked at each RCPT, so that it can refuse single recipients. Default:
+    /// `false`. See docs/filters.md#recipients.
     #[serde(default)]
     pub at_rcpt: bool,
-    /// Whether a milter may replace the body. Default false.
+    /// Whether a milter may replace the body. Default: `false`. See docs/filters.md#a-new-body.
     #[serde(default)]
     pub replace_body: bool,
-    /// Whether the header changes that the hook asks for are made. Default true for a milter or a
-    /// policy service, and false for the other protocols.
+    /// Whether the hook's header changes are made. Default: `true` for a milter or a policy
+    /// service, else `false`. See docs/filters.md#edits.
     #[serde(default)]
     pub edit: Option<bool>,
-    /// How the certificate of an `https` or `tls` hook is checked. Default: as that of any other
-    /// server.
+    /// How the certificate of an `https` or `tls` hook is checked: `ca`, `names` or `pins`.
+    /// Default: the public CAs and `trustedCas`. See docs/policy.md#a-servers-certificate.
     #[serde(default)]
     pub tls: HookTls,
 }
 
 /// The options for a hook's certificate. They are those of `tls` in the policy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct HookTls {
     /// A file with the only CAs to trust, or with the hook's own certificate.
@@ -98,11 +110,13 @@ pub struct HookTls {
     /// The names for which the certificate may be valid. Default: the host in the URL.
     pub names: Vec<String>,
     /// The public keys that are accepted, whatever their certificate says.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub pins: Vec<KeyPin>,
 }
 
 /// The protocol that a hook speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum HookProtocol {
     /// The rspamd protocol, `POST /checkv2`.
@@ -117,6 +131,8 @@ pub enum HookProtocol {
 
 /// A listener, by its key in the section `listeners`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(transform = crate::schema::alias("smtps-relay")))]
 #[serde(rename_all = "camelCase")]
 pub enum HookListener {
     Mx,
@@ -129,6 +145,7 @@ pub enum HookListener {
 
 /// How much of a message is sent to a JSON hook. The others always receive the whole message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum HookSend {
     /// Only the envelope and the details of the SMTP session.
@@ -142,6 +159,7 @@ pub enum HookSend {
 
 /// The action for a message when a hook fails or times out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum OnFailure {
     /// Accept the message.

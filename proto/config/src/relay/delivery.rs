@@ -16,31 +16,44 @@ const LEASES_PER_CREDIT: u32 = 4;
 /// 4.5.3.2. They are long, because a slow server may be busy, or may delay deliberately to filter
 /// out impatient clients.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct DeliveryOptions {
-    /// The maximum number of concurrent transactions, not counting slow ones (see
-    /// [`Self::slow_message`]). Default 100.
+    /// Concurrent deliveries. By default, a delivery stops counting after 0.1 s, so more run at
+    /// once if hosts are slow. If you set the field, a delivery stops counting only after 10 s. A
+    /// relay node leases up to four times this many messages from each control-plane node. Default:
+    /// `100`.
     pub credits: Option<u32>,
-    /// The timeout for a TCP connection to one address. Default 30 s.
+    /// The timeout for a TCP connection to one address. Default: `30s`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub connect_timeout: ConfigSpan,
-    /// The timeout for the TLS handshake. Default 30 s.
+    /// The timeout for the TLS handshake. Default: `30s`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub tls_timeout: ConfigSpan,
-    /// The timeout for the server's greeting. Default 5 min.
+    /// The timeout for the server's greeting. Default: `5m`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub greeting_timeout: ConfigSpan,
-    /// The timeout for the replies to EHLO, STARTTLS, AUTH, RSET and QUIT. Default 5 min.
+    /// The timeout for the replies to EHLO, STARTTLS, AUTH, RSET and QUIT. Default: `5m`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub command_timeout: ConfigSpan,
-    /// The timeout for the replies to MAIL and RCPT. Default 5 min.
+    /// The timeout for the replies to MAIL and RCPT. Default: `5m`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub envelope_timeout: ConfigSpan,
-    /// The timeout for the reply to DATA. Default 2 min.
+    /// The timeout for the reply to DATA. Default: `2m`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub data_timeout: ConfigSpan,
     /// The timeout for writing one block of content to the server, or for fetching one from the
-    /// queue. Default 3 min.
+    /// queue. Default: `3m`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub block_timeout: ConfigSpan,
-    /// The timeout for the reply to the final dot. Default 10 min.
+    /// The timeout for the reply to the final dot. Default: `10m`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub final_timeout: ConfigSpan,
-    /// How long an idle connection is kept open for reuse. Default 10 s.
+    /// How long an idle connection stays open for the next message. Default: `10s`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub idle: ConfigSpan,
-    /// The final dot is not sent when less than this is left of the lease. Default 2 s.
+    /// The final dot is not sent if less than this remains of the message's `lease`. Default: `2s`.
+    #[cfg_attr(test, schemars(with = "crate::schema::Duration"))]
     pub lease_margin: ConfigSpan,
 }
 

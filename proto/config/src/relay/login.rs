@@ -5,17 +5,19 @@ use std::path::PathBuf;
 
 /// The `login` section of the configuration. The policy maps certificates and tokens to submitters.
 #[derive(Debug, Clone, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct LoginConfig {
-    /// A PEM file of the CAs that are trusted to issue client certificates. If it is set, both
-    /// submission listeners request a client certificate. Default: none is requested.
+    /// PEM file with the CAs that issue client certificates. Ports 587 and 465 then request an
+    /// optional certificate.
     pub client_ca: Option<PathBuf>,
-    /// The issuers whose bearer tokens are accepted. Default: none.
+    /// The issuers whose bearer tokens are accepted.
     pub issuers: Vec<TokenIssuer>,
 }
 
 /// One issuer of tokens (OpenID provider).
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct TokenIssuer {
     /// The value of the `iss` claim in the issuer's tokens.
@@ -23,13 +25,13 @@ pub struct TokenIssuer {
     /// A value that the `aud` claim must contain. An issuer with several audiences needs one entry
     /// for each.
     pub audience: String,
-    /// A JSON file with the key set that the issuer publishes at its `jwks_uri`. It is read again
-    /// every minute.
+    /// File with the JSON from the issuer's `jwks_uri`. It is read again every minute.
     pub keys: PathBuf,
-    /// The accepted signature algorithms. Default RS256 and ES256.
+    /// The accepted signature algorithms. Default: `[RS256, ES256]`.
     #[serde(default = "usual")]
     pub algorithms: Vec<Algorithm>,
-    /// The claim that names the user. Default `sub`.
+    /// The claim that is compared with a Submitter's `tokens`. Choose one that users cannot change.
+    /// With `email`, a token whose `email_verified` is false is refused. Default: `sub`.
     #[serde(default = "subject")]
     pub claim: String,
 }
@@ -37,6 +39,7 @@ pub struct TokenIssuer {
 /// The signature algorithms that an issuer may use (RFC 7518 section 3.1, RFC 8037). Algorithms
 /// with a shared secret (HMAC) are not supported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Algorithm {
     /// RSASSA-PKCS1-v1_5 with SHA-256.

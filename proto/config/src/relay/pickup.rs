@@ -5,10 +5,11 @@ use serde::Deserialize;
 
 /// Pick-up: recipients answer certified offers, and read protected messages, in a browser.
 #[derive(Debug, Clone, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PickupConfig {
-    /// The URL at which recipients reach `listeners.https` of the relays, such as
-    /// `https://mail.example.org`. Default: none, so that this relay sends no links.
+    /// The public address of `listeners.https`, such as `https://mail.example.org`. It switches
+    /// pick-up on. See docs/pickup.md.
     pub url: Option<String>,
 }
 

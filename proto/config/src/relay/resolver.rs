@@ -6,21 +6,26 @@ use std::{net::SocketAddr, path::PathBuf, str::FromStr};
 
 /// The settings of DNS.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct ResolverConfig {
-    /// The name servers to query. If the list is empty, the system's are used.
+    /// The `address:port` of the DNS servers for all look-ups, in order. The next server is queried
+    /// after a failure or a 5 s timeout. A server that answers no query at all is skipped after 3
+    /// s, and for the following minute after 0.25 s. Default: the system's.
     pub nameservers: Vec<SocketAddr>,
-    /// Host names other than `hostname` by which MX records refer to this relay or to another in
-    /// its cluster. Default: none.
+    /// Names other than `hostname` under which your relay nodes appear in MX records. They are used
+    /// to detect loops (5.4.6).
     pub exchange_names: Vec<String>,
-    /// How DNSSEC is validated: `auto`, `require`, `server` or `ignore`. Default auto.
+    /// Who validates DNSSEC. Default: `auto`. See docs/configuration.md#dnssec.
     #[serde(deserialize_with = "dnssec")]
     pub dnssec: Dnssec,
-    /// A file of DNSKEY records to use as DNSSEC trust anchors. Default: the keys of the root zone.
+    /// File with trusted DNSKEY records. A root key in it replaces the default. Default: the root's
+    /// keys.
     pub trust_anchors: Option<PathBuf>,
-    /// Private zones that are exempt from DNSSEC validation. Default: [`PRIVATE_ZONES`].
+    /// Private zones, whose names are not validated. Your list replaces the default. Default:
+    /// `[local, internal, lan, home.arpa]`. See docs/configuration.md#private-names.
     pub insecure_zones: Vec<String>,
-    /// Whether MTA-STS policies are fetched. Default true.
+    /// Whether to fetch MTA-STS policies. Default: `true`. See docs/policy.md#dane-and-mta-sts.
     pub mta_sts: bool,
 }
 
@@ -39,6 +44,7 @@ impl Default for ResolverConfig {
 
 /// Where DNSSEC signatures are validated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename_all = "lowercase"))]
 pub enum Dnssec {
     /// In this process, once a probe shows that the name servers return signatures. Until then no
     /// answer is secure.
