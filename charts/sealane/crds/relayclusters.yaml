@@ -86,7 +86,9 @@ spec:
                     description: Schedule the pod only on Kubernetes nodes with these labels.
                     type: object
                   passphraseSecretRef:
-                    description: The passphrase that encrypts the backups. Keep a copy outside Kubernetes.
+                    description: >-
+                      The passphrase that encrypts the backups. Keep a copy outside Kubernetes. After
+                      you change it, older backups still need the old one.
                     properties:
                       key:
                         description: The key within the Secret.
@@ -195,7 +197,9 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       volumeMounts:
-                        description: Further mounts of Sealane's container, as in a container's volumeMounts.
+                        description: >-
+                          Further mounts of Sealane's container, as in a container's volumeMounts. Mount
+                          nothing at /tmp, or in /etc/sealane or /var/lib/sealane.
                         items:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
@@ -312,7 +316,9 @@ spec:
                             minLength: 1
                             type: string
                           roleArn:
-                            description: The ARN of the role.
+                            description: >-
+                              The ARN of the role. It must trust the ServiceAccount NAME-backup or
+                              NAME-restore, where NAME is that of the RelayCluster.
                             maxLength: 2048
                             minLength: 1
                             type: string
@@ -347,7 +353,9 @@ spec:
                     type: string
                   timeoutSeconds:
                     default: 3600
-                    description: Seconds after which an unfinished backup counts as failed.
+                    description: >-
+                      Seconds after which an unfinished backup counts as failed. Within this time, it
+                      is tried three times.
                     maximum: 604800.0
                     minimum: 60.0
                     type: integer
@@ -497,7 +505,10 @@ spec:
                     - secretName
                     type: object
                   config:
-                    description: "Further fields of the console's configuration, such as `sessions`: see docs/console.md."
+                    description: >-
+                      The fields `sessions`, `connections`, `connectionsPerAddress`, `hostnames` and
+                      `nameServer` of the console's configuration. Without ACME, `hostnames` defaults
+                      to `relay.hostname`. See docs/console.md.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   egressPorts:
@@ -667,7 +678,9 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       volumeMounts:
-                        description: Further mounts of Sealane's container, as in a container's volumeMounts.
+                        description: >-
+                          Further mounts of Sealane's container, as in a container's volumeMounts. Mount
+                          nothing at /tmp, or in /etc/sealane or /var/lib/sealane.
                         items:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
@@ -973,7 +986,9 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       volumeMounts:
-                        description: Further mounts of Sealane's container, as in a container's volumeMounts.
+                        description: >-
+                          Further mounts of Sealane's container, as in a container's volumeMounts. Mount
+                          nothing at /tmp, or in /etc/sealane or /var/lib/sealane.
                         items:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
@@ -1843,7 +1858,9 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       volumeMounts:
-                        description: Further mounts of Sealane's container, as in a container's volumeMounts.
+                        description: >-
+                          Further mounts of Sealane's container, as in a container's volumeMounts. Mount
+                          nothing at /tmp, or in /etc/sealane or /var/lib/sealane.
                         items:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
@@ -1988,7 +2005,9 @@ spec:
                   and relay nodes start. It has no effect on a cluster that is in use.
                 properties:
                   backup:
-                    description: The backup's file name, such as mail-0b7c9f8e-20260101T030000Z.sealane.
+                    description: >-
+                      The backup's file name, such as mail-0b7c9f8e-20260101T030000Z.sealane. It may
+                      also be a file that `sealane backup create` wrote.
                     maxLength: 255
                     minLength: 1
                     type: string
@@ -2120,7 +2139,9 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       volumeMounts:
-                        description: Further mounts of Sealane's container, as in a container's volumeMounts.
+                        description: >-
+                          Further mounts of Sealane's container, as in a container's volumeMounts. Mount
+                          nothing at /tmp, or in /etc/sealane or /var/lib/sealane.
                         items:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
@@ -2237,7 +2258,9 @@ spec:
                             minLength: 1
                             type: string
                           roleArn:
-                            description: The ARN of the role.
+                            description: >-
+                              The ARN of the role. It must trust the ServiceAccount NAME-backup or
+                              NAME-restore, where NAME is that of the RelayCluster.
                             maxLength: 2048
                             minLength: 1
                             type: string
@@ -2257,7 +2280,9 @@ spec:
                       rule: has(self.credentialsSecretRef) != has(self.webIdentity)
                   timeoutSeconds:
                     default: 86400
-                    description: Seconds after which an unfinished Job counts as failed.
+                    description: >-
+                      Seconds after which an unfinished Job counts as failed. Within this time, the
+                      restore is tried three times.
                     maximum: 604800.0
                     minimum: 60.0
                     type: integer

@@ -18,14 +18,16 @@ pub struct Backup {
     #[serde(default = "utc")]
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: String,
-    /// The passphrase that encrypts the backups. Keep a copy outside Kubernetes.
+    /// The passphrase that encrypts the backups. Keep a copy outside Kubernetes. After you change
+    /// it, older backups still need the old one.
     pub passphrase_secret_ref: SecretKey,
     /// How many backups to keep. Older ones are deleted after each successful backup, so a volume
     /// needs room for one more.
     #[serde(default = "keep")]
     #[schemars(range(min = 1, max = 10000))]
     pub keep: u32,
-    /// Seconds after which an unfinished backup counts as failed.
+    /// Seconds after which an unfinished backup counts as failed. Within this time, it is tried
+    /// three times.
     #[serde(default = "timeout_seconds")]
     #[schemars(range(min = 60, max = 604800))]
     pub timeout_seconds: u32,

@@ -81,7 +81,8 @@ pub struct S3Location {
 #[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WebIdentity {
-    /// The ARN of the role.
+    /// The ARN of the role. It must trust the ServiceAccount NAME-backup or NAME-restore, where
+    /// NAME is that of the RelayCluster.
     #[schemars(length(min = 1, max = 2048))]
     pub role_arn: String,
     /// The audience of the token.

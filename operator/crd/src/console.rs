@@ -33,7 +33,9 @@ pub struct Console {
     #[schemars(length(min = 1, max = 256))]
     #[x_kube(merge_strategy = ListMerge::Atomic)]
     pub roles: Vec<ConsoleGroup>,
-    /// Further fields of the console's configuration, such as `sessions`: see docs/console.md.
+    /// The fields `sessions`, `connections`, `connectionsPerAddress`, `hostnames` and `nameServer`
+    /// of the console's configuration. Without ACME, `hostnames` defaults to `relay.hostname`. See
+    /// docs/console.md.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "free_object")]
     pub config: BTreeMap<String, Value>,

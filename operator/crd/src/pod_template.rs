@@ -21,7 +21,8 @@ pub struct PodTemplate {
     #[schemars(length(max = 32))]
     #[x_kube(merge_strategy = ListMerge::Atomic)]
     pub env_from: Vec<KubernetesObject>,
-    /// Further mounts of Sealane's container, as in a container's volumeMounts.
+    /// Further mounts of Sealane's container, as in a container's volumeMounts. Mount nothing at
+    /// /tmp, or in /etc/sealane or /var/lib/sealane.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     #[x_kube(merge_strategy = ListMerge::Atomic)]

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
     .message("restore: give either claimName or s3"))]
 #[serde(rename_all = "camelCase")]
 pub struct Restore {
-    /// The backup's file name, such as mail-0b7c9f8e-20260101T030000Z.sealane.
+    /// The backup's file name, such as mail-0b7c9f8e-20260101T030000Z.sealane. It may also be a
+    /// file that `sealane backup create` wrote.
     #[schemars(length(min = 1, max = 255))]
     pub backup: String,
     /// The backup's passphrase. Every scheduled backup has one.
@@ -20,7 +21,8 @@ pub struct Restore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 200))]
     pub hold: Option<String>,
-    /// Seconds after which an unfinished Job counts as failed.
+    /// Seconds after which an unfinished Job counts as failed. Within this time, the restore is
+    /// tried three times.
     #[serde(default = "timeout_seconds")]
     #[schemars(range(min = 60, max = 604800))]
     pub timeout_seconds: u32,
