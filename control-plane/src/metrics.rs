@@ -52,19 +52,20 @@ sealane_runtime::metric_set! {
     pub(crate) struct Metrics {
         /// Enqueue requests by outcome
         "sealane_enqueue" => enqueues: Family<OutcomeLabel, Counter>,
-        /// From enqueue frame to answer
+        /// Time from an enqueue request to its reply
         "sealane_enqueue_seconds" => enqueue_seconds: Histogram = Histogram::new(exponential_buckets(0.0005, 2.0, 16)),
-        /// Questions about messages that were durable already: their first answer was lost
+        /// Enqueue requests for messages that were already durable, because the first reply was
+        /// lost
         "sealane_enqueues_repeated" => enqueues_repeated: Counter,
         /// Recorded recipient results by outcome
         "sealane_recipient_results" => results: Family<OutcomeLabel, Counter>,
         /// Leases granted
         "sealane_leases" => leases: Counter,
-        /// Leases taken back because their holder went silent
+        /// Leases revoked because their relay node did not renew them
         "sealane_leases_expired" => leases_expired: Counter,
-        /// Reports to senders enqueued
+        /// Bounces and other DSNs that were enqueued
         "sealane_dsns" => dsns: Counter,
-        /// Messages that nobody looked after, by what was wrong; anything but 0 is worth a report
+        /// Queued messages that were not scheduled, by kind; please report any value but 0
         "sealane_watchdog_findings" => watchdog: Family<KindLabel, Counter>,
         /// Messages in a shard that this node leads
         "sealane_queue_depth" => queue_depth: Family<ShardLabel, Gauge>,
@@ -74,19 +75,19 @@ sealane_runtime::metric_set! {
         "sealane_shard_leader" => leads: Family<ShardLabel, Gauge>,
         /// Relay nodes with a delivery stream to this node
         "sealane_relays_connected" => relays: Gauge,
-        /// 1 if this node deals the shares of destinations
+        /// 1 if this node is the quota coordinator, which divides the limits of destinations
         "sealane_shares_dealer" => coordinator: Gauge,
-        /// Questions for shares answered by this node
+        /// Requests for destination quotas that this node answered
         "sealane_shares_questions" => quota_requests: Counter,
-        /// Destinations in use whose shares this node deals
+        /// Destinations in use whose quotas this node coordinates
         "sealane_shares_destinations" => quota_destinations: Gauge,
-        /// How far this machine's clock is from what most nodes' clocks show; 0: it is gone by
+        /// Offset of this machine's clock from that of most nodes; 0 while the clock is trusted
         "sealane_clock_wrong_milliseconds" => clock_wrong: Gauge,
         /// 1 while the clock has jumped and this node goes by its old time
         "sealane_clock_unconfirmed" => clock_unconfirmed: Gauge,
         /// Certificates, lists and keys of the policy that are expired, or will be within 30 days
         "sealane_policy_expiring" => expiring: Gauge,
-        /// 1 if this node takes no new mail for want of disk space
+        /// 1 if this node refuses new mail for lack of disk space
         "sealane_disk_full" => disk_full: Gauge,
         /// Bytes of the volume that were read in search of damage
         "sealane_scrubbed_octets" => scrubbed: Counter,
@@ -105,7 +106,7 @@ sealane_runtime::metric_set! {
         "sealane_volume_erased_until_seconds" => erased_until: Gauge,
         /// Messages that wait for a watched destination, in shards that this node leads
         "sealane_watched_messages" => watched_messages: Family<DestinationLabel, Gauge>,
-        /// Age of the oldest of them; 0: there is none
+        /// Age of the oldest message that waits for a watched destination; 0 if there is none
         "sealane_watched_oldest_age_seconds" => watched_oldest_seconds: Family<DestinationLabel, Gauge>,
     } with {
         pub(crate) submitters: SubmitterMetrics,

@@ -63,7 +63,7 @@ sealane_runtime::metric_set! {
     pub(crate) struct Metrics {
         /// Passes over a RelayCluster by outcome
         "sealane_operator_passes" => passes: Family<OutcomeLabel, Counter>,
-        /// Length of a pass
+        /// Duration of a pass over a RelayCluster
         "sealane_operator_pass_seconds" => pass_seconds: Histogram = Histogram::new(exponential_buckets(0.01, 2.0, 12)),
         /// Disruptive steps that were taken, by kind
         "sealane_operator_steps" => steps: Family<KindLabel, Counter>,

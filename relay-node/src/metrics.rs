@@ -110,9 +110,9 @@ sealane_runtime::metric_set! {
         "sealane_relay_open_sessions" => open_sessions: Family<ListenerLabel, Gauge>,
         /// Failed authentications
         "sealane_relay_auth_failures" => auth_failures: Family<ListenerLabel, Counter>,
-        /// Connections closed without a reply because nobody knew whether the message is durable
+        /// Connections closed without a reply because it was unknown whether the message is durable
         "sealane_relay_unknown_outcomes" => unknown: Counter,
-        /// From the final dot to the reply
+        /// Time from the final dot to the reply
         "sealane_relay_enqueue_seconds" => enqueue_seconds: Histogram = Histogram::new(exponential_buckets(0.0005, 2.0, 17)),
         /// Bytes of the budget for incoming bodies in use
         "sealane_relay_body_bytes" => body_bytes: Gauge,

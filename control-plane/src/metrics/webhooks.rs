@@ -34,13 +34,15 @@ fn attempt_labels(webhook: &str, outcome: &'static str) -> AttemptLabels {
 sealane_runtime::metric_set! {
     #[derive(Debug)]
     pub(crate) struct WebhookMetrics {
-        /// Attempts to post an event to a webhook, by outcome
+        /// Attempts to post an event to a webhook, by outcome: delivered, unavailable or refused
         "sealane_webhook_attempts" => attempts: Family<AttemptLabels, Counter>,
-        /// Events that were given up, or left the log before they reached the webhook
+        /// Events that were given up, or left the log before they reached the webhook; some of the
+        /// latter may not have matched its filters
         "sealane_webhook_lost_events" => lost: Family<WebhookLabel, Counter>,
-        /// Events that wait for a webhook, in shards that this node leads
+        /// Events that wait for a webhook, in shards that this node leads, including those that
+        /// have yet to be compared with its filters
         "sealane_webhook_backlog" => backlog: Family<WebhookLabel, Gauge>,
-        /// Age of the oldest of them; 0: there is none
+        /// Age of the oldest event that waits for a webhook; 0 if there is none
         "sealane_webhook_oldest_age_seconds" => oldest_seconds: Family<WebhookLabel, Gauge>,
     }
 }

@@ -9,7 +9,7 @@ sealane_runtime::metric_set! {
     /// Prometheus counters; every label has a closed set of values.
     #[derive(Debug, Clone)]
     pub struct DeliveryMetrics {
-        /// Leases worked on
+        /// Delivery attempts, one for each lease
         "sealane_delivery_attempts" => attempts: Counter,
         /// Recipients by outcome of an attempt
         "sealane_delivery_recipients" => recipients: Family<OutcomeLabel, Counter>,
@@ -25,12 +25,12 @@ sealane_runtime::metric_set! {
         "sealane_delivery_body_bytes" => body_bytes: Gauge,
         /// Connections that this relay may have open, over all destinations in use
         "sealane_delivery_places" => slots: Gauge,
-        /// Attempts that waited for their turn at a destination
+        /// Attempts that waited for a connection slot of their destination
         "sealane_delivery_place_waits" => slot_waits: Counter,
-        /// Leases given back because their destination had no place in time, there was no memory for
-        /// the content, or the relay stops
+        /// Leases returned because their destination had no connection slot in time, there was no
+        /// memory for the content, or the relay was stopping
         "sealane_delivery_given_back" => given_back: Counter,
-        /// Questions for shares of destinations
+        /// Requests for destination quotas that were sent to the quota coordinator
         "sealane_delivery_share_questions" => quota_requests: Family<GrantedLabel, Counter>,
         /// Deliveries without the DKIM signature that they should have, by cause
         "sealane_delivery_unsigned" => unsigned: Family<UnsignedLabel, Counter>,
