@@ -3,67 +3,11 @@ use super::{
     super::{Apis, BuildInput, config},
     full, minimal, raw,
 };
+use sealane_config::{control::ControlPlaneConfig, relay::RelayNodeConfig};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
-
-/// Returns the field names in one section of docs/configuration.md. There, `.c` after `a.b` stands
-/// for `a.c`.
-fn documented(section: &str) -> BTreeSet<String> {
-    let text = include_str!("../../../../../docs/configuration.md");
-    let begin = text.find(&format!("## {section}\n")).unwrap();
-    let rest = &text[begin + 3..];
-    let part = &rest[..rest.find("\n## ").unwrap_or(rest.len())];
-    let mut all = BTreeSet::new();
-    for line in part.lines().filter(|l| l.starts_with("| `")) {
-        let cell = line.split('|').nth(1).unwrap();
-        let mut parent = String::new();
-        for name in cell.split('`').skip(1).step_by(2) {
-            let full = match name.strip_prefix('.') {
-                Some(last) => format!("{parent}.{last}"),
-                None => name.to_owned(),
-            };
-            parent = full
-                .rsplit_once('.')
-                .map_or(String::new(), |(p, _)| p.to_owned());
-            all.insert(full);
-        }
-    }
-    all
-}
-
-fn paths(prefix: &str, value: &Value, all: &mut BTreeSet<String>) {
-    match value {
-        Value::Object(fields) => {
-            for (k, v) in fields {
-                let path = if prefix.is_empty() {
-                    k.clone()
-                } else {
-                    format!("{prefix}.{k}")
-                };
-                paths(&path, v, all);
-            }
-        }
-        _ => {
-            all.insert(prefix.to_owned());
-        }
-    }
-}
 
 #[test]
-fn configurations_have_documented_fields_only() {
-    let control = documented("control-plane");
-    assert!(
-        control.contains("cluster.bootstrap") && control.contains("identity.key"),
-        "{control:?}"
-    );
-    let mut relay = documented("relay-node");
-    relay.extend(
-        control
-            .iter()
-            .filter(|f| f.starts_with("telemetry."))
-            .cloned(),
-    );
-    relay.insert("metricsListen".to_owned());
+fn the_programs_can_parse_their_configurations() {
     for spec in [minimal(), full()] {
         let cluster = raw(&spec);
         let input = BuildInput {
@@ -76,15 +20,11 @@ fn configurations_have_documented_fields_only() {
             encrypted: false,
             apis: Apis::default(),
         };
-        for (config, known) in [
-            (config::control(&input, 1), &control),
-            (config::relay(&input), &relay),
-        ] {
-            let mut found = BTreeSet::new();
-            paths("", &Value::Object(config), &mut found);
-            let unknown: Vec<&String> = found.difference(known).collect();
-            assert!(unknown.is_empty(), "{unknown:?}");
+        for text in config::control_map(&input).data.unwrap().values() {
+            sealane_yaml::parse::<ControlPlaneConfig>(text).unwrap();
         }
+        let files = config::relay_map(&input).data.unwrap();
+        sealane_yaml::parse::<RelayNodeConfig>(&files["relay-node.yaml"]).unwrap();
     }
 }
 
