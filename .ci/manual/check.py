@@ -1,16 +1,13 @@
 #!/usr/bin/python3 -B
 """Checks, offline, the links of all tracked Markdown, the pages that other files name, and the table of contents."""
 
-import re
 import sys
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 
-from pages import CONTENTS, Link, anchors, chapters, links, tracked_files
+from pages import CONTENTS, MENTION, Link, anchors, chapters, links, tracked_files
 
-# A page as programs, charts and comments name it. A URL is matched only to skip it.
-MENTION = re.compile(r"https?://[^\s\"\\]+|(docs/[\w/-]+\.md)(?:#([\w-]+))?")
 # Fixtures were written by earlier builds, and the tests of this check name pages that do not exist.
 EXEMPT = ("tests/fixtures/", ".ci/manual/test_check.py")
 

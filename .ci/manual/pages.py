@@ -17,6 +17,8 @@ CODE_SPAN = re.compile(r"(`+)(?:(?!\n\n).)+?\1", re.DOTALL)
 # The destination of an inline link, an image or a link reference definition.
 DESTINATION = re.compile(r"(?:\]\(\s*|^\[[^]^]+\]: +)([^\s)]+)", re.MULTILINE)
 HEADING = re.compile(r"^#{1,6} +(.*?) *$", re.MULTILINE)
+# A page as programs, charts and comments name it. A URL is matched only to skip it.
+MENTION = re.compile(r"https?://[^\s\"\\]+|(docs/[\w/-]+\.md)(?:#([\w-]+))?")
 CHAPTER_ROW = re.compile(r"\| \[([^]]+)\]\(([^)#]+\.md)\) \|")
 
 
