@@ -83,7 +83,7 @@ def markdown(blocks: Iterable[str]) -> str:
 
 
 def generate(programs: Path) -> dict[str, str]:
-    schema = subprocess.check_output([programs / "sealane", "policy", "schema"], encoding="utf-8")
+    schema = subprocess.check_output([programs / "sealane", "policy", "schema"], env={}, encoding="utf-8")
     return {
         "policy.schema.json": schema,
         "policy.md": markdown(policy_page(schema)),
