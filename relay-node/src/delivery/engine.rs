@@ -587,10 +587,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             None => self
                 .open(lease, cx, hop, requirement)
                 .await
-                .inspect(|_| self.count(lease, hop, requirement, None))
+                .inspect(|connection| self.count(lease, hop, requirement, Ok(connection)))
                 .inspect_err(|end| match end {
                     HopEnd::Next(failure) if failure.tls_caused => {
-                        self.count(lease, hop, requirement, Some(failure));
+                        self.count(lease, hop, requirement, Err(failure));
                     }
                     _ => {}
                 })?,

@@ -4,7 +4,7 @@ use crate::{
     resolve::{Hop, HopSource, PolicyKind, ReportedPolicy},
 };
 use sealane_runtime::world;
-use sealane_types::EnhancedStatus;
+use sealane_types::{EnhancedStatus, matches_mx_patterns};
 use sealane_wire::v1::{self, tls_policy_sessions::PolicyType};
 use std::{
     collections::BTreeMap,
@@ -26,16 +26,20 @@ type Counted = BTreeMap<(u32, String), v1::TlsSessions>;
 pub(crate) struct Sessions(Arc<Mutex<Counted>>);
 
 impl Sessions {
-    /// Counts a new connection to a host of `domain`: as a success, or with the TLS `failure` that
-    /// it had.
+    /// Counts a new connection to a host of `domain`. The `outcome` is the `TlsFacts.verification`
+    /// of a session that may carry mail, or else its TLS failure.
     pub(crate) fn note(
         &self,
         domain: &str,
         hop: &Hop,
         applied: &ReportedPolicy,
-        failure: Option<&HopFailure>,
+        outcome: Result<&str, &HopFailure>,
     ) {
-        self.add(domain, Some(hop), applied, failure.map(result));
+        let result = match outcome {
+            Ok(verification) => unenforced_result(hop, applied, verification),
+            Err(failure) => Some(result(failure)),
+        };
+        self.add(domain, Some(hop), applied, result);
     }
 
     /// Counts a success, or a failure with the RFC 8460 result type `result`. Without a `hop`, the
@@ -138,6 +142,27 @@ fn result(failure: &HopFailure) -> &'static str {
     let Some((_, why)) = failure.reply.text.split_once("certificate not accepted: ") else {
         return "validation-failure";
     };
+    certificate_result(why)
+}
+
+/// Returns the result type for a session that is used although it violates the MTA-STS policy. Mode
+/// `testing` exists so that a domain learns of these (RFC 8461 section 5).
+fn unenforced_result(
+    hop: &Hop,
+    applied: &ReportedPolicy,
+    verification: &str,
+) -> Option<&'static str> {
+    if applied.kind != PolicyKind::Sts {
+        return None;
+    }
+    if !matches_mx_patterns(&applied.mx_host, &hop.host) {
+        return Some("validation-failure");
+    }
+    verification.strip_prefix("failed:").map(certificate_result)
+}
+
+/// Returns the result type for the reason why a certificate is invalid.
+fn certificate_result(why: &str) -> &'static str {
     match why.trim_start_matches("a TLSA record matches its CA, but ") {
         "no TLSA record matches the certificate" => "tlsa-invalid",
         "expired" | "not valid yet" => "certificate-expired",
@@ -166,8 +191,8 @@ mod tests {
         let exchange = hop(HopSource::Exchange);
         let failed = |status, text: &str| HopFailure::own(status, text).tls_caused();
         let none = ReportedPolicy::default();
-        sessions.note("a.example", &hop(HopSource::Route), &none, None);
-        sessions.note("a.example", &exchange, &none, None);
+        sessions.note("a.example", &hop(HopSource::Route), &none, Ok("webpki"));
+        sessions.note("a.example", &exchange, &none, Ok("failed:expired"));
         let reasons = [
             failed((4, 7, 4), "no STARTTLS"),
             failed((4, 7, 5), "certificate not accepted: expired"),
@@ -183,7 +208,7 @@ mod tests {
             failed((4, 7, 5), "TLS handshake timed out"),
         ];
         for failure in &reasons {
-            sessions.note("a.example", &exchange, &none, Some(failure));
+            sessions.note("a.example", &exchange, &none, Err(failure));
         }
         let mut taken: Vec<_> = sessions.take().into_values().flatten().collect();
         assert_eq!(taken.len(), 1);

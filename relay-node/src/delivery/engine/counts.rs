@@ -2,7 +2,7 @@
 //! generated itself, such as those reports, are not counted (RFC 8460 section 5.3).
 use super::{DeliveryEngine, waits::AttemptContext};
 use crate::{
-    delivery::send::connect::Requirement,
+    delivery::send::{connect::Requirement, connection::Connection},
     lease::{ControlPlane, HopFailure, Lease},
     resolve::{
         Hop, ReportedPolicy, ResolveError, Resolved,
@@ -13,17 +13,18 @@ use sealane_tls_policy::{HostSecurity, Row, Tlsa};
 use sealane_wire::v1::tls_requirement::Level;
 
 impl<C: ControlPlane> DeliveryEngine<C> {
-    /// Counts one TLS session with `hop`, as successful or with its `failure`.
+    /// Counts one TLS session with `hop`, by its connection or its failure.
     pub(super) fn count(
         &self,
         lease: &Lease,
         hop: &Hop,
         requirement: Option<&Requirement>,
-        failure: Option<&HopFailure>,
+        outcome: Result<&Connection, &HopFailure>,
     ) {
         if let Some(Requirement { reported, .. }) = requirement.filter(|_| !lease.own) {
             let domain = lease.destination.as_str();
-            self.sessions.note(domain, hop, reported, failure);
+            let outcome = outcome.map(|c| c.tls().map_or("", |tls| tls.verification.as_str()));
+            self.sessions.note(domain, hop, reported, outcome);
         }
     }
 

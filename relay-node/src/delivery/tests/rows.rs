@@ -184,6 +184,18 @@ fn cases() -> Vec<Case> {
             sts: Some((Mode::Testing, false)),
             ..case("d14.plain.example", "D14 delivered failed:unknown issuer")
         },
+        Case {
+            sts: Some((Mode::Testing, true)),
+            ..case(
+                "d14-not.plain.example",
+                "D14 delivered failed:unknown issuer",
+            )
+        },
+        Case {
+            sts: Some((Mode::Testing, true)),
+            valid: true,
+            ..case("d14-valid.plain.example", "D14 delivered webpki")
+        },
         // TLSA records in an unsigned zone are ignored.
         Case {
             tlsa: Wrong,
@@ -235,10 +247,10 @@ fn reported(name: &str) -> &'static str {
         "d4-wrong" | "d5-dane" | "d5-omitted-wrong" | "d17-unusable" => "Tlsa tlsa-invalid",
         "d7-not" => "Tlsa certificate-not-trusted",
         "d8" => "Tlsa dnssec-invalid",
-        "d9-not" | "d13-not.plain" => "Sts certificate-not-trusted",
+        "d9-not" | "d13-not.plain" | "d14-not.plain" => "Sts certificate-not-trusted",
         "d11-not" => "NoPolicyFound certificate-not-trusted",
         "d17" => "NoPolicyFound dane-required",
-        "d22" | "d22.plain" => "Sts validation-failure",
+        "d14.plain" | "d22" | "d22.plain" => "Sts validation-failure",
         _ => "",
     }
 }

@@ -113,8 +113,8 @@ async fn sessions_with_domains_that_want_reports_are_counted() {
     let failure = HopFailure::own((4, 7, 4), "no STARTTLS").tls_caused();
     for domain in ["a.example", "b.example"] {
         let sessions = &context.sessions;
-        sessions.note(domain, &hop, &ReportedPolicy::default(), None);
-        sessions.note(domain, &hop, &ReportedPolicy::default(), Some(&failure));
+        sessions.note(domain, &hop, &ReportedPolicy::default(), Ok("webpki"));
+        sessions.note(domain, &hop, &ReportedPolicy::default(), Err(&failure));
     }
     let memory = Memory::default();
     let mut task = Task::new(context, memory.clone());
