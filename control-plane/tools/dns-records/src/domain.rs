@@ -18,6 +18,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 /// The documents that records depend on, by name.
 #[derive(Default)]
 pub(crate) struct Policy<'a> {
+    documents: &'a [v1::Document],
     domains: BTreeMap<&'a str, &'a v1::DomainDocument>,
     dkim_keys: BTreeMap<&'a str, &'a [v1::DkimKey]>,
     routed_destinations: BTreeSet<&'a str>,
@@ -27,6 +28,7 @@ pub(crate) struct Policy<'a> {
 impl<'a> Policy<'a> {
     pub(crate) fn new(documents: &'a [v1::Document]) -> Self {
         let mut policy = Self {
+            documents,
             sources: Sources::new(documents),
             ..Self::default()
         };
@@ -57,7 +59,40 @@ impl<'a> Policy<'a> {
             || !domain.alias_of.is_empty()
             || routed.contains("*")
             || routed.contains(domain.name.as_str())
+            || has_only_aliases(domain, self.documents)
     }
+}
+
+/// Whether every address that the domain accepts is an alias, so that no mail needs its route.
+/// The aliases in a socketmap cannot be listed, and are assumed to lead to other domains.
+pub fn has_only_aliases(domain: &v1::DomainDocument, policy: &[v1::Document]) -> bool {
+    let names: BTreeSet<String> = (domain.aliases.iter())
+        .map(|alias| alias.local_part.to_ascii_lowercase())
+        .collect();
+    let is_alias = |user: &str| names.contains(&user.to_ascii_lowercase());
+    // An alias that is its own member means the real mailbox.
+    let has_mailbox_here = |alias: &v1::Alias| {
+        let mut members = alias.mailboxes.iter().filter_map(|m| m.rsplit_once('@'));
+        members.any(|(user, name)| {
+            name.eq_ignore_ascii_case(&domain.name)
+                && (user.eq_ignore_ascii_case(&alias.local_part) || !is_alias(user))
+        })
+    };
+    let is_its_alias_directory = |document: &v1::Document| match &document.kind {
+        Some(Kind::Directory(d)) if d.name == domain.directory => {
+            !d.alias_maps.is_empty() && d.recipient_maps.is_empty()
+        }
+        _ => false,
+    };
+    let is_closed = if domain.directory.is_empty() {
+        !domain.recipients.is_empty() || is_alias("*")
+    } else {
+        policy.iter().any(is_its_alias_directory)
+    };
+    is_closed
+        && is_alias("postmaster")
+        && domain.recipients.iter().all(|user| is_alias(user.as_str()))
+        && !domain.aliases.iter().any(has_mailbox_here)
 }
 
 /// Returns whether a retired DKIM key no longer needs its record.

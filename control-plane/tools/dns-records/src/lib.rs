@@ -11,7 +11,7 @@ mod record;
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
-pub use domain::{dkim_algorithm, is_obsolete, mta_sts_permits};
+pub use domain::{dkim_algorithm, has_only_aliases, is_obsolete, mta_sts_permits};
 pub use egress::{egress_of, is_public, source_address, spf_mechanism, with_overflow};
 pub use record::{Data, Purpose, Record, reverse, zone};
 

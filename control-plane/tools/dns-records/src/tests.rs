@@ -77,6 +77,26 @@ fn a_domain_that_only_sends_gets_no_mx_record_and_a_placeholder_is_a_comment() {
 }
 
 #[test]
+fn the_mx_record_of_a_domain_with_only_aliases_asks_for_no_route() {
+    for (recipients, maps, is_noted) in [
+        ("[postmaster]", "aliases: a", false),
+        ("[ann]", "aliases: a", true),
+        ("{ directory: maps }", "aliases: a", false),
+        ("{ directory: maps }", "aliases: a, recipients: r", true),
+    ] {
+        let yaml = format!(
+            "kind: Directory\nname: maps\nprotocol: socketmap\nurl: unix:/s\nmaps: {{ {maps} }}\n\
+             ---\nkind: Domain\nname: example.org\nrecipients: {recipients}\n\
+             aliases:\n  postmaster: [x@b.example]\n"
+        );
+        let policy = sealane_policy::parse_with_passwords(&yaml, "f").unwrap().0;
+        let all = records(&[host(&[])], &["example.org".into()], &policy, TODAY);
+        let has_note = |r: &Record| r.note.contains("has a route");
+        assert_eq!(all.iter().any(has_note), is_noted, "{yaml}");
+    }
+}
+
+#[test]
 fn an_mx_record_that_mta_sts_does_not_allow_has_a_note() {
     for (mx, is_noted) in [("*.example.org", false), ("old.example.org", true)] {
         let yaml =

@@ -2,13 +2,10 @@
 //! and `senders` evaluates them.
 use super::{Finding, fail, ok, records, warn};
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
-use sealane_dns_records::reverse;
+use sealane_dns_records::{has_only_aliases, reverse};
 use sealane_next_hop::{Missing, Resolver, ResolverOptions};
 use sealane_wire::v1::{self, document::Kind};
-use std::{
-    collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
-};
+use std::net::{IpAddr, SocketAddr};
 
 /// The records that a DNS query found, possibly none. `Err` means that the lookup itself failed.
 type Answer = Result<Vec<RData>, String>;
@@ -105,7 +102,7 @@ fn served(policy: &v1::PolicySet) -> Vec<Domain> {
         Kind::Domain(d) if !d.name.starts_with('.') => Some(Domain {
             name: d.name.clone(),
             has_route: !d.alias_of.is_empty()
-                || has_only_aliases(d)
+                || has_only_aliases(d, &policy.documents)
                 || d.route
                     .as_ref()
                     .map_or_else(|| routed(&d.name), names_a_server),
@@ -114,28 +111,6 @@ fn served(policy: &v1::PolicySet) -> Vec<Domain> {
         _ => None,
     };
     kinds().filter_map(domain).collect()
-}
-
-/// Whether every address that the domain accepts is an alias, so that no mail needs its route.
-fn has_only_aliases(domain: &v1::DomainDocument) -> bool {
-    let names: BTreeSet<String> = (domain.aliases.iter())
-        .map(|alias| alias.local_part.to_ascii_lowercase())
-        .collect();
-    let is_alias = |user: &str| names.contains(&user.to_ascii_lowercase());
-    // An alias that is its own member means the real mailbox.
-    let has_mailbox_here = |alias: &v1::Alias| {
-        let mut members = alias.mailboxes.iter().filter_map(|m| m.rsplit_once('@'));
-        members.any(|(user, name)| {
-            name.eq_ignore_ascii_case(&domain.name)
-                && (user.eq_ignore_ascii_case(&alias.local_part) || !is_alias(user))
-        })
-    };
-    let is_closed = !domain.recipients.is_empty() || is_alias("*");
-    is_closed
-        && domain.directory.is_empty()
-        && is_alias("postmaster")
-        && domain.recipients.iter().all(|user| is_alias(user.as_str()))
-        && !domain.aliases.iter().any(has_mailbox_here)
 }
 
 /// Returns the text of each TXT record, with its strings joined.
