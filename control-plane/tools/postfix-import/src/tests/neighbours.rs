@@ -87,6 +87,13 @@ fn users_may_use_no_sender_that_postfix_refuses_them() {
 }
 
 #[test]
+fn an_alias_domain_in_a_socketmap_does_not_use_the_smart_host() {
+    let main = "relayhost = [smart.example]\nvirtual_alias_domains = a.example\n\
+                virtual_alias_maps = socketmap:unix:/s:alias";
+    imported(main, &[]).assert_has("recipients: { directory: virtual-alias }\nroute: mx");
+}
+
+#[test]
 fn socketmaps_become_a_directory_if_they_share_a_socket() {
     let main = "relay_domains = clinic.example\nvirtual_alias_maps = socketmap:unix:/s:alias\n\
                 relay_recipient_maps = socketmap:unix:";

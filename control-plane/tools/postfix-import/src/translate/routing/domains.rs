@@ -108,17 +108,15 @@ impl Domains {
         domain.map_or(Class::Default, |domain| domain.class)
     }
 
-    /// Whether this is a virtual alias domain in which only the listed aliases exist.
+    /// Whether this is a virtual alias domain in which only the aliases in its tables exist.
     ///
     /// Postfix gives its other addresses to error(8). The policy has no such route, so they get `mx`,
     /// which leads back to the relays and bounces as a loop. An Access rule would have to repeat
     /// the aliases, and would refuse each one that is added later.
     pub(crate) fn has_only_listed_aliases(&self, name: &str) -> bool {
-        self.all.get(name).is_some_and(|domain| {
-            domain.class == Class::VirtualAlias
-                && !domain.has_catch_all()
-                && matches!(domain.recipients, Recipients::Listed(_))
-        })
+        self.all
+            .get(name)
+            .is_some_and(|domain| domain.class == Class::VirtualAlias && !domain.has_catch_all())
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
