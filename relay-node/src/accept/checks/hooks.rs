@@ -130,7 +130,8 @@ fn describe(cx: Context<'_>) -> Mail {
         tls_cipher: client.tls.cipher.clone(),
         submitter: client.submitter.clone().unwrap_or_default(),
         user: client.user_name().to_owned(),
-        is_trusted: client.is_trusted(),
+        // A login does not vouch for an outsider's mail, which a filter might sign because of it.
+        is_trusted: client.is_trusted() || envelope.draft.may_be_forwarded(&envelope.policy),
         announced_size: envelope.parameters.size.unwrap_or(0),
         from: envelope.sender_address(),
         ..Mail::default()

@@ -28,7 +28,9 @@ impl Services {
         cx: Context<'_>,
         recipient: &mut Recipient,
     ) -> Result<(), Refused> {
-        let mail = describe_with_name(cx).await;
+        let mut mail = describe_with_name(cx).await;
+        // A service signs nothing, and its quota for a login must cover forwarded mail too.
+        mail.is_trusted = cx.envelope.client.is_trusted();
         let (mut refusal, mut instead_of_rejection) = (None, None);
         for (service, config) in cx.acceptor.inspector.services(&cx.envelope.client) {
             let name = config.name.as_str();

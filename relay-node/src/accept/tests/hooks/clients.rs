@@ -42,12 +42,27 @@ async fn rspamd_can_be_told_only_of_real_logins() {
     tokio::spawn(axum::serve(listener, router).into_future());
     let hook = json!({ "name": "f", "protocol": "rspamd", "url": url, "submissions": true, "timeout": "60s" });
     let strict = with(hook.clone(), "trustIsLogin", false.into());
-    let fixture = fixture_of(vec![hook, strict], vec![gateway()]).await;
-    for (client, expected) in [
-        (trusted_client(), ["gateway", ""]),
-        (submitter(), ["alice"; 2]),
+    let forwarder = document(
+        "kind: Submitter\nname: exchange\nnetworks: [192.0.2.2]\nforwards: true\nsenders: ['@served.example']",
+    );
+    let logged_in = Arc::new(Client {
+        submitter: Some("exchange".into()),
+        ..Arc::into_inner(submitter()).unwrap()
+    });
+    let fixture = fixture_of(vec![hook, strict], vec![gateway(), forwarder]).await;
+    for (client, from, expected) in [
+        (trusted_client(), "alice@served.example", ["gateway", ""]),
+        (submitter(), "alice@served.example", ["alice"; 2]),
+        (logged_in.clone(), "alice@served.example", ["exchange"; 2]),
+        (logged_in, "eve@outside.example", ["exchange", ""]),
     ] {
-        let queued = queued(&fixture, written(&fixture, client, MESSAGE).await).await;
+        let (from, parameters) = (ReversePath::parse(from).unwrap(), MailParameters::default());
+        let begun = Transaction::mail(fixture.acceptor.clone(), client, from, parameters);
+        let mut transaction = begun.await.unwrap();
+        assert_eq!(rcpt(&mut transaction, "bob@served.example").await, Ok(()));
+        transaction.data("ESMTPS").await.unwrap();
+        write(&mut transaction, MESSAGE).await;
+        let queued = queued(&fixture, transaction).await;
         let users: Vec<_> = queued.entry.checks.into_iter().map(|c| c.reason).collect();
         assert_eq!(users, expected);
     }
