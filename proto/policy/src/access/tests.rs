@@ -298,6 +298,7 @@ fn postmasters_are_reached_unless_a_rule_names_them() {
         ("client: 192.0.2.7", 250),
         ("to: '@served.example'", 250),
         ("client: 192.0.2.7, to: postmaster@served.example", 550),
+        ("to: ['*', postmaster@other.example]", 550),
     ] {
         let policy = rules(&format!("  - {{ name: r, {fields}, then: reject }}\n"));
         let access = ask(&policy, &Findings::default(), |f| {
