@@ -9,8 +9,8 @@ use super::{
 };
 use crate::raft::{Group, Groups, ProposeError};
 use bytes::Bytes;
-use sealane_runtime::blocking;
-use sealane_state::restore::is_unfinished;
+use sealane_runtime::{blocking, clock::Clock};
+use sealane_state::restore::{caveats, is_unfinished};
 use sealane_types::{CHUNK_SIZE, ShardId};
 use sealane_wire::{
     FieldError, UNFINISHED_RESTORE_ADVICE, message_id,
@@ -69,6 +69,9 @@ pub(super) async fn serve(
         let _ = send_reply(&tx, Reply::Elsewhere(elsewhere(None, None))).await;
         return Ok(rx);
     };
+    let meta = service.groups.meta();
+    let inherited = blocking::in_place(|| caveats(&meta.store().reader(), &[])).map_err(storage)?;
+    adopt_gaps(service.groups.clock(), inherited.clock_jumps);
     let restore = Restore {
         groups: service.groups.clone(),
         group,
@@ -81,6 +84,13 @@ pub(super) async fn serve(
         }
     });
     Ok(rx)
+}
+
+/// Makes `clock` skip the periods that the backed-up cluster skipped, because the stored times of
+/// expiry do not include them. The node saves them, and the others learn them from it.
+fn adopt_gaps(clock: &Clock, gaps: Vec<v1::ClockJump>) {
+    let own = clock.state();
+    clock.follow_peer(&v1::ClockState { gaps, ..own });
 }
 
 async fn next(frames: &mut Streaming<v1::RestoreFrame>) -> Result<Option<Frame>, Status> {
@@ -218,6 +228,18 @@ impl Restore {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_past_gaps_of_a_backup_add_to_no_age() {
+        let clock = Clock::guarded(Duration::ZERO, None);
+        let jump = |from_ms, to_ms| v1::ClockJump {
+            noticed_ms: from_ms,
+            from_ms,
+            to_ms,
+        };
+        adopt_gaps(&clock, vec![jump(100, 1000), jump(1001, u64::MAX)]);
+        assert_eq!(clock.gaps().after(95, 10), 1005);
+    }
 
     #[test]
     fn what_is_restored_has_addresses_that_would_be_taken_today() {

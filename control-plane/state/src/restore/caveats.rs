@@ -20,6 +20,11 @@ pub fn caveats(
             until_ms: own.begun_at_ms,
         });
     }
-    all.clock_jumps.extend_from_slice(clock_jumps);
+    // The clock of a restored cluster also has the inherited jumps.
+    for jump in clock_jumps {
+        if !all.clock_jumps.contains(jump) {
+            all.clock_jumps.push(*jump);
+        }
+    }
     Ok(all)
 }

@@ -305,7 +305,7 @@ fn the_caveats_of_every_earlier_cluster_outlive_a_second_restore() {
         let unknown = finding(&third, id, &third).unwrap().unknown.unwrap();
         assert_eq!((unknown.from_ms, unknown.until_ms), (from_ms, third.now));
     }
-    let caveats = restore::caveats(third.of(0), &[]).unwrap();
+    let caveats = restore::caveats(third.of(0), &[jump_of(&second)]).unwrap();
     assert_eq!(caveats.clock_jumps, [&first, &second].map(jump_of));
 }
 
