@@ -5,6 +5,7 @@
 #   make kill NAME=relay-node-1   SIGKILL one process      make start NAME=relay-node-1   start it again
 #   make stop                     stop all of it; with NAME=relay-node-1 one process, in order
 #   make status                   say what runs            make console                   a new link to the console
+#   make send                     send a test message through it
 #   make test                     the whole suite; TESTS="--test cluster failover" runs a part of it,
 #                                 TESTS="-p relay-node --lib WORD" unit tests of one crate; KUBERNETES=1 adds test-k8s
 #   make check                    formatting, lints, links and unit tests
@@ -45,7 +46,14 @@
 #   make test-deb                 install that package on bare Debians, relay mail and grow to three
 #                                 machines, as root; not part of the gate
 #   make image                    the container image as an OCI archive, and the kubectl plugin, in target/image; needs
-#                                 no Docker engine; BINARIES=FOLDER takes programs that are built already
+#                                 no Docker engine
+#   make dist                     a release in target/dist, from one build: package, image, chart, archive of the
+#                                 programs, manual, SBOM and checksums
+#   make test-archive             a first mail from that archive, by an ordinary user of a minimal Debian; as root
+#   make test-bare-debian         `make test` on a Debian that has only what the README names; as root
+#   make qualify                  all that a release must pass besides the gate; as root; skips the parts that have passed
+#                                 on this code; PARTS="sim chaos" selects, ARGS=--status only reports, ARGS=--again repeats
+#                                 BINARIES=FOLDER gives built programs to deb, image, dist, their tests and qualify
 #   make manual                   the manual as a searchable site in target/manual; not part of the gate
 #   make test-manual              the links of all Markdown and the manual's contents, which `make test` includes
 #   make fmt | make lint          formatting | what the gate checks before the tests
@@ -58,6 +66,8 @@ SHELL := /bin/bash
 export PATH := $(HOME)/.cargo/bin:$(PATH):/usr/sbin:/sbin
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 DEV := $(TARGET)/debug/sealane-dev
+# With this variable, it suggests these targets instead of its own commands.
+run kill start stop status console send: export SEALANE_DEV_MAKE := 1
 
 # Debian packages and what needs them. libclang-dev: bindgen, for RocksDB's C API.
 BUILD_PACKAGES := g++ pkg-config libclang-dev
@@ -92,7 +102,7 @@ CHAOS := $(TARGET)/debug/sealane-chaos
 bench chaos: export SEALANE_TEST_ENCRYPTION := $(ENCRYPTION)
 
 .PHONY: help run kill start stop status built test test-upgrade test-k8s e2e-k8s bench sim chaos fuzz promises mutants deb fmt lint release product packages-run packages-test \
-  packages-bench test-deb cargo-deb
+  packages-bench test-deb
 
 help:
 	@sed -n '/^[^#]/q; /^$$/q; s/^# \{0,1\}//p' Makefile
@@ -120,9 +130,9 @@ stop: built
 status: built
 	@exec $(DEV) status
 
-.PHONY: console
-console: built
-	@exec $(DEV) console
+.PHONY: console send
+console send: built
+	@exec $(DEV) $@
 
 # These act on a cluster that `make run` started: they build nothing.
 built:
@@ -165,6 +175,7 @@ test-otelcol: packages-test
 OLD_COMMIT := 7503a6c
 
 test-upgrade: packages-test
+	$(BUILD) $(LOCAL)
 	old=$$($(if $(OLD),realpath -e "$(OLD)",tests/upgrade/build $(OLD_COMMIT))) && SEALANE_OLD="$$old" \
 	  tests/offline tests/run --test cluster --run-ignored only --no-capture upgrade::
 
@@ -199,7 +210,6 @@ chaos: packages-test
 	  $(if $(REPLICAS),--replicas $(REPLICAS)) $(if $(LIES),--lie) $(strip $(ARGS))
 
 fuzz: packages-run
-	@command -v cargo-fuzz >/dev/null || cargo install cargo-fuzz --locked
 	@tests/fuzz/run $(or $(MINUTES),10) $(FUZZERS)
 
 promises: packages-test
@@ -217,25 +227,43 @@ release: packages-run
 	$(RELEASE) --bins
 
 # Of the release only what runs on servers.
+PRODUCT := --bin control-plane --bin relay-node --bin sealane
+
 product: packages-run
-	$(RELEASE) --bin control-plane --bin relay-node --bin sealane
+	$(RELEASE) $(PRODUCT)
 
-.PHONY: image
+# The folder of the programs that are packed. $(call release-of,OPTIONS) builds them, unless BINARIES names built ones.
+PACKED := $(or $(BINARIES),$(TARGET)/release)
+release-of = $(if $(BINARIES),,$(RELEASE) $(1))
+
+.PHONY: image dist test-archive test-bare-debian qualify packages-dist
 image: packages-run
-ifeq ($(BINARIES),)
-	$(RELEASE) --bin control-plane --bin relay-node --bin sealane --bin operator --bin sealane-probe
-endif
-	@.ci/image "$(or $(BINARIES),$(TARGET)/release)" "$(TARGET)/image"
+	$(call release-of,$(PRODUCT) --bin operator --bin sealane-probe)
+	@.ci/image "$(PACKED)" "$(TARGET)/image"
 
-cargo-deb:
-	@command -v cargo-deb >/dev/null || cargo install cargo-deb --locked
+deb: packages-dist
+	$(call release-of,$(PRODUCT))
+	@.ci/deb "$(PACKED)" "$(TARGET)/release/package"
 
-deb: product cargo-deb
-	@tests/debian/build
+dist: packages-dist test-manual
+	$(call release-of,$(LOCAL) --bin operator --bin sealane-probe)
+	@.ci/dist "$(PACKED)" "$(TARGET)"
 
-# The bare Debian is made once, and stays in ~/.cache/sealane/debian.
-test-deb: product cargo-deb
-	@package=$$(tests/debian/build) && tests/debian/check "$$package" && tests/debian/boot "$$package"
+# The bare Debians of these three are made once, and stay in ~/.cache/sealane/debian.
+test-deb: packages-dist
+	$(call release-of,$(PRODUCT))
+	@package=$$(.ci/deb "$(PACKED)" "$(TARGET)/release/package") && tests/debian/check "$$package" && tests/debian/boot "$$package"
+
+test-archive: packages-dist
+	$(call release-of,$(LOCAL))
+	@archive=$$(.ci/archive "$(PACKED)" "$(TARGET)/release/package") && tests/debian/archive "$$archive"
+
+test-bare-debian: packages-test
+	$(BUILD) --bins --tests
+	@tests/debian/suite $(if $(TESTS),TESTS="$(TESTS)")
+
+qualify:
+	@tests/qualify/run tests/qualify/parts "$(TARGET)/qualify" $(strip $(ARGS) $(PARTS))
 
 .PHONY: manual test-manual
 manual: test-manual
@@ -256,6 +284,9 @@ lint:
 
 packages-run:
 	@tests/install-packages $(RUN_PACKAGES)
+
+packages-dist:
+	@tests/install-packages $(RUN_PACKAGES) dpkg-dev python3
 
 packages-bench:
 	@tests/install-packages $(TEST_PACKAGES) $(BENCH_PACKAGES)
