@@ -26,7 +26,8 @@
 #   make bench                    measure the whole system; CASES="base 64k" runs some, PEER=postfix runs
 #                                 Postfix on the same work and prints the ratio, ARGS=--list names the cases,
 #                                 ARGS=--profile draws flame graphs, ARGS=--markdown prints the table of the manual,
-#                                 ENCRYPTION=1 encrypts the volumes
+#                                 ARGS="--against FOLDER" compares with another build, ARGS="--percent 20" is shorter,
+#                                 CASES=scale-out needs root, ENCRYPTION=0 leaves the volumes unencrypted
 #   make sim SEEDS=200            simulate clusters under faults, then kill each node in turn; every seed runs twice;
 #                                 SEED=7 replays one with its events
 #   make chaos                    faults on real processes under load, as root; MINUTES=10, SEED=n, BACKLOG=20000
@@ -55,6 +56,7 @@
 #                                 on this code; PARTS="sim chaos" selects, ARGS=--status only reports, ARGS=--again repeats
 #                                 BINARIES=FOLDER gives built programs to deb, image, dist, their tests and qualify
 #   make manual                   the manual as a searchable site in target/manual; not part of the gate
+#   make reference                generate docs/reference from the code; `make test` checks that it is current
 #   make test-manual              the links of all Markdown and the manual's contents, which `make test` includes
 #   make fmt | make lint          formatting | what the gate checks before the tests
 
@@ -88,6 +90,8 @@ TEST_PACKAGES += fonts-liberation fonts-dejavu-core
 TEST_PACKAGES += python3-venv
 # The test of the image reads it with skopeo, and tests/kubernetes/manual.py parses YAML.
 TEST_PACKAGES += skopeo python3-yaml
+# .ci/manual/test_schemas.py validates the manual's examples.
+TEST_PACKAGES += python3-jsonschema
 
 # The sites of tests/postfix that `make test` leaves out.
 SITE_PACKAGES := postfix-ldap postfix-lmdb postfix-cdb opendmarc spamd python3-milter
@@ -272,7 +276,14 @@ manual: test-manual
 test-manual:
 	@tests/install-packages python3
 	.ci/manual/test_check.py
+	.ci/manual/test_reference.py
 	.ci/manual/check.py
+
+.PHONY: reference
+reference: packages-test
+	$(BUILD) $(LOCAL) --bin operator
+	SEALANE_UPDATE=1 tests/run -p sealane-config --lib schema::
+	.ci/manual/reference.py write $(TARGET)/debug
 
 fmt:
 	cargo fmt --all
