@@ -108,7 +108,7 @@ pub struct Mail {
     pub submitter: String,
     /// The user of a directory who has logged in as that submitter. Empty if there is none.
     pub user: String,
-    /// Whether the submitter is a trusted client, which has not logged in.
+    /// Whether no login vouches for the submission: it is a trusted client's or, for a filter, forwarded.
     pub is_trusted: bool,
     /// The size that the client announced in MAIL, in bytes, or 0.
     pub announced_size: u64,
