@@ -55,11 +55,25 @@ fn policy_for(domain: &str, pem: &str) -> Vec<v1::Document> {
     ]
 }
 
-/// Delivers `content`, and returns what the server received, with dot-stuffing undone.
+/// Delivers `content` through the signing queue and without it, which must agree on whether it is
+/// signed. Returns what the server received, with dot-stuffing undone.
 async fn sent(
     content: &str,
     change: impl Fn(&mut Lease),
     secure: &'static [&'static str],
+) -> String {
+    let fetched = Box::pin(sent_once(content, &change, secure, false)).await;
+    let cached = Box::pin(sent_once(content, &change, secure, true)).await;
+    let is_signed = |sent: &str| sent.starts_with("DKIM-Signature:");
+    assert_eq!(is_signed(&fetched), is_signed(&cached), "{fetched}{cached}");
+    cached
+}
+
+async fn sent_once(
+    content: &str,
+    change: impl Fn(&mut Lease),
+    secure: &'static [&'static str],
+    is_cached: bool,
 ) -> String {
     let key = Key::generate(Algorithm::Ed25519).unwrap();
     let (authority, certificate) = valid();
@@ -78,7 +92,7 @@ async fn sent(
         ..Setup::route_to(server.address, &authority.roots)
     };
     let mut bench = setup.build();
-    bench.engine.signing_queue = Some(Arc::new(signing_queue(&message, content)));
+    bench.engine.signing_queue = is_cached.then(|| Arc::new(signing_queue(&message, content)));
     let outcomes = Box::pin(bench.deliver(message)).await;
     assert_eq!(outcomes[0].kind, OutcomeKind::Delivered, "{outcomes:?}");
     let sent = server.seen(|s| String::from_utf8(s.contents[0].clone()).unwrap());
