@@ -46,7 +46,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let create = |new: &str| {
         let create = BackupCommand::Create {
-            to: args.dir.join(new),
+            out: args.dir.join(new),
             passphrase_file: Some(args.passphrase_file.clone()),
             encrypt: true,
         };
