@@ -103,8 +103,7 @@ cluster:
       #     clientCa: { secretKeyRef: { name: client-ca, key: ca.crt } }
       # podTemplate:
       #   sidecars: [{ name: rspamd, image: "rspamd/rspamd:3.12" }]
-    # Each control-plane volume has 10Gi by default. With messages of 50 KB, that holds an outage of 35 hours at 100,000
-    # messages a day, and of 3.4 hours at a million: see docs/growth.md.
+    # Each control-plane volume has 10Gi by default. docs/growth.md says how long an outage that holds.
     # controlPlane: { storage: { size: 100Gi } }
     # ipFamilies: [IPv4, IPv6]
     # Scheduled backups to S3, or with claimName to a volume that you create: see docs/kubernetes-backup.md.
