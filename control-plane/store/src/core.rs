@@ -17,7 +17,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Instant,
 };
@@ -87,8 +87,6 @@ pub(crate) struct Core {
     pub(crate) ballast: Option<Ballast>,
     pub(crate) on_stall: OnStall,
     pub(crate) groups: Mutex<BTreeMap<GroupId, Arc<GroupShared>>>,
-    /// See [`EntryCache::new`].
-    pub(crate) unapplied_bytes: Arc<AtomicUsize>,
 }
 
 impl std::fmt::Debug for Core {
@@ -211,11 +209,11 @@ pub(crate) struct GroupShared {
 }
 
 impl GroupShared {
-    pub(crate) fn new(id: GroupId, unapplied_bytes: Arc<AtomicUsize>) -> Self {
+    pub(crate) fn new(id: GroupId) -> Self {
         Self {
             id,
             bodies: Mutex::new(()),
-            recent: Mutex::new(EntryCache::new(unapplied_bytes)),
+            recent: Mutex::default(),
             sizes: Mutex::default(),
             clock: Mutex::default(),
         }

@@ -1,19 +1,10 @@
 //! A cache of the newest entries of a group's log, from which replication and apply read without
 //! going to the database.
 use crate::log::{StoredEntry, StoredPayload};
-use std::{
-    collections::VecDeque,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-};
+use std::collections::VecDeque;
 
-/// Size of the headers and bodies that each group may cache, in bytes.
+/// Maximum size of the cached headers and bodies per group, in bytes.
 const MAX_CACHE_BYTES: usize = 4 << 20;
-/// Size of the unapplied entries that all groups together may cache in addition, in bytes. Such an
-/// entry is about to be read, and each read from the database would copy and decrypt its body.
-const MAX_UNAPPLIED_BYTES: usize = 32 << 20;
 /// Estimated memory overhead per entry, in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
 
@@ -66,11 +57,6 @@ impl LogSizes {
 pub(crate) struct EntryCache {
     entries: VecDeque<StoredEntry>,
     size: usize,
-    /// The number of entries at the front that are applied.
-    applied: usize,
-    applied_bytes: usize,
-    /// Size of the unapplied entries in the caches of all groups.
-    unapplied_bytes: Arc<AtomicUsize>,
 }
 
 pub(crate) fn cost(e: &StoredEntry) -> usize {
@@ -83,15 +69,7 @@ pub(crate) fn cost(e: &StoredEntry) -> usize {
 }
 
 impl EntryCache {
-    /// Creates an empty cache. The caches of one store share the counter `unapplied_bytes`.
-    pub(crate) fn new(unapplied_bytes: Arc<AtomicUsize>) -> Self {
-        Self {
-            unapplied_bytes,
-            ..Self::default()
-        }
-    }
-
-    /// Caches newly appended entries, and evicts the oldest ones beyond the limits.
+    /// Caches newly appended entries, and evicts the oldest ones beyond `MAX_CACHE_BYTES`.
     pub(crate) fn push(&mut self, entries: Vec<StoredEntry>) {
         for e in entries {
             let follows = self
@@ -99,56 +77,20 @@ impl EntryCache {
                 .back()
                 .is_none_or(|last| last.position.index + 1 == e.position.index);
             if !follows {
-                self.truncate_after(None);
+                self.entries.clear();
+                self.size = 0;
             }
             self.size += cost(&e);
-            self.unapplied_bytes.fetch_add(cost(&e), Ordering::Relaxed);
             self.entries.push_back(e);
         }
-        self.evict();
-    }
-
-    /// Records that the entries up to and including `index` are applied. The newest of them stay
-    /// cached for a follower that is behind the majority.
-    pub(crate) fn note_applied(&mut self, index: u64) {
-        while let Some(e) = self.entries.get(self.applied)
-            && e.position.index <= index
-        {
-            self.applied += 1;
-            self.applied_bytes += cost(e);
-            self.unapplied_bytes.fetch_sub(cost(e), Ordering::Relaxed);
-        }
-        self.evict();
-    }
-
-    fn evict(&mut self) {
-        while self.is_too_large() && self.entries.len() > 1 {
+        while self.size > MAX_CACHE_BYTES && self.entries.len() > 1 {
             self.pop_front();
-        }
-    }
-
-    fn is_too_large(&self) -> bool {
-        if self.unapplied_bytes.load(Ordering::Relaxed) > MAX_UNAPPLIED_BYTES {
-            self.size > MAX_CACHE_BYTES
-        } else {
-            self.applied_bytes > MAX_CACHE_BYTES
-        }
-    }
-
-    /// Subtracts a removed entry, which was at `offset` in `entries`, from the sizes.
-    fn subtract(&mut self, e: &StoredEntry, offset: usize) {
-        self.size -= cost(e);
-        if offset < self.applied {
-            self.applied -= 1;
-            self.applied_bytes -= cost(e);
-        } else {
-            self.unapplied_bytes.fetch_sub(cost(e), Ordering::Relaxed);
         }
     }
 
     fn pop_front(&mut self) {
         if let Some(e) = self.entries.pop_front() {
-            self.subtract(&e, 0);
+            self.size -= cost(&e);
         }
     }
 
@@ -171,9 +113,12 @@ impl EntryCache {
 
     /// Drops the entries after `index`, or all if it is `None`.
     pub(crate) fn truncate_after(&mut self, index: Option<u64>) {
-        while self.entries.back().map(|e| e.position.index) > index {
-            let e = self.entries.pop_back().expect("there is a last entry");
-            self.subtract(&e, self.entries.len());
+        while let Some(e) = self.entries.back() {
+            if index.is_some_and(|i| e.position.index <= i) {
+                break;
+            }
+            self.size -= cost(e);
+            self.entries.pop_back();
         }
     }
 
@@ -256,29 +201,9 @@ mod tests {
         let mut r = EntryCache::default();
         for n in 0..20 {
             r.push(vec![entry(n, 1 << 20)]);
-            r.note_applied(n);
         }
         assert!(r.size <= MAX_CACHE_BYTES);
         assert_eq!(indexes(r.read(19, 20, usize::MAX)), [19]);
         assert!(r.read(0, 20, usize::MAX).is_none());
-    }
-
-    #[test]
-    fn unapplied_entries_stay_cached_within_a_limit_for_all_groups() {
-        let shared = Arc::new(AtomicUsize::new(0));
-        let [mut a, mut b, mut c] = [(); 3].map(|()| EntryCache::new(shared.clone()));
-        for cache in [&mut a, &mut b, &mut c] {
-            let bytes = (1 << 20) - ENTRY_OVERHEAD_BYTES;
-            cache.push((0..20).map(|n| entry(n, bytes)).collect());
-        }
-        assert_eq!([&a, &b, &c].map(|cache| cache.entries.len()), [20, 12, 4]);
-        a.note_applied(9);
-        assert_eq!(a.entries.front().unwrap().position.index, 6);
-        // Every way of removing entries returns their share of the limit.
-        a.truncate_after(None);
-        b.purge(19);
-        c.push(vec![entry(30, 0)]);
-        assert_eq!((a.applied, a.applied_bytes), (0, 0));
-        assert_eq!(shared.load(Ordering::Relaxed), ENTRY_OVERHEAD_BYTES);
     }
 }

@@ -1,7 +1,7 @@
 //! The production storage engine: RocksDB behind our own write-ahead log (WAL).
 //!
 //! ```text
-//!  batch ─► overlay ─ sync ─► WAL ─┬─ rows of several syncs ──────► RocksDB
+//!  batch ─► overlay ─ sync ─► WAL ─┬─ rows ───────────────────────► RocksDB
 //!           (memory)               ├─ transient rows are held ────► RocksDB, unless deleted by then
 //!                                  └─ bodies stay ─ checkpoint ───► RocksDB, if still queued
 //! ```
@@ -18,7 +18,6 @@ mod database;
 mod held;
 mod options;
 mod overlay;
-mod pending;
 mod preview;
 mod reads;
 mod scratch;
@@ -118,7 +117,7 @@ impl Engine for Rocks {
         })
     }
     fn flush(&self) -> Result<(), StoreError> {
-        self.database.sync_wal()
+        self.database.sync()
     }
     fn pin(&self) -> Box<dyn Reads + '_> {
         let state = self.database.state();

@@ -210,7 +210,6 @@ impl Store {
             ballast,
             on_stall: options.on_stall,
             groups: Mutex::default(),
-            unapplied_bytes: Arc::default(),
         });
         Ok(Self {
             core,
@@ -379,7 +378,7 @@ impl Store {
         let mut groups = self.core.groups.lock().expect("no panic while held");
         let shared = groups
             .entry(id)
-            .or_insert_with(|| Arc::new(GroupShared::new(id, self.core.unapplied_bytes.clone())))
+            .or_insert_with(|| Arc::new(GroupShared::new(id)))
             .clone();
         GroupStore {
             core: self.core.clone(),

@@ -86,7 +86,7 @@ fn vote(g: &GroupStore, term: u64) {
 
 /// Clears the cache of recent entries, so that reads go to the database.
 fn clear_entry_cache(g: &GroupStore) {
-    g.recent().truncate_after(None);
+    *g.shared.recent.lock().unwrap() = Default::default();
 }
 
 /// Returns the content of every file below `dir`.

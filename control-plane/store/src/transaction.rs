@@ -182,9 +182,6 @@ impl ApplyTxn {
         if !self.released.is_empty() || self.overlay.values().any(|row| row.needs_erasure) {
             core.note_erasure_work();
         }
-        if let Some(last) = self.applied.as_ref().and_then(|applied| applied.last) {
-            group.recent().note_applied(last.index);
-        }
         if let Some(Row { value, .. }) = self.overlay.get(&(Table::Clock, Key::new())) {
             group
                 .shared

@@ -40,7 +40,7 @@ pub(super) enum Change {
 }
 
 impl Change {
-    /// Returns a non-transient put, which RocksDB receives soon after the WAL sync.
+    /// Returns a non-transient put, which RocksDB receives right after the WAL sync.
     pub(super) fn put(family: Family, key: Key, value: Bytes) -> Self {
         Self::Put {
             family,

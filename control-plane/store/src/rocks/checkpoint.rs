@@ -158,7 +158,7 @@ fn retire(database: &Database, boundary: u64) -> Result<(), StoreError> {
 mod tests {
     use super::*;
     use crate::{
-        engine::{Engine, Payload, Reads},
+        engine::{Engine, Reads},
         layout::LOG,
         rocks::tests::{crash, has_long_body, long_body, open_intact, write},
     };
@@ -180,20 +180,6 @@ mod tests {
         let rocks = open_intact(dir.path());
         assert!(rocks.has(LOG, b"delivered").unwrap(), "only its body went");
         assert!(has_long_body(&rocks, 1));
-    }
-
-    #[test]
-    fn a_moved_body_does_not_overtake_the_pending_deletion_of_its_predecessor() {
-        let dir = tempfile::tempdir().unwrap();
-        let rocks = open_intact(dir.path());
-        write(&rocks, |batch| {
-            batch.delete(BODY, &[0]);
-            batch.put_body(&[0], Payload::plain("mail".into()));
-        });
-        rocks.flush().unwrap();
-        assert!(move_bodies(&rocks.database, u64::MAX).unwrap() > 0);
-        rocks.database.sync().unwrap();
-        assert!(rocks.has(BODY, &[0]).unwrap());
     }
 
     #[test]

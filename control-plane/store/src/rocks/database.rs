@@ -2,7 +2,6 @@
 use super::{
     change::Change,
     overlay::Overlay,
-    pending::without_overwritten,
     tables::Tables,
     wal::{Extent, Wal},
 };
@@ -31,8 +30,6 @@ pub(super) struct SizeLimits {
     unsynced: usize,
     /// Maximum size of the synced bodies that stay cached in memory.
     cached: usize,
-    /// Maximum size of the synced changes that wait for a common write to RocksDB.
-    pending: usize,
     /// Maximum size of the held rows. They are also written to RocksDB once the WAL has grown by
     /// `min_tail` since the oldest of them.
     held: usize,
@@ -47,7 +44,6 @@ impl SizeLimits {
             min_tail: wal / 4,
             unsynced: write_buffers / 4,
             cached: write_buffers / 8,
-            pending: (write_buffers / 16).min(256 << 10),
             held: write_buffers / 64,
         }
     }
@@ -124,7 +120,6 @@ impl Database {
                 }
                 overlay.add(&changes);
                 overlay.settle(&changes, &logged);
-                overlay.written_through(&changes);
                 overlay.evict(0);
                 Ok(())
             })?,
@@ -189,30 +184,13 @@ impl Database {
         Ok(Written::Done)
     }
 
-    /// Makes all earlier writes durable. They may stay [pending](super::pending).
-    pub(super) fn sync_wal(&self) -> Result<(), StoreError> {
-        self.lock_wal(|wal| {
-            self.append_unsynced(wal)?;
-            if wal.pending.is_due(self.sizes.pending) {
-                self.store_pending(wal)?;
-            }
-            Ok(())
-        })
-    }
-
-    /// Makes all earlier writes durable, and leaves none pending.
+    /// Makes all earlier writes durable.
     pub(super) fn sync(&self) -> Result<(), StoreError> {
         self.with_wal(|wal| self.sync_into(wal))
     }
 
     /// Like `sync`, for a caller that already holds the WAL lock.
     pub(super) fn sync_into(&self, wal: &mut Wal) -> Result<(), StoreError> {
-        self.append_unsynced(wal)?;
-        self.store_pending(wal)
-    }
-
-    /// Writes the unsynced changes to the WAL and syncs it, which makes them pending.
-    fn append_unsynced(&self, wal: &mut Wal) -> Result<(), StoreError> {
         let changes = {
             let mut state = self.state();
             state.unsynced_bytes = 0;
@@ -223,32 +201,20 @@ impl Database {
         }
         let position = wal.extent().end;
         let logged = wal.append(&changes)?;
+        let passing = changes
+            .iter()
+            .filter(|c| wal.held.write_through(c, position));
+        let passing: Vec<&Change> = passing.collect();
+        self.tables.write(passing, Some(wal.extent()))?;
         let mut state = self.state();
         state.overlay.settle(&changes, &logged);
         state.overlay.evict(self.sizes.cached);
-        let Extent { begin, end, .. } = wal.extent();
+        let Extent { begin, stored, end } = wal.extent();
         state.wal_bytes = end - begin;
         if state.wal_bytes > self.sizes.wal {
             self.changed.notify_all();
         }
         drop(state);
-        wal.pending.add(changes, position);
-        Ok(())
-    }
-
-    /// Writes the pending changes to RocksDB, except for bodies and the rows that are to be held.
-    fn store_pending(&self, wal: &mut Wal) -> Result<(), StoreError> {
-        let Some(position) = wal.pending.since else {
-            return Ok(());
-        };
-        let changes = std::mem::take(&mut wal.pending).changes;
-        let passing = changes
-            .iter()
-            .filter(|c| wal.held.write_through(c, position));
-        let passing = without_overwritten(passing.collect());
-        self.tables.write(passing, Some(wal.extent()))?;
-        self.state().overlay.written_through(&changes);
-        let Extent { stored, end, .. } = wal.extent();
         if wal.held.bytes() > self.sizes.held || end - stored > self.sizes.min_tail {
             self.store_held(wal)?;
         }
@@ -263,22 +229,10 @@ impl Database {
         Ok(())
     }
 
-    /// Like `lock_wal`, but stores the pending changes first, so that no write of `work` to RocksDB
-    /// overtakes them.
-    pub(super) fn with_wal<T>(
-        &self,
-        work: impl FnOnce(&mut Wal) -> Result<T, StoreError>,
-    ) -> Result<T, StoreError> {
-        self.lock_wal(|wal| {
-            self.store_pending(wal)?;
-            work(wal)
-        })
-    }
-
     /// Runs `work` with exclusive write access to the WAL and RocksDB. A failure is fatal, and is
     /// recorded before the lock is released, because the next caller may rely on a sync that this
     /// one began.
-    fn lock_wal<T>(
+    pub(super) fn with_wal<T>(
         &self,
         work: impl FnOnce(&mut Wal) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {

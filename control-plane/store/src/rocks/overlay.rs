@@ -1,5 +1,5 @@
 //! The overlay: an in-memory index of the writes that RocksDB does not have yet. Rows stay in it
-//! while they are unsynced, pending or held, and bodies until a checkpoint.
+//! until they are synced or while they are held, and bodies until a checkpoint.
 use super::{
     change::{Change, family_index},
     wal::{RecordLocation, Segment},
@@ -208,47 +208,38 @@ impl Overlay {
         }
     }
 
-    /// Settles the oldest changes, which are now synced in the WAL record `logged`, and records the
-    /// WAL location of each body.
+    /// Settles the oldest changes, which are now synced in the WAL record `logged`. Drops those
+    /// that RocksDB has received, and records the WAL location of each body.
     pub(super) fn settle(&mut self, changes: &[Change], logged: &RecordLocation) {
         let mut position = logged.bodies;
         for change in changes {
             self.settled += 1;
             let number = self.settled;
-            let Change::Body { key, payload, crc } = change else {
-                continue;
-            };
-            let location = Location {
-                segment: logged.segment.clone(),
-                position,
-                length: payload.bytes.len(),
-                encoding: payload.encoding,
-                crc: *crc,
-            };
-            position += payload.bytes.len() as u64;
-            if let Some(value) = self.layer_mut(BODY).value_set_by(number, key) {
-                *value = Value::Logged(location, Some(payload.clone()));
-            }
-            let cost = payload.bytes.len().max(MIN_BODY_COST);
-            self.cached.push_back((number, key.clone(), cost));
-            self.cached_bytes += cost;
-        }
-    }
-
-    /// Drops what RocksDB has received of `changes`, which must be the last ones that were settled.
-    pub(super) fn written_through(&mut self, changes: &[Change]) {
-        let first = self.settled + 1 - changes.len() as u64;
-        for (number, change) in (first..).zip(changes) {
             match change {
                 Change::Put {
                     transient: true, ..
-                }
-                | Change::Body { .. } => {}
+                } => {}
                 Change::Put { family, key, .. } | Change::Delete { family, key } => {
                     self.layer_mut(family).forget(number, key);
                 }
                 Change::DeleteRange { family, .. } => {
                     self.layer_mut(family).deleted.pop_front();
+                }
+                Change::Body { key, payload, crc } => {
+                    let location = Location {
+                        segment: logged.segment.clone(),
+                        position,
+                        length: payload.bytes.len(),
+                        encoding: payload.encoding,
+                        crc: *crc,
+                    };
+                    position += payload.bytes.len() as u64;
+                    if let Some(value) = self.layer_mut(BODY).value_set_by(number, key) {
+                        *value = Value::Logged(location, Some(payload.clone()));
+                    }
+                    let cost = payload.bytes.len().max(MIN_BODY_COST);
+                    self.cached.push_back((number, key.clone(), cost));
+                    self.cached_bytes += cost;
                 }
             }
         }

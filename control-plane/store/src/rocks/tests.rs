@@ -236,30 +236,6 @@ fn is_stored(rocks: &Rocks, key: &[u8]) -> bool {
 }
 
 #[test]
-fn a_synced_row_is_pending_until_many_syncs_many_bytes_or_a_range_deletion() {
-    let syncs = |rocks: &Rocks| {
-        for _ in 1..16 {
-            write(rocks, |b| b.put(LOG, b"other", b""));
-            rocks.flush().unwrap();
-        }
-    };
-    let bytes = |rocks: &Rocks| long_body(rocks, 0);
-    let deletion = |rocks: &Rocks| write(rocks, |b| b.delete_range(LOG, b"a", b"b"));
-    for cause in [syncs, bytes, deletion] {
-        let dir = tempfile::tempdir().unwrap();
-        let rocks = open_intact(dir.path());
-        write(&rocks, |b| b.put(LOG, b"row", b""));
-        rocks.flush().unwrap();
-        assert!(rocks.has(LOG, b"row").unwrap() && !is_stored(&rocks, b"row"));
-        cause(&rocks);
-        rocks.flush().unwrap();
-        assert!(is_stored(&rocks, b"row"));
-        let overlaid = rocks.database.state().overlay.layer(LOG).get(b"row");
-        assert!(overlaid.is_none());
-    }
-}
-
-#[test]
 fn a_transient_row_is_held_until_there_are_many_or_the_wal_has_grown() {
     let many = |rocks: &Rocks| write(rocks, |b| b.put_transient(LOG, b"long", &[0; WAL / 64]));
     let grown = |rocks: &Rocks| (0..2).for_each(|key| long_body(rocks, key));
@@ -270,12 +246,12 @@ fn a_transient_row_is_held_until_there_are_many_or_the_wal_has_grown() {
         // Deleted rows no longer count towards the limit on held rows.
         for _ in 0..3 {
             write(&rocks, |b| b.put_transient(LOG, b"went", &[0; WAL / 128]));
-            rocks.database.sync().unwrap();
+            rocks.flush().unwrap();
             write(&rocks, |b| b.delete(LOG, b"went"));
         }
         assert!(!is_stored(&rocks, b"waits") && !is_stored(&rocks, b"went"));
         cause(&rocks);
-        rocks.database.sync().unwrap();
+        rocks.flush().unwrap();
         assert!(is_stored(&rocks, b"waits") && !is_stored(&rocks, b"went"));
         let overlaid = rocks.database.state().overlay.layer(LOG).get(b"waits");
         assert!(overlaid.is_none());
@@ -289,12 +265,12 @@ fn the_deletion_of_a_row_reaches_rocksdb_only_if_the_row_did() {
     let database = &rocks.database;
     for released in [false, true] {
         write(&rocks, |b| b.put_transient(LOG, b"row", b""));
-        rocks.database.sync().unwrap();
+        rocks.flush().unwrap();
         if released {
             database.with_wal(|wal| database.store_held(wal)).unwrap();
         }
         write(&rocks, |b| b.delete(LOG, b"row"));
-        rocks.database.sync().unwrap();
+        rocks.flush().unwrap();
         let deletions = database
             .tables
             .property(LOG, "rocksdb.num-deletes-active-mem-table");

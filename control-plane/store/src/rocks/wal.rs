@@ -8,7 +8,7 @@ mod segment;
 
 pub(super) use segment::Segment;
 
-use super::{change::Change, held::HeldRows, pending::PendingChanges};
+use super::{change::Change, held::HeldRows};
 use crate::error::StoreError;
 use bytes::Bytes;
 use segment::Writer;
@@ -53,7 +53,6 @@ pub(super) struct Wal {
     last: Arc<Segment>,
     writer: Writer,
     end: u64,
-    pub(super) pending: PendingChanges,
     pub(super) held: HeldRows,
 }
 
@@ -151,7 +150,6 @@ impl Wal {
             sealed: VecDeque::new(),
             writer: Writer::new(&last),
             end: last.start,
-            pending: PendingChanges::default(),
             held: HeldRows::default(),
             last,
         }
@@ -218,7 +216,7 @@ impl Wal {
     pub(super) fn extent(&self) -> Extent {
         Extent {
             begin: self.sealed.front().unwrap_or(&self.last).start,
-            stored: self.held.since().or(self.pending.since).unwrap_or(self.end),
+            stored: self.held.since().unwrap_or(self.end),
             end: self.end,
         }
     }

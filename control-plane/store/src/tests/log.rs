@@ -92,23 +92,6 @@ fn a_purge_that_would_take_long_is_left_to_a_caller_that_may_wait() {
 }
 
 #[test]
-fn a_burst_of_large_entries_is_cached_until_it_is_applied() {
-    let dir = tempfile::tempdir().unwrap();
-    let s = open(dir.path());
-    let g = s.group(GroupId(1));
-    let large = |index| command(index, Bytes::new(), vec![0; 1 << 20].into());
-    append(&g, (1..=5).map(large).collect());
-    assert!(g.recent().read(1, 2, 0).is_some());
-    let mut t = g.transaction();
-    t.set_applied(Applied {
-        last: Some(at(5)),
-        ..Applied::default()
-    });
-    t.commit().unwrap();
-    assert!(g.recent().read(1, 2, 0).is_none());
-}
-
-#[test]
 fn p18_reads_are_bounded_by_bytes_but_never_empty() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(dir.path());
