@@ -9,6 +9,9 @@
 //! once it would miss them, giving twice as many batches of half the size. So after a crowded batch
 //! the batcher pauses for as long as that batch took. It also pauses after small batches between
 //! crowded ones.
+//!
+//! No client waits for delivery results. While new mail keeps arriving, they therefore leave with the
+//! next message, instead of causing a batch for which that message would have to wait.
 use super::types::{Proposal, TypeConfig};
 use openraft::type_config::alias::WriteResponderOf;
 use std::{future::Future, time::Duration};
@@ -30,11 +33,23 @@ const LARGE: usize = 32 << 10;
 /// How long after a crowded batch the batcher keeps pausing between batches.
 const CROWDED_WINDOW: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_millis(15);
+/// If two batches with mail began within this time, a third is expected for as long again.
+const MAIL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Whether a proposal is worth a batch of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Urgency {
+    /// It starts a batch as soon as possible.
+    Immediate,
+    /// It waits for new mail if that is expected, for at most [`MAIL_INTERVAL`].
+    Deferrable,
+}
 
 pub(super) type Responder = WriteResponderOf<TypeConfig>;
 
 struct Waiting {
     proposal: Proposal,
+    urgency: Urgency,
     responder: Responder,
     /// Closed when the proposal is committed, refused or abandoned by its proposer.
     settled: oneshot::Receiver<()>,
@@ -73,10 +88,16 @@ impl ProposalBatcher {
     }
 
     /// Queues a proposal. Returns `None` if the group has stopped.
-    pub(super) async fn enter(&self, proposal: Proposal, responder: Responder) -> Option<InFlight> {
+    pub(super) async fn enter(
+        &self,
+        proposal: Proposal,
+        urgency: Urgency,
+        responder: Responder,
+    ) -> Option<InFlight> {
         let (under_way, settled) = oneshot::channel();
         let waiting = Waiting {
             proposal,
+            urgency,
             responder,
             settled,
         };
@@ -91,8 +112,16 @@ async fn run<F: Future<Output = ()>>(
     propose: impl Fn(Proposal, Responder) -> F,
 ) {
     let (mut batch, mut crowded_until) = (Vec::new(), Instant::now());
+    let (mut last_mail, mut mail_expected_until) = (None, Instant::now());
     while gathered.recv_many(&mut batch, MAX_QUEUED_PROPOSALS).await > 0 {
+        gather_until_urgent(&mut gathered, &mut batch, mail_expected_until).await;
         let began = Instant::now();
+        if batch.iter().any(|w| !w.proposal.body.is_empty())
+            && let Some(previous) = last_mail.replace(began)
+            && began < previous + MAIL_INTERVAL
+        {
+            mail_expected_until = began + MAIL_INTERVAL;
+        }
         if is_crowded(&batch) {
             crowded_until = began + CROWDED_WINDOW;
         }
@@ -106,6 +135,21 @@ async fn run<F: Future<Output = ()>>(
         }
         if began < crowded_until {
             tokio::time::sleep(began.elapsed().min(MAX_PAUSE)).await;
+        }
+    }
+}
+
+/// Adds proposals to `batch` until one of them is urgent, the batch is full, or it is `deadline`.
+async fn gather_until_urgent(
+    gathered: &mut mpsc::Receiver<Waiting>,
+    batch: &mut Vec<Waiting>,
+    deadline: Instant,
+) {
+    while batch.iter().all(|w| w.urgency == Urgency::Deferrable) && Instant::now() < deadline {
+        let room = MAX_QUEUED_PROPOSALS - batch.len();
+        let added = tokio::time::timeout_at(deadline, gathered.recv_many(batch, room)).await;
+        if added.unwrap_or(0) == 0 {
+            return;
         }
     }
 }
@@ -134,16 +178,21 @@ mod tests {
     }
 
     async fn enter(batcher: &ProposalBatcher, header: &'static str) -> InFlight {
-        enter_with(batcher, header, 0).await
+        enter_with(batcher, header, 0, Urgency::Immediate).await
     }
 
-    async fn enter_with(batcher: &ProposalBatcher, header: &'static str, bytes: usize) -> InFlight {
+    async fn enter_with(
+        batcher: &ProposalBatcher,
+        header: &'static str,
+        bytes: usize,
+        urgency: Urgency,
+    ) -> InFlight {
         let proposal = Proposal {
             header: header.into(),
             body: vec![0; bytes].into(),
         };
         let (responder, _answer) = Responder::complete_only();
-        let under_way = batcher.enter(proposal, responder).await;
+        let under_way = batcher.enter(proposal, urgency, responder).await;
         under_way.expect("the gate is open")
     }
 
@@ -176,7 +225,7 @@ mod tests {
         written.lock().expect("not poisoned").clear();
         let mut batch = Vec::new();
         for _ in 0..proposals {
-            batch.push(enter_with(batcher, "a", bytes).await);
+            batch.push(enter_with(batcher, "a", bytes, Urgency::Immediate).await);
         }
         tokio::time::sleep(took).await;
         let _next = enter(batcher, "b").await;
@@ -214,6 +263,26 @@ mod tests {
         assert!(rest_after(&batcher, 1, 0, took).await >= took);
         tokio::time::sleep(CROWDED_WINDOW).await;
         assert!(rest_after(&batcher, 1, 0, took).await < took);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn results_wait_for_the_next_message_only_while_mail_keeps_arriving() {
+        let (batcher, written) = batcher(BATCH_TIMEOUT);
+        let (mail, results) = ((1, Urgency::Immediate), (0, Urgency::Deferrable));
+        let moment = Duration::from_millis(1);
+        for ((bytes, urgency), wait, proposed) in [
+            (mail, moment, 1),
+            (results, moment, 2),
+            (mail, moment, 3),
+            (results, moment, 3),
+            (mail, moment, 5),
+            (results, MAIL_INTERVAL, 6),
+            (results, moment, 7),
+        ] {
+            drop(enter_with(&batcher, "a", bytes, urgency).await);
+            tokio::time::sleep(wait).await;
+            assert_eq!(written.lock().expect("not poisoned").len(), proposed);
+        }
     }
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! All Raft groups of one control-plane node.
 use super::{
-    batcher::{self, ProposalBatcher},
+    batcher::{self, ProposalBatcher, Urgency},
     cluster_version::{self, PeerVersions},
     disk_space::Volumes,
     effect_feed::EffectFeed,
@@ -462,6 +462,10 @@ impl Group {
         op: v1::command::Op,
         body: Bytes,
     ) -> Result<Committed, ProposeError> {
+        let urgency = match op {
+            v1::command::Op::ResultsBatch(_) => Urgency::Deferrable,
+            _ => Urgency::Immediate,
+        };
         let header = v1::Command {
             op: Some(op),
             now_ms,
@@ -472,7 +476,7 @@ impl Group {
             header: self.downgrade_for_members(header)?.into(),
             body,
         };
-        self.commit(proposal).await
+        self.commit(proposal, urgency).await
     }
 
     /// Like `propose`, for an already encoded command that has no timestamp and no body.
@@ -482,7 +486,7 @@ impl Group {
             header: self.downgrade_for_members(header)?.into(),
             body: Bytes::new(),
         };
-        self.commit(proposal).await
+        self.commit(proposal, Urgency::Immediate).await
     }
 
     fn stamp(&self) -> v1::Command {
@@ -493,7 +497,11 @@ impl Group {
         }
     }
 
-    async fn commit(&self, proposal: Proposal) -> Result<Committed, ProposeError> {
+    async fn commit(
+        &self,
+        proposal: Proposal,
+        urgency: Urgency,
+    ) -> Result<Committed, ProposeError> {
         check_length(self.id(), &proposal)?;
         let (responder, commit, complete) = ProgressResponder::new();
         let span = telemetry::child(|| {
@@ -505,7 +513,7 @@ impl Group {
             )
         });
         async {
-            let under_way = self.inner.batcher.enter(proposal, responder).await;
+            let under_way = self.inner.batcher.enter(proposal, urgency, responder).await;
             let under_way = under_way
                 .ok_or_else(|| ProposeError::Unavailable("the group is stopped".into()))?;
             if let Ok(id) = commit.await {
