@@ -29,7 +29,8 @@ use std::{
 /// `MIN_WRITES_TO_LINGER` of them. On a busy node the fixed cost of a sync dominates. A mostly idle
 /// node never waits.
 const LINGER: Duration = Duration::from_micros(3500);
-const MIN_WRITES_TO_LINGER: usize = 2;
+/// A single client can cause two writes at once: its message, and earlier delivery results.
+const MIN_WRITES_TO_LINGER: usize = 3;
 /// How long a thread that got a follow-on error waits for another thread to report the original
 /// cause.
 const ROOT_CAUSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -92,15 +92,16 @@ fn without_a_thread_callbacks_wait_for_the_sync_too() {
         Box::new(move |r| done.lock().unwrap().push((n, r.is_ok())))
     };
     assert_eq!(pump.turn(), PumpAction::Idle);
-    g.append(vec![entry(1, b"x")], note(1)).unwrap();
-    g.append(vec![entry(2, b"y")], note(2)).unwrap();
-    assert_eq!(*woken.lock().unwrap(), 2);
+    for n in 1..=3 {
+        g.append(vec![entry(n, b"x")], note(n)).unwrap();
+    }
+    assert_eq!(*woken.lock().unwrap(), 3);
     assert_eq!(pump.turn(), PumpAction::Sync);
     // This append comes after the sync began, so only the next sync covers it.
-    g.append(vec![entry(3, b"z")], note(3)).unwrap();
+    g.append(vec![entry(4, b"z")], note(4)).unwrap();
     assert!(done.lock().unwrap().is_empty());
     pump.sync();
-    assert_eq!(*done.lock().unwrap(), [(1, true), (2, true)]);
+    assert_eq!(*done.lock().unwrap(), [(1, true), (2, true), (3, true)]);
     assert!(
         matches!(pump.turn(), PumpAction::Sleep(_)),
         "the sync covered several writes"
@@ -108,7 +109,7 @@ fn without_a_thread_callbacks_wait_for_the_sync_too() {
     assert_eq!(pump.turn(), PumpAction::Sync);
     // A call that must wait for a sync performs it itself, instead of waiting for the pump.
     g.truncate_after(Some(2)).unwrap();
-    assert_eq!(done.lock().unwrap().last(), Some(&(3, true)));
+    assert_eq!(done.lock().unwrap().last(), Some(&(4, true)));
     pump.sync();
     s.shutdown();
     assert_eq!(pump.turn(), PumpAction::Closed);
