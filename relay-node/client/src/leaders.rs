@@ -41,11 +41,14 @@ pub(crate) struct View {
 const DIVERT_ONE_IN: usize = 4;
 /// A node is skipped if less than one in this many in-flight messages is at other nodes.
 const MIN_ELSEWHERE_ONE_IN: usize = 8;
-/// Number of in-flight messages after which new mail spills over to a node's next shard.
+/// Number of in-flight messages at a node after which new mail spills over to the next node. So many
+/// already share its rounds of replication well.
+const NODE_SPILL_THRESHOLD: usize = 32;
+/// Number of in-flight messages at a node after which new mail spills over to its next shard.
 const SHARD_SPILL_THRESHOLD: usize = 256;
 /// Number of rounds through all nodes after which each node's preferred shard changes, so that all
 /// shards get equal load over time.
-const ROUNDS_PER_SHARD: usize = 32;
+const ROUNDS_PER_SHARD: usize = 10;
 
 impl View {
     /// Chooses the shard for the next message.
@@ -56,7 +59,8 @@ impl View {
     /// a message to an unresponsive leader and be stuck there.
     ///
     /// While few messages are in flight (`waiting`), they all use one shard of the node, so that
-    /// they share log appends, replication and syncs.
+    /// they share log appends, replication and syncs. Under more load, the following nodes fill up
+    /// one by one. Once all are filled, the one with the fewest messages is chosen.
     pub(crate) fn choose(
         &self,
         turn: usize,
@@ -72,12 +76,11 @@ impl View {
             elsewhere * MIN_ELSEWHERE_ONE_IN < total
         };
         let at = turn.wrapping_add(apart);
-        let mut led = of(at)?;
-        if crowded(led) {
-            led = of(at.wrapping_add(1))?;
-        }
+        let in_turn = (0..nodes).filter_map(|n| of(at.wrapping_add(n)));
+        let led =
+            in_turn.min_by_key(|led| (crowded(led), waiting.on(led).max(NODE_SPILL_THRESHOLD)))?;
         let first = turn / nodes / ROUNDS_PER_SHARD;
-        let shard = first.wrapping_add(total / SHARD_SPILL_THRESHOLD);
+        let shard = first.wrapping_add(waiting.on(led) / SHARD_SPILL_THRESHOLD);
         led.get(shard.checked_rem(led.len())?).copied()
     }
 
@@ -333,6 +336,25 @@ mod tests {
         assert_eq!(later.map(|s| s.map_or(0, ShardId::get)), [1, 2, 1]);
     }
 
+    #[test]
+    fn light_load_stays_on_few_nodes_and_heavy_load_spreads_evenly() {
+        let leaders = Leaders::default();
+        let nodes = [1, 2, 3, 4, 5, 6];
+        for node in nodes {
+            leads(&leaders, node.into(), &[node]);
+        }
+        let spread = |messages| {
+            let mut waiting = InFlight::default();
+            for message in 0..messages {
+                let shard = leaders.view().choose(0, message, &waiting);
+                waiting.begin(shard.expect("all have leaders"));
+            }
+            nodes.map(|shard| waiting.on(ShardId::new(shard).as_slice()))
+        };
+        assert_eq!(spread(40), [30, 10, 0, 0, 0, 0]);
+        assert_eq!(spread(300), [50; 6]);
+    }
+
     fn waiting(on: &[(ShardId, usize)]) -> InFlight {
         let mut waiting = InFlight::default();
         for (shard, n) in on {
@@ -358,9 +380,9 @@ mod tests {
             }
         }
         assert_eq!(stuck, 1);
-        let others = waiting(&[(silent, 80), (ShardId::new(1).expect("in range"), 20)]);
+        let others = waiting(&[(silent, 8), (ShardId::new(1).expect("in range"), 2)]);
         assert_eq!(view.choose(1, 1, &others), Some(silent));
-        let others = waiting(&[(silent, 90), (ShardId::new(1).expect("in range"), 10)]);
+        let others = waiting(&[(silent, 9), (ShardId::new(1).expect("in range"), 1)]);
         assert_eq!(view.choose(1, 1, &others), ShardId::new(3));
         // The fourth message of another node's turn also skips the unresponsive node.
         assert_eq!(view.choose(0, 4, &others), ShardId::new(3));

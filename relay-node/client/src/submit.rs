@@ -79,9 +79,9 @@ impl Submitter {
     }
 }
 
-/// Milliseconds for which one node gets the new mail before the next takes its turn. This must be
+/// Milliseconds for which one node is preferred for new mail before the next takes its turn. This must be
 /// several times the commit latency, or all shards would be busy at once and batch poorly.
-const TURN_MS: u64 = 300;
+const TURN_MS: u64 = 1_000;
 
 impl SubmitClient {
     /// Keeps a stream open to every control-plane node until `stop` is cancelled.
@@ -115,7 +115,7 @@ impl SubmitClient {
     }
 
     /// Chooses a shard that has a leader. Nodes take turns by wall-clock time, so that all relays
-    /// use the same node at once. See [`View::choose`].
+    /// prefer the same node. See [`View::choose`].
     pub fn choose_shard(&self) -> Option<ShardId> {
         let turn = usize::try_from(self.0.clock.wall_ms() / TURN_MS).unwrap_or(0);
         let message = self.0.chosen.fetch_add(1, Ordering::Relaxed);
