@@ -54,8 +54,9 @@ def render(command: str, help_of: Callable[[str], str], inherited: tuple[tuple[s
     about, _, rest = help_of(command).partition("Usage: ")
     usage, _, rest = rest.partition("\n\n")
     yield f"{'#' * (len(command.split()) + 1)} {command}"
-    yield from paragraphs(about)
-    yield "```text\n" + re.sub(r"\n +", "\n", usage) + "\n```"
+    # clap drops the final period of a description that has only one paragraph.
+    yield from paragraphs(re.sub(r"\A(.*[^.\n])\n+\Z", r"\1.", about))
+    yield "```text\nUsage: " + re.sub(r"\n +", "\n       ", usage.strip()) + "\n```"
 
     children: list[str] = []
     options: list[tuple[str, str]] = []

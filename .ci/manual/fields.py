@@ -32,8 +32,16 @@ class FieldTables:
     def __init__(self, definitions: Schema) -> None:
         self.definitions = definitions
         self.paths: dict[str, str] = {}
+        self.other_paths: dict[str, set[str]] = {}
 
     def page(self, roots: dict[str, Schema]) -> Iterator[str]:
+        # The other places of a mapping are known only when all tables are rendered.
+        for block in list(self.sections(roots)):
+            yield block
+            if others := self.other_paths.get(block.removeprefix("### ")):
+                yield f"These are also the fields of {', '.join(map(literal, sorted(others)))}."
+
+    def sections(self, roots: dict[str, Schema]) -> Iterator[str]:
         yield " · ".join(map(heading_link, roots))
         for name, schema in roots.items():
             yield f"## {name}"
@@ -44,7 +52,7 @@ class FieldTables:
         required = schema.get("required", [])
         nested: dict[str, Schema] = {}
         rows = []
-        for name in sorted(schema["properties"], key=lambda name: (name not in required, name)):
+        for name in sorted(schema["properties"], key=lambda name: (name not in ("kind", "name"), name not in required, name)):
             field = schema["properties"][name]
             text = " ".join(field.get("description", "").split())
             if not text:
@@ -79,6 +87,8 @@ class FieldTables:
             if key not in self.paths:
                 self.paths[key] = f"{path} (second form)" if path in nested else path
                 nested[self.paths[key]] = schema
+            elif self.paths[key] != path:
+                self.other_paths.setdefault(self.paths[key], set()).add(path)
             yield heading_link(self.paths[key], "mapping")
         elif choices := schema.get("anyOf") or schema.get("oneOf"):
             for choice in choices:
