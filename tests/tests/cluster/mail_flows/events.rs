@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::Path;
 
-/// The number of messages that are sent before the failover, and again after it. It is large enough
-/// to reach the shards of every node.
+/// The number of messages that are sent before the failover, and again after it.
 const MESSAGES: usize = 20;
 
 /// Parses the complete lines of `text`.
@@ -150,7 +149,11 @@ async fn a_stream_of_events_has_no_gap_and_no_repetition_across_a_failover() -> 
 
     deliver(&cluster, "before", &stream).await?;
     reports_troubled_mail(&cluster).await?;
-    let (leader, _) = cluster.leader_and_follower(1).await?;
+    // A burst need not reach every node, so kill one whose events the stream has already shown.
+    let shown = parse(&fs::read_to_string(&stream)?)?;
+    let shard = shown.first().and_then(|event| event["shard"].as_u64());
+    let shard = shard.context("no event with a shard")?;
+    let (leader, _) = cluster.leader_and_follower(shard).await?;
     cluster.kill(&leader)?;
     deliver(&cluster, "after", &stream).await?;
     cluster.drained(TIMEOUT).await?;
