@@ -166,6 +166,7 @@ async fn a_collector_that_never_answers_does_not_slow_mail() -> Result<()> {
     for otlp in [None, Some(endpoint), Some("http://127.0.0.1:9".to_owned())] {
         let shown = format!("{otlp:?}");
         let cluster = Cluster::builder()
+            .alone()
             .settings(|s| s.otlp = otlp)
             .start()
             .await?;
