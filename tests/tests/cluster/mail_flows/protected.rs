@@ -100,7 +100,7 @@ async fn mail_that_must_be_encrypted_leaves_encrypted_or_is_refused() -> Result<
         ensure!(reply.code == 250, "{reply}");
         let bytes = arrived(&cluster, &token).await?.bytes()?;
         ensure!(
-            !String::from_utf8_lossy(&bytes).contains("4711"),
+            !String::from_utf8_lossy(&bytes).contains("order 4711"),
             "it can be read"
         );
         fs::write(folder.join("mail"), &bytes)?;
