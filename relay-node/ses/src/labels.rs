@@ -60,17 +60,28 @@ impl Labels {
             configuration_set: configuration_set.unwrap_or_default(),
             fields: Vec::new(),
         };
+        let mut further_tags = Vec::new();
         for field in header.fields() {
             if let Some(name) = LABEL_FIELDS.into_iter().find(|name| field.is(name)) {
                 let (name, value) = (name.to_owned(), field.text());
                 labels.fields.push(Label { name, value });
             } else if field.is(CONFIGURATION_SET_FIELD) && labels.configuration_set.is_empty() {
                 labels.configuration_set = field.text();
-            } else if field.is(TAGS_FIELD) && reads_tags && labels.tags.len() <= MAX_LABELS {
-                labels.tags.extend(parse_tags(&field.text()));
+            } else if field.is(TAGS_FIELD) && labels.tags.is_empty() {
+                labels.tags = parse_tags(&field.text());
+            } else if field.is(TAGS_FIELD) && reads_tags && further_tags.len() <= MAX_LABELS {
+                further_tags.extend(parse_tags(&field.text()));
             }
         }
-        labels.check().map(|()| labels)
+        labels.check()?;
+
+        // Programs rely on a request being accepted whatever its further fields contain.
+        let checked = labels.tags.len();
+        labels.tags.append(&mut further_tags);
+        if labels.check().is_err() {
+            labels.tags.truncate(checked);
+        }
+        Ok(labels)
     }
 
     /// Whether the message has no label at all.

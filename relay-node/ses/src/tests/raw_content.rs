@@ -93,11 +93,24 @@ fn labels_come_from_parameters_and_from_the_header() {
     assert_eq!(send(&request).unwrap().labels.tags, [label("c", "3")]);
     for fields in [
         "X-Tag: x\r\n".repeat(101),
-        "X-SES-MESSAGE-TAGS: a=1\r\n".repeat(101),
+        format!("X-SES-MESSAGE-TAGS: {}\r\n", "a=1,".repeat(101)),
         format!("X-Tag: {:9000}x\r\n", "x"),
     ] {
         let error = send(&raw(&format!("{HEADER}{fields}"))).unwrap_err();
         assert!(error.to_string().contains("are limited to"), "{error}");
+    }
+}
+
+#[test]
+fn further_tag_fields_are_ignored_if_they_are_invalid_or_too_many() {
+    let field = "X-SES-MESSAGE-TAGS: a=1\r\n";
+    for (further, expected) in [
+        (field.repeat(99), 100),
+        (field.repeat(100), 1),
+        ("X-SES-MESSAGE-TAGS: =2\r\n".to_owned(), 1),
+    ] {
+        let mail = send(&raw(&format!("{HEADER}{field}{further}\r\n"))).unwrap();
+        assert_eq!(mail.labels.tags.len(), expected);
     }
 }
 
