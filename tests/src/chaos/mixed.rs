@@ -39,7 +39,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(900);
 /// The longest allowed gap without a 250 while a quorum exists. It permits a few elections on a
 /// busy machine, and is shorter than most faults.
 const MAX_ACCEPT_GAP: Duration = Duration::from_secs(12);
-/// A run of at least this length is expected to inject every kind of fault.
+/// A run of at least this length continues until it has injected every kind of fault.
 const FULL_RUN: Duration = Duration::from_secs(600);
 /// The domain that the backlog is for.
 const BACKLOG: &str = "backlog.example";
@@ -396,8 +396,10 @@ impl Run {
         let began = Instant::now();
         // Every fault comes once before any comes twice.
         let mut next: Vec<Fault> = Vec::new();
-        // On a busy machine, the checks before the first fault can take all of a short run's time.
-        while began.elapsed() < time || (self.stats.faults.is_empty() && self.stats.ineffective < 2)
+        // A slow machine needs more than `time` for these kinds.
+        let required = if time < FULL_RUN { 1 } else { faults.len() };
+        while began.elapsed() < time
+            || (self.stats.faults.len() < required && self.are_faults_effective())
         {
             let Some(fault) = next.pop() else {
                 self.check_no_plaintext()
@@ -415,18 +417,17 @@ impl Run {
                 next.insert(0, fault);
             }
         }
-        let (ineffective, seen) = (self.stats.ineffective, &self.stats.faults);
         ensure!(
-            ineffective <= 1 + seen.values().sum::<usize>() / 20,
-            "{ineffective} faults had no effect"
-        );
-        let never = |fault: &&Fault| !seen.contains_key(&format!("{fault:?}"));
-        let missing: Vec<&Fault> = faults.iter().filter(never).collect();
-        ensure!(
-            time < FULL_RUN || missing.is_empty(),
-            "never tried in {time:?}: {missing:?}"
+            self.are_faults_effective(),
+            "{} faults had no effect",
+            self.stats.ineffective
         );
         Ok(())
+    }
+
+    /// Returns whether the faults without an effect are few enough to be chance.
+    fn are_faults_effective(&self) -> bool {
+        self.stats.ineffective <= 1 + self.stats.faults.values().sum::<usize>() / 20
     }
 
     /// Heals all faults as far as possible after an error, so that any mail still missing is really
