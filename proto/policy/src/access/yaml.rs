@@ -173,7 +173,7 @@ struct Fields {
     /// The DNS zone of the list.
     zone: String,
     /// The answers that mean that a client is listed. Lists use 127.255.255.0/24 to refuse a query.
-    /// Default: `127`.0.0.0/8 except 127.255.255.0/24.
+    /// Default: `127.0.0.0/8` except 127.255.255.0/24.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     answers: Words,
     /// What the list contributes towards the rule's `score`. Default: `1`.
