@@ -38,7 +38,8 @@ struct Args {
     /// Repeats the random choices of an earlier run. The timing of the processes will still differ.
     #[arg(long)]
     seed: Option<u64>,
-    /// Duration of the plans mixed, certified and api, in minutes.
+    /// Duration of the plans mixed, certified and api, in minutes. A full run of mixed continues
+    /// until it has had every kind of fault.
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..))]
     minutes: u64,
     /// Number of messages that stay queued throughout the mixed plan.

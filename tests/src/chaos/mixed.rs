@@ -299,7 +299,7 @@ pub async fn run(plan: &Plan) -> Result<RunStats> {
     );
     ensure!(
         stats.epochs > 0 || plan.time < FULL_RUN || plan.backlog < 100 || !plan.only.is_empty(),
-        "I6: nobody of the backlog was seen with a new lease: {stats}"
+        "no message of the backlog was seen with a new lease: {stats}"
     );
     Ok(stats)
 }

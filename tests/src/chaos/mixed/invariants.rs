@@ -54,11 +54,26 @@ impl Run {
         .await
     }
 
-    /// Checks that the lease epochs of the oldest backlog messages never decrease. Otherwise a
-    /// stale result from a relay could be accepted.
+    /// Checks that the lease epochs of the backlog never decrease. Otherwise a stale result from a
+    /// relay could be accepted.
     pub(super) async fn check_epochs(&mut self) -> Result<()> {
-        let args = ["queue", "list", "--destination", BACKLOG, "--limit", "200"];
-        let seen = wait::until("no epoch goes back", RECOVERY_TIMEOUT, || async {
+        let mut seen = self.checked_epochs(&[]).await?;
+        // After one attempt, the oldest messages wait behind all others, maybe for the whole run.
+        seen.extend(self.checked_epochs(&["--reason", "delivering"]).await?);
+        let is_first = self.epochs.is_empty();
+        for (of, now) in seen {
+            let before = self.epochs.insert(of, now).unwrap_or_default();
+            self.stats.epochs += usize::from(!is_first && before < now);
+        }
+        Ok(())
+    }
+
+    /// Returns the recipients and epochs of the oldest backlog messages that match `filter`, once
+    /// no epoch is lower than at the last check.
+    async fn checked_epochs(&self, filter: &[&str]) -> Result<Vec<(String, u64)>> {
+        let mut args = vec!["queue", "list", "--destination", BACKLOG, "--limit", "200"];
+        args.extend(filter);
+        wait::until("no epoch goes back", RECOVERY_TIMEOUT, || async {
             let list = self.cluster.admin_json(&args).await?;
             let mut seen = Vec::new();
             for message in array(&list, "messages")? {
@@ -75,12 +90,7 @@ impl Run {
             }
             Ok(seen)
         })
-        .await?;
-        for (of, now) in seen {
-            let before = self.epochs.insert(of, now);
-            self.stats.epochs += usize::from(before.is_some_and(|before| before < now));
-        }
-        Ok(())
+        .await
     }
 
     /// Briefly captures the traffic between all processes, and checks that no mail is in plaintext
