@@ -27,13 +27,23 @@ const CORRECTED: &[(&str, &str, &str)] = &[
     ),
     (
         "policy schema",
-        "apiKeys.description",
-        "An empty list removes keys, and revokes none.",
+        ".description = ",
+        "Descriptions are the text of the reference, and decide nothing about a document.",
     ),
     (
         "policy schema",
-        "YamlWarmUp.description",
-        "A warm-up counts for each receiver, which may have several domains.",
+        ".oneOf[8].required[3]",
+        "A Directory that is not an LDAP server needs no `schema`.",
+    ),
+    (
+        "policy schema",
+        ".oneOf[8].required[4]",
+        "It needs no `base` either.",
+    ),
+    (
+        "policy schema",
+        ".properties.schema.$ref",
+        "The optional `schema` has the same type, inside `anyOf`.",
     ),
     (
         "import postfix",
