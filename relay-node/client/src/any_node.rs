@@ -14,9 +14,10 @@ use tokio::time::timeout;
 /// Timeout for a call that has to be committed through the Raft log.
 pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A client that tries the control-plane nodes in turn. It connects on first use.
+/// A client that tries the control-plane nodes in turn. It connects on first use, and keeps its
+/// connections, because a TLS handshake costs a node far more than a call.
 #[derive(Debug, Clone)]
-pub(crate) struct AnyNode {
+pub struct AnyNode {
     members: Members,
     /// Index of the node that answered the last successful call.
     turn: Arc<AtomicUsize>,
@@ -24,7 +25,8 @@ pub(crate) struct AnyNode {
 }
 
 impl AnyNode {
-    pub(crate) fn new(members: Members) -> Self {
+    /// Creates a client with connections of its own, which its clones share.
+    pub fn new(members: Members) -> Self {
         Self {
             members,
             turn: Arc::default(),
@@ -34,7 +36,7 @@ impl AnyNode {
 
     /// Makes `call` on each node in turn until one succeeds, starting with the node that answered
     /// last. The timeout applies to each node separately.
-    pub(crate) async fn ask<T, F>(
+    pub async fn ask<T, F>(
         &self,
         limit: Duration,
         call: impl Fn(NodeChannel) -> F,

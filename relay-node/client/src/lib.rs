@@ -55,6 +55,7 @@ mod transport;
 mod usage;
 
 pub use acme::AcmeClient;
+pub use any_node::AnyNode;
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
 pub use health::HealthClient;
 pub use members::{Dial, Members, NodeChannel, NodeInterceptor, mtls};

@@ -14,7 +14,7 @@ use crate::{
 };
 use anyhow::{Context as _, ensure};
 use futures_util::StreamExt;
-use sealane_client::Members;
+use sealane_client::{AnyNode, Members};
 use sealane_evidence::{
     SigningKey,
     certified::{FIELD, OFFER_FILE, Offer, SEALED_FILE, Secret, TOKEN_FIELD, bounce_token, tx},
@@ -148,7 +148,7 @@ fn answer_period(lease: &Lease, policy: &PolicySnapshot) -> v1::LetterPeriod {
 impl Certifier {
     pub(crate) fn new(context: Context) -> Self {
         Self {
-            store: Cluster(context.members.clone()),
+            store: Cluster(AnyNode::new(context.members.clone())),
             context,
             permits: Semaphore::new(MAX_CONCURRENT_SEALS),
         }

@@ -1,9 +1,7 @@
 //! The client for the control plane's records of certified deliveries.
-use anyhow::Context;
-use sealane_client::{Members, NodeChannel};
+use sealane_client::{AnyNode, NodeChannel};
 use sealane_wire::v1::{self, certified_client::CertifiedClient};
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// The timeout for one call, which includes a commit to the Raft log.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -12,27 +10,17 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// A gRPC client that tries the control-plane nodes in turn until one succeeds.
 #[derive(Debug)]
-pub(super) struct Cluster(pub(super) Members);
+pub(super) struct Cluster(pub(super) AnyNode);
 
 impl Cluster {
     async fn ask<T, F>(&self, call: impl Fn(CertifiedClient<NodeChannel>) -> F) -> anyhow::Result<T>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        let mut last = anyhow::anyhow!("no control-plane node is known");
-        for address in self.0.addresses().iter() {
-            let client = CertifiedClient::new(self.0.dial(address)?);
-            let client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
-            match timeout(CALL_TIMEOUT, call(client))
-                .await
-                .context("no answer")
-            {
-                Ok(Ok(reply)) => return Ok(reply.into_inner()),
-                Ok(Err(status)) => last = anyhow::Error::new(status).context(address.clone()),
-                Err(error) => last = error.context(address.clone()),
-            }
-        }
-        Err(last)
+        let call = |channel| {
+            call(CertifiedClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES))
+        };
+        self.0.ask(CALL_TIMEOUT, call).await
     }
 
     /// Records a new offer, or returns the existing record for this message and recipient.

@@ -1,9 +1,7 @@
 //! The control-plane operations that TLS reporting needs.
-use anyhow::Context;
-use sealane_client::{Members, NodeChannel};
+use sealane_client::{AnyNode, NodeChannel};
 use sealane_wire::v1::{self, transport_client::TransportClient};
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// The timeout for one call, which may include a commit to the Raft log.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,26 +28,15 @@ pub(crate) trait Store: Send + Sync {
 
 /// A gRPC client that tries the control-plane nodes in turn until one succeeds.
 #[derive(Debug)]
-pub(crate) struct Cluster(pub(crate) Members);
+pub(crate) struct Cluster(pub(crate) AnyNode);
 
 impl Cluster {
     async fn ask<T, F>(&self, call: impl Fn(TransportClient<NodeChannel>) -> F) -> anyhow::Result<T>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        let mut last = anyhow::anyhow!("no control-plane node is known");
-        for address in self.0.addresses().iter() {
-            let client = TransportClient::new(self.0.dial(address)?);
-            match timeout(CALL_TIMEOUT, call(client))
-                .await
-                .context("no answer")
-            {
-                Ok(Ok(reply)) => return Ok(reply.into_inner()),
-                Ok(Err(status)) => last = anyhow::Error::new(status).context(address.clone()),
-                Err(error) => last = error.context(address.clone()),
-            }
-        }
-        Err(last)
+        let call = |channel| call(TransportClient::new(channel));
+        self.0.ask(CALL_TIMEOUT, call).await
     }
 }
 

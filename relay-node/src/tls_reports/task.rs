@@ -10,7 +10,7 @@ use crate::resolve::{Resolver, WebAddress, sts::WebClient};
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use sealane_client::{Content, Members, Submission, SubmitClient, SubmitError};
+use sealane_client::{AnyNode, Content, Members, Submission, SubmitClient, SubmitError};
 use sealane_policy::{Addressed, PolicySnapshot, in_use};
 use sealane_runtime::{
     blocking,
@@ -62,8 +62,9 @@ pub(crate) async fn run(
     arrived: Arrived,
     stop: CancellationToken,
 ) {
-    let reader = Cluster(members.clone());
-    let mut task = Task::new(context, Cluster(members));
+    let nodes = AnyNode::new(members);
+    let reader = Cluster(nodes.clone());
+    let mut task = Task::new(context, Cluster(nodes));
     let work = async {
         for turn in 1u32.. {
             tokio::time::sleep(UPLOAD_INTERVAL).await;
