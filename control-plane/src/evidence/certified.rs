@@ -15,6 +15,7 @@ use sealane_wire::v1::{
     command_reply::Result as Answer,
 };
 use std::{sync::Arc, time::Duration};
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 /// Maximum number of deliveries in one page of a listing.
@@ -25,6 +26,8 @@ const MAX_ANSWER_BYTES: usize = 256 << 10;
 /// Number of times, `POLL_INTERVAL` apart, that the local replica is polled for a committed entry.
 const MAX_POLLS: u32 = 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time that a quorum has to confirm this node as leader.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The implementation of the `Certified` service.
 #[derive(Debug, Clone)]
@@ -151,17 +154,23 @@ impl CertifiedRpc {
         commit(&self.proposer, op).await
     }
 
-    /// Returns whether the delivery exists. Polls briefly, because the local replica may lag.
+    /// Returns whether the delivery exists. Only a confirmed leader denies it, because the relay
+    /// then treats a recipient's answer as ordinary mail. Other nodes fail, so that it asks the next.
     async fn knows(&self, o: &v1::FollowOfferOp) -> Result<bool, Status> {
         let (id, meta) = (message(&o.message)?, self.groups.meta());
-        for _ in 0..MAX_POLLS / 4 {
-            let known = evidence::certified::is_known(&meta.store().reader(), id, o.recipient);
-            if known.map_err(unreadable)? {
-                return Ok(true);
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
+        let is_known = || {
+            evidence::certified::is_known(&meta.store().reader(), id, o.recipient)
+                .map_err(unreadable)
+        };
+        if is_known()? {
+            return Ok(true);
         }
-        Ok(false)
+        match timeout(CONFIRM_TIMEOUT, meta.confirm_leading()).await {
+            Ok(Ok(())) => is_known(),
+            _ => Err(Status::unavailable(
+                "this node may be behind the log: ask the leader of group 0",
+            )),
+        }
     }
 
     /// Waits until the local replica has all log entries of `record`. It may lag behind the leader

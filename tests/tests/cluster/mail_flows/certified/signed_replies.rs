@@ -2,6 +2,7 @@
 use super::people::{KeyFolder, field, mail, policy, send};
 use super::*;
 use crate::mail_flows::pickup::{SENDER, expect, gets, mails, proof, submit};
+use sealane_tests::links::LinkFault;
 
 const ANN: &str = "ann@people.example";
 
@@ -61,5 +62,32 @@ async fn a_signed_answer_needs_in_reply_to_and_waits_during_a_hold() -> Result<(
     cluster.drained(TIMEOUT).await?;
     ensure!(count(&cluster, SENDER, "Receipt: ")? == 1);
     expect(&proof(&cluster, &id)?, ": accepted, not delivered</h1>")?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_counts_although_the_first_node_has_missed_its_offer() -> Result<()> {
+    let folder = KeyFolder::new()?;
+    let builder = Cluster::builder().relays(1).links();
+    let mut cluster = builder.delays("[1s]").start().await?;
+    policy(&cluster, &folder).await?;
+    let links = cluster.links.as_ref().context("links")?;
+    for other in ["control-plane-2", "control-plane-3"] {
+        links.set("control-plane-1", other, LinkFault::Cut);
+        links.set(other, "control-plane-1", LinkFault::Cut);
+    }
+    let content = "Certified-Delivery: request\r\n\r\nI agree.\r\n";
+    wait::until("a 250", TIMEOUT, || submit(&cluster, &[ANN], content)).await?;
+    let offer = mail(&cluster, ANN, "\r\nCertified-Offer: ").await?;
+
+    // A new relay asks the first node first.
+    cluster.kill("relay-node-1")?;
+    cluster.start("relay-node-1")?;
+    cluster.ready("relay-node-1", TIMEOUT).await?;
+    let offer_id = field(&offer, "Message-ID").context("Message-ID")?;
+    let signed = folder.smime("ann", &offer)?;
+    let reply = format!("From: {ANN}\r\nSubject: Reply\r\nIn-Reply-To: {offer_id}\r\n{signed}");
+    wait::until("a 250", TIMEOUT, || send(&cluster, ANN, SENDER, &reply)).await?;
+    gets(&cluster, SENDER, "Receipt: ", "").await?;
     cluster.pass()
 }
