@@ -30,9 +30,8 @@ impl Dispatch {
         .await;
         match done {
             Ok(Ok(Some(messages))) => {
-                let changed = self.index().built(id, build);
-                tracing::info!(shard = %id, messages, changed = changed.len(), "delivery index built");
-                self.reread(id, changed);
+                self.index().built(id, build);
+                tracing::info!(shard = %id, messages, "delivery index built");
                 self.0.work.notify_one();
             }
             Ok(Ok(None)) => {}

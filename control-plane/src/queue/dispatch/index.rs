@@ -121,8 +121,8 @@ struct Shard {
     /// The number of the build that created this index. The term cannot identify it, because a
     /// shard may be rebuilt within one term.
     build: u64,
-    /// The messages that changed during the build, to be reloaded when it ends. `None` once the
-    /// build is complete.
+    /// The messages that changed or were reloaded during the build. The build skips them, because it
+    /// reads without the lock and its copy may be older. `None` once the build is complete.
     building: Option<HashSet<MessageId>>,
     /// The messages with a proposed lease or expiry. Their effects are ignored until the proposal
     /// has finished.
@@ -140,6 +140,14 @@ struct Shard {
     /// The lowest id that changed since the current search for the oldest message began. The search
     /// may have missed it.
     since: Option<MessageId>,
+}
+
+impl Shard {
+    fn exclude_from_build(&mut self, id: MessageId) {
+        if let Some(changed) = &mut self.building {
+            changed.insert(id);
+        }
+    }
 }
 
 /// A message id that sorts after all real ones, used as the floor of an empty shard.
@@ -313,24 +321,21 @@ impl Index {
         page: &[StoredMessage],
         at: &TimeContext<'_>,
     ) -> bool {
-        match self.shards.get(&group) {
-            Some(s) if s.build == build.0 && s.building.is_some() => {}
-            _ => return false,
-        }
-        for m in page {
+        let shard = self.shards.get(&group).filter(|s| s.build == build.0);
+        let Some(changed) = shard.and_then(|s| s.building.as_ref()) else {
+            return false;
+        };
+        let unchanged: Vec<_> = page.iter().filter(|m| !changed.contains(&m.id)).collect();
+        for m in unchanged {
             self.insert(m, at);
         }
         true
     }
 
-    /// Marks a build as complete, and returns the messages that changed during it and must be
-    /// reloaded.
-    pub(super) fn built(&mut self, group: GroupId, build: Build) -> Vec<MessageId> {
-        match self.shards.get_mut(&group) {
-            Some(s) if s.build == build.0 => {
-                s.building.take().unwrap_or_default().into_iter().collect()
-            }
-            _ => Vec::new(),
+    /// Marks a build as complete, unless it has been superseded.
+    pub(super) fn built(&mut self, group: GroupId, build: Build) {
+        if let Some(shard) = self.shards.get_mut(&group).filter(|s| s.build == build.0) {
+            shard.building = None;
         }
     }
 
@@ -374,10 +379,7 @@ impl Index {
                 shard.floor = shard.floor.map(|f| f.min(id));
                 shard.since = Some(shard.since.map_or(id, |s| s.min(id)));
             }
-            if let Some(changed) = &mut shard.building {
-                changed.insert(id);
-                continue;
-            }
+            shard.exclude_from_build(id);
             if shard.pending.contains(&id) {
                 continue;
             }
@@ -416,24 +418,23 @@ impl Index {
         m: Option<&StoredMessage>,
         at: &TimeContext<'_>,
     ) {
-        let group = id.shard().group();
-        let open = |s: &Shard| !s.pending.contains(&id) && !s.reserved.contains_key(&id);
-        if !self.shards.get(&group).is_some_and(open) {
+        let Some(shard) = self.shards.get_mut(&id.shard().group()) else {
+            return;
+        };
+        if shard.pending.contains(&id) || shard.reserved.contains_key(&id) {
             return;
         }
+        shard.exclude_from_build(id);
         self.scheduler.remove(id);
-        let shard = self.shards.get_mut(&group);
-        let retried = shard.is_some_and(|s| s.retried.remove(&id));
-        match (m, self.shards.get_mut(&group)) {
-            (Some(m), _) => {
-                self.insert(m, at);
-                if retried {
-                    self.lift_pauses(m, at);
-                    self.has_retry = true;
-                }
-            }
-            (None, Some(shard)) => drop(shard.leases.remove(&id)),
-            (None, None) => {}
+        let retried = shard.retried.remove(&id);
+        let Some(m) = m else {
+            shard.leases.remove(&id);
+            return;
+        };
+        self.insert(m, at);
+        if retried {
+            self.lift_pauses(m, at);
+            self.has_retry = true;
         }
     }
 

@@ -1,4 +1,6 @@
 //! Tests of how the delivery index handles stored times, effects and reservations.
+mod builds;
+
 use super::*;
 use sealane_scheduler::{Limit, Traits};
 
@@ -219,20 +221,6 @@ fn a_relays_clock_is_known_from_the_frame_that_took_the_shortest_way() {
     assert_eq!(clock_sample(8_200, 9_050), Some((8_200, 9_050)));
     let later = 9_050 + CLOCK_SAMPLE_LIFETIME_MS + 1;
     assert_eq!(clock_sample(9_000, later), Some((9_000, later)));
-}
-
-#[test]
-fn a_build_that_was_overtaken_by_another_of_the_same_term_counts_for_nothing() {
-    let (group, mut index) = (GroupId(1), Index::default());
-    let old = index.follow(group, Some(1)).expect("a new shard");
-    index.forget(group);
-    let new = index.follow(group, Some(1)).expect("a new shard again");
-    assert!(!index.page(group, old, &[], &at(0, 0)));
-    index.built(group, old);
-    assert!(index.built_shards().is_empty());
-    assert!(index.page(group, new, &[], &at(0, 0)));
-    index.built(group, new);
-    assert_eq!(index.built_shards(), [group]);
 }
 
 #[test]
