@@ -1,7 +1,7 @@
 //! The limit on how many files RocksDB keeps open.
 //!
 //! A database that runs out of file descriptors cannot flush, which ends the process. The number of
-//! files grows with the queue, by one for every 32 to 64 MiB.
+//! files grows with the queue, to thousands for a million messages.
 use nix::sys::resource::{Resource, getrlimit};
 
 /// The descriptor limit that is assumed if `getrlimit` fails.
