@@ -23,7 +23,8 @@ const SENDERS: usize = 1000;
 const SIZE: usize = 1024;
 /// The page size, in messages.
 const PAGE: usize = 100;
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(600);
+/// On a saturated machine, a quarter of the history may still be queued when the last message is accepted.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Has `ended` messages delivered, each with a recipient, a subject and a Message-ID of its own.
 pub(crate) async fn fill_history(bed: &Testbed, ended: usize) -> Result<()> {
