@@ -20,7 +20,7 @@ mod machines;
 pub(crate) mod pickup;
 mod plans;
 mod policy_history;
-mod proofs;
+pub(crate) mod proofs;
 mod protected;
 mod queue_management;
 mod reasons;

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use sealane_tests::api::{self, Credentials};
@@ -13,8 +12,8 @@ use sealane_tests::cluster::{Builder, Cluster};
 use sealane_tests::load::{self, ListenerKind};
 use sealane_tests::policy::SERVED;
 use sealane_tests::sink::{Action, Rule, Stage};
+use sealane_tests::wait;
 use sealane_tests::webhook::Endpoint;
-use sealane_tests::{ports, wait};
 use serde_json::Value;
 
 use super::letters::{
@@ -24,11 +23,8 @@ use super::letters::{
 use super::{cli, refused, text};
 use crate::mail_flows::evidence::signed;
 use crate::mail_flows::pickup::{Visitor, expect, mails, submit};
+use crate::mail_flows::proofs::{diagnosed, start_authority};
 
-const AUTHORITY: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/cluster/mail_flows/authority.py"
-);
 /// The recipient of a certified letter who accepts before the backup.
 const BOB: &str = "bob@b.example";
 /// The one who accepts after the restore.
@@ -319,21 +315,14 @@ async fn open_mail_goes_on(
 #[tokio::test(flavor = "multi_thread")]
 async fn every_record_is_restored_into_more_shards_and_open_mail_goes_on() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let (folder, port) = (folder.path(), ports::free()?.port());
+    let folder = folder.path();
     let file = |name: &str| folder.join(name);
     fs::create_dir(file("authority"))?;
-    let mut authority = tokio::process::Command::new("python3");
-    authority
-        .args([AUTHORITY, &port.to_string()])
-        .arg(file("authority"));
-    let _authority = authority.stderr(Stdio::null()).kill_on_drop(true).spawn()?;
+    let (_authority, line) = start_authority(&file("authority")).await?;
     let cluster = |shards| -> Builder {
-        let line = format!(
-            "trace: {{ timestamps: \"http://127.0.0.1:{port}/\", timestampInterval: 1s }}\n"
-        );
         small(shards)
             .api()
-            .settings(|s| s.control_lines = [(NODE.to_owned(), line)].into())
+            .settings(|s| s.control_lines = [(NODE.to_owned(), line.clone())].into())
     };
     let endpoint = Endpoint::start(SocketAddr::from(([127, 0, 0, 1], 0))).await?;
     let (backup, passphrase) = (file("backup"), file("passphrase"));
@@ -343,7 +332,8 @@ async fn every_record_is_restored_into_more_shards_and_open_mail_goes_on() -> Re
     let mut source = cluster(2).start().await?;
     signed(&source).await?;
     let visitors = Box::pin(use_every_feature(&source, &endpoint)).await?;
-    // By now the shards log outcomes, so this message gets a time stamp.
+    // `doctor` warns until all shards log outcomes, without which a message gets no time stamp.
+    diagnosed(&source, folder, "ok", "").await?;
     let letter = signed(&source).await?;
     fs::write(file("letter.eml"), &letter)?;
     save_keys(&source, &file("KEYS")).await?;

@@ -23,7 +23,12 @@ fn sealane(cluster: &Cluster, folder: &Path, line: &str) -> Result<(Option<i32>,
 }
 
 /// Waits until the only finding of `doctor` about time stamps has this level and contains `text`.
-async fn diagnosed(cluster: &Cluster, folder: &Path, level: &str, text: &str) -> Result<()> {
+pub(crate) async fn diagnosed(
+    cluster: &Cluster,
+    folder: &Path,
+    level: &str,
+    text: &str,
+) -> Result<()> {
     wait::until("the finding of doctor", TIMEOUT, || async {
         let (_, report) = sealane(cluster, folder, "doctor --no-dns -o json")?;
         let report: Value = serde_json::from_str(&report)?;
@@ -127,7 +132,7 @@ async fn outlives_a_forgotten_recipient(
 }
 
 /// Starts a time-stamping authority in `folder`. Returns it with the configuration that trusts only it.
-async fn start_authority(folder: &Path) -> Result<(tokio::process::Child, String)> {
+pub(crate) async fn start_authority(folder: &Path) -> Result<(tokio::process::Child, String)> {
     let port = ports::free()?.port();
     let server = tokio::process::Command::new("python3")
         .args([AUTHORITY, &port.to_string()])
