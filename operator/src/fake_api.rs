@@ -1,7 +1,9 @@
 //! A minimal in-memory Kubernetes API server for tests. It stores objects by path, checks resource
 //! versions on PUT, and treats every patch as a merge patch.
+use crate::{context::Context, events::Events, metrics::Metrics};
 use http::{Method, Request, Response, StatusCode};
 use kube::{Client, client::Body};
+use prometheus_client::registry::Registry;
 use serde_json::{Map, Value, json};
 use std::{
     collections::BTreeMap,
@@ -10,6 +12,7 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 /// The stored objects, and a log of the requests received.
@@ -35,6 +38,20 @@ impl FakeApi {
             async move { Ok::<_, Infallible>(api.answer(request).await) }
         });
         Client::new(service, "default")
+    }
+
+    /// Returns the context of an operator that uses this server.
+    pub(crate) fn context(self: &Arc<Self>) -> Arc<Context> {
+        let client = self.client();
+        let events = Events::new(client.clone(), "test");
+        let metrics = Metrics::register(&mut Registry::default());
+        Arc::new(Context::new(
+            client,
+            events,
+            metrics,
+            false,
+            Duration::from_secs(600),
+        ))
     }
 
     /// Makes all further requests fail with status 500, or stops doing so.

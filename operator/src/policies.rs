@@ -178,9 +178,7 @@ pub(crate) async fn sync(
         }
     };
     if let PolicyState::Live { .. } = state {
-        for policy in &retired {
-            releases::delete(context, cluster, policy).await?;
-        }
+        releases::delete(context, cluster, &retired).await?;
         for inventory in &emptied {
             releases::mark_complete(context, &namespace, inventory).await?;
         }

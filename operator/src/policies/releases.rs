@@ -80,35 +80,114 @@ async fn inventories(context: &Context, cluster: &RelayCluster) -> Result<Vec<In
     Ok(all.filter(|i| i.applies_to(&cluster.name_any())).collect())
 }
 
-/// Deletes a retired RelayPolicy whose documents are no longer in effect.
+/// Deletes retired RelayPolicies whose documents are no longer in effect.
 ///
-/// A rollback may bring the entry back at any moment, with a write that changes nothing and so
+/// A rollback may bring an entry back at any moment, with a write that changes nothing and so
 /// passes every precondition. One of Helm's annotations is therefore removed first. An earlier
-/// rollback then shows in the inventory, and a later one in the resource version.
+/// rollback then shows in a new selection, and a later one in the resource version.
 pub(super) async fn delete(
     context: &Context,
     cluster: &RelayCluster,
-    policy: &RelayPolicy,
+    retired: &[RelayPolicy],
 ) -> Result<(), Failure> {
-    let (namespace, name) = (policy.namespace().unwrap_or_default(), policy.name_any());
-    let failure = || Failure::api(format!("delete RelayPolicy {name}"));
-    let api: Api<RelayPolicy> = Api::namespaced(context.client.clone(), &namespace);
-    let patch = Patch::Merge(json!({ "metadata": {
-        "resourceVersion": policy.resource_version(),
-        "annotations": { "helm.sh/resource-policy": null },
-    } }));
-    let policy = match api.patch(&name, &events::as_operator(), &patch).await {
-        Ok(policy) => policy,
-        failed => return ignore_missing(failed).map_err(failure()),
-    };
-    let inventories = inventories(context, cluster).await?;
-    if inventories.iter().any(|i| i.lists(&policy)) {
+    if retired.is_empty() {
         return Ok(());
     }
-    let unchanged = DeleteParams::default().preconditions(Preconditions {
-        uid: policy.uid(),
-        resource_version: policy.resource_version(),
-    });
-    tracing::info!(%namespace, %name, "deleting a RelayPolicy that has left its Helm release");
-    ignore_missing(api.delete(&name, &unchanged).await).map_err(failure())
+    let namespace = cluster.namespace().unwrap_or_default();
+    let failure = |name: &str| Failure::api(format!("delete RelayPolicy {name}"));
+    let api: Api<RelayPolicy> = Api::namespaced(context.client.clone(), &namespace);
+    let mut patched = Vec::new();
+    for policy in retired {
+        let name = policy.name_any();
+        let patch = Patch::Merge(json!({ "metadata": {
+            "resourceVersion": policy.resource_version(),
+            "annotations": { "helm.sh/resource-policy": null },
+        } }));
+        match api.patch(&name, &events::as_operator(), &patch).await {
+            Ok(policy) => patched.push(policy),
+            failed => ignore_missing(failed).map_err(failure(&name))?,
+        }
+    }
+    let latest = select(context, cluster).await?;
+    if latest.incomplete.is_some() {
+        return Ok(());
+    }
+    patched.retain(|policy| latest.retired.iter().any(|p| p.uid() == policy.uid()));
+    for policy in patched {
+        let name = policy.name_any();
+        let unchanged = DeleteParams::default().preconditions(Preconditions {
+            uid: policy.uid(),
+            resource_version: policy.resource_version(),
+        });
+        tracing::info!(%namespace, %name, "deleting a RelayPolicy that has left its Helm release");
+        ignore_missing(api.delete(&name, &unchanged).await).map_err(failure(&name))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use crate::fake_api::FakeApi;
+    use serde_json::Value;
+
+    const INVENTORY: &str = "/api/v1/namespaces/ns/configmaps/list";
+    const POLICIES: &str = "/apis/sealane.io/v1alpha1/namespaces/ns/relaypolicies";
+
+    fn put_inventory(api: &FakeApi, entries: &str) {
+        let map = json!({
+            "metadata": { "name": "list", "labels": { INVENTORY_LABEL: "true" } },
+            "data": {
+                "release": "r", "chart": "sealane", "cluster": "mail", "digest": "new",
+                "entries": entries,
+            },
+        });
+        api.put(INVENTORY, map);
+    }
+
+    fn put_entry(api: &FakeApi, name: &str, release: Value) {
+        let policy = json!({
+            "metadata": {
+                "name": name,
+                "labels": { "helm.sh/chart": "sealane-0.3.0" },
+                "annotations": { "meta.helm.sh/release-name": "r" },
+            },
+            "spec": { "clusterRef": { "name": "mail" }, "release": release },
+        });
+        api.put(&format!("{POLICIES}/{name}"), policy);
+    }
+
+    /// Whether a pass that has found the older chart's entry `b` retired deletes it, if Helm does
+    /// `meanwhile` while the pass applies the policy.
+    async fn is_deleted_despite(meanwhile: impl FnOnce(&FakeApi)) -> bool {
+        let api = FakeApi::new();
+        let context = api.context();
+        let cluster = json!({
+            "metadata": { "name": "mail", "namespace": "ns" },
+            "spec": {
+                "image": "sealane:1",
+                "relay": { "hostname": "mx.example.org", "certificate": { "secretName": "tls" } },
+            },
+        });
+        let cluster = serde_json::from_value(cluster).unwrap();
+        put_inventory(&api, "a");
+        let release = json!({ "inventory": "list", "entry": "a", "digest": "new" });
+        put_entry(&api, "a", release);
+        put_entry(&api, "b", Value::Null);
+
+        let retired = select(&context, &cluster).await.unwrap().retired;
+        meanwhile(&api);
+        delete(&context, &cluster, &retired).await.unwrap();
+        api.get(&format!("{POLICIES}/b")).is_none()
+    }
+
+    #[tokio::test]
+    async fn a_rollback_during_a_pass_keeps_the_retired_entry() {
+        assert!(is_deleted_despite(|_| {}).await);
+        assert!(!is_deleted_despite(|api| put_inventory(api, "a b")).await);
+        // A rollback to an older chart rewrites the entries, and then deletes the inventory.
+        assert!(!is_deleted_despite(|api| put_entry(api, "a", Value::Null)).await);
+        assert!(!is_deleted_despite(|api| api.remove(INVENTORY)).await);
+    }
 }

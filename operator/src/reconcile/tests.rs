@@ -1,24 +1,10 @@
 use super::*;
-use crate::{events::Events, fake_api::FakeApi, metrics::Metrics};
+use crate::fake_api::FakeApi;
 use http::StatusCode;
-use prometheus_client::registry::Registry;
 use sealane_plan::PlanStep;
 use serde_json::{Value, json};
 
 const CLUSTER: &str = "/apis/sealane.io/v1alpha1/namespaces/ns/relayclusters/mail";
-
-fn context(api: &Arc<FakeApi>) -> Arc<Context> {
-    let client = api.client();
-    let events = Events::new(client.clone(), "test");
-    let metrics = Metrics::register(&mut Registry::default());
-    Arc::new(Context::new(
-        client,
-        events,
-        metrics,
-        false,
-        Duration::from_secs(600),
-    ))
-}
 
 fn put(api: &FakeApi, spec: &Value) {
     let object = json!({
@@ -56,7 +42,7 @@ fn condition_of(object: &Value, name: &str) -> (String, String) {
 async fn the_first_pass_makes_everything_and_the_next_one_writes_nothing_new() {
     let (api, spec) = (FakeApi::new(), spec());
     put(&api, &spec);
-    let context = context(&api);
+    let context = api.context();
     once(&api, &context).await;
 
     let there = |path: &str| api.get(path).unwrap_or_else(|| panic!("{path} is missing"));
@@ -101,7 +87,7 @@ async fn a_spec_that_is_refused_changes_nothing() {
     let (api, mut spec) = (FakeApi::new(), spec());
     spec["relay"]["hostname"] = "mx".into();
     put(&api, &spec);
-    let context = context(&api);
+    let context = api.context();
     once(&api, &context).await;
     let cluster = api.get(CLUSTER).unwrap();
     assert_eq!(
@@ -120,7 +106,7 @@ async fn a_spec_that_is_refused_changes_nothing() {
 async fn certificates_and_status_are_maintained_while_the_spec_is_invalid() {
     let (api, spec) = (FakeApi::new(), spec());
     put(&api, &spec);
-    let context = context(&api);
+    let context = api.context();
     once(&api, &context).await;
     let secret = "/api/v1/namespaces/ns/secrets/mail-relay-identity";
     let set = "/apis/apps/v1/namespaces/ns/statefulsets/mail-control";
@@ -171,7 +157,7 @@ async fn a_rejected_object_stops_neither_the_policy_nor_the_status() {
         });
         api.put(POLICY, policy);
         api.refuse(end, code);
-        let context = context(&api);
+        let context = api.context();
         let failure = attempt(&api, &context).await.unwrap_err();
         let is = |status: &str, reason: &str| (status.to_owned(), reason.to_owned());
         let policy = api.get(POLICY).unwrap();
@@ -203,7 +189,7 @@ async fn a_rejected_object_stops_neither_the_policy_nor_the_status() {
 async fn a_blocked_eviction_makes_the_plan_wait() {
     let (api, spec) = (FakeApi::new(), spec());
     put(&api, &spec);
-    let context = context(&api);
+    let context = api.context();
     once(&api, &context).await;
     let cluster: RelayCluster = serde_json::from_value(api.get(CLUSTER).unwrap()).unwrap();
     let valid = validate(&cluster).unwrap();
@@ -236,7 +222,7 @@ async fn a_blocked_eviction_makes_the_plan_wait() {
 async fn a_refused_volume_expansion_sets_degraded() {
     let (api, spec) = (FakeApi::new(), spec());
     put(&api, &spec);
-    let context = context(&api);
+    let context = api.context();
     once(&api, &context).await;
     let labels =
         json!({"sealane.io/cluster": "mail", "app.kubernetes.io/component": "control-plane"});
@@ -275,7 +261,7 @@ async fn foreign_objects_are_not_adopted() {
         let theirs = json!({"metadata": {"name": name, "namespace": "ns"}, "spec": {}});
         api.put(path, theirs);
         let before = api.get(path);
-        let context = context(&api);
+        let context = api.context();
         let failure = attempt(&api, &context).await.unwrap_err();
         assert!(failure.to_string().contains(name), "{failure}");
         assert_eq!(api.get(path), before);
@@ -296,7 +282,7 @@ async fn an_unparsable_policy_changes_nothing_and_is_reported() {
         "/apis/sealane.io/v1alpha1/namespaces/ns/relaypolicies/old",
         old,
     );
-    let context = context(&api);
+    let context = api.context();
     let failure = attempt(&api, &context).await.unwrap_err();
     let message = failure.to_string();
     assert!(
@@ -318,7 +304,7 @@ async fn while_it_is_paused_nothing_is_made() {
     let (api, mut spec) = (FakeApi::new(), spec());
     spec["paused"] = true.into();
     put(&api, &spec);
-    let context = context(&api);
+    let context = api.context();
     once(&api, &context).await;
     let made = api.writes();
     assert!(made.iter().all(|w| w.contains("relayclusters")), "{made:?}");
@@ -333,7 +319,7 @@ async fn while_it_is_paused_nothing_is_made() {
 async fn deletion_waits_for_the_relay_nodes_and_keeps_the_ca() {
     let (api, spec) = (FakeApi::new(), spec());
     put(&api, &spec);
-    let context = context(&api);
+    let context = api.context();
     once(&api, &context).await;
     let pod = "/api/v1/namespaces/ns/pods/mail-relay-1";
     let labels = json!({"sealane.io/cluster": "mail", "app.kubernetes.io/component": "relay-node"});
@@ -373,7 +359,7 @@ async fn a_finalizer_stays_until_the_relay_nodes_of_the_deleted_cluster_have_sto
     const POD: &str = "/api/v1/namespaces/ns/pods/mail-relay-1";
     let api = FakeApi::new();
     put(&api, &spec());
-    let context = context(&api);
+    let context = api.context();
     let finalizers_after_pass = async || {
         once(&api, &context).await;
         api.get(CLUSTER).unwrap()["metadata"]["finalizers"].clone()
@@ -407,7 +393,7 @@ const CONTROL_CONFIG: &str = "/api/v1/namespaces/ns/configmaps/mail-control-conf
 async fn a_new_cluster_gets_a_volume_key_that_is_never_made_again() {
     let api = FakeApi::new();
     put(&api, &spec());
-    let context = context(&api);
+    let context = api.context();
     once(&api, &context).await;
     let key = api.get(VOLUME_KEY).unwrap();
     assert!(key["metadata"]["ownerReferences"].is_null(), "it stays");
@@ -446,7 +432,7 @@ async fn backups_that_are_switched_off_leave_no_cron_job_identity_or_condition()
     spec["backup"] =
         json!({"schedule": "@daily", "claimName": "b", "passphraseSecretRef": passphrase});
     put(&api, &spec);
-    let context = context(&api);
+    let context = api.context();
     once(&api, &context).await;
     let mut cluster = api.get(CLUSTER).unwrap();
     assert_eq!(condition_of(&cluster, "BackupSucceeded").1, "NoBackupYet");
@@ -469,7 +455,7 @@ async fn a_cluster_with_a_key_command_gets_no_volume_key() {
     let (api, mut spec) = (FakeApi::new(), spec());
     spec["controlPlane"] = json!({"config": {"encryption": {"keyCommand": ["/tools/key"]}}});
     put(&api, &spec);
-    once(&api, &context(&api)).await;
+    once(&api, &api.context()).await;
     let secret = api.get("/api/v1/namespaces/ns/secrets/mail-volume-key");
     assert_eq!(secret, None);
     let config = api.get("/api/v1/namespaces/ns/configmaps/mail-control-config");
@@ -491,7 +477,7 @@ async fn a_cluster_without_a_volume_key_stays_unchanged_until_it_is_given_one() 
     };
     let objects = || [VOLUME_KEY, CONTROL_SET, CONTROL_CONFIG].map(|path| api.get(path));
     annotate(json!({"sealane.io/encryption": "off"}));
-    let context = context(&api);
+    let context = api.context();
     once(&api, &context).await;
     let before = objects();
     assert_eq!(before[0], None);
@@ -527,7 +513,7 @@ async fn the_identity_of_a_console_is_withdrawn_only_if_there_was_one() {
         "metadata": {"name": "mail-console-identity", "labels": {(sealane_plan::names::CLUSTER_LABEL): "mail"}},
     });
     api.put(SECRET, secret);
-    let context = context(&api);
+    let context = api.context();
     once(&api, &context).await;
     assert!(api.get(SECRET).unwrap()["data"].is_object());
 
@@ -557,7 +543,7 @@ async fn a_finished_restore_leaves_no_key_in_its_own_secret_or_in_cert_managers(
         );
         path
     });
-    once(&api, &context(&api)).await;
+    once(&api, &api.context()).await;
     for path in paths {
         assert!(api.get(&path).unwrap()["data"].is_null(), "{path}");
     }

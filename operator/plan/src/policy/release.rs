@@ -5,6 +5,9 @@
 //! them. The operator waits until all listed RelayPolicies are written, applies them in one step,
 //! and deletes the *retired* ones, which the release created and no longer lists. An uninstall
 //! deletes the inventory, and the RelayPolicies then count as hand-made.
+//!
+//! A rollback to an *older chart*, which has no inventory, also deletes the ConfigMap. Helm writes
+//! that chart's RelayPolicies first, and the outdated inventory must not retire them meanwhile.
 #[cfg(test)]
 mod tests;
 
@@ -34,6 +37,8 @@ pub struct Inventory {
     entries: Vec<String>,
     completed: Option<String>,
     created: Option<Time>,
+    /// The second in which the ConfigMap last changed, according to its `managedFields`.
+    modified: Option<Time>,
 }
 
 impl Inventory {
@@ -41,6 +46,7 @@ impl Inventory {
     pub fn parse(map: &ConfigMap) -> Option<Self> {
         let data = map.data.as_ref()?;
         let entries = data.get("entries")?.split_whitespace();
+        let writes = map.managed_fields().iter().map(|write| write.time.clone());
         Some(Self {
             name: map.name_any(),
             digest: data.get("digest")?.clone(),
@@ -50,6 +56,7 @@ impl Inventory {
             entries: entries.map(str::to_owned).collect(),
             completed: map.annotations().get(COMPLETED_ANNOTATION).cloned(),
             created: map.creation_timestamp(),
+            modified: writes.fold(map.creation_timestamp(), Ord::max),
         })
     }
 
@@ -64,12 +71,14 @@ impl Inventory {
             let policy = policies.iter().find(|p| p.name_any() == **entry);
             match policy.and_then(|p| self.reference_in(p)) {
                 Some(reference) => reference.digest != self.digest,
+                // Helm is upgrading from an older chart, or rolling back to one.
+                None if policy.is_some_and(|p| self.is_from_older_chart(p)) => true,
                 None => !self.was_completed(),
             }
         })?;
         Some(format!(
-            "the Helm release {} has not written the RelayPolicy {entry} yet, so the current policy stays in force. If Helm has failed, upgrade again or roll back",
-            self.release
+            "the Helm release {} has not written the RelayPolicy {entry} yet, so the current policy stays in force. If Helm has failed, upgrade again or roll back. If the release's chart has no ConfigMap {}, delete that ConfigMap",
+            self.release, self.name
         ))
     }
 
@@ -88,13 +97,11 @@ impl Inventory {
     pub fn retires(&self, policy: &RelayPolicy) -> bool {
         // Installing only the operator must not remove the policy that an uninstall has left.
         let is_adopted = self.manages_policy() || policy.creation_timestamp() >= self.created;
-        let is_ours = self.reference_in(policy).is_some() || self.is_from_older_chart(policy);
-        is_adopted && is_ours && !self.lists(policy)
-    }
-
-    /// Whether the release has an entry with the name of `policy`.
-    pub fn lists(&self, policy: &RelayPolicy) -> bool {
-        self.entries.contains(&policy.name_any())
+        // Only a rollback creates a RelayPolicy of an older chart after the inventory's last change.
+        let is_rolled_back = policy.creation_timestamp() > self.modified;
+        let is_ours = self.reference_in(policy).is_some()
+            || (self.is_from_older_chart(policy) && !is_rolled_back);
+        is_adopted && is_ours && !self.entries.contains(&policy.name_any())
     }
 
     /// Whether the release has had a cluster or entries since the inventory was created.

@@ -4,7 +4,11 @@ use serde_json::{Value, json};
 
 fn inventory(entries: &str) -> Inventory {
     let map = json!({
-        "metadata": { "name": "list", "creationTimestamp": "2026-02-01T00:00:00Z" },
+        "metadata": {
+            "name": "list",
+            "creationTimestamp": "2026-02-01T00:00:00Z",
+            "managedFields": [{ "time": "2026-03-01T00:00:00Z" }, { "time": "2026-02-02T00:00:00Z" }],
+        },
         "data": {
             "release": "r", "chart": "sealane", "cluster": "mail", "digest": "new",
             "entries": entries,
@@ -28,6 +32,7 @@ fn entry(name: &str, digest: &str) -> RelayPolicy {
 fn older_entry(chart: &str, release: &str) -> RelayPolicy {
     let metadata = json!({
         "name": "b",
+        "creationTimestamp": "2026-01-01T00:00:00Z",
         "labels": { "helm.sh/chart": chart },
         "annotations": { "meta.helm.sh/release-name": release },
     });
@@ -53,7 +58,22 @@ fn a_completed_revision_does_not_wait_for_a_deleted_entry_but_for_a_rollback() {
     let mut inventory = inventory("a b");
     inventory.completed = Some("new".to_owned());
     assert_eq!(inventory.incomplete(&[entry("a", "new")]), None);
-    assert!(inventory.incomplete(&[entry("a", "failed")]).is_some());
+    for rolled_back in [entry("a", "failed"), older_entry("sealane-0.3.0", "r")] {
+        assert!(inventory.incomplete(&[rolled_back]).is_some());
+    }
+}
+
+#[test]
+fn an_entry_that_a_rollback_to_an_older_chart_creates_is_not_retired() {
+    for (created, is_retired) in [
+        ("2026-01-01T00:00:00Z", true),
+        ("2026-03-01T00:00:00Z", true),
+        ("2026-03-01T00:00:01Z", false),
+    ] {
+        let mut policy = older_entry("sealane-0.3.0", "r");
+        policy.metadata.creation_timestamp = Some(Time(created.parse().unwrap()));
+        assert_eq!(inventory("a").retires(&policy), is_retired, "{created}");
+    }
 }
 
 #[test]
