@@ -53,6 +53,14 @@ async fn an_operator_sees_why_mail_is_queued_and_acts_on_parts_of_it() -> Result
     // With `--new`, the hold also applies to mail that arrives later.
     let held = ["hold", "--destination", "three.example", "--new"];
     queue(&[&held[..], &["--reason", "look first"]].concat()).await?;
+    wait::until("a held destination without mail", TIMEOUT, || async {
+        let summary = queue(&["summary"]).await?;
+        let row = &summary["destinations"][0];
+        let is_empty = row["waiting"] == 0 && row["oldestAt"].is_null();
+        ensure!(is_empty, "{summary}");
+        Ok(())
+    })
+    .await?;
     send(&cluster, &["a@one.example"]).await?;
     send(&cluster, &["a@one.example", "b@two.example"]).await?;
     send(&cluster, &["c@three.example"]).await?;
