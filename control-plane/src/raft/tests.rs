@@ -65,10 +65,9 @@ fn identity(folder: &Path) -> Identity {
     Identity::load(&config).unwrap()
 }
 
-/// A fake member that answers each append at once, but acknowledges only one more entry each time.
-/// It accepts snapshots at full speed.
+/// A fake member that answers each append at once, and accepts snapshots at full speed.
 #[derive(Debug, Clone)]
-struct Slow {
+struct FakeMember {
     /// The cluster version that it reports in every reply.
     level: Arc<AtomicU32>,
     log: Arc<Mutex<Received>>,
@@ -77,7 +76,7 @@ struct Slow {
     heartbeat: watch::Sender<(usize, u64)>,
 }
 
-impl Slow {
+impl FakeMember {
     /// Creates the member, and a channel with the log index of each snapshot that it receives.
     fn new() -> (Self, mpsc::UnboundedReceiver<u64>) {
         let (snapshots, taken) = mpsc::unbounded_channel();
@@ -95,13 +94,18 @@ impl Slow {
 struct Received {
     entries: BTreeMap<u64, v1::LogId>,
     last: Option<v1::LogId>,
+    /// Whether each append acknowledges only one more entry. The member then lags for good once
+    /// two entries have come in one request.
+    is_slow: bool,
 }
 
 impl Received {
     fn take(&mut self, request: &v1::AppendRequest) -> v1::AppendReply {
         let new = request.entries.iter().filter_map(|e| e.id);
         self.entries.extend(new.map(|id| (id.index, id)));
-        if !request.entries.is_empty() {
+        if !self.is_slow {
+            self.last = self.entries.values().next_back().copied();
+        } else if !request.entries.is_empty() {
             let next = self.last.map_or(0, |last| last.index + 1);
             self.last = self.entries.get(&next).copied().or(self.last);
         }
@@ -115,7 +119,7 @@ impl Received {
 }
 
 #[tonic::async_trait]
-impl Raft for Slow {
+impl Raft for FakeMember {
     type AppendStream =
         Pin<Box<dyn futures_util::Stream<Item = Result<v1::AppendReply, Status>> + Send>>;
 
@@ -179,7 +183,7 @@ impl Raft for Slow {
 }
 
 /// Serves the fake member on a local port, and returns its address.
-async fn serve(member: Slow, identity: Identity) -> String {
+async fn serve(member: FakeMember, identity: Identity) -> String {
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap())
         .await
         .unwrap();
@@ -257,10 +261,12 @@ async fn a_member_that_is_slow_but_answers_does_not_keep_the_log_from_being_purg
     let group = groups.group(GroupId(1)).unwrap();
     let raft = group.inner.raft();
 
-    let (member, mut taken) = Slow::new();
+    let (member, mut taken) = FakeMember::new();
+    let log = member.log.clone();
     let address = serve(member, identity).await;
     group.add_learner(2, &address, "slow").await.unwrap();
     answered(&group).await;
+    log.lock().unwrap().is_slow = true;
     add_entries(&group, 100).await;
 
     // The member never catches up, because a new entry is added for each one that it takes.
@@ -288,7 +294,7 @@ async fn the_acknowledgements_of_a_member_that_was_left_behind_still_count() {
     let identity = identity(folder.path());
     let (groups, _store) = leader(folder.path(), &identity).await;
     let group = groups.group(GroupId(1)).unwrap();
-    let (member, _taken) = Slow::new();
+    let (member, _taken) = FakeMember::new();
     let address = serve(member, identity).await;
     group.inner.retention.snapshot_failed(2, Instant::now());
     group.add_learner(2, &address, "returned").await.unwrap();
@@ -303,7 +309,7 @@ async fn heartbeats_share_a_stream_and_say_what_is_committed() {
     let identity = identity(folder.path());
     let (groups, _store) = leader(folder.path(), &identity).await;
     let group = groups.group(GroupId(1)).unwrap();
-    let (member, _taken) = Slow::new();
+    let (member, _taken) = FakeMember::new();
     let mut heartbeat = member.heartbeat.subscribe();
     let address = serve(member, identity).await;
     group.add_learner(2, &address, "member").await.unwrap();
@@ -364,7 +370,7 @@ async fn a_leader_writes_nothing_that_a_member_of_an_older_version_does_not_know
     let identity = identity(folder.path());
     let (groups, _store) = leader(folder.path(), &identity).await;
     let group = groups.group(GroupId(1)).unwrap();
-    let (member, _taken) = Slow::new();
+    let (member, _taken) = FakeMember::new();
     let level = member.level.clone();
     let address = serve(member, identity).await;
     group.add_learner(2, &address, "old").await.unwrap();
