@@ -72,7 +72,7 @@ fn remove_changed_fields(value: &mut Value) {
     }
 }
 
-async fn printed(cluster: &Cluster, line: &str) -> Result<Vec<Value>> {
+pub(super) async fn printed(cluster: &Cluster, line: &str) -> Result<Vec<Value>> {
     let arguments: Vec<&str> = line.split(' ').chain(["-o", "json"]).collect();
     let output = cli(&cluster.layout, &arguments).await?;
     ensure!(output.status.success(), "{line}: {output:?}");

@@ -24,7 +24,7 @@ const ROUTE_PASSWORD: &str = "password-of-the-smart-host";
 /// Runs the program `age` in `folder`. It reads a passphrase only from a terminal, which `script`
 /// provides.
 fn age(folder: &Path, arguments: &str) -> Result<()> {
-    tools::find("age").context("age is missing (make test installs it)")?;
+    tools::find("age").context("age is missing (make packages-test installs it)")?;
     let mut child = Command::new("script")
         .args(["--quiet", "--return", "--command"])
         .args([&format!("age {arguments}"), "/dev/null"])
