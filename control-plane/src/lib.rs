@@ -27,6 +27,7 @@ mod members;
 mod metrics;
 pub mod node;
 mod policy_view;
+pub mod processor;
 mod queue;
 pub mod raft;
 pub(crate) mod registry;

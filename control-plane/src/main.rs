@@ -4,7 +4,7 @@
 use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
 use control_plane::{
     config::{ControlPlaneConfig, check_files},
-    node, salvage, survivor,
+    node, processor, salvage, survivor,
 };
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
@@ -50,6 +50,10 @@ enum Command {
 
 fn main() -> ExitCode {
     sealane_runtime::panics::abort_unless_contained();
+    if let Err(error) = processor::check() {
+        eprintln!("control-plane: {error}");
+        return ExitCode::FAILURE;
+    }
     let Arguments {
         config,
         name,

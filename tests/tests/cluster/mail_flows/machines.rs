@@ -40,6 +40,26 @@ struct Machine {
     processes: Vec<Running>,
 }
 
+/// Copies the libraries that the control plane takes from outside `/usr` below `root`. These are
+/// conda-forge's RocksDB and what it needs, if the build links that.
+fn copy_libraries(root: &Path) -> Result<()> {
+    let listed = tools::run(Command::new("ldd").arg(tools::binary("control-plane")?))?;
+    for line in String::from_utf8(listed.stdout)?.lines() {
+        let path = line
+            .split_once(" => /")
+            .and_then(|(_, rest)| rest.rsplit_once(" ("));
+        if let Some((path, _)) = path
+            && !path.starts_with("usr/")
+            && !path.starts_with("lib")
+        {
+            let copy = root.join(path);
+            fs::create_dir_all(copy.parent().context("a folder")?)?;
+            fs::copy(Path::new("/").join(path), copy)?;
+        }
+    }
+    Ok(())
+}
+
 impl Machine {
     fn new(folder: &Path, name: &str, namespaces: &Namespaces) -> Result<Self> {
         let root = folder.join(name);
@@ -49,6 +69,7 @@ impl Machine {
         for link in ["bin", "sbin", "lib", "lib64"] {
             symlink(format!("usr/{link}"), root.join(link))?;
         }
+        copy_libraries(&root)?;
         let accounts =
             ACCOUNTS.map(|(name, id)| format!("{name}:x:{id}:{id}::/:/usr/sbin/nologin\n"));
         fs::write(
