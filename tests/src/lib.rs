@@ -37,7 +37,6 @@ pub mod policy;
 pub mod ports;
 pub mod postfix;
 pub mod powerloss;
-pub mod probe;
 pub mod process;
 pub mod s3;
 pub mod sink;

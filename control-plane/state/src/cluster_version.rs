@@ -4,8 +4,8 @@
 //! commands and ignores unknown fields, so its state would diverge permanently. A leader therefore
 //! proposes only what all members of its group understand; see [`for_version`].
 //!
-//! Any change to the result of applying a log needs a version that no existing build has. Raise
-//! [`CLUSTER_VERSION`], and gate the change in one of two ways:
+//! Any change to the result of applying a log needs a version that no release has. Raise
+//! [`CLUSTER_VERSION`] if it has been released, and gate the change in one of two ways:
 //!
 //! - A new command, field or value gets an option of `proto/sealane/v1/options.proto`.
 //! - A new rule for an unchanged command applies only once the group has [`reached`] the version.

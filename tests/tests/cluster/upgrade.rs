@@ -17,6 +17,7 @@ use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, ListenerKind, Load};
 use sealane_tests::smtp::Client;
 use sealane_tests::{tools, wait};
+use serde_json::Value;
 
 use evidence::SavedEvidence;
 
@@ -28,7 +29,9 @@ const RELAYS: [&str; 2] = ["relay-node-1", "relay-node-2"];
 /// The domain whose mail is held from before the upgrade until after it.
 const HELD: &str = "held.example";
 const HELD_MESSAGES: usize = 6;
-/// A policy document that needs cluster version 10 only of the control plane.
+/// The cluster version that [`NEW_WEBHOOK`] and [`NEW_POLICY`] need.
+const NEW_FIELDS_VERSION: u64 = 10;
+/// A policy document that needs it only of the control plane.
 const NEW_WEBHOOK: &str = "{ kind: Webhook, name: app, url: 'https://127.0.0.1:1/', \
                            secret: whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3, tls: { names: app.example } }";
 /// One that needs it of relays too.
@@ -91,6 +94,17 @@ impl Build {
 fn old_cluster() -> Result<Builder> {
     let builder = Cluster::builder().binaries(Build::Old.folder()?).alone();
     Ok(builder.settings(|settings| settings.shards = 3))
+}
+
+/// Returns the cluster version that all control-plane nodes have reached.
+fn cluster_version(cluster: &Cluster) -> Result<u64> {
+    let list = tools::run(Build::New.admin(cluster)?.args(["node", "list"]))?;
+    let list: Value = serde_json::from_slice(&list.stdout)?;
+    let nodes = list["nodes"].as_array().context("nodes")?.iter();
+    let nodes = nodes.filter(|node| node["kind"] == "control-plane");
+    let versions = nodes.filter_map(|node| node["clusterVersion"].as_u64());
+    // The builds of cluster version 8 do not show it.
+    Ok(versions.max().unwrap_or(8))
 }
 
 fn start_mail(cluster: &Cluster, ledger: &Arc<Ledger>) -> load::Running {
@@ -196,14 +210,21 @@ async fn check_relay_left_behind(cluster: &mut Cluster, name: &str) -> Result<()
 }
 
 /// Checks that the old program exits on the volume of an upgraded cluster, and leaves it usable.
-async fn check_no_way_back(cluster: &mut Cluster, name: &str) -> Result<()> {
+async fn check_no_way_back(cluster: &mut Cluster, name: &str, old_version: u64) -> Result<()> {
     cluster.wait_converted(name, TIMEOUT).await?;
+    wait::until("the new cluster version", TIMEOUT, || async {
+        ensure!(cluster_version(cluster)? > old_version);
+        Ok(())
+    })
+    .await?;
     cluster.terminate(name, TIMEOUT).await?;
     let from = cluster.log_length(name);
     Build::Old.start(cluster, name)?;
     wait::until("the old program's refusal", TIMEOUT, || async {
         let log = cluster.log_since(name, from);
-        ensure!(log.contains("is not known to this version"), "{log}");
+        // It lacks either the volume's format or its cluster version.
+        let refusals = ["is not known to this version", "changed by a later version"];
+        ensure!(refusals.iter().any(|text| log.contains(text)), "{log}");
         Ok(())
     })
     .await?;
@@ -231,6 +252,8 @@ async fn an_upgrade_and_a_rollback_keep_mail_and_evidence_intact() -> Result<()>
     let ledger = Arc::new(Ledger::default());
     hold_mail(&cluster, &ledger).await?;
     let first = SavedEvidence::collect(&cluster, &ledger).await?;
+    let old_version = cluster_version(&cluster)?;
+    let has_new_fields = old_version < NEW_FIELDS_VERSION;
 
     // All nodes but the last are upgraded, and rolled back. An old program refuses a volume that
     // has a new format, or on which any group has a higher cluster version. So the rollback shows that
@@ -238,19 +261,23 @@ async fn an_upgrade_and_a_rollback_keep_mail_and_evidence_intact() -> Result<()>
     let load = start_mail(&cluster, &ledger);
     New.install(&mut cluster, &NODES[..2], &ledger).await?;
     let mixed = SavedEvidence::collect(&cluster, &ledger).await?;
-    let refused = apply(&cluster, NEW_WEBHOOK).err();
-    let refused = refused.context("a new field was accepted before the last node")?;
-    ensure!(refused.to_string().contains("older version"), "{refused}");
+    if has_new_fields {
+        let refused = apply(&cluster, NEW_WEBHOOK).err();
+        let refused = refused.context("a new field was accepted before the last node")?;
+        ensure!(refused.to_string().contains("older version"), "{refused}");
+    }
     Old.install(&mut cluster, &NODES[..2], &ledger).await?;
     let rolled_back = SavedEvidence::collect(&cluster, &ledger).await?;
 
     New.install(&mut cluster, &NODES, &ledger).await?;
     let old_relays = SavedEvidence::collect(&cluster, &ledger).await?;
     New.install(&mut cluster, &RELAYS[..1], &ledger).await?;
-    check_relay_left_behind(&mut cluster, RELAYS[1]).await?;
+    if has_new_fields {
+        check_relay_left_behind(&mut cluster, RELAYS[1]).await?;
+    }
     New.install(&mut cluster, &RELAYS[1..], &ledger).await?;
     let last = SavedEvidence::collect(&cluster, &ledger).await?;
-    check_no_way_back(&mut cluster, NODES[0]).await?;
+    check_no_way_back(&mut cluster, NODES[0], old_version).await?;
     stop_mail(&cluster, load, HELD_MESSAGES).await?;
 
     leaders_in_place(&mut cluster).await?;
@@ -270,13 +297,14 @@ async fn an_upgrade_and_a_rollback_keep_mail_and_evidence_intact() -> Result<()>
 #[ignore = "needs an older build: make test-upgrade"]
 async fn every_command_gives_scripts_what_it_gave_before() -> Result<()> {
     use Build::{New, Old};
-    scripts::check_coverage(&Old.folder()?.join("sealane"), &[])?;
     let (mut cluster, ledger) = (old_cluster()?.start().await?, Arc::new(Ledger::default()));
     let held = hold_mail(&cluster, &ledger).await?;
     let delivered = SavedEvidence::collect(&cluster, &ledger).await?;
     leaders_in_place(&mut cluster).await?;
+    let old_version = cluster_version(&cluster)?;
+    scripts::check_coverage(&Old.folder()?.join("sealane"), old_version, &[])?;
     let runs = |cluster: &Cluster| {
-        let run = |build| scripts::run(cluster, build, &delivered, &held);
+        let run = |build| scripts::run(cluster, build, old_version, &delivered, &held);
         anyhow::Ok([run(Old)?, run(New)?, run(Old)?])
     };
     let [first, with_old_cluster, second] = runs(&cluster)?;
@@ -294,11 +322,11 @@ async fn every_command_gives_scripts_what_it_gave_before() -> Result<()> {
         ),
         (
             "new sealane, new cluster",
-            scripts::lost_results([&third, &fourth], &upgraded),
+            scripts::except_reading_backups(scripts::lost_results([&third, &fourth], &upgraded)),
         ),
         (
             "old sealane, new cluster",
-            scripts::lost_shapes([&first, &second], &third),
+            scripts::except_reading_backups(scripts::lost_shapes([&first, &second], &third)),
         ),
     ];
     ensure!(lost.iter().all(|(_, lost)| lost.is_empty()), "{lost:#?}");

@@ -65,6 +65,8 @@ const TESTS: &[&str] = &[
     "sealane-tests",
     "sealane-kubernetes-tests",
     "sealane-bench",
+    "sealane-chaos",
+    "sealane-probe",
     "sealane-sim",
     "sealane-powerloss",
     "sealane-fuzz",

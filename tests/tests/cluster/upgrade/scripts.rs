@@ -12,9 +12,19 @@ use serde_json::Value;
 
 use super::{Build, NODES, RELAYS, SavedEvidence};
 
-/// Results that have been corrected since the old build: the command, the JSON path or `exit code`,
-/// and the reason.
-const CORRECTED: &[(&str, &str, &str)] = &[
+/// A result that differs on purpose: the command, the JSON path or `exit code`, and the reason.
+type Correction = (&'static str, &'static str, &'static str);
+
+/// The corrections, each under the first cluster version that is tested and has them.
+const CORRECTED: &[(u64, &[Correction])] = &[(17, CORRECTED_IN_17), (18, CORRECTED_IN_18)];
+
+const CORRECTED_IN_18: &[Correction] = &[(
+    "backup",
+    ".software = ",
+    "It is the package version of the program that wrote the backup.",
+)];
+
+const CORRECTED_IN_17: &[Correction] = &[
     (
         "policy schema",
         "DirectoryTls",
@@ -94,9 +104,17 @@ cat > more.yaml <<END
 END
 ";
 
-fn lines() -> impl Iterator<Item = &'static str> {
+/// Returns the command lines that a build of this cluster version understands.
+fn lines(version: u64) -> impl Iterator<Item = &'static str> {
     let all = include_str!("commands.txt").lines();
-    all.filter(|line| !line.starts_with('#'))
+    let all = all.filter(|line| !line.starts_with('#'));
+    all.filter_map(move |line| {
+        let marked = line.split_once(": ");
+        match marked.and_then(|(since, rest)| Some((since.parse::<u64>().ok()?, rest))) {
+            Some((since, rest)) => (since <= version).then_some(rest),
+            None => Some(line),
+        }
+    })
 }
 
 /// What one command line has given.
@@ -155,12 +173,17 @@ impl Outcome {
 }
 
 /// The outcomes of all command lines, each as it stands, and with no node that answers.
-pub(super) struct Outcomes(Vec<Outcome>);
+pub(super) struct Outcomes {
+    all: Vec<Outcome>,
+    /// The cluster version of the old build.
+    old_version: u64,
+}
 
 /// Runs all command lines with this build's `sealane`.
 pub(super) fn run(
     cluster: &Cluster,
     build: Build,
+    old_version: u64,
     delivered: &SavedEvidence,
     queued: &str,
 ) -> Result<Outcomes> {
@@ -168,6 +191,7 @@ pub(super) fn run(
     tools::run(Command::new("sh").args(["-ec", FILES]).current_dir(&folder))?;
     let nobody = ports::free()?.to_string();
     let mut all = Vec::new();
+    let lines = || lines(old_version);
     let unreachable = lines().map(|line| format!("--control NOBODY {line}"));
     for line in lines().map(str::to_owned).chain(unreachable) {
         let (arguments, file) = line.split_once(" > ").unwrap_or((&line, "output"));
@@ -203,7 +227,7 @@ pub(super) fn run(
         successes > lines().count() / 2,
         "vacuous: most commands fail"
     );
-    Ok(Outcomes(all))
+    Ok(Outcomes { all, old_version })
 }
 
 /// Returns what two runs of the old build agree on, and `found` lacks. `part` selects the shape or the
@@ -214,10 +238,14 @@ fn differences(
     part: fn(&Outcome) -> &BTreeSet<String>,
 ) -> Vec<String> {
     let mut all = Vec::new();
-    for ((before, after), found) in before.0.iter().zip(&after.0).zip(&found.0) {
+    let newer = CORRECTED
+        .iter()
+        .filter(|(since, _)| *since > found.old_version);
+    let corrections: Vec<&Correction> = newer.flat_map(|(_, list)| *list).collect();
+    for ((before, after), found) in before.all.iter().zip(&after.all).zip(&found.all) {
         let line = &found.line;
         let is_corrected = |item: &str| {
-            let mut corrected = CORRECTED.iter();
+            let mut corrected = corrections.iter();
             corrected.any(|(command, path, _)| line.contains(command) && item.contains(path))
         };
         let lost = part(before).intersection(part(after));
@@ -238,8 +266,16 @@ pub(super) fn lost_results(old: [&Outcomes; 2], found: &Outcomes) -> Vec<String>
     [lost_shapes(old, found), values].concat()
 }
 
+/// Removes the differences of the commands that read a backup. A backup has the cluster version of its
+/// cluster, and an old build refuses that of an upgraded one, because it might restore only a part.
+pub(super) fn except_reading_backups(mut lost: Vec<String>) -> Vec<String> {
+    let readers = ["backup inspect backup`", "NOBODY restore backup --yes`"];
+    lost.retain(|item| !readers.iter().any(|line| item.contains(line)));
+    lost
+}
+
 /// Checks that every command of `program` below `path` has a line.
-pub(super) fn check_coverage(program: &Path, path: &[&str]) -> Result<()> {
+pub(super) fn check_coverage(program: &Path, version: u64, path: &[&str]) -> Result<()> {
     let help = tools::run(Command::new(program).args(path).arg("-h"))?;
     let help = String::from_utf8(help.stdout)?;
     // The commands follow the usage, under one heading or in groups.
@@ -247,12 +283,12 @@ pub(super) fn check_coverage(program: &Path, path: &[&str]) -> Result<()> {
     let listed = listed.take_while(|line| !matches!(*line, "Arguments:" | "Options:"));
     for name in listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()) {
         if !matches!(name, "" | "help") {
-            check_coverage(program, &[path, &[name]].concat())?;
+            check_coverage(program, version, &[path, &[name]].concat())?;
         }
     }
     let command = path.join(" ");
     ensure!(
-        lines().any(|line| line.starts_with(&command)),
+        lines(version).any(|line| line.starts_with(&command)),
         "commands.txt lacks `{command}`"
     );
     Ok(())
@@ -260,8 +296,10 @@ pub(super) fn check_coverage(program: &Path, path: &[&str]) -> Result<()> {
 
 #[test]
 fn a_field_may_be_added_but_no_steady_result_may_change() {
-    let run =
-        |code, json: &str| Outcomes(vec![Outcome::new("a".into(), Some(code), json.as_bytes())]);
+    let run = |code, json: &str| Outcomes {
+        all: vec![Outcome::new("a".into(), Some(code), json.as_bytes())],
+        old_version: 17,
+    };
     let before = run(0, r#"{"a": [{"b": 1}], "c": null, "time": 1}"#);
     let after = run(0, r#"{"a": [{"b": 1}], "c": null, "time": 3}"#);
     for (code, json, is_kept) in [

@@ -7,21 +7,22 @@
 //! The relay needs a policy that accepts mail for the recipient and routes it to the probe's
 //! listener. That policy may not be in force yet when the probe starts, so the probe retries
 //! refusals until its timeout.
+#![forbid(unsafe_code)]
 
 use std::net::SocketAddr;
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
+use sealane_tests::ledger::{Ledger, Offer, Outcome};
+use sealane_tests::load::{content, token};
+use sealane_tests::sink::{Counts, Sink, SinkConfig};
+use sealane_tests::smtp::Client;
+use sealane_tests::wait::until;
 use tokio::net::lookup_host;
 use tokio::time::sleep;
-
-use crate::ledger::{Ledger, Offer, Outcome};
-use crate::load::{content, token};
-use crate::sink::{Counts, Sink, SinkConfig};
-use crate::smtp::Client;
-use crate::wait::until;
 
 /// The pause between attempts.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -31,26 +32,35 @@ const SIZE: usize = 2000;
 /// Sends a message to a relay over TLS, and waits until the relay delivers it back here over TLS.
 #[derive(Parser, Debug)]
 #[command(version)]
-pub struct Cli {
+struct Cli {
     /// The relay's MX listener, host:port.
     #[arg(long)]
-    pub relay: String,
+    relay: String,
     /// Recipient and sender address. The relay's policy must route it to the probe's listener.
     #[arg(long)]
-    pub to: String,
+    to: String,
     /// Address on which the probe listens for the delivery.
     #[arg(long, default_value = "0.0.0.0:2526")]
-    pub listen: SocketAddr,
+    listen: SocketAddr,
     /// Timeout for the delivery, in seconds.
     #[arg(long, default_value_t = 120)]
-    pub timeout: u64,
+    timeout: u64,
 }
 
-/// Runs the probe, and prints its progress on standard output.
-///
-/// # Errors
-/// When the message is refused, is late, was changed, or arrives without TLS.
-pub async fn main(cli: &Cli) -> Result<()> {
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    match probe(&Cli::parse()).await {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("sealane-probe: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs the probe, and prints its progress on standard output. Fails if the message is refused, is
+/// late, was changed, or arrives without TLS.
+async fn probe(cli: &Cli) -> Result<()> {
     let folder = tempfile::tempdir().context("a folder for what arrives")?;
     let sink = Sink::start(SinkConfig::at(cli.listen, folder.path().to_owned())).await?;
     let began = Instant::now();
@@ -156,14 +166,14 @@ mod tests {
 
     #[tokio::test]
     async fn an_unreachable_relay_is_an_error_with_its_cause() {
-        let nobody = crate::ports::free().unwrap();
+        let nobody = sealane_tests::ports::free().unwrap();
         let cli = Cli {
             relay: nobody.to_string(),
             to: "probe@helm-test.invalid".to_owned(),
             listen: SocketAddr::from(([127, 0, 0, 1], 0)),
             timeout: 0,
         };
-        let error = main(&cli).await.unwrap_err().to_string();
+        let error = probe(&cli).await.unwrap_err().to_string();
         assert!(
             error.contains("did not take it") && error.contains("connecting"),
             "{error}"
@@ -174,14 +184,14 @@ mod tests {
     /// field.
     #[tokio::test]
     async fn a_message_that_bypassed_the_relay_is_detected() {
-        let here = crate::ports::free().unwrap();
+        let here = sealane_tests::ports::free().unwrap();
         let cli = Cli {
             relay: here.to_string(),
             to: "probe@helm-test.invalid".to_owned(),
             listen: here,
             timeout: 20,
         };
-        let error = main(&cli).await.unwrap_err().to_string();
+        let error = probe(&cli).await.unwrap_err().to_string();
         assert!(error.contains("damaged"), "{error}");
     }
 }
