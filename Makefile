@@ -6,18 +6,20 @@
 #   make stop                     stop all of it; with NAME=relay-node-1 one process, in order
 #   make status                   say what runs            make console                   a new link to the console
 #   make send                     send a test message through it
-#   make test                     the whole suite; TESTS="--test cluster failover" runs a part of it,
-#                                 TESTS="-p relay-node --lib WORD" unit tests of one crate; KUBERNETES=1 adds test-k8s
+#   make test                     the quick tier, which needs no root; TESTS="--test cluster failover" runs some tests of
+#                                 either tier instead, TESTS="-p relay-node --lib WORD" unit tests of one crate
+#   make test-full                both tiers, as root; KUBERNETES=0 leaves out test-k8s; with TESTS, it installs what any
+#                                 test needs; `make test-rest` is the same without the quick tier
 #   make check                    formatting, lints, links and unit tests
-#   make test-browser             the console and the pick-up pages in headless Chromium, which `make test` includes;
+#   make test-browser             the console and the pick-up pages in headless Chromium, which test-full includes;
 #                                 TESTS=WORD runs a part of it, SCREENSHOTS=FOLDER saves a picture of every page
 #   make test-clients             boto3, Django's mail backends and nodemailer against the HTTP API and webhooks, which
-#                                 `make test` includes; TESTS=WORD runs a part of it
+#                                 test-full includes; TESTS=WORD runs a part of it
 #   make test-postfix             sites in real Postfix and, imported, in Sealane, with Dovecot, milters and slapd; as root;
-#                                 TESTS=WORD runs a part of it; `make test` includes one site
+#                                 TESTS=WORD runs a part of it; test-full includes one site
 #   make test-otelcol             export to a real OpenTelemetry Collector, which is built once with Go; not part of the gate
-#   make test-upgrade             upgrade a cluster from an older commit, which is built once, and roll it back;
-#                                 OLD=FOLDER takes older programs that are built already; not part of the gate
+#   make test-upgrade             upgrade a cluster from cluster version 17, which is built once, and roll it back; FROM=8
+#                                 starts from that version, OLD=FOLDER from built programs; not part of the gate
 #   make test-k8s                 the chart and the operator on a real API server, installed by micromamba or built with Go;
 #                                 TESTS=NAME runs a part of it, SEALANE_UPDATE=1 writes the expected objects anew
 #   make e2e-k8s                  the Kubernetes manual on three real nodes of its own, from `make image` to a restore, with
@@ -51,10 +53,12 @@
 #   make dist                     a release in target/dist, from one build: package, image, chart, archive of the
 #                                 programs, manual, SBOM and checksums
 #   make test-archive             a first mail from that archive, by an ordinary user of a minimal Debian; as root
-#   make test-bare-debian         `make test` on a Debian that has only what the README names; as root
-#   make qualify                  all that a release must pass besides the gate; as root; skips the parts that have passed
+#   make test-processors          the programs on older x86-64 processors, under qemu-user
+#   make test-bare-debian         both tiers on a Debian that has only what the README names; as root; ARGS=--quick
+#   make qualify                  all that a release must pass, with both tiers; as root; skips the parts that have passed
 #                                 on this code; PARTS="sim chaos" selects, ARGS=--status only reports, ARGS=--again repeats
-#                                 BINARIES=FOLDER gives built programs to deb, image, dist, their tests and qualify
+#                                 BINARIES=FOLDER gives built programs to deb, image, dist, their tests and qualify;
+#                                 those of target/debug need ROCKSDB_COMPILE=1, as CONTRIBUTING.md shows
 #   make manual                   the manual as a searchable site in target/manual; not part of the gate
 #   make reference                generate docs/reference from the code; `make test` checks that it is current
 #   make test-manual              the links of all Markdown and the manual's contents, which `make test` includes
@@ -77,23 +81,25 @@ BUILD_PACKAGES := g++ pkg-config libclang-dev
 RUN_PACKAGES := $(BUILD_PACKAGES) libunbound8 swaks libnet-ssleay-perl openssl
 # perf, for ARGS=--profile.
 BENCH_PACKAGES := linux-perf
-TEST_PACKAGES := $(RUN_PACKAGES) postfix libsasl2-modules strace tcpdump iproute2 iptables nsd ldnsutils unbound dns-root-data gnutls-bin \
-  age gnupg gpgsm sq rnp opendkim-tools sslscan python3 python3-dkim python3-nacl msmtp s-nail nodejs node-nodemailer libidn12 rspamd \
-  postfix-pcre dovecot-lmtpd slapd clamav-daemon clamav-milter opendkim postgrey spamass-milter pebble curl \
-  $(if $(shell command -v go),,golang-go)
-# The browser tests. Other builds of Node.js include npm, and conflict with Debian's package of it.
-TEST_PACKAGES += chromium chromium-driver python3-selenium python3-pytest python3-aiosmtpd python3-grpcio \
-  $(if $(shell command -v npm),,npm)
+QUICK_PACKAGES := $(RUN_PACKAGES) curl nsd ldnsutils unbound dns-root-data gnutls-bin age gnupg gpgsm sq rnp \
+  python3 python3-dkim python3-nacl slapd pebble msmtp
+# .ci/manual/test_schemas.py validates the manual's examples.
+QUICK_PACKAGES += python3-jsonschema python3-yaml
+# The browser tests.
+QUICK_PACKAGES += chromium chromium-driver python3-selenium python3-pytest python3-aiosmtpd
+TEST_PACKAGES := $(QUICK_PACKAGES) postfix libsasl2-modules strace tcpdump iproute2 iptables sslscan s-nail nodejs \
+  node-nodemailer libidn12 rspamd postfix-pcre dovecot-lmtpd clamav-daemon clamav-milter opendkim postgrey spamass-milter \
+  opendkim-tools $(if $(shell command -v go),,golang-go)
+# The other browser tests. Other builds of Node.js include npm, and conflict with Debian's package of it.
+TEST_PACKAGES += python3-grpcio $(if $(shell command -v npm),,npm)
 # Their checks of the layout depend on the widths of these fonts.
 TEST_PACKAGES += fonts-liberation fonts-dejavu-core
 # The tests of the API's clients install them with pip.
 TEST_PACKAGES += python3-venv
-# The test of the image reads it with skopeo, and tests/kubernetes/manual.py parses YAML.
-TEST_PACKAGES += skopeo python3-yaml
-# .ci/manual/test_schemas.py validates the manual's examples.
-TEST_PACKAGES += python3-jsonschema
+# The test of the image reads it with skopeo.
+TEST_PACKAGES += skopeo
 
-# The sites of tests/postfix that `make test` leaves out.
+# The sites of tests/postfix that `make test-full` leaves out.
 SITE_PACKAGES := postfix-ldap postfix-lmdb postfix-cdb opendmarc spamd python3-milter
 
 # containerd only where there is none: it comes in more than one package.
@@ -118,8 +124,8 @@ LOCAL := --bin control-plane --bin relay-node --bin sealane --bin sealane-dev
 # one set of features, and no crate is compiled twice.
 BUILD := cargo build --workspace --locked --examples
 
-run: packages-run
-	$(BUILD) $(LOCAL)
+run: packages-dev
+	@tests/first-build $(BUILD) $(LOCAL)
 	@exec $(DEV) run $(strip $(ARGS))
 
 kill: built
@@ -142,17 +148,27 @@ console send: built
 built:
 	@test -x $(DEV) || { echo "Nothing is built in $(TARGET) yet: make run" >&2; exit 1; }
 
-test: packages-test
+WITH_KUBERNETES := $(if $(filter 0,$(KUBERNETES)),,yes)
+
+.PHONY: test-full test-rest
 ifeq ($(strip $(TESTS)),)
+test: packages-quick
+	tests/quick build
+	tests/suites $(TARGET)/debug quick
+
+test-full test-rest: packages-full
 	$(BUILD) --bins --tests
-	tests/suites $(TARGET)/debug $(if $(filter-out 0,$(KUBERNETES)),--kubernetes)
+	tests/suites $(TARGET)/debug $(@:test-%=%) $(if $(WITH_KUBERNETES),--kubernetes)
 else
+test: packages-quick
+test-full test-rest: packages-test
+test test-full test-rest:
 	tests/run $(strip $(TESTS))
 endif
 
 .PHONY: check
-check: packages-test test-manual lint
-	tests/run --unit --profile suite --status-level slow
+check: packages-quick test-manual lint
+	tests/run --unit --profile quick --status-level slow
 
 .PHONY: test-browser
 test-browser: packages-test
@@ -175,15 +191,17 @@ test-otelcol: packages-test
 	$(BUILD) $(LOCAL)
 	tests/otelcol/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)")
 
-# The commit from which an upgrade is tested. It has cluster version 8, and its programs stay in ~/.cache/sealane/upgrade.
-OLD_COMMIT := 7503a6c
+# The last commit of each cluster version from which an upgrade is tested. Its programs stay in ~/.cache/sealane/upgrade.
+COMMIT_17 := 7cfa5231
+COMMIT_8 := 7503a6c
+OLD_COMMIT = $(or $(COMMIT_$(or $(FROM),17)),$(error FROM is a cluster version: 17 or 8))
 
 test-upgrade: packages-test
 	$(BUILD) $(LOCAL)
 	old=$$($(if $(OLD),realpath -e "$(OLD)",tests/upgrade/build $(OLD_COMMIT))) && SEALANE_OLD="$$old" \
 	  tests/offline tests/run --test cluster --run-ignored only --no-capture upgrade::
 
-# Includes the tests that `make test` skips for lack of Kubernetes. Its programs stay in ~/.cache/sealane/kubernetes.
+# Includes the tests that are ignored for lack of Kubernetes. Its programs stay in ~/.cache/sealane/kubernetes.
 test-k8s: packages-test
 	tests/kubernetes/manual.py check
 	assets=$$(tests/kubernetes/build) && KUBEBUILDER_ASSETS="$$assets" \
@@ -200,7 +218,7 @@ bench: packages-bench
 	@$(BENCH) $(CASES) $(if $(PEER),--peer $(PEER)) --report $(TARGET)/bench/report.json $(strip $(ARGS))
 
 # Deterministic: what is printed for a seed is the same on every machine.
-sim: packages-run
+sim: packages-dev
 	$(BUILD) --bin sealane-sim
 	@$(TARGET)/debug/sealane-sim --regressions tests/sim/regressions.seeds \
 	  $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(strip $(ARGS))
@@ -216,12 +234,12 @@ chaos: packages-test
 fuzz: packages-run
 	@tests/fuzz/run $(or $(MINUTES),10) $(FUZZERS)
 
-promises: packages-test
+promises: packages-quick
 	SEALANE_SEEDS=$(or $(SEEDS),0..200000) tests/run -p relay-node --lib --no-capture tests::generated
 
 # The release build is looked at: it must hold no mutant.
-mutants: packages-test $(if $(findstring --quick,$(ARGS)),,product)
-	$(BUILD) --bins --tests
+mutants: packages-quick $(if $(findstring --quick,$(ARGS)),,product)
+	$(if $(findstring --quick,$(ARGS)),tests/quick build,$(BUILD) --bins --tests)
 	@$(TARGET)/debug/sealane-mutants $(strip $(ARGS))
 
 # What is installed and measured.
@@ -238,9 +256,9 @@ product: packages-run
 
 # The folder of the programs that are packed. $(call release-of,OPTIONS) builds them, unless BINARIES names built ones.
 PACKED := $(or $(BINARIES),$(TARGET)/release)
-release-of = $(if $(BINARIES),,$(RELEASE) $(1))
+release-of = $(if $(BINARIES),@.ci/check-packable "$(BINARIES)",$(RELEASE) $(1))
 
-.PHONY: image dist test-archive test-bare-debian qualify packages-dist
+.PHONY: image dist test-archive test-processors test-bare-debian qualify packages-dist
 image: packages-run
 	$(call release-of,$(PRODUCT) --bin operator --bin sealane-probe)
 	@.ci/image "$(PACKED)" "$(TARGET)/image"
@@ -262,9 +280,14 @@ test-archive: packages-dist
 	$(call release-of,$(LOCAL))
 	@archive=$$(.ci/archive "$(PACKED)" "$(TARGET)/release/package") && tests/debian/archive "$$archive"
 
-test-bare-debian: packages-test
-	$(BUILD) --bins --tests
-	@tests/debian/suite $(if $(TESTS),TESTS="$(TESTS)")
+test-processors: packages-run
+	@tests/install-packages qemu-user iproute2
+	$(call release-of,$(LOCAL))
+	@tests/offline tests/processors "$(PACKED)"
+
+test-bare-debian: packages-quick
+	$(if $(findstring --quick,$(ARGS)),tests/quick build,$(BUILD) --bins --tests)
+	@tests/debian/suite $(strip $(ARGS))
 
 qualify:
 	@tests/qualify/run tests/qualify/parts "$(TARGET)/qualify" $(strip $(ARGS) $(PARTS))
@@ -280,7 +303,7 @@ test-manual:
 	.ci/manual/check.py
 
 .PHONY: reference
-reference: packages-test
+reference: packages-quick
 	$(BUILD) $(LOCAL) --bin operator
 	SEALANE_UPDATE=1 tests/run -p sealane-config --lib schema::
 	.ci/manual/reference.py write $(TARGET)/debug
@@ -302,7 +325,19 @@ packages-dist:
 packages-bench:
 	@tests/install-packages $(TEST_PACKAGES) $(BENCH_PACKAGES)
 
-packages-test:
-	@tests/install-packages $(TEST_PACKAGES)
+# RocksDB is compiled if it cannot be installed.
+.PHONY: packages-dev packages-quick packages-full
+packages-dev: packages-run
+	@tests/rocksdb || true
+
+packages-quick: packages-dev
+	@tests/install-packages $(QUICK_PACKAGES)
 	@tests/nextest --version >/dev/null
+	@tests/fetch --quick
+
+packages-test: packages-quick
+	@tests/install-packages $(TEST_PACKAGES)
 	@tests/fetch
+
+packages-full: packages-test
+	$(if $(WITH_KUBERNETES),@tests/kubernetes/build >/dev/null)

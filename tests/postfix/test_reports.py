@@ -15,6 +15,7 @@ def covered(site):
     return {feature for case in site.cases if case.shows for feature in case.covers}
 
 
+@pytest.mark.quick
 def test_every_translatable_feature_has_a_case():
     lines = TRANSLATABLE.read_text().splitlines()
     translatable = {short_name(line) for line in lines if line and not line.startswith("#")}
@@ -22,6 +23,7 @@ def test_every_translatable_feature_has_a_case():
 
 
 @pytest.mark.parametrize("name", NAMES)
+@pytest.mark.quick
 def test_what_the_cases_of_a_site_cover_is_translated(name, programs, tmp_path):
     site = Site.load(name)
     site.install(tmp_path / "etc")

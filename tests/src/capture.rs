@@ -33,8 +33,8 @@ impl Capture {
     /// # Errors
     /// When tcpdump is missing or may not capture (it needs root).
     pub async fn on(interface: &str, folder: &Path, ports: &[u16]) -> Result<Self> {
-        let program =
-            tools::find("tcpdump").context("tcpdump is missing (make test installs it)")?;
+        let program = tools::find("tcpdump")
+            .context("tcpdump is missing (make packages-test installs it)")?;
         let (file, log) = (folder.join("capture.pcap"), folder.join("tcpdump.log"));
         let filter: Vec<String> = ports
             .iter()

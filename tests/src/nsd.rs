@@ -41,7 +41,8 @@ impl Nsd {
              remote-control:\n  control-enable: no\nzone:\n  name: \".\"\n  zonefile: \"{zone}\"\n"
         );
         fs::write(folder.join("nsd.conf"), config)?;
-        let mut nsd = Command::new(tools::find("nsd").context("nsd: `make test` installs it")?);
+        let mut nsd =
+            Command::new(tools::find("nsd").context("nsd: `make packages-test` installs it")?);
         nsd.args(["-d", "-c", "nsd.conf"]).current_dir(folder);
         let process = Running::new(nsd.spawn()?);
         wait::until("an answer of nsd", START_TIMEOUT, || async {

@@ -46,7 +46,7 @@ impl Pebble {
             "certificateValidityPeriod": 3600, "domainBlocklist": [BLOCKED],
         }});
         fs::write(folder.join("pebble.json"), config.to_string())?;
-        let program = tools::find("pebble").context("pebble: `make test` installs it")?;
+        let program = tools::find("pebble").context("pebble: `make packages-test` installs it")?;
         let child = Command::new(program)
             .args(["-config", "pebble.json", "-dnsserver"])
             .arg(name_server.to_string())

@@ -15,12 +15,26 @@ mod layers;
 mod named_tests;
 #[path = "supply_chain/no_mutants.rs"]
 mod no_mutants;
+#[path = "supply_chain/quick_tier.rs"]
+mod quick_tier;
 
 #[derive(Deserialize)]
 struct Rules {
+    advisories: Advisories,
     licenses: Licenses,
     bans: Bans,
     sources: Sources,
+}
+
+#[derive(Deserialize)]
+struct Advisories {
+    ignore: Vec<IgnoredAdvisory>,
+}
+
+#[derive(Deserialize)]
+struct IgnoredAdvisory {
+    id: String,
+    reason: String,
 }
 
 #[derive(Deserialize)]
@@ -214,6 +228,13 @@ fn no_banned_version_is_used() {
         })
         .collect();
     assert!(bad.is_empty(), "banned by deny.toml:\n{}", bad.join("\n"));
+}
+
+#[test]
+fn every_ignored_advisory_has_a_reason() {
+    for advisory in rules().advisories.ignore {
+        assert!(!advisory.reason.trim().is_empty(), "{}", advisory.id);
+    }
 }
 
 #[test]

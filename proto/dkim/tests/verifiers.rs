@@ -161,7 +161,7 @@ fn published(folder: &Path, signers: &[Signer]) -> Unbound {
         .current_dir(folder)
         .stderr(Stdio::piped())
         .spawn()
-        .unwrap_or_else(|e| panic!("unbound: {e}. `make test` installs it"));
+        .unwrap_or_else(|e| panic!("unbound: {e}. `make packages-test` installs it"));
     let mut log = BufReader::new(unbound.stderr.take().unwrap()).lines();
     let started = log.any(|line| line.unwrap().contains("start of service"));
     assert!(started, "unbound does not start");

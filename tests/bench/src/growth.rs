@@ -36,7 +36,9 @@ pub(crate) fn run(smoke: bool) -> Result<Figures> {
     } else {
         CONNECTIONS
     };
-    let builder = Cluster::builder().settings(|s| s.encryption = encryption_wanted());
+    let builder = Cluster::builder()
+        .default_shards()
+        .settings(|s| s.encryption = encryption_wanted());
     let resizing = membership::grow_and_shrink(builder, connections, PAUSE);
     let grown = runtime("main", 2)?.block_on(resizing)?;
     eprintln!("   {grown}");

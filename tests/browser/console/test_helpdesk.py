@@ -1,6 +1,5 @@
 """A helpdesk that is limited to shop.example sees nothing of clinic.example."""
 
-import grpc
 import pytest
 from harness import traffic, wait
 
@@ -69,7 +68,10 @@ def test_it_releases_its_own_mail_but_not_that_of_an_edited_form(cluster, consol
 
 
 def call(cluster, method, message_id=""):
-    """Makes a gRPC call as the console would for the helpdesk. Returns the status code and the raw replies."""
+    """Makes a gRPC call as the console would for the helpdesk. Returns the status code's name and the raw replies."""
+    # The quick tier collects this module, and does not install gRPC.
+    import grpc
+
     # Every request that names a message has its id as field 1.
     request = bytes([0x0A, len(message_id)]) + message_id.encode() if message_id else b""
     person = ("sealane-person", "helpdesk/hal%40shop.example/domain/shop.example")
@@ -79,19 +81,19 @@ def call(cluster, method, message_id=""):
     with grpc.secure_channel(f"ipv4:{node}", grpc.ssl_channel_credentials(*files), options) as channel:
         replies = channel.unary_stream(f"/sealane.v1.{method}")(request, wait.TIMEOUT_SECONDS, [person])
         try:
-            return grpc.StatusCode.OK, b"".join(replies).decode("latin-1")
+            return "OK", b"".join(replies).decode("latin-1")
         except grpc.RpcError as error:
-            return error.code(), error.details()
+            return error.code().name, error.details()
 
 
 @pytest.mark.usefixtures("console")
 def test_the_control_plane_enforces_the_limit_over_grpc(cluster, ids):
     for method, own_id in [("ListMessages", ""), ("ListQueue", ""), ("FindMessage", ids["held-for-shop"])]:
         status, reply = call(cluster, f"ClusterAdmin/{method}", own_id)
-        assert status == grpc.StatusCode.OK and "shop.example" in reply and OTHER_TEAM not in reply, method
+        assert status == "OK" and "shop.example" in reply and OTHER_TEAM not in reply, method
     for name in OTHER_MESSAGES:
         for method in ("FindMessage", "ShowMessage"):
             status, reply = call(cluster, f"ClusterAdmin/{method}", ids[name])
-            assert status in (grpc.StatusCode.OK, grpc.StatusCode.NOT_FOUND) and ".example" not in reply, (method, name)
+            assert status in ("OK", "NOT_FOUND") and ".example" not in reply, (method, name)
     for method in ("Policy/Get", "ClusterAdmin/ListAudit", "ClusterAdmin/ReadMessage"):
-        assert call(cluster, method)[0] == grpc.StatusCode.PERMISSION_DENIED, method
+        assert call(cluster, method)[0] == "PERMISSION_DENIED", method

@@ -3,7 +3,6 @@
 import base64
 import contextlib
 import os
-import pathlib
 import shutil
 
 from selenium import webdriver
@@ -11,7 +10,7 @@ from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
 
-from . import wait
+from . import process, wait
 
 ARGUMENTS = [
     "--headless",
@@ -60,7 +59,6 @@ class Browser:
         self.driver = driver
         self.downloads = downloads
         self._screenshots = screenshots
-        self._axe = (pathlib.Path(os.environ["NODE_PATH"]) / "axe-core" / "axe.min.js").read_text()
 
     def devtools(self, command, **parameters):
         return self.driver.execute_cdp_cmd(command, parameters)
@@ -177,7 +175,7 @@ class Browser:
         if self._screenshots:
             self._save_screenshots(name)
         problems = self.injected_markup() + self.policy_violations()
-        self.devtools("Runtime.evaluate", expression=self._axe)
+        self.devtools("Runtime.evaluate", expression=(process.node_modules() / "axe-core" / "axe.min.js").read_text())
         self._emulate("dark", "narrow")
         problems += self.driver.execute_async_script(RUN_AXE, {"runOnly": LAYOUT_RULES})
         if (width := self._page_size()["width"]) > WIDTHS["narrow"]:

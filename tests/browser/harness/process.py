@@ -1,6 +1,8 @@
 """Commands, and servers that run as child processes."""
 
 import contextlib
+import functools
+import pathlib
 import socket
 import subprocess
 
@@ -16,6 +18,13 @@ def run(*command, check=True, **options):
     )
     assert not check or result.returncode == 0, f"{command}: {result.stdout}{result.stderr}"
     return result
+
+
+@functools.cache
+def node_modules():
+    """Returns the folder with the packages of `package.json`. They are installed only once a test needs them."""
+    tests = pathlib.Path(__file__).parents[1]
+    return pathlib.Path(run(tests.parent / "cached-packages", tests).stdout.strip()) / "node_modules"
 
 
 def free_port():

@@ -70,7 +70,8 @@ def team_console(cluster):
     }
     (folder / "provider.json").write_text(json.dumps(provider))
     (folder / "console.yaml").write_text(json.dumps(console))
-    run_provider = ["node", pathlib.Path(__file__).with_name("provider.js"), folder / "provider.json"]
+    script = pathlib.Path(__file__).with_name("provider.js")
+    run_provider = ["env", f"NODE_PATH={process.node_modules()}", "node", script, folder / "provider.json"]
     run_console = [cluster.programs / "sealane", "console", "--config", folder / "console.yaml"]
     with (
         process.server(run_provider, provider_port, folder / "provider.log"),

@@ -1,6 +1,6 @@
 //! Fuzz targets: functions that take any bytes, and panic only where a rule is broken.
 //!
-//! `make test` calls each target some thousand times, with samples that a seeded generator mutates,
+//! `make test-full` calls each target some thousand times, with samples that a seeded generator mutates,
 //! and replays the inputs in `findings`. `ROUNDS=100000 make test TESTS="--test seeded"` runs
 //! longer. `make fuzz` runs the same targets under libFuzzer, which is guided by coverage.
 //!

@@ -1,4 +1,4 @@
-//! A short slice of the simulation for every test run. `make sim SEEDS=200` is the long one.
+//! A short slice of the simulation for the test suite. `make sim SEEDS=200` is the long one.
 use std::process::{Command, Output};
 
 fn simulate(arguments: &[&str]) -> Output {
@@ -24,6 +24,14 @@ fn a_cluster_keeps_what_it_accepted_whatever_happens() {
     let out = simulate(&["--first=1", "--seeds=4", "--regressions", regressions]);
     assert!(out.status.success(), "{}", text(&out));
     println!("{}", text(&out));
+}
+
+/// Runs one seed once, for the quick tier.
+#[test]
+fn one_seed_keeps_what_it_accepted() {
+    let out = simulate(&["--first=1", "--seeds=1", "--once"]);
+    assert!(out.status.success(), "{}", text(&out));
+    assert!(text(&out).contains("faults in effect"), "{}", text(&out));
 }
 
 /// The checks must detect disks that ignore syncs. A run of a single seed must report that too, and

@@ -76,6 +76,7 @@ pub async fn run(plan: &Plan) -> Result<()> {
     println!("SEED={} {plan:?}", plan.seed);
     let faults = super::chosen(Fault::ALL, |fault| format!("{fault:?}"), &plan.only)?;
     let mut cluster = Cluster::builder()
+        .default_shards()
         .delays("[1s]")
         .short_logs()
         .disks()

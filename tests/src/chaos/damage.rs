@@ -120,6 +120,7 @@ impl Damage {
 /// When a damaged node votes, gives no instructions, or cannot be replaced.
 pub async fn run(damages: &[Damage]) -> Result<RunStats> {
     let mut cluster = Cluster::builder()
+        .default_shards()
         .control_planes(4)
         .initial_nodes(3)
         .disks()

@@ -242,6 +242,7 @@ pub async fn run(plan: &Plan) -> Result<RunStats> {
     // Enable clock skew only if needed, because it preloads a foreign library into every process.
     let clocks = faults.contains(&Fault::ClockJump);
     let mut cluster = Cluster::builder()
+        .default_shards()
         .alone()
         .control_planes(plan.replicas + 1)
         .initial_nodes(plan.replicas)

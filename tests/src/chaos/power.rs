@@ -47,7 +47,12 @@ pub struct Plan {
 pub async fn run(plan: &Plan) -> Result<RunStats> {
     println!("SEED={} {plan:?}", plan.seed);
     let mut rng = StdRng::seed_from_u64(plan.seed);
-    let mut cluster = Cluster::builder().short_logs().disks().start().await?;
+    let mut cluster = Cluster::builder()
+        .default_shards()
+        .short_logs()
+        .disks()
+        .start()
+        .await?;
     let traffic = Traffic::start(&cluster).await?;
     let mut stats = RunStats::default();
     let nodes = cluster.disk_names();

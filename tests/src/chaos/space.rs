@@ -59,7 +59,12 @@ pub enum DiskFault {
 /// When mail is accepted to a full disk, deliveries stop, elections storm, or a node needs a
 /// restart.
 pub async fn run(cases: &[(DiskFault, AffectedNodes)]) -> Result<RunStats> {
-    let mut cluster = Cluster::builder().alone().disks().start().await?;
+    let mut cluster = Cluster::builder()
+        .default_shards()
+        .alone()
+        .disks()
+        .start()
+        .await?;
     let began = Instant::now();
     let ledger = Arc::new(Ledger::default());
     let mut stats = RunStats::default();

@@ -74,6 +74,14 @@ impl Builder {
         self
     }
 
+    /// Gives the cluster the product's default number of shards, for long runs of faults, for
+    /// placement, and for measurements.
+    #[must_use]
+    pub fn default_shards(mut self) -> Self {
+        self.settings.shards = Settings::default().shards;
+        self
+    }
+
     /// Runs the programs in `folder` instead of those of this build.
     #[must_use]
     pub fn binaries(mut self, folder: PathBuf) -> Self {
@@ -319,7 +327,8 @@ fn host(namespaces: Option<&Namespaces>) -> IpAddr {
 }
 
 impl Cluster {
-    /// Returns a builder that defaults to three control-plane nodes and two relay nodes.
+    /// Returns a builder that defaults to three control-plane nodes, two relay nodes and three shards.
+    /// Each node then leads one shard. An idle cluster's CPU time grows with their number.
     #[must_use]
     pub fn builder() -> Builder {
         Builder {
@@ -327,6 +336,7 @@ impl Cluster {
             initial_nodes: None,
             relays: 2,
             settings: Settings {
+                shards: 3,
                 encryption: std::env::var(ENCRYPTION).is_ok_and(|value| value == "1"),
                 // By default a relay would ask the machine's name server for the root's keys.
                 relay_lines: Settings::default().relay_lines + "resolver: { dnssec: ignore }\n",

@@ -5,7 +5,6 @@
 //! compiled again. Its output goes to a separate folder, so that `make sim` never starts a mutant.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -66,14 +65,10 @@ fn is_marked(file: &Path) -> Result<bool> {
     Ok(memchr::memmem::find(&bytes, MARKER).is_some())
 }
 
-/// Builds these targets of the workspace, and returns Cargo's JSON messages.
-async fn build(targets: &[&str], environment: &[(&str, &Path)]) -> Result<Vec<u8>> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
-    let output = Command::new(cargo)
-        .args(["build", "--workspace", "--locked"])
-        .args(targets)
+/// Runs a command that ends in `cargo build`, and returns Cargo's JSON messages.
+async fn build(command: &mut Command) -> Result<Vec<u8>> {
+    let output = command
         .arg("--message-format=json-render-diagnostics")
-        .envs(environment.iter().copied())
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
         .output()
@@ -107,7 +102,7 @@ impl Built {
         let target = shared.join("mutants");
         let built = Self {
             simulation: target.join("debug").join(SIMULATION),
-            tests: tests(&build(&["--bins", "--tests"], &[]).await?)?,
+            tests: tests(&build(Command::new("tests/quick").arg("build")).await?)?,
         };
         if quick {
             return Ok(built);
@@ -116,12 +111,13 @@ impl Built {
         ensure_unmarked(&shared.join("release"), &PRODUCT)?;
         // Include a test target, so that libraries get the same features as in the first build and
         // are not recompiled.
-        let targets = ["--test", "slice", "--features", "sealane-mutants/mutants"];
-        let folders = [
-            ("CARGO_TARGET_DIR", target.as_path()),
-            ("CARGO_BUILD_BUILD_DIR", shared),
-        ];
-        build(&[&["--bin", SIMULATION], &targets[..]].concat(), &folders).await?;
+        let mut cargo = Command::new("cargo");
+        cargo
+            .args(["build", "--workspace", "--locked", "--bin", SIMULATION])
+            .args(["--test", "slice", "--features", "sealane-mutants/mutants"])
+            .env("CARGO_TARGET_DIR", &target)
+            .env("CARGO_BUILD_BUILD_DIR", shared);
+        build(&mut cargo).await?;
         ensure!(
             is_marked(&built.simulation)?,
             "{} holds no mutants: the build is not what it should be",

@@ -7,6 +7,7 @@ mod fixture;
 mod format_1;
 mod format_2;
 mod format_3;
+mod formats_4_and_5;
 mod letters;
 mod salvage;
 mod survivor;
@@ -292,6 +293,7 @@ async fn a_backup_under_load_is_restored_whole_and_a_damaged_one_not_at_all() ->
     let second = folder.path().join("second.sealane");
 
     let mut source = Cluster::builder()
+        .default_shards()
         .relays(1)
         .next_hop(sink.address())
         .delays("[1s, 1s, 1h]")
@@ -366,7 +368,12 @@ async fn a_backup_under_load_is_restored_whole_and_a_damaged_one_not_at_all() ->
     source.pass()?;
 
     // The source cluster is gone, so bootstrap a new one.
-    let mut target = Cluster::builder().relays(1).bare().start().await?;
+    let mut target = Cluster::builder()
+        .default_shards()
+        .relays(1)
+        .bare()
+        .start()
+        .await?;
     let damaged = damage(&first)?;
     for copy in &damaged {
         let restore = ["restore", text(copy), "--yes"];

@@ -47,6 +47,7 @@ const BUDGET: usize = 32 * MIB;
 #[tokio::test(flavor = "multi_thread")]
 async fn many_large_messages_at_once_stay_within_three_budgets() -> Result<()> {
     let cluster = Cluster::builder()
+        .default_shards()
         .alone()
         .relays(1)
         .settings(|s| s.body_budget = "32MiB".to_owned())

@@ -34,6 +34,7 @@ async fn random_faults_lose_nothing() -> Result<()> {
     let seed = suite_seed()?;
     let mut rng = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::builder()
+        .default_shards()
         .short_logs()
         .settings(|settings| settings.encryption = true)
         .start()

@@ -24,7 +24,8 @@ struct Trace {
 
 impl Trace {
     async fn attach(pid: u32, folder: &Path) -> Result<Self> {
-        let strace = tools::find("strace").context("strace is missing (make test installs it)")?;
+        let strace =
+            tools::find("strace").context("strace is missing (make packages-test installs it)")?;
         let (file, log) = (
             folder.join(format!("strace.{pid}")),
             folder.join(format!("strace.{pid}.log")),

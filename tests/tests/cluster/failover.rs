@@ -53,7 +53,7 @@ async fn gap(ledger: &Ledger, fault: Instant, what: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_got_250_survives_kill_9() -> Result<()> {
-    let mut cluster = Cluster::builder().alone().start().await?;
+    let mut cluster = Cluster::builder().default_shards().alone().start().await?;
     let ledger = Arc::new(Ledger::default());
     let load = load::start(Load::new(cluster.all_targets(), 20), &ledger);
     accepting(&ledger, 100).await?;
@@ -104,7 +104,7 @@ async fn whatever_got_250_survives_kill_9() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_acknowledged_is_missing_after_the_whole_control_plane_was_killed() -> Result<()> {
-    let mut cluster = Cluster::builder().alone().start().await?;
+    let mut cluster = Cluster::builder().default_shards().alone().start().await?;
     let ledger = Arc::new(Ledger::default());
     let load = load::start(Load::new(cluster.all_targets(), 20), &ledger);
     accepting(&ledger, 150).await?;

@@ -29,7 +29,12 @@ async fn mail_flows(cluster: &Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_become_five_and_three_again_under_load() -> Result<()> {
-    let grown = grow_and_shrink(Cluster::builder(), 30, Duration::from_millis(40)).await?;
+    let grown = grow_and_shrink(
+        Cluster::builder().default_shards(),
+        30,
+        Duration::from_millis(40),
+    )
+    .await?;
     println!("{grown}");
     Ok(())
 }
@@ -37,6 +42,7 @@ async fn three_nodes_become_five_and_three_again_under_load() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -> Result<()> {
     let mut cluster = Cluster::builder()
+        .default_shards()
         .alone()
         .control_planes(4)
         .initial_nodes(3)

@@ -75,7 +75,7 @@ fn flow(cluster: &Cluster, domain: &str, connections: usize, messages: usize) ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_hold_across_the_cluster_and_when_the_coordinator_dies() -> Result<()> {
-    let mut cluster = Cluster::builder().alone().start().await?;
+    let mut cluster = Cluster::builder().default_shards().alone().start().await?;
     let narrow = sink(&cluster, "narrow").await?;
     // Slow this destination down, so that the relays compete for its connection slots.
     narrow.script().add(Rule {

@@ -11,10 +11,12 @@ mod dane;
 mod events;
 pub(crate) mod evidence;
 mod extensions;
+mod filters;
 mod flow;
 mod history;
 mod interop;
 mod lenient_clients;
+mod letters;
 mod log;
 mod machines;
 pub(crate) mod pickup;
@@ -121,7 +123,8 @@ async fn swaks_and_openssl_deliver() -> Result<()> {
     let relay = &cluster.layout.relays[0];
 
     let token = load::token();
-    let swaks = tools::find("swaks").context("swaks is missing (make test installs it)")?;
+    let swaks =
+        tools::find("swaks").context("swaks is missing (make packages-test installs it)")?;
     let mut command = Command::new(swaks);
     command
         .args([

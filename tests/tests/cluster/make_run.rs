@@ -65,18 +65,20 @@ fn swaks(all: &BTreeMap<String, String>, body: &str) -> Result<Output> {
         Ok(list.split(',').next().unwrap_or_default().to_owned())
     };
     tools::run(
-        Command::new(tools::find("swaks").context("swaks is missing (make test installs it)")?)
-            .args(["--server", &address("SUBMISSION_ADDR")?, "--tls"])
-            .args(["--auth", "PLAIN", "--auth-user", &all["SUBMITTER"]])
-            .args(["--auth-password", &all["PASSWORD"]])
-            .args([
-                "--from",
-                "demo@served.example",
-                "--to",
-                "you@remote.example",
-            ])
-            .args(["--body", body])
-            .stdin(Stdio::null()),
+        Command::new(
+            tools::find("swaks").context("swaks is missing (make packages-test installs it)")?,
+        )
+        .args(["--server", &address("SUBMISSION_ADDR")?, "--tls"])
+        .args(["--auth", "PLAIN", "--auth-user", &all["SUBMITTER"]])
+        .args(["--auth-password", &all["PASSWORD"]])
+        .args([
+            "--from",
+            "demo@served.example",
+            "--to",
+            "you@remote.example",
+        ])
+        .args(["--body", body])
+        .stdin(Stdio::null()),
     )
 }
 

@@ -249,6 +249,7 @@ async fn domains_share_the_limits_of_their_provider_and_bulk_mail_delays_no_othe
          resolver: {{ nameservers: [\"{dns}\"], dnssec: ignore }}\n"
     );
     let builder = Cluster::builder()
+        .default_shards()
         .alone()
         .settings(|s| s.relay_lines = lines);
     let cluster = builder.start().await?;
@@ -259,5 +260,40 @@ async fn domains_share_the_limits_of_their_provider_and_bulk_mail_delays_no_othe
     for provider in &PROVIDERS {
         overtake(&cluster, provider, messages).await?;
     }
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_mail_overtakes_the_bulk_mail_that_was_queued_before_it() -> Result<()> {
+    const BULK: usize = 40;
+    const DOMAIN: &str = "narrow.example";
+    let cluster = Cluster::builder().control_planes(1).relays(1);
+    let cluster = cluster.settings(|s| s.shards = 1).start().await?;
+    let policy = format!(
+        "kind: Submitter\nname: {BULK_SUBMITTER}\npassword: {PASSWORD}\nsenders: ['*']\npriority: bulk\n\
+         ---\nkind: Destination\nname: {DOMAIN}\nlimits: {{ connections: 1 }}\n"
+    );
+    cluster.apply_policy_and_wait(&policy).await?;
+    let hold = ["queue", "hold", "--new", "--reason", "test"];
+    let destination = ["--destination", DOMAIN];
+    cluster
+        .admin_json(&[&hold[..], &destination].concat())
+        .await?;
+
+    let target = cluster.targets(ListenerKind::Submission)[0];
+    let readers = (0..BULK).map(|n| format!("reader-{n}@{DOMAIN}"));
+    submit(target, BULK_SUBMITTER, readers.collect()).await?;
+    let urgent = vec![format!("urgent@{DOMAIN}")];
+    submit(target, SUBMITTER, urgent.clone()).await?;
+    let release = [&["queue", "release"][..], &destination].concat();
+    cluster.admin_json(&release).await?;
+    cluster.drained(TIMEOUT).await?;
+
+    let mut arrived = cluster.sink.store().list()?;
+    ensure!(arrived.len() == BULK + 1, "{} arrived", arrived.len());
+    arrived.sort_by_key(|one| one.envelope.received_at_ms);
+    let mut recipients = arrived.iter().map(|one| &one.envelope.recipients);
+    let place = recipients.position(|to| *to == urgent).context("lost")?;
+    ensure!(place < BULK / 2, "{place} bulk messages went first");
     cluster.pass()
 }

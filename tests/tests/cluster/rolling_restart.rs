@@ -13,7 +13,7 @@ async fn a_rolling_restart_loses_nothing_and_repeats_nothing() -> Result<()> {
     // A leader drops delivery results while its quorum is late, but keeps timing their leases for up
     // to 12 s, and a relay resends them only every 3 s. A shorter lease or drain would turn such a
     // stall of a busy machine into duplicates.
-    let builder = Cluster::builder().settings(|settings| {
+    let builder = Cluster::builder().default_shards().settings(|settings| {
         settings.lease = "20s".to_owned();
         settings.drain = "20s".to_owned();
     });

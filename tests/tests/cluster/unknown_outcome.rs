@@ -148,6 +148,7 @@ impl Faults {
 async fn replies_stay_correct_when_leaders_die_between_commit_and_reply() -> Result<()> {
     let seed = suite_seed()?;
     let mut cluster = Cluster::builder()
+        .default_shards()
         .settings(|s| s.enqueue_timeout = Some(ENQUEUE_TIMEOUT.to_owned()))
         .start()
         .await?;

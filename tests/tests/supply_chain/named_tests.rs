@@ -8,16 +8,16 @@ const SOURCES: [&str; 5] = ["proto", "relay-node", "control-plane", "operator", 
 /// The subsections of RFC 2505 section 2, one per recommendation.
 const RECOMMENDATIONS: std::ops::RangeInclusive<u32> = 1..=13;
 
-/// Collects the function names of all Rust files below a folder.
+/// Collects the function names of all Rust and Python files below a folder.
 fn functions(folder: &Path, found: &mut BTreeSet<String>) {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             functions(&path, found);
-        } else if path.extension().is_some_and(|e| e == "rs") {
+        } else if path.extension().is_some_and(|e| e == "rs" || e == "py") {
             let text = fs::read_to_string(&path).unwrap();
             let names = text.lines().filter_map(|line| {
-                let (_, rest) = line.split_once("fn ")?;
+                let (_, rest) = line.split_once("fn ").or(line.split_once("def "))?;
                 Some(rest.split(['(', '<']).next()?.to_owned())
             });
             found.extend(names);
@@ -26,7 +26,7 @@ fn functions(folder: &Path, found: &mut BTreeSet<String>) {
 }
 
 /// Returns the test names in the last column of a table row: words with underscores, in backticks.
-fn named(row: &str) -> Vec<&str> {
+pub(super) fn named(row: &str) -> Vec<&str> {
     let last = row.trim_end().trim_end_matches('|').rsplit('|').next();
     let quoted = last.unwrap_or_default().split('`').skip(1).step_by(2);
     let is_test = |name: &&str| {
@@ -42,7 +42,7 @@ fn every_test_that_a_page_names_exists() {
     for folder in SOURCES {
         functions(&super::root().join(folder), &mut known);
     }
-    for page in ["docs/rfc2505.md", "ARCHITECTURE.md"] {
+    for page in ["docs/rfc2505.md", "ARCHITECTURE.md", "tests/README.md"] {
         let text = fs::read_to_string(super::root().join(page)).unwrap();
         let rows = text.lines().filter(|line| line.starts_with('|'));
         let all: Vec<&str> = rows.flat_map(named).collect();

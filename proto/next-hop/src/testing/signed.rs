@@ -83,7 +83,7 @@ impl Server {
                 .current_dir(folder.path())
                 .stderr(Stdio::piped())
                 .spawn()
-                .unwrap_or_else(|e| panic!("{program}: {e}. `make test` installs it"));
+                .unwrap_or_else(|e| panic!("{program}: {e}. `make packages-test` installs it"));
             let mut log = BufReader::new(process.stderr.take().unwrap()).lines();
             let mut lines = log.by_ref().map(Result::unwrap);
             let last = lines.find(|line| line.contains(ready) || line.contains("error"));
@@ -127,7 +127,8 @@ fn run(folder: &Path, program: &str, arguments: &[&str]) -> String {
         .args(arguments)
         .current_dir(folder)
         .output();
-    let output = output.unwrap_or_else(|e| panic!("{program}: {e}. `make test` installs it"));
+    let output =
+        output.unwrap_or_else(|e| panic!("{program}: {e}. `make packages-test` installs it"));
     assert!(
         output.status.success(),
         "{program} {arguments:?}: {}",

@@ -272,7 +272,7 @@ fn unbound(folder: &Path, tree: &SignedTree) -> Unbound {
         .current_dir(folder)
         .stderr(Stdio::piped())
         .spawn()
-        .unwrap_or_else(|e| panic!("unbound: {e}. `make test` installs it"));
+        .unwrap_or_else(|e| panic!("unbound: {e}. `make packages-test` installs it"));
     let mut output = BufReader::new(unbound.stderr.take().unwrap()).lines();
     let started = output.by_ref().map(Result::unwrap).find(|line| {
         assert!(!line.contains("error"), "{line}");

@@ -143,7 +143,7 @@ fn another_program_publishes_the_same() {
             .arg(file)
             .args(options)
             .output()
-            .unwrap_or_else(|e| panic!("danetool: {e}. `make test` installs it"));
+            .unwrap_or_else(|e| panic!("danetool: {e}. `make packages-test` installs it"));
         let line = String::from_utf8(output.stdout).unwrap();
         let (_, fields) = line.split_once("TLSA ( ").unwrap();
         let fields: Vec<&str> = fields.split(' ').collect();

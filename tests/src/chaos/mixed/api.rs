@@ -81,7 +81,12 @@ pub struct Plan {
 pub async fn run(plan: &Plan) -> Result<()> {
     println!("SEED={} {plan:?}", plan.seed);
     let faults = chosen(FAULTS, |fault| format!("{fault:?}"), &plan.only)?;
-    let builder = Cluster::builder().alone().api().delays(DELAYS).short_logs();
+    let builder = Cluster::builder()
+        .default_shards()
+        .alone()
+        .api()
+        .delays(DELAYS)
+        .short_logs();
     let cluster = builder.disks().links().namespaces().start().await?;
     let (first_day, peers) = (observe::today(), Peers::start(&cluster).await?);
     let ledger = Arc::new(Ledger::pruning());

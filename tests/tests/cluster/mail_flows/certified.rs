@@ -80,7 +80,8 @@ async fn a_domain_accepts_certified_mail_and_a_third_party_verifies_the_receipt(
     tools::run(evidence.arg(file("receipt.json")))?;
 
     let mut alone = Command::new("unshare");
-    alone.arg("--net").arg(cluster.layout.sealane());
+    alone.args(["--map-root-user", "--net"]);
+    alone.arg(cluster.layout.sealane());
     alone.args(["certified", "verify", "-o", "json", "--keys"]);
     alone
         .arg(file("KEYS"))

@@ -89,7 +89,8 @@ require('nodemailer').createTransport({
 
 fn program(name: &str) -> Result<Command> {
     let found = tools::find(name);
-    let found = found.with_context(|| format!("{name} is missing (make test installs it)"))?;
+    let found =
+        found.with_context(|| format!("{name} is missing (make packages-test installs it)"))?;
     Ok(Command::new(found))
 }
 

@@ -37,7 +37,7 @@ impl Drop for Running {
 }
 
 fn start(command: &mut Command, folder: &Path) -> Result<Running> {
-    let about = || format!("{command:?}: `make test` installs it");
+    let about = || format!("{command:?}: `make packages-test` installs it");
     let started = Command::new(command.get_program())
         .args(command.get_args())
         .current_dir(folder)

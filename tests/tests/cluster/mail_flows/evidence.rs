@@ -46,7 +46,8 @@ async fn a_third_party_verifies_a_signed_trace_offline() -> Result<()> {
     std::fs::write(&keys, printed.stdout)?;
 
     let mut alone = Command::new("unshare");
-    alone.arg("--net").arg(cluster.layout.sealane());
+    alone.args(["--map-root-user", "--net"]);
+    alone.arg(cluster.layout.sealane());
     alone.args(["trace", "verify", "-o", "json", "--keys"]);
     let verified = tools::run(alone.arg(&keys).arg(&file))?;
     let verified: Value = serde_json::from_slice(&verified.stdout)?;
