@@ -67,7 +67,7 @@ mod tests {
                 ..TraceConfig::default()
             })
         };
-        let pem = include_str!("../../proto/content/src/tests/gpgsm/root.pem");
+        let pem = include_str!("../../proto/mail/content/src/tests/gpgsm/root.pem");
         let file = tempfile::NamedTempFile::new().unwrap();
         let e = read(file.path().to_str()).unwrap_err().to_string();
         assert!(e.contains("trace.timestampCa: has no certificate"), "{e}");

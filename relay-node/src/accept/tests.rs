@@ -73,7 +73,7 @@ fn tagging_rule() -> Kind {
     let rule = v1::ContentDocument {
         name: "signed".into(),
         signed: vec![Protection::Openpgp.into()],
-        openpgp_keys: include_str!("../../../proto/content/src/tests/openpgp/keys.asc").into(),
+        openpgp_keys: include_str!("../../../proto/mail/content/src/tests/openpgp/keys.asc").into(),
         otherwise: Otherwise::Tag.into(),
         ..Default::default()
     };

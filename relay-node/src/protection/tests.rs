@@ -8,7 +8,7 @@ use sealane_policy::{FinalRecipient, Mail, PolicySnapshot};
 use sealane_types::{DomainName, Mailbox, ReversePath};
 
 const CLERK: &str = "clerk@law.example";
-const CLERKS_KEY: &str = include_str!("../../../proto/content/src/tests/openpgp/clerk.asc");
+const CLERKS_KEY: &str = include_str!("../../../proto/mail/content/src/tests/openpgp/clerk.asc");
 const PLAIN: &[u8] = b"From: ann@shop.example\r\nTo: clerk@law.example\r\n\r\nDear clerk\r\n";
 /// A day in 2033, in seconds since the Unix epoch. `END` is the expiry of the certificates,
 /// 2040-01-01.

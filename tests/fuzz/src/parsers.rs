@@ -105,7 +105,7 @@ pub(crate) fn tokens(bytes: &[u8]) {
 
 pub(crate) fn content(bytes: &[u8]) {
     static TRUST: LazyLock<Trust> = LazyLock::new(|| {
-        let keys = include_bytes!("../../../proto/content/src/tests/openpgp/keys.asc");
+        let keys = include_bytes!("../../../proto/mail/content/src/tests/openpgp/keys.asc");
         Trust::new(SignerRule::Domain).with_keys(keys).unwrap()
     });
     let message = sealane_content::as_sent(bytes);

@@ -21,9 +21,9 @@ pub(crate) const CONTENT: &[&[u8]] = &[
     b"From: Ann <ann@a.example>\r\nMIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=a\r\n\r\n--a\r\nContent-Type: text/plain; charset=utf-8\r\n\r\nf\xc3\xbcr dich\r\n--a\r\nContent-Type: message/rfc822\r\nContent-Transfer-Encoding: base64\r\n\r\nU3ViamVjdDogeA0KDQp4\r\n--a--\r\n",
     b"From: ann@a.example\r\nContent-Type: multipart/signed; protocol=\"application/pkcs7-signature\"; micalg=sha-256;\r\n\tboundary=\"b\"\r\n\r\n--b\r\nContent-Type: text/plain\r\n\r\nx\r\n--b\r\nContent-Type: application/pkcs7-signature\r\nContent-Transfer-Encoding: base64\r\n\r\nMIAGCSqGSIb3DQEHAqCAMIACAQExDzANBglghkgBZQMEAgEFADCABgkqhkiG9w0BBwEAAAAA\r\n--b--\r\n",
     b"Relay-Trace: v=1; id=x; k=mail.example/trace+00000000; c=all; rec=00; th=00; hh=00; bh=00; s=AAAA\r\nDKIM-Signature: v=1; a=ed25519-sha256; d=a.example; s=x; h=from; bh=x; b=x\r\nReceived: from a\r\n\tby b\r\nFrom: ann@a.example\r\n\r\nx\r\n",
-    include_bytes!("../../../proto/content/src/tests/openpgp/cleartext.asc"),
-    include_bytes!("../../../proto/content/src/tests/openpgp/encrypted.asc"),
-    include_bytes!("../../../proto/content/src/tests/pem/rfc1421-figure-3"),
+    include_bytes!("../../../proto/mail/content/src/tests/openpgp/cleartext.asc"),
+    include_bytes!("../../../proto/mail/content/src/tests/openpgp/encrypted.asc"),
+    include_bytes!("../../../proto/mail/content/src/tests/pem/rfc1421-figure-3"),
 ];
 
 pub(crate) const SIGNATURES: &[&[u8]] = &[
@@ -102,7 +102,7 @@ pub(crate) const STS: &[&[u8]] = &[
 
 pub(crate) const PEM: &[&[u8]] = &[
     include_bytes!("../../../proto/runtime/src/pem/text/openssl_req_x509.pem"),
-    include_bytes!("../../../proto/content/src/tests/gpgsm/root.pem"),
+    include_bytes!("../../../proto/mail/content/src/tests/gpgsm/root.pem"),
     b"-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n-----END PRIVATE KEY-----\n",
 ];
 

@@ -80,7 +80,7 @@ fn evaluate(policy: &v1::PolicySet, open: &[Offer], uses_pickup: bool) -> Option
 mod tests {
     use super::*;
 
-    const KEYS: &str = include_str!("../../../../proto/content/src/tests/openpgp/keys.asc");
+    const KEYS: &str = include_str!("../../../../proto/mail/content/src/tests/openpgp/keys.asc");
 
     fn policy(yaml: &str) -> v1::PolicySet {
         let documents = sealane_policy::parse_yaml(yaml, "t", &mut || [1; 16]).unwrap();

@@ -2,8 +2,8 @@
 use super::*;
 use sealane_evidence::{Covered, Keys, SigningKey, Status, StoredField, record, verify};
 
-const KEYS: &str = include_str!("../../../../proto/content/src/tests/openpgp/keys.asc");
-const SIGNED: &str = include_str!("../../../../proto/content/src/tests/openpgp/cleartext.asc");
+const KEYS: &str = include_str!("../../../../proto/mail/content/src/tests/openpgp/keys.asc");
+const SIGNED: &str = include_str!("../../../../proto/mail/content/src/tests/openpgp/cleartext.asc");
 
 fn key() -> Arc<SigningKey> {
     Arc::new(SigningKey::new("mail.example/trace", &[1; 32]).unwrap())

@@ -228,9 +228,9 @@ async fn mail_is_not_attempted_while_the_memory_to_rewrite_it_is_in_use() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recipient_may_have_an_openpgp_key() {
-    let keys = include_bytes!("../../../../proto/content/src/tests/openpgp/keys.asc");
+    let keys = include_bytes!("../../../../proto/mail/content/src/tests/openpgp/keys.asc");
     assert!(Keyring::read(keys).is_err(), "most of them only sign");
-    let clerk = include_str!("../../../../proto/content/src/tests/openpgp/clerk.asc");
+    let clerk = include_str!("../../../../proto/mail/content/src/tests/openpgp/clerk.asc");
     let protection = v1::ProtectionDocument {
         name: "origin.example".into(),
         require: vec!["*".into()],

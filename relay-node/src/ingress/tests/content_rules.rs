@@ -2,8 +2,8 @@
 use super::*;
 use sealane_wire::v1::content_document::{Otherwise, Protection};
 
-const KEY: &str = include_str!("../../../../proto/content/src/tests/openpgp/keys.asc");
-const SIGNED: &str = include_str!("../../../../proto/content/src/tests/openpgp/cleartext.asc");
+const KEY: &str = include_str!("../../../../proto/mail/content/src/tests/openpgp/keys.asc");
+const SIGNED: &str = include_str!("../../../../proto/mail/content/src/tests/openpgp/cleartext.asc");
 
 fn message(fields: &str, text: &str) -> Vec<u8> {
     format!("From: ed25519@law.example\n{fields}\n{text}")

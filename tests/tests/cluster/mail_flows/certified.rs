@@ -9,7 +9,7 @@ use serde_json::Value;
 const PARTNER: &str = "partner.example";
 const VERIFIER_SCRIPT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/../proto/evidence/tests/certified.py"
+    "/../proto/mail/evidence/tests/certified.py"
 );
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,8 +12,8 @@ use serde_json::Value;
 use super::protected::{certify_clerk, openssl};
 use super::{TIMEOUT, arrived};
 
-const KEYS: &str = include_str!("../../../../proto/content/src/tests/openpgp/keys.asc");
-const SIGNED: &str = include_str!("../../../../proto/content/src/tests/openpgp/cleartext.asc");
+const KEYS: &str = include_str!("../../../../proto/mail/content/src/tests/openpgp/keys.asc");
+const SIGNED: &str = include_str!("../../../../proto/mail/content/src/tests/openpgp/cleartext.asc");
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_domain_gets_signed_mail_only_and_byte_for_byte() -> Result<()> {

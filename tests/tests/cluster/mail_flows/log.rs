@@ -102,7 +102,7 @@ async fn the_log_is_signed_by_nodes_and_witnesses_and_outlives_keys_and_leaders(
     ensure!(cosigned.len() == 4, "{found:#}");
     let script = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../proto/evidence/tests/logged.py"
+        "/../proto/mail/evidence/tests/logged.py"
     );
     let files = [path("letter.eml"), path("proof.json"), path("trusted")];
     let stdout = python(script, &files.each_ref().map(String::as_str))?;

@@ -80,7 +80,7 @@ fn from_exchange(text: &str, data: &[u8]) -> Vec<u8> {
 
 #[test]
 fn pgp_mime_from_exchange_does_not_count_if_it_is_only_signed() {
-    let signed = include_bytes!("../../../../tests/fuzz/fixtures/signed.pgp");
+    let signed = include_bytes!("../../../../../tests/fuzz/fixtures/signed.pgp");
     let message = from_exchange("text/plain\n\n", signed);
     assert!(!is_protected(&message));
     let findings = found(FROM, &message, &Trust::default());
@@ -120,8 +120,8 @@ fn pgp_mime_from_exchange_is_encrypted_if_its_text_is_empty() {
 
 #[test]
 fn pgp_mime_from_exchange_is_decrypted_unless_text_would_be_lost() {
-    let public = include_bytes!("../../../../tests/fuzz/fixtures/public.pgp");
-    let secret = include_bytes!("../../../../tests/fuzz/fixtures/clerk.asc");
+    let public = include_bytes!("../../../../../tests/fuzz/fixtures/public.pgp");
+    let secret = include_bytes!("../../../../../tests/fuzz/fixtures/clerk.asc");
     let secret = OpenpgpKey::read(secret).unwrap();
     let keyring = Keyring::read(public).unwrap();
     let key = keyring.find("clerk@court.example", now()).unwrap();

@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn the_manual_gives_each_code_the_name_that_is_printed() {
-        let manual = include_str!("../../../docs/policy.md");
+        let manual = include_str!("../../../../docs/policy.md");
         for (_, code, name) in ROWS {
             let documented = manual.lines().any(|line| {
                 let mut cells = line.split('|').map(str::trim).skip(1);

@@ -19,7 +19,10 @@ impl Program {
     /// Returns `None` if the program cannot be fetched, with the reason on standard error.
     fn find(name: &str) -> Option<Self> {
         const NOT_TO_BE_HAD: i32 = 77;
-        let unpack = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/debian-13/unpack");
+        let unpack = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../../tests/debian-13/unpack"
+        );
         let mut unpack = Command::new(unpack);
         let unpacked = unpack.arg(name).stderr(Stdio::inherit()).output().unwrap();
         if unpacked.status.code() == Some(NOT_TO_BE_HAD) {
