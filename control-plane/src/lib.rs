@@ -17,9 +17,9 @@
 //! The control plane does not speak SMTP; only relay nodes do.
 #![forbid(unsafe_code)]
 
-mod books;
 mod caller_view;
 pub mod config;
+mod daily_accounts;
 mod destinations;
 mod evidence;
 mod letters;

@@ -23,9 +23,9 @@ use crate::{
 use anyhow::Context;
 use prometheus_client::registry::Registry;
 use sealane_client::{
-    AcmeClient, DeliverClient, HealthClient, Members, PolicyWatch, RefusalClient,
-    RevokedNodesWatch, ShareClient, SubmitClient, SuppressionClient, ThrottleClient, TraceKeyWatch,
-    TransportClient, UsageClient, mtls,
+    AcmeClient, CoordinatorClient, DeliverClient, HealthClient, Members, PolicyWatch,
+    RefusalClient, RevokedNodesWatch, SubmitClient, SuppressionClient, ThrottleClient,
+    TraceKeyWatch, TransportClient, UsageClient, mtls,
 };
 use sealane_directory::{Directories, DirectoryMetrics};
 use sealane_policy::PolicySnapshot;
@@ -159,7 +159,7 @@ async fn serve(
         let server = HttpsServer::new(config, tls.clone(), challenges, router);
         (socket, server)
     });
-    let shares = ShareClient::new(members.clone());
+    let shares = CoordinatorClient::new(members.clone());
     let usage = UsageClient::new(members.clone());
     let throttle = ThrottleClient::start(members.clone(), &tasks, last.clone());
     let roots = crate::config::roots(config)?;

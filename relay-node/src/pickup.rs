@@ -25,13 +25,13 @@ use crate::{
 use content::ContentReader;
 use sealane_client::{Members, PickupClient};
 use sealane_evidence::{certified::tx, hex, sha256};
-use sealane_letters::Letter;
 use sealane_policy::Addressed;
 use sealane_types::BaseUrl;
 use sealane_wire::{
     PICKUP_CODE_RULE,
     v1::{self, CertifiedMail, LetterMailKind},
 };
+use sealane_wording::ComposedMail;
 use std::{fmt, sync::Arc};
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
@@ -104,7 +104,7 @@ impl Pickups {
         subject: Subject,
         registration: &v1::PickupRegistration,
         reverse_path: &str,
-        letter: Letter,
+        mail: ComposedMail,
     ) -> anyhow::Result<()> {
         let outbox = &self.context.outbox;
         let tx = tx(subject.id, subject.recipient);
@@ -138,6 +138,6 @@ impl Pickups {
             fields,
             require_tls: registration.require_tls,
         };
-        outbox.send(addressing, letter).await
+        outbox.send(addressing, mail).await
     }
 }

@@ -137,94 +137,100 @@ impl Protector {
     pub(crate) async fn look_up(
         &self,
         policy: &PolicySnapshot,
-        letters: &[OutboundMessage],
+        messages: &[OutboundMessage],
         all: bool,
     ) -> DiscoveredKeys {
-        let unknown = letters.iter().flat_map(|letter| {
-            let rule = policy.protection(&letter.domain);
+        let unknown = messages.iter().flat_map(|outbound| {
+            let rule = policy.protection(&outbound.domain);
             let keys = rule.and_then(|rule| Some((rule, self.keys(policy, rule).ok()?)));
-            keys.map_or_else(Vec::new, |(rule, keys)| letter.unknown(rule, &keys, all))
+            keys.map_or_else(Vec::new, |(rule, keys)| outbound.unknown(rule, &keys, all))
         });
         let unknown = unknown.collect();
         self.finder.find(unknown).await
     }
 
-    /// Returns the indexes of the recipients of `letter` that pick the message up, unless its sender
+    /// Returns the indexes of the recipients of `outbound` that pick the message up, unless its sender
     /// has encrypted it. If the domain's keys are unusable there are none, and [`Self::plan`] fails.
     pub(crate) fn pickups(
         &self,
         policy: &PolicySnapshot,
-        letter: &OutboundMessage,
+        outbound: &OutboundMessage,
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> BTreeSet<usize> {
-        let rule = policy.protection(&letter.domain);
+        let rule = policy.protection(&outbound.domain);
         let rule = rule.filter(|rule| rule.document().pickup);
         let keys = rule.and_then(|rule| self.keys(policy, rule).ok());
-        keys.map_or_else(BTreeSet::new, |keys| letter.pickups(&keys, discovered, now))
+        keys.map_or_else(BTreeSet::new, |keys| {
+            outbound.pickups(&keys, discovered, now)
+        })
     }
 
-    /// Whether a web page may show `letter` to its recipients in place of the mail.
+    /// Whether a web page may show `outbound` to its recipients in place of the mail.
     pub(crate) fn may_show(
         &self,
         policy: &PolicySnapshot,
-        letter: &OutboundMessage,
+        outbound: &OutboundMessage,
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> bool {
-        let keys = self.usable_keys(policy, letter);
-        keys.is_some_and(|keys| letter.may_be_shown(&keys, discovered, now))
+        let keys = self.usable_keys(policy, outbound);
+        keys.is_some_and(|keys| outbound.may_be_shown(&keys, discovered, now))
     }
 
-    /// Whether [`Self::parts`] may split `letter`. This needs no content.
+    /// Whether [`Self::parts`] may split `outbound`. This needs no content.
     pub(crate) fn may_split(
         &self,
         policy: &PolicySnapshot,
-        letter: &OutboundMessage,
+        outbound: &OutboundMessage,
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> bool {
-        let keys = self.usable_keys(policy, letter);
-        keys.is_some_and(|keys| letter.may_have_encrypted_blind_copies(&keys, discovered, now))
+        let keys = self.usable_keys(policy, outbound);
+        keys.is_some_and(|keys| outbound.may_have_encrypted_blind_copies(&keys, discovered, now))
     }
 
-    /// Splits `letter`, so that each encrypted blind copy is a message of its own.
+    /// Splits `outbound`, so that each encrypted blind copy is a message of its own.
     pub(crate) fn parts(
         &self,
         policy: &PolicySnapshot,
-        letter: &OutboundMessage,
+        outbound: &OutboundMessage,
         facts: &MessageFacts,
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> Vec<OutboundMessage> {
-        match self.usable_keys(policy, letter) {
-            Some(keys) => letter.apart_from_blind_copies(&keys, facts, discovered, now),
-            None => vec![letter.clone()],
+        match self.usable_keys(policy, outbound) {
+            Some(keys) => outbound.apart_from_blind_copies(&keys, facts, discovered, now),
+            None => vec![outbound.clone()],
         }
     }
 
-    /// Returns the keys for `letter`, or `None` if [`Self::plan`] has none either.
-    fn usable_keys(&self, policy: &PolicySnapshot, letter: &OutboundMessage) -> Option<Arc<Keys>> {
-        self.keys(policy, policy.protection(&letter.domain)?).ok()
+    /// Returns the keys for `outbound`, or `None` if [`Self::plan`] has none either.
+    fn usable_keys(
+        &self,
+        policy: &PolicySnapshot,
+        outbound: &OutboundMessage,
+    ) -> Option<Arc<Keys>> {
+        self.keys(policy, policy.protection(&outbound.domain)?).ok()
     }
 
-    /// Decides how a message is signed and encrypted for the recipients of `letter`.
+    /// Decides how a message is signed and encrypted for the recipients of `outbound`.
     pub(crate) fn plan(
         &self,
         policy: &PolicySnapshot,
-        letter: &OutboundMessage,
+        outbound: &OutboundMessage,
         facts: &MessageFacts,
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> Result<Plan, ProtectionFailure> {
-        let Some(rule) = policy.protection(&letter.domain) else {
-            return letter.plan_without_keys(facts);
+        let Some(rule) = policy.protection(&outbound.domain) else {
+            return outbound.plan_without_keys(facts);
         };
         let keys = self.keys(policy, rule)?;
-        let unusable = |e| Self::unusable(letter.domain.as_str(), &e);
+        let unusable = |e| Self::unusable(outbound.domain.as_str(), &e);
         let author = facts.author(policy);
         let signers = keys.signers(&author, now).map_err(unusable)?;
-        let plan = letter.plan(&keys, signers, facts, discovered, policy, now)?;
+        let plan = outbound.plan(&keys, signers, facts, discovered, policy, now)?;
         signers.check(plan.sign, now).map_err(unusable)?;
         Ok(Plan { author, ..plan })
     }

@@ -1,4 +1,4 @@
-//! The facts for the human-readable part of a DSN. `sealane-letters` puts them into words.
+//! The facts for the human-readable part of a DSN. `sealane-wording` puts them into words.
 mod letter;
 
 use crate::{
@@ -7,14 +7,14 @@ use crate::{
     line,
     status::{deliver_by, diagnostic, is_late, status},
 };
-use sealane_letters::{Event, Problem, Report};
 use sealane_records::v1::reply::Origin;
 use sealane_types::EnhancedStatus;
+use sealane_wording::{Event, Problem, Report};
 
 /// Maximum number of recipients whose diagnostic is quoted in the classic form. The delivery-status
 /// part has the diagnostics of all recipients.
 const MAX_QUOTED_RECIPIENTS: usize = 50;
-/// The same for a letter, which has the text twice, and encoded.
+/// The same for a composed mail, which has the text twice, and encoded.
 const MAX_QUOTED_IN_LETTER: usize = 5;
 
 /// The pieces of a DSN that depend on its wording. Each ends with CRLF.
@@ -38,13 +38,13 @@ pub(crate) fn explanation(r: &Dsn<'_>) -> Explanation {
         diagnostics: &diagnostics(r, MAX_QUOTED_IN_LETTER),
     };
     let daemon = format!("MAILER-DAEMON@{}", r.reporting_mta);
-    if report.needs_letter(r.style) {
-        let letter = report.letter(r.style);
+    if report.needs_composing(r.style) {
+        let mail = report.compose(r.style);
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         return Explanation {
-            from_field: text(letter.author_field(&daemon)),
-            subject_field: text(letter.subject_field()),
-            part: text(letter.readable_part()),
+            from_field: text(mail.author_field(&daemon)),
+            subject_field: text(mail.subject_field()),
+            part: text(mail.readable_part()),
         };
     }
     let report = Report {

@@ -20,9 +20,9 @@ mod tests;
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use sealane_letters::Style;
 use sealane_records::v1::{self, CertifiedMail};
 use sealane_types::{CHUNK_SIZE, MessageId, sanitize};
+use sealane_wording::Style;
 
 /// Maximum number of recipients in one DSN. With this limit a DSN fits into one Raft log entry,
 /// however long its diagnostics are.

@@ -1,6 +1,6 @@
 //! Fetches the page of a message from a cluster.
 use crate::{Verified, VerifyError, page::write_unsigned, verify};
-use sealane_admin::{CallError, Cluster};
+use sealane_cluster_admin::{CallError, Cluster};
 use sealane_evidence::{Keys, note};
 use sealane_types::MessageId;
 use sealane_wire::v1;

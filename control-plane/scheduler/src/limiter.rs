@@ -10,7 +10,7 @@ use crate::{
     names::Name,
     turns::{Class, Due},
 };
-use sealane_shares::Tokens;
+use sealane_quota::Tokens;
 
 /// How long a probe may run before another one starts beside it, in milliseconds.
 const PROBE_TIMEOUT_MS: u64 = 30_000;

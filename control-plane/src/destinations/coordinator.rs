@@ -1,7 +1,7 @@
 //! The cluster's quota coordinator, which is active on the node that leads group 0.
 use crate::{metrics::Metrics, policy_view::PolicyView, raft::Groups};
 use sealane_policy::is_host_key;
-use sealane_shares::{Coordinator, Limit, QuotaRequest, Timing, VALID_MS};
+use sealane_quota::{Coordinator, Limit, QuotaRequest, Timing, VALID_MS};
 use sealane_types::DomainName;
 use sealane_wire::v1;
 use std::{

@@ -1,11 +1,11 @@
 //! The client that requests rate tokens from the quota coordinator, whether that runs on this node
 //! or another.
 use super::coordinator::LocalCoordinator;
+use sealane_quota::{Need, TokenCounts};
 use sealane_runtime::{
     grpc,
     identity::{Identity, Role},
 };
-use sealane_shares::{Need, TokenCounts};
 use sealane_wire::v1::{self, queue_client::QueueClient};
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;

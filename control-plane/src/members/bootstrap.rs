@@ -14,7 +14,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use rand::RngCore;
-use sealane_admin::access;
+use sealane_cluster_admin::access;
 use sealane_runtime::{grpc, identity::Identity, world::Listener};
 use sealane_store::{NodeIdentity, Store};
 use sealane_types::{ClusterIncarnation, GroupId};

@@ -4,7 +4,7 @@ use super::cluster_client;
 use crate::raft::{Committed, Group, Groups, ProposeError};
 use bytes::Bytes;
 use prost::Message;
-use sealane_admin::cause;
+use sealane_cluster_admin::cause;
 use sealane_runtime::{blocking, identity::Identity};
 use sealane_state::cluster_version::{for_version, needed_by};
 use sealane_types::GroupId;

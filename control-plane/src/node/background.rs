@@ -4,7 +4,7 @@ use super::{
     tasks::Tasks,
 };
 use crate::{
-    books,
+    daily_accounts,
     destinations::tokens::TokenClient,
     evidence::{Cosigner, batches, outcomes, witnesses},
     members::{
@@ -51,7 +51,7 @@ pub(super) fn start(
         metrics: common.metrics.clone(),
     };
     tasks.spawn("suppression", feeder.run(stop.clone()));
-    let submitter_metrics = books::metrics::run(
+    let submitter_metrics = daily_accounts::metrics::run(
         common.groups.clone(),
         common.policy.clone(),
         common.metrics.clone(),

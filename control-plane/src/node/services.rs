@@ -4,7 +4,7 @@ use super::{
     tasks::Tasks,
 };
 use crate::{
-    books::BooksRpc,
+    daily_accounts::BooksRpc,
     evidence::{CertifiedRpc, EvidenceRpc},
     queue::{
         deliver::DeliverStreams,
@@ -21,7 +21,7 @@ use crate::{
         webhooks::WebhooksRpc,
     },
 };
-use sealane_admin::{Gateway, access};
+use sealane_cluster_admin::{Gateway, access};
 use sealane_runtime::{grpc, world::Listener};
 use sealane_wire::v1::books_server::BooksServer;
 use sealane_wire::v1::{

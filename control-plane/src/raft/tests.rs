@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, future::join_all, stream::unfold};
 use openraft::{RaftMetrics, ServerState};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType};
-use sealane_admin::access;
+use sealane_cluster_admin::access;
 use sealane_runtime::{
     clock::Clock,
     grpc,

@@ -9,7 +9,7 @@ use prost::Message;
 use sealane_backup::{ACME_KEY, ACME_NAME, BackupError, Exporter, PrivateKeys, Writer};
 use sealane_state::{
     ReadTables, Table,
-    books::Waiting,
+    daily_accounts::Waiting,
     evidence,
     queries::{self, StoredMessage},
 };

@@ -219,7 +219,7 @@ fn an_encrypted_salvage_has_the_records_and_its_books_do_not_wait_for_lost_mail(
         let shard = sealane_backup::GroupTables::new(&mut archive, SHARD.0);
         let page = sealane_state::events::read(&shard, 0, 10).unwrap();
         assert_eq!(page.events.len(), events);
-        let day = sealane_state::books::day(&shard, 0).unwrap();
+        let day = sealane_state::daily_accounts::day(&shard, 0).unwrap();
         let account = day.accounts[0].account.unwrap();
         assert_eq!((account.accepted, account.waiting_after), (3, 2));
     }

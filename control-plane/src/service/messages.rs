@@ -7,7 +7,7 @@ use super::{
 use crate::{caller_view::CallerView, queue::dispatch::reasons::Explainer, raft::Group};
 use bytes::Bytes;
 use prost::Message;
-use sealane_admin::access;
+use sealane_cluster_admin::access;
 use sealane_runtime::blocking;
 use sealane_state::queries::{self, StoredMessage};
 use sealane_types::{DomainName, GroupId, MessageId};

@@ -1,12 +1,12 @@
 //! Applying one log entry: decoding its command, advancing the group's clock, and dispatching to
 //! the command's handler.
 use crate::{
-    books::{self, Books},
     cluster::{
         acme, holds, nodes, policy, policy_secrets, revocations, sts, throttle, tls_refusals,
         tls_reports, warm_up,
     },
     cluster_version,
+    daily_accounts::{self, DailyAccounts},
     events::{self, EventWriter},
     evidence::{
         batches, certified, checkpoints, keys, letters, logged_batches, outcomes, pickup,
@@ -80,15 +80,15 @@ pub fn apply(
                 body_len,
                 effects,
                 traffic: v1::TrafficBucket::default(),
-                books: record.books.take().map(Books::new),
+                accounts: record.books.take().map(DailyAccounts::new),
                 outcomes: record.logs_outcomes.then(Vec::new),
                 events: record.events.map(EventWriter::new),
                 clock: record,
             };
             if !mail {
-                books::enable(&mut step)?;
+                daily_accounts::enable(&mut step)?;
             }
-            books::follow_time(&mut step)?;
+            daily_accounts::follow_time(&mut step)?;
             let result = run(&mut step, op)?;
             events::store(&mut step);
             traffic::store(&mut step)?;
@@ -107,7 +107,7 @@ pub fn apply(
 
 /// Writes the clock record, unless it is still the one that was `stored` before the entry.
 fn store_clock<T: WriteTables>(s: &mut ApplyContext<'_, T>, stored: &v1::ClockRecord) {
-    s.clock.books = s.books.take().map(Books::into_record);
+    s.clock.books = s.accounts.take().map(DailyAccounts::into_record);
     if s.clock != *stored {
         put(s.tables, Table::Clock, b"", &s.clock);
     }

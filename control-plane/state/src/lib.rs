@@ -33,9 +33,9 @@
 #![forbid(unsafe_code)]
 
 mod apply;
-pub mod books;
 mod cluster;
 pub mod cluster_version;
+pub mod daily_accounts;
 pub mod events;
 pub mod evidence;
 pub mod incarnation;

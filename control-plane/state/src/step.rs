@@ -1,7 +1,7 @@
 //! What all command handlers share: the context of the entry being applied, its effects, refusals
 //! and auditing.
 use crate::{
-    books::Books,
+    daily_accounts::DailyAccounts,
     events::EventWriter,
     records::put,
     tables::{Table, TableError, WriteTables},
@@ -30,8 +30,8 @@ pub(crate) struct ApplyContext<'a, T> {
     pub(crate) clock: v1::ClockRecord,
     /// The mail that this entry has counted. It is stored once the handler has returned.
     pub(crate) traffic: v1::TrafficBucket,
-    /// The shard's books, or `None` if the group keeps none.
-    pub(crate) books: Option<Books>,
+    /// The shard's daily accounts, or `None` if the group keeps none.
+    pub(crate) accounts: Option<DailyAccounts>,
     /// The outcomes that the entry has recorded so far, or `None` if the shard does not log them.
     pub(crate) outcomes: Option<Vec<v1::OutcomeLeaf>>,
     /// The events that the entry has emitted so far, or `None` if the group has no event log.

@@ -96,7 +96,7 @@ pub enum Table {
     WebhookProgress = 52,
     /// holder → its `BookAccount` for the open day
     Account = 53,
-    /// The accounts of closed days. `books/days.rs` lists the keys.
+    /// The accounts of closed days. `daily_accounts/days.rs` lists the keys.
     ClosedDay = 54,
     /// The suppression lists. `cluster/suppressions.rs` lists the keys.
     Suppression = 56,

@@ -10,11 +10,11 @@ use sealane_types::{GroupId, MessageId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
 mod acme;
-mod books;
 mod certified;
 mod clock;
 mod cluster_version;
 mod cost;
+mod daily_accounts;
 mod events;
 mod evidence;
 mod forget;

@@ -1,7 +1,7 @@
 //! Conversions between generated messages and domain types. They validate untrusted input, and
 //! their errors name the field.
 use crate::v1::{self, reply::Origin};
-use sealane_shares::{Grant, Need, TokenCounts};
+use sealane_quota::{Grant, Need, TokenCounts};
 use sealane_types::{Mailbox, MessageId, ReversePath, TlsFacts, TraceContext};
 
 /// A field of a received message is missing or malformed.

@@ -12,7 +12,7 @@
 //! - [`DeliverClient`] receives leases and reports delivery results.
 //! - [`PolicyWatch`] follows the current policy.
 //! - [`RevokedNodesWatch`] follows which control-plane nodes must no longer be trusted.
-//! - [`ShareClient`] requests connection slots and rate tokens for destinations.
+//! - [`CoordinatorClient`] requests connection slots and rate tokens for destinations.
 //! - [`TransportClient`] reads and stores what is known about other domains' TLS.
 //! - [`ThrottleClient`] asks how long SMTP clients must be delayed.
 //! - [`RefusalClient`] reports refused mail.
@@ -34,6 +34,7 @@
 mod acme;
 mod any_node;
 mod backoff;
+mod coordinator;
 mod deliver;
 mod health;
 mod incarnation;
@@ -43,7 +44,6 @@ mod pickup;
 mod policy_watch;
 mod refusals;
 mod revoked_nodes;
-mod shares;
 mod submit;
 mod suppression;
 #[cfg(test)]
@@ -56,6 +56,7 @@ mod usage;
 
 pub use acme::AcmeClient;
 pub use any_node::AnyNode;
+pub use coordinator::{CoordinatorClient, GrantedQuotas};
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
 pub use health::HealthClient;
 pub use members::{Dial, Members, NodeChannel, NodeInterceptor, mtls};
@@ -63,7 +64,6 @@ pub use pickup::{PickupClient, PickupError};
 pub use policy_watch::PolicyWatch;
 pub use refusals::RefusalClient;
 pub use revoked_nodes::RevokedNodesWatch;
-pub use shares::{GrantedQuotas, ShareClient};
 pub use submit::{
     Content, Durable, Grant, KeyStatus, LeaderChanges, Submission, SubmitClient, SubmitError,
     Upload, UploadError,

@@ -4,8 +4,8 @@ mod idempotency;
 mod upload;
 
 use crate::{
-    Content, DeliverClient, Members, PolicyWatch, Renewal, ShareClient, Submission, SubmitClient,
-    SubmitError,
+    Content, CoordinatorClient, DeliverClient, Members, PolicyWatch, Renewal, Submission,
+    SubmitClient, SubmitError,
 };
 use bytes::Bytes;
 use fake_node::{FakeNode, Received};
@@ -393,7 +393,7 @@ async fn leases_are_renewed_results_are_resent_and_credits_return() {
 #[tokio::test]
 async fn quota_requests_follow_the_coordinator() {
     let (one, two) = (FakeNode::start(1).await, FakeNode::start(2).await);
-    let mut client = ShareClient::new(members(&[&one, &two]));
+    let mut client = CoordinatorClient::new(members(&[&one, &two]));
     let need = || vec![v1::ShareNeed::default()];
     client
         .request_quotas(need())

@@ -14,10 +14,10 @@ use sealane_evidence::{
     certified::{Offer, read_offer},
     sha256,
 };
-use sealane_letters::{DomainAcceptance, Letter};
 use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_runtime::blocking;
 use sealane_wire::v1::CertifiedMail;
+use sealane_wording::{ComposedMail, DomainAcceptance};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -34,7 +34,7 @@ const RETRY_FOR: Duration = Duration::from_secs(3600);
 pub(crate) struct Acceptance {
     offer: Offer,
     /// The mail with the signed answer.
-    letter: Letter,
+    mail: ComposedMail,
     require_tls: bool,
 }
 
@@ -55,12 +55,12 @@ impl Acceptance {
         let answer = keys::accept(policy, domain, offer.id());
         let answer = answer.with_context(|| format!("{domain} has no DKIM key that is in use"))?;
         let recipient = offer.to.as_str();
-        let mut letter =
-            DomainAcceptance { domain, recipient }.letter(policy.letter_style(recipient));
-        letter.attach(answers::DOMAIN, answer.into_bytes());
+        let mut mail =
+            DomainAcceptance { domain, recipient }.compose(policy.wording_style(recipient));
+        mail.attach(answers::DOMAIN, answer.into_bytes());
         Ok(Self {
             offer,
-            letter,
+            mail,
             require_tls: lease.require_tls,
         })
     }
@@ -117,7 +117,7 @@ impl Certifier {
             };
             self.context
                 .outbox
-                .send(addressing, acceptance.letter.clone())
+                .send(addressing, acceptance.mail.clone())
         };
         match retry(send).await {
             Ok(()) => tracing::info!(tx, to, "certified message accepted for a domain"),

@@ -8,13 +8,13 @@ use super::{
 };
 use crate::lease::{ControlPlane, Lease};
 use sealane_evidence::certified::{DomainAnswer, Offer, OfferDsn, answered, attachment};
-use sealane_letters::{AnswerFault, InvalidAnswer};
 use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_runtime::{blocking, world};
 use sealane_wire::{
     message_id,
     v1::{self, CertifiedMail, certified_record::State},
 };
+use sealane_wording::{AnswerFault, InvalidAnswer};
 
 /// The name of the attachment that carries a domain's automatic answer.
 pub(super) const DOMAIN: &str = "answer.txt";
@@ -270,7 +270,7 @@ impl Certifier {
             fields: Vec::new(),
             require_tls: false,
         };
-        let letter = explanation.letter(policy.letter_style(&offer.from));
-        self.context.outbox.send(addressing, letter).await
+        let mail = explanation.compose(policy.wording_style(&offer.from));
+        self.context.outbox.send(addressing, mail).await
     }
 }

@@ -20,12 +20,12 @@ use sealane_evidence::{
     certified::{FIELD, OFFER_FILE, Offer, SEALED_FILE, Secret, TOKEN_FIELD, bounce_token, tx},
     hex, note, sha256,
 };
-use sealane_letters::Letter;
 use sealane_next_hop::Resolver;
 use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_runtime::{blocking, world};
 use sealane_types::{Mailbox, TraceContext};
 use sealane_wire::v1::{self, CertifiedMail, certified_record::State};
+use sealane_wording::ComposedMail;
 use std::{slice, sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, watch};
 
@@ -354,8 +354,8 @@ impl Certifier {
             .pickups
             .new_offer_url(lease, recipient.number, &offer);
         let link = link.await?;
-        let letter = offer_letter(&offer, note, sealed, link.as_deref(), deadline_ms, policy);
-        self.context.outbox.send(addressing, letter).await?;
+        let mail = compose_offer(&offer, note, sealed, link.as_deref(), deadline_ms, policy);
+        self.context.outbox.send(addressing, mail).await?;
         tracing::info!(message_id = %id, to = offer.to, "certified message offered");
         self.follow(lease, recipient, true).await
     }
@@ -370,24 +370,24 @@ impl Certifier {
         message: &[u8],
     ) -> Result<Option<Vec<u8>>, ProtectionFailure> {
         let alone = lease.with_recipients(vec![recipient.clone()]);
-        let Some(letter) = OutboundMessage::new(policy, &alone.mail()) else {
+        let Some(outbound) = OutboundMessage::new(policy, &alone.mail()) else {
             return Ok(None);
         };
         let (protector, now) = (&self.context.protector, world::now_ms() / 1000);
-        let letters = slice::from_ref(&letter);
-        let discovered = protector.look_up(policy, letters, true).await;
+        let messages = slice::from_ref(&outbound);
+        let discovered = protector.look_up(policy, messages, true).await;
         blocking::in_place(|| {
             let facts = MessageFacts::of(message);
             if !facts.is_encrypted
                 && !protector
-                    .pickups(policy, &letter, &discovered, now)
+                    .pickups(policy, &outbound, &discovered, now)
                     .is_empty()
             {
                 return Ok(Some(WITHHELD_COPY.into()));
             }
-            let plan = protector.plan(policy, &letter, &facts, &discovered, now)?;
+            let plan = protector.plan(policy, &outbound, &facts, &discovered, now)?;
             match plan.encryption {
-                Some(_) => protector.make(policy, &letter.domain, &plan, message.to_vec(), now),
+                Some(_) => protector.make(policy, &outbound.domain, &plan, message.to_vec(), now),
                 None => Ok(None),
             }
         })
@@ -397,16 +397,16 @@ impl Certifier {
 /// Writes the mail that carries an offer. `note` is the signed offer, `sealed` the encrypted message,
 /// and `link` the URL of the page on which the recipient can answer. `deadline_ms` holds if nothing is
 /// delayed, and the signed deadline is the latest that delays can make of it.
-pub(super) fn offer_letter(
+pub(super) fn compose_offer(
     offer: &Offer,
     note: String,
     sealed: Vec<u8>,
     link: Option<&str>,
     deadline_ms: u64,
     policy: &PolicySnapshot,
-) -> Letter {
+) -> ComposedMail {
     let number = hex(&offer.id());
-    let facts = sealane_letters::Offer {
+    let facts = sealane_wording::Offer {
         sender: &offer.from,
         recipient: &offer.to,
         sent: offer.sent,
@@ -416,10 +416,10 @@ pub(super) fn offer_letter(
         link,
         trusts_signatures: policy.trusts_signatures(&offer.to, &offer.from),
     };
-    let mut letter = facts.letter(policy.letter_style(&offer.from));
-    letter.attach(OFFER_FILE, note.into_bytes());
-    letter.attach(SEALED_FILE, sealed);
-    letter
+    let mut mail = facts.compose(policy.wording_style(&offer.from));
+    mail.attach(OFFER_FILE, note.into_bytes());
+    mail.attach(SEALED_FILE, sealed);
+    mail
 }
 
 /// Returns "delivered" outcomes for an answer or a bounce that this relay has consumed instead of

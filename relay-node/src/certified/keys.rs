@@ -2,12 +2,12 @@
 use sealane_content::{ContentFormat, Signed, SignerRule, Trust};
 use sealane_dkim::Key;
 use sealane_evidence::certified::{DomainAnswer, Offer};
-use sealane_letters::AnswerFault;
 use sealane_next_hop::{Missing, Resolver};
 use sealane_policy::{PolicySnapshot, in_use};
 use sealane_runtime::pem;
 use sealane_types::{Mailbox, ReversePath};
 use sealane_wire::v1;
+use sealane_wording::AnswerFault;
 
 /// Signs an acceptance of `offer` on behalf of the users of `domain`. Returns `None` if the domain
 /// has no usable active DKIM key.

@@ -1,15 +1,15 @@
 //! Queues the messages that this relay generates for certified delivery and pick-up: offers,
-//! answers, receipts, notices and codes. `sealane-letters` has their wording.
+//! answers, receipts, notices and codes. `sealane-wording` has their wording.
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use jiff::Timestamp;
 use sealane_client::{Submission, SubmitClient, SubmitError};
 use sealane_evidence::certified::OFFER_ID_PREFIX;
-use sealane_letters::{Heading, Letter};
 use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_runtime::blocking;
 use sealane_types::{CHUNK_SIZE, MessageId, TraceContext};
 use sealane_wire::v1::{self, CertifiedMail};
+use sealane_wording::{ComposedMail, Heading};
 use sha2::{Digest, Sha256};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
@@ -59,9 +59,9 @@ impl Outbox {
     pub(crate) async fn send(
         &self,
         addressing: Addressing<'_>,
-        letter: Letter,
+        mail: ComposedMail,
     ) -> anyhow::Result<()> {
-        Box::pin(queue(self, None, addressing, letter)).await
+        Box::pin(queue(self, None, addressing, mail)).await
     }
 
     /// Like [`Self::send`], under an id that every relay derives alike, so that its shard ignores a
@@ -71,12 +71,12 @@ impl Outbox {
         &self,
         id: MessageId,
         addressing: Addressing<'_>,
-        letter: Letter,
+        mail: ComposedMail,
     ) -> anyhow::Result<()> {
-        match Box::pin(queue(self, Some(id), addressing.clone(), letter.clone())).await {
+        match Box::pin(queue(self, Some(id), addressing.clone(), mail.clone())).await {
             Err(e) if e.downcast_ref::<SubmitError>() != Some(&SubmitError::Unknown) => {
                 tracing::debug!(message_id = %id, error = %e, "a generated message gets a new id");
-                self.send(addressing, letter).await
+                self.send(addressing, mail).await
             }
             settled => settled,
         }
@@ -87,7 +87,7 @@ async fn queue(
     outbox: &Outbox,
     fixed_id: Option<MessageId>,
     addressing: Addressing<'_>,
-    letter: Letter,
+    mail: ComposedMail,
 ) -> anyhow::Result<()> {
     let Outbox {
         relay,
@@ -118,7 +118,7 @@ async fn queue(
         date: u64::try_from(now.as_second()).unwrap_or_default(),
         fields: &fields,
     };
-    let body = Bytes::from(blocking::in_place(|| letter.write(&heading)));
+    let body = Bytes::from(blocking::in_place(|| mail.write(&heading)));
     // Chunks that two attempts upload under one id could be mixed.
     ensure!(
         fixed_id.is_none() || body.len() <= CHUNK_SIZE,

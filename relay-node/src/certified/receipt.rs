@@ -9,12 +9,12 @@ use sealane_evidence::{
     certified::{DomainAnswer, MailboxAnswer, Offer},
     sha256,
 };
-use sealane_letters::{AcceptedBy, Receipt};
 use sealane_message::Header;
 use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_runtime::blocking;
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, CertifiedMail};
+use sealane_wording::{AcceptedBy, Receipt};
 
 /// The maximum number of bytes of a field that are decoded.
 const MAX_FIELD_BYTES: usize = 4 << 10;
@@ -103,12 +103,9 @@ impl Certifier {
             fields: Vec::new(),
             require_tls: false,
         };
-        let letter = receipt.letter(policy.letter_style(&offer.from));
+        let mail = receipt.compose(policy.wording_style(&offer.from));
         let id = receipt_id(&record)?;
-        self.context
-            .outbox
-            .send_once(id, addressing, letter)
-            .await?;
+        self.context.outbox.send_once(id, addressing, mail).await?;
         if record.summary.is_some() {
             let erase = self.store.follow(v1::FollowOfferOp {
                 message: record.message,

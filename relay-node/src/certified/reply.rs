@@ -2,9 +2,9 @@
 use super::keys;
 use sealane_content::{is_encrypted, readable_html, readable_text};
 use sealane_evidence::certified::{Offer, ReplyText};
-use sealane_letters::AnswerFault;
 use sealane_message::Header;
 use sealane_policy::PolicySnapshot;
+use sealane_wording::AnswerFault;
 
 /// The meaning of a reply to an offer.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Tests of which answers to a certified-delivery offer are valid.
 use super::{
-    certifier::offer_letter,
+    certifier::compose_offer,
     keys::{accept, is_of_domain},
     receipt::summary,
     reply::{Reply, ReplyMeaning},
@@ -8,10 +8,10 @@ use super::{
 use sealane_content::{SigningKey, sign};
 use sealane_dkim::{Algorithm, Key};
 use sealane_evidence::certified::{DomainAnswer, Offer, ReplyText, read_offer};
-use sealane_letters::{AnswerFault, Heading, Letter};
 use sealane_next_hop::{Resolver, ResolverOptions};
 use sealane_policy::PolicySnapshot;
 use sealane_wire::v1::{self, content_document, dkim_key::State, document::Kind};
+use sealane_wording::{AnswerFault, ComposedMail, Heading};
 
 fn policy(kind: Kind) -> PolicySnapshot {
     let documents = vec![v1::Document { kind: Some(kind) }];
@@ -103,9 +103,9 @@ fn offer() -> Offer {
     }
 }
 
-fn letter(policy: &PolicySnapshot) -> Letter {
+fn offer_mail(policy: &PolicySnapshot) -> ComposedMail {
     let link = Some("https://mx.a.example/p/x");
-    offer_letter(
+    compose_offer(
         &offer(),
         "note\n".into(),
         vec![7; 5000],
@@ -117,7 +117,7 @@ fn letter(policy: &PolicySnapshot) -> Letter {
 
 /// Returns an unsigned reply with these header fields, and `words` above the quoted offer.
 fn reply(fields: &str, words: &str) -> String {
-    let quoted = letter(&PolicySnapshot::default()).text();
+    let quoted = offer_mail(&PolicySnapshot::default()).text();
     let quoted = quoted.replace('\n', "\r\n> ");
     format!("{fields}\r\nTo: alice@a.example\r\n\r\n{words}\r\n\r\n> {quoted}\r\n")
 }
@@ -162,7 +162,7 @@ impl Bob {
 fn a_clear_signed_reply_is_an_answer_in_plain_text_and_in_html() {
     let bob = Bob::new();
     let trusted = bob.trusted_unless("");
-    let html = letter(&trusted).html().replace('\n', "\r\n");
+    let html = offer_mail(&trusted).html().replace('\n', "\r\n");
     let html = format!(
         "{BOB}\r\nContent-Type: text/html\r\n\r\n<p>I accept.</p><blockquote>{html}</blockquote>\r\n"
     );
@@ -267,12 +267,12 @@ fn an_offer_keeps_its_attachments_and_is_no_answer_whatever_the_domain_writes() 
             }),
             ..Default::default()
         };
-        let letter = letter(&policy(Kind::Domain(v1::DomainDocument {
+        let composed = offer_mail(&policy(Kind::Domain(v1::DomainDocument {
             name: "a.example".into(),
             letters: Some(Box::new(letters)),
             ..Default::default()
         })));
-        let mail = letter.write(&Heading {
+        let mail = composed.write(&Heading {
             from: "alice@a.example",
             to: "bob@b.example",
             message_id: "x@a.example",
@@ -284,8 +284,8 @@ fn an_offer_keeps_its_attachments_and_is_no_answer_whatever_the_domain_writes() 
             Some(("note\n".to_owned(), vec![7; 5000]))
         );
         // Some programs quote without any mark.
-        assert_eq!(ReplyText::new(Some(letter.text()), None).intent(), None);
-        assert_eq!(ReplyText::new(None, Some(letter.html())).intent(), None);
+        assert_eq!(ReplyText::new(Some(composed.text()), None).intent(), None);
+        assert_eq!(ReplyText::new(None, Some(composed.html())).intent(), None);
     }
 }
 

@@ -50,11 +50,11 @@ use progress::Progress;
 use sealane_config::relay::STALL_THRESHOLD;
 use sealane_directory::Directories;
 use sealane_policy::PolicySnapshot;
+use sealane_quota::TokenKind;
 use sealane_runtime::{
     panics::{Scope, contain},
     telemetry,
 };
-use sealane_shares::TokenKind;
 use sealane_tls_policy::DecidedBy;
 use sealane_types::sanitize;
 use sealane_wire::v1;

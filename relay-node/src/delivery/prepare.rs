@@ -115,20 +115,20 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         clock: &LeaseClock,
         policy: &Arc<PolicySnapshot>,
     ) -> Result<Prepared<'a>, Unprepared> {
-        let letter = OutboundMessage::new(policy, &lease.mail());
+        let outbound = OutboundMessage::new(policy, &lease.mail());
         let size = usize::try_from(lease.size).unwrap_or(usize::MAX);
-        if letter.is_some() && size > MAX_MESSAGE_BYTES {
+        if outbound.is_some() && size > MAX_MESSAGE_BYTES {
             return Err(rewrite::too_long().into());
         }
         // A message that is too large to decrypt is delivered as it is, since an outside sender knows
         // nothing of our decryption.
         let decrypts =
             policy.decrypts(&lease.destination) && size <= MAX_MESSAGE_BYTES && !lease.is_callout;
-        if letter.is_none() && !decrypts {
+        if outbound.is_none() && !decrypts {
             return Prepared::verify(lease, false);
         }
         let reservation = self.protector.reserve(size).ok_or(Ending::NoMemory)?;
-        let Some(message) = self.whole(lease, clock, letter.is_some()).await? else {
+        let Some(message) = self.whole(lease, clock, outbound.is_some()).await? else {
             return Prepared::verify(lease, false);
         };
         self.wait_for_trace_key(lease).await;
@@ -137,13 +137,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             true => self.decrypt(lease, policy, message).await?,
             false => (message, None),
         };
-        let (rewrite, is_encrypted) = match (decrypted, letter) {
+        let (rewrite, is_encrypted) = match (decrypted, outbound) {
             // The plan is for the way to the recipient's domain, which ends here.
             (Some(plain), _) => (
                 Some(self.inspect(lease, policy, message, plain).await?),
                 true,
             ),
-            (None, Some(letter)) => self.protect(lease, policy, letter, message).await?,
+            (None, Some(outbound)) => self.protect(lease, policy, outbound, message).await?,
             (None, None) => (None, false),
         };
         let mut prepared = Prepared::verify(lease, is_encrypted)?;

@@ -17,7 +17,7 @@ use crate::{
     tls::TlsConnector,
     tls_reports::Sessions,
 };
-use sealane_client::{DeliverClient, LeasedWork, ShareClient, TransportClient};
+use sealane_client::{CoordinatorClient, DeliverClient, LeasedWork, TransportClient};
 use sealane_policy::PolicySnapshot;
 use sealane_wire::v1;
 use std::{sync::Arc, time::Duration};
@@ -43,7 +43,7 @@ pub struct DeliveryContext {
     /// The client for the cluster's shared state about destinations, such as warm-up counts.
     pub transport: TransportClient,
     /// The client of the quota coordinator, which grants connection slots and rate tokens.
-    pub shares: ShareClient,
+    pub shares: CoordinatorClient,
     /// The policy in force.
     pub policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
     /// The DNS resolver that finds the next hops of a destination.

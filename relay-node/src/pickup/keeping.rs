@@ -10,7 +10,6 @@ use crate::{
     letter::{self, Lifetime},
 };
 use anyhow::Context as _;
-use sealane_letters::{PickupCause, PickupNotice};
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::world;
 use sealane_types::Mailbox;
@@ -18,6 +17,7 @@ use sealane_wire::{
     PICKUP_PROTECTION,
     v1::{self, PickupKind, PickupState, pickup_op::Step},
 };
+use sealane_wording::{PickupCause, PickupNotice};
 
 const NO_URL: &str = "pickup.url is not set in the configuration of the relay node";
 
@@ -140,13 +140,13 @@ impl Pickups {
             available_until: registration.deadline_ms / 1000,
             link: &url,
         };
-        let letter = notice.letter(policy.letter_style(&registration.sender));
+        let mail = notice.compose(policy.wording_style(&registration.sender));
         self.mail(
             v1::LetterMailKind::Notice,
             subject,
             registration,
             reverse_path,
-            letter,
+            mail,
         )
         .await?;
         tracing::info!(message_id = %subject.id, to = registration.mailbox, "message kept for pick-up");

@@ -5,7 +5,6 @@ use super::{
 };
 use bytes::Bytes;
 use sealane_client::PickupError;
-use sealane_letters::Code;
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{
     panics::{Scope, contain},
@@ -15,6 +14,7 @@ use sealane_wire::{
     PICKUP_CODE_VALIDITY_MS,
     v1::{self, PickupAction, PickupKind, PickupState, PickupVerdict, pickup_op::Step},
 };
+use sealane_wording::Code;
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument, debug_span};
@@ -158,14 +158,14 @@ impl Pickups {
             code: &reply.code,
             valid_until: valid_until_ms / 1000,
         };
-        let letter = code.letter(policy.letter_style(&registration.sender));
+        let mail = code.compose(policy.wording_style(&registration.sender));
         // With the null sender there is no bounce, which would show the code to the message's sender.
         self.mail(
             v1::LetterMailKind::Code,
             link.subject,
             &registration,
             "",
-            letter,
+            mail,
         )
         .await
     }

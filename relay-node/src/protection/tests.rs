@@ -50,10 +50,10 @@ fn leaves(
 ) -> Result<(Option<ContentFormat>, Option<ContentFormat>), ProtectionFailure> {
     let to = FinalRecipient::new(0, Mailbox::parse(CLERK).unwrap(), orcpt);
     let from = ReversePath::parse("ann@shop.example").unwrap();
-    let letter = OutboundMessage::new(policy, &Mail::new("shop", &from, vec![to])).unwrap();
+    let outbound = OutboundMessage::new(policy, &Mail::new("shop", &from, vec![to])).unwrap();
     let protector = Protector::without_key_discovery("relay.example");
-    let plan = protector.plan(policy, &letter, &MessageFacts::of(message), known, now)?;
-    protector.make(policy, &letter.domain, &plan, message.to_vec(), now)?;
+    let plan = protector.plan(policy, &outbound, &MessageFacts::of(message), known, now)?;
+    protector.make(policy, &outbound.domain, &plan, message.to_vec(), now)?;
     Ok((plan.sign, plan.encryption.as_ref().map(RecipientKeys::kind)))
 }
 
@@ -193,12 +193,12 @@ fn no_spelling_of_sender_or_recipient_lets_required_mail_leave_in_clear() {
         ] {
             let to = FinalRecipient::new(0, Mailbox::parse(mailbox).unwrap(), orcpt);
             let from = ReversePath::parse(from).unwrap();
-            let letter = OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![to]));
-            assert_eq!(letter.is_some(), is_required, "{from} {mailbox} {orcpt}");
-            if let Some(letter) = letter {
+            let outbound = OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![to]));
+            assert_eq!(outbound.is_some(), is_required, "{from} {mailbox} {orcpt}");
+            if let Some(outbound) = outbound {
                 let plan = protector.plan(
                     &policy,
-                    &letter,
+                    &outbound,
                     &MessageFacts::of(PLAIN),
                     &DiscoveredKeys::default(),
                     NOW,
@@ -234,11 +234,11 @@ fn a_given_key_is_found_for_every_spelling_of_its_mailbox() {
             ("clerks@law.example", None),
         ] {
             let recipient = FinalRecipient::new(0, Mailbox::parse(to).unwrap(), "");
-            let letter =
+            let outbound =
                 OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![recipient])).unwrap();
             let plan = protector.plan(
                 &policy,
-                &letter,
+                &outbound,
                 &MessageFacts::of(PLAIN),
                 &DiscoveredKeys::default(),
                 NOW,
@@ -271,11 +271,11 @@ async fn a_published_key_is_found_for_every_spelling_of_its_mailbox() {
             Protector::without_key_discovery("relay.example"),
         );
         let recipient = FinalRecipient::new(0, Mailbox::parse(to).unwrap(), "");
-        let letters =
+        let messages =
             [OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![recipient])).unwrap()];
-        let known = protector.look_up(&policy, &letters, true).await;
+        let known = protector.look_up(&policy, &messages, true).await;
         let known = known.with_published(&owner, CLERKS_KEY.as_bytes());
-        let plan = protector.plan(&policy, &letters[0], &MessageFacts::of(PLAIN), &known, NOW);
+        let plan = protector.plan(&policy, &messages[0], &MessageFacts::of(PLAIN), &known, NOW);
         assert_eq!(plan.unwrap().encryption.is_some(), is_found, "{to}");
     }
 }
@@ -398,9 +398,10 @@ fn only_recipients_whose_missing_key_would_stop_the_message_pick_it_up() {
         let to = [CLERK, "bob@law.example", "eve@law.example"];
         let to = to.map(|to| FinalRecipient::new(0, Mailbox::parse(to).unwrap(), ""));
         let from = ReversePath::parse("ann@shop.example").unwrap();
-        let letter = OutboundMessage::new(&policy, &Mail::new("shop", &from, to.to_vec())).unwrap();
+        let outbound =
+            OutboundMessage::new(&policy, &Mail::new("shop", &from, to.to_vec())).unwrap();
         let protector = Protector::without_key_discovery("relay.example");
-        Vec::from_iter(protector.pickups(&policy, &letter, &known, now))
+        Vec::from_iter(protector.pickups(&policy, &outbound, &known, now))
     };
     let all = "require: '*', otherwise: pickup";
     for (fields, rule, now, expected) in [

@@ -30,9 +30,9 @@ use bytes::Bytes;
 use page::Placement;
 use screens::{Problem, Screens};
 use sealane_client::PickupError;
-use sealane_letters::Style;
-use sealane_view::MessageView;
+use sealane_pickup_view::MessageView;
 use sealane_wire::v1::PickupVerdict;
+use sealane_wording::Style;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -237,7 +237,7 @@ impl Site {
         let Some(registration) = &visit.reply.registration else {
             return Err(Box::new(plain.unknown().response()));
         };
-        let style = policy.letter_style(&registration.sender);
+        let style = policy.wording_style(&registration.sender);
         let screens = Screens::new(style, language, Some(&link)).after(&visit);
         Ok((link, visit, screens))
     }

@@ -6,7 +6,7 @@ use sealane_evidence::{
         parse_tx, read_offer, tx, verify, word,
     },
 };
-use sealane_letters::{DomainAcceptance, Heading, Style};
+use sealane_wording::{DomainAcceptance, Heading, Style};
 use std::sync::LazyLock;
 
 /// The offer that the samples answer.
@@ -18,7 +18,7 @@ pub(crate) fn offer(bytes: &[u8]) {
     };
     assert_eq!(Offer::parse(&note), None);
     let (domain, recipient) = ("b.example", "bob@b.example");
-    let mut again = DomainAcceptance { domain, recipient }.letter(&Style::default());
+    let mut again = DomainAcceptance { domain, recipient }.compose(&Style::default());
     again.attach(OFFER_FILE, note.clone().into_bytes());
     again.attach(SEALED_FILE, sealed.clone());
     let again = again.write(&Heading {

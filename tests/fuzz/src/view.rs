@@ -1,5 +1,5 @@
 //! Targets for the view of a message on the pick-up page.
-use sealane_view::MessageView;
+use sealane_pickup_view::MessageView;
 
 pub(crate) const HTML: &[&[u8]] = &[
     b"<style>@media screen { .old, td > b { text-decoration: line-through } } p { background: url(x) }</style>\

@@ -1,11 +1,11 @@
 //! What the record of a letter means for its sender.
 use super::problem;
 use crate::{Disposition, Outcome, status::status};
-use sealane_letters::{LetterEvent as Event, Obstacle, PickupCause, Problem};
 use sealane_records::{
     LetterObstacle,
     v1::{self, Letter, LetterMailKind, LetterState as State, LetterStepKind, reply::Origin},
 };
+use sealane_wording::{LetterEvent as Event, Obstacle, PickupCause, Problem};
 
 /// Returns the event for the recipient of a letter, unless the wording for ordinary mail is right.
 pub(super) fn event(f: &Outcome<'_>) -> Option<Event> {

@@ -1,6 +1,6 @@
 //! Tests of DSNs in a domain's style, and of those about certified mail.
 use super::*;
-use sealane_letters::Language;
+use sealane_wording::Language;
 
 fn record(certified: CertifiedMail, listener: &str) -> v1::MessageRecord {
     v1::MessageRecord {

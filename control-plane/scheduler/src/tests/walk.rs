@@ -1,7 +1,7 @@
 //! A property test that checks the scheduler's invariants under random operations.
 use super::*;
 use proptest::prelude::*;
-use sealane_shares::Tokens;
+use sealane_quota::Tokens;
 
 #[derive(Debug, Clone)]
 enum Do {

@@ -96,7 +96,7 @@ impl ResultRecorder {
             original_header: &self.content(group, message, HEADER_LIMIT),
             original: whole.as_deref(),
             reporting_mta: &self.hostname,
-            style: policy.letter_style(envelope.map_or("", |e| e.reverse_path.as_str())),
+            style: policy.wording_style(envelope.map_or("", |e| e.reverse_path.as_str())),
             now_ms: now,
         });
         let reverse_path = envelope.map(|e| &e.reverse_path);

@@ -5,8 +5,8 @@
 //! they start a message.
 use super::Dispatch;
 use crate::destinations::tokens::{TokenClient, Tokens};
+use sealane_quota::TOKENS_VALID_MS;
 use sealane_scheduler::TokenDemand;
-use sealane_shares::TOKENS_VALID_MS;
 use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

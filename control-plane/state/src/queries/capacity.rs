@@ -4,7 +4,7 @@
 //! each hour's messages, so that no entry pays for them and no restart loses them. The number of rows
 //! that are read does not depend on the amount of mail.
 use crate::{
-    books, events, evidence,
+    daily_accounts, events, evidence,
     queue::history,
     records::{clock, decode},
     tables::{ReadTables, Table, TableError},
@@ -91,7 +91,7 @@ fn recent_mail(
     let events = scale(logged, recipients, accepted(&buckets)).unwrap_or(logged);
 
     // No shard keeps day 0, so this reads no account.
-    let age_ms = now_ms.saturating_sub(books::day(t, 0)?.opened_at_ms);
+    let age_ms = now_ms.saturating_sub(daily_accounts::day(t, 0)?.opened_at_ms);
     Ok(Some(v1::RecentMail {
         period_ms: age_ms.min(DAY_MS),
         messages: mail.messages,

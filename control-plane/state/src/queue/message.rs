@@ -1,6 +1,6 @@
 //! Enqueuing, aborting and removing messages.
 use crate::{
-    books::{self, Flow},
+    daily_accounts::{self, Flow},
     events,
     evidence::batches,
     queue::{
@@ -185,8 +185,8 @@ fn store_message<T: WriteTables>(
     events::accepted(s, id, &record);
     count(s, 1, 0);
     traffic::count_accepted(s, &record, recipient_count(&record));
-    books::count(s, &record, Flow::Accepted, recipient_count(&record))?;
-    books::enter_queue(s, &record)?;
+    daily_accounts::count(s, &record, Flow::Accepted, recipient_count(&record))?;
+    daily_accounts::enter_queue(s, &record)?;
     s.effects.push(match lease {
         Some((epoch, until_ms)) => Effect::Leased {
             id,
@@ -236,7 +236,7 @@ pub(crate) fn abort<T: WriteTables>(
                 return Ok(Answer::Enqueued(duplicate()));
             }
             traffic::subtract_withdrawn(s, &m)?;
-            books::count(s, &m, Flow::Withdrawn, recipient_count(&m))?;
+            daily_accounts::count(s, &m, Flow::Withdrawn, recipient_count(&m))?;
             erase(s, id, &m)?;
             events::withdrawn(s, id, &m);
             history::unlist(s, id, &m);
@@ -295,7 +295,7 @@ fn erase<T: WriteTables>(
         s.tables.release_body(part.log_index);
     }
     s.tables.delete(Table::Message, id.as_bytes());
-    books::leave_queue(s, id, m)?;
+    daily_accounts::leave_queue(s, id, m)?;
     count(s, -1, 1);
     s.effects.push(Effect::Gone(id));
     Ok(())

@@ -1,7 +1,7 @@
 //! Replacing the envelope of a message, once directories have resolved recipients that the cluster
 //! added. The leader derives the new envelope, because that takes the policy.
 use crate::{
-    books, events,
+    daily_accounts, events,
     queue::{hold::counted, leases::wait, message::check_envelope},
     records::{get, insert, put, recipient_count, recipient_key},
     step::{ApplyContext, Effect, parse_id, refused},
@@ -65,7 +65,7 @@ pub(crate) fn replan<T: WriteTables>(
     if growth > 0 {
         events::added(s, id, &m, added);
         traffic::count_accepted(s, &m, growth as usize);
-        books::grow_in_queue(s, &m, growth)?;
+        daily_accounts::grow_in_queue(s, &m, growth)?;
     }
     s.effects.push(Effect::Message(id));
     Ok(counted(vec![v1::LeaseRef {

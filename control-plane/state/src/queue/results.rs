@@ -1,6 +1,6 @@
 //! Recording delivery results, together with the DSNs that they cause.
 use crate::{
-    books, events,
+    daily_accounts, events,
     evidence::outcomes,
     queue::{
         body::inline_length,
@@ -83,12 +83,12 @@ pub(crate) fn results<T: WriteTables>(
         events::results(s, id, &m, &settled);
     }
     outcomes::note(s, id, &m, &settled)?;
-    books::count_results(s, &m, &settled)?;
+    daily_accounts::count_results(s, &m, &settled)?;
     if m.open_recipients == 0 && settled.len() == recipient_count(&m) {
         // In the common case all recipients settle at once, so skip writing rows that would be
         // deleted immediately.
         let all: Vec<_> = settled.into_iter().map(|(_, r)| r).collect();
-        books::shrink_in_queue(s, id, &m, open_before)?;
+        daily_accounts::shrink_in_queue(s, id, &m, open_before)?;
         end(s, id, m, &all)?;
         set_fate(s, id, Fate::Finished)?;
     } else {
@@ -100,7 +100,7 @@ pub(crate) fn results<T: WriteTables>(
             set_fate(s, id, Fate::Finished)?;
         } else {
             put(s.tables, Table::Message, id.as_bytes(), &m);
-            books::shrink_in_queue(s, id, &m, open_before)?;
+            daily_accounts::shrink_in_queue(s, id, &m, open_before)?;
             s.effects.push(Effect::Message(id));
         }
     }

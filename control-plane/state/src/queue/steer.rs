@@ -1,6 +1,6 @@
 //! The operator's commands on those recipients of a message that are in one destination domain.
 use crate::{
-    books::{self, Flow},
+    daily_accounts::{self, Flow},
     events,
     queue::{
         fates::set_fate,
@@ -114,7 +114,7 @@ fn one<T: WriteTables>(
         Action::Retry => s.effects.push(Effect::Retried(id)),
         Action::Delete if whole => {
             let deleted = all.iter().filter(|r| is_open(r)).count();
-            books::count(s, &m, Flow::Deleted, deleted)?;
+            daily_accounts::count(s, &m, Flow::Deleted, deleted)?;
             remove_message(s, id)?;
             set_fate(s, id, Fate::Finished)?;
             return Ok(true);
@@ -130,13 +130,13 @@ fn one<T: WriteTables>(
             change(o.action(), &mut r, s.now, due);
             if !is_open(&r) {
                 m.open_recipients = m.open_recipients.saturating_sub(1);
-                books::count(s, &m, Flow::Deleted, 1)?;
+                daily_accounts::count(s, &m, Flow::Deleted, 1)?;
             }
             put(s.tables, Table::Recipient, &recipient_key(id, n), &r);
         }
     }
     put(s.tables, Table::Message, id.as_bytes(), &m);
-    books::shrink_in_queue(s, id, &m, open_before)?;
+    daily_accounts::shrink_in_queue(s, id, &m, open_before)?;
     s.effects.push(Effect::Message(id));
     Ok(true)
 }

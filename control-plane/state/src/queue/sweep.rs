@@ -1,6 +1,6 @@
 //! The sweep, which periodically deletes a shard's expired records.
 use crate::{
-    books,
+    daily_accounts,
     evidence::batches,
     queue::{
         fates::{DEDUPE_WINDOW_MS, exists, fate, set_fate},
@@ -17,7 +17,7 @@ use sealane_types::MessageId;
 /// Deletes abandoned uploads, and old deduplication records, idempotency keys, history, refusals and
 /// trace batches. The cut-off times are capped by the group's time, whatever the leader's clock says.
 /// Examines at most `limit` uploads and `limit` deduplication records, oldest ids first.
-/// It also counts up to `limit` messages that are older than the shard's books.
+/// It also counts up to `limit` messages that are older than the shard's daily accounts.
 pub(crate) fn sweep<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     o: v1::SweepOp,
@@ -36,7 +36,7 @@ pub(crate) fn sweep<T: WriteTables>(
     let refused = refusals::sweep(s, before, limit)?;
     let effective = effective.saturating_add(reported::sweep(s, limit)?);
     let effective = effective.saturating_add(proven).saturating_add(refused);
-    let effective = effective.saturating_add(books::sweep(s, limit)?);
+    let effective = effective.saturating_add(daily_accounts::sweep(s, limit)?);
     Ok(Answer::Counted(v1::Counted {
         effective,
         accepted: Vec::new(),

@@ -8,7 +8,7 @@
 //!    tables. Background tasks therefore cannot sweep, log or close anything that is incomplete.
 use super::save;
 use crate::{
-    books::{self, restore as old_books},
+    daily_accounts::{self, restore as old_accounts},
     events::{self, EventWriter},
     evidence::{self, certified, letters, pickup},
     queue::{message, refusals},
@@ -77,8 +77,8 @@ pub(super) fn begin<T: WriteTables>(
         s.clock.events = Some(range);
         s.events = Some(EventWriter::new(range));
     }
-    // Books that were still counting older mail have no closed day yet, so new ones lose nothing.
-    let open_books = old.books.filter(|books| books.recount_from.is_none());
+    // DailyAccounts that were still counting older mail have no closed day yet, so new ones lose nothing.
+    let open_books = old.books.filter(|accounts| accounts.recount_from.is_none());
     let progress = v1::RowsProgress {
         policy_revision: source.policy_revision,
         continues_books: open_books.is_some(),
@@ -86,8 +86,8 @@ pub(super) fn begin<T: WriteTables>(
         ..Default::default()
     };
     match open_books {
-        Some(open) => old_books::adopt(s, open)?,
-        None if source.is_added => old_books::backdate(s.tables)?,
+        Some(open) => old_accounts::adopt(s, open)?,
+        None if source.is_added => old_accounts::backdate(s.tables)?,
         None => {}
     }
     Ok(progress)
@@ -167,10 +167,10 @@ pub(super) fn store<T: WriteTables>(
                 from_ms: r.backup_at_ms,
                 until_ms: s.now,
             };
-            old_books::note_unknown(s.tables, period)?;
+            old_accounts::note_unknown(s.tables, period)?;
         }
         complete(s, progress);
-        books::follow_time(s)?;
+        daily_accounts::follow_time(s)?;
     }
     Ok(save(s, r))
 }

@@ -7,8 +7,8 @@
 //! since been delivered is not restored again.
 use super::{Progress, begin, is_unfinished, rows, save, under_way};
 use crate::{
-    books::{self, Flow},
     cluster_version::reached,
+    daily_accounts::{self, Flow},
     events,
     queue::{
         body::{drop_uploads, take_body},
@@ -172,8 +172,8 @@ fn message<T: WriteTables>(
         events::restored(s, id, &record, open.iter().copied());
     }
     if !counted.continues_books {
-        books::count(s, &record, Flow::Restored, open.len())?;
-        books::enter_queue(s, &record)?;
+        daily_accounts::count(s, &record, Flow::Restored, open.len())?;
+        daily_accounts::enter_queue(s, &record)?;
     }
     store(s, id, &record, m.recipients, !r.hold.is_empty());
     count(s, 1, 0);
@@ -202,8 +202,8 @@ fn write_off<T: WriteTables>(
     counted: &v1::RowsProgress,
 ) -> Result<(), TableError> {
     if counted.continues_books {
-        books::count(s, m, Flow::Withdrawn, m.open_recipients as usize)?;
-        books::leave_queue(s, id, m)?;
+        daily_accounts::count(s, m, Flow::Withdrawn, m.open_recipients as usize)?;
+        daily_accounts::leave_queue(s, id, m)?;
     }
     let is_enqueued_again =
         exists(s, id)? || fate(s, id)?.is_some_and(|f| f.fate() != Fate::Aborted);

@@ -65,7 +65,7 @@ fn refuse(tables: &mut MemoryTables, group: GroupId, now: u64, refusals: u64) {
         body_len: 0,
         effects: &mut effects,
         traffic: TrafficBucket::default(),
-        books: None,
+        accounts: None,
         outcomes: None,
         events: None,
     };

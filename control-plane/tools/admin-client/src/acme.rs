@@ -1,6 +1,6 @@
 //! The state of the certificate that the relays obtain by ACME.
 use crate::text::date;
-use sealane_admin::{CallError, Cluster};
+use sealane_cluster_admin::{CallError, Cluster};
 use sealane_runtime::world::now_ms;
 use sealane_wire::v1::{self, acme_client::AcmeClient};
 use tonic::{Code, Response};

@@ -1,7 +1,7 @@
 //! Lists, creates and revokes the API keys of submitters. Keys are part of the policy, so each change
 //! is a revision of it, with a history and an audit record.
 use crate::policy;
-use sealane_admin::{CallError, Cluster, NodeChannel};
+use sealane_cluster_admin::{CallError, Cluster, NodeChannel};
 use sealane_policy::new_api_key;
 use sealane_wire::v1::{self, document::Kind};
 use std::time::Duration;

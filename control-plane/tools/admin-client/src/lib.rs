@@ -2,12 +2,12 @@
 //! make, and what their replies mean.
 //!
 //! ```text
-//! sealane ──┬──► sealane-admin-client ──► sealane-admin (`Cluster`) ──► control-plane nodes
+//! sealane ──┬──► sealane-admin-client ──► sealane-cluster-admin (`Cluster`) ──► control-plane nodes
 //! console ──┘
 //! ```
 //!
-//! `sealane-admin` merges the replies of several nodes, and is linked into the nodes too. This crate
-//! has what only a client needs. Its functions take a [`sealane_admin::Cluster`] or a reply, and
+//! `sealane-cluster-admin` merges the replies of several nodes, and is linked into the nodes too. This crate
+//! has what only a client needs. Its functions take a [`sealane_cluster_admin::Cluster`] or a reply, and
 //! return values. They do not connect, read arguments, print or exit.
 //!
 //! All text is plain text. It may contain words of senders and of next hops, so the caller has to

@@ -92,7 +92,7 @@ pub struct Recipient<'a> {
     pub letter: Option<&'a v1::Letter>,
 }
 
-/// Returns the request for [`sealane_admin::Cluster::find_message`], for a queue id or a
+/// Returns the request for [`sealane_cluster_admin::Cluster::find_message`], for a queue id or a
 /// Message-ID. Both of its fields are empty if `id` is.
 pub fn request(id: &str) -> v1::MessageHistoryRequest {
     match id.trim().parse::<MessageId>() {

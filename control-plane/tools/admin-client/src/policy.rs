@@ -9,7 +9,7 @@ pub use draft::{Draft, DraftError, Scope};
 pub use expiry::expiring;
 pub use password::verifier;
 
-use sealane_admin::{CallError, Cluster, NODE_TIMEOUT, NodeChannel};
+use sealane_cluster_admin::{CallError, Cluster, NODE_TIMEOUT, NodeChannel};
 use sealane_policy::{
     MAX_POLICY, MAX_RESPONSE_BYTES, document_key, hide_passwords, hide_private_keys,
     hide_verifiers, to_yaml,

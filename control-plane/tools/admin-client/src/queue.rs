@@ -1,4 +1,4 @@
-//! Why queued mail waits, and the actions on it. [`sealane_admin::Cluster`] lists and selects it.
+//! Why queued mail waits, and the actions on it. [`sealane_cluster_admin::Cluster`] lists and selects it.
 mod change;
 
 pub use change::{Interrupted, apply, hold_destination, outcome_text, release_destination};

@@ -1,6 +1,6 @@
 //! The signed statement of a day.
-use sealane_admin::{CallError, Cluster};
-use sealane_evidence::books::{Day, Statement};
+use sealane_cluster_admin::{CallError, Cluster};
+use sealane_evidence::daily_accounts::{Day, Statement};
 use sealane_wire::{
     AccountHolder,
     v1::{self, books_client::BooksClient},

@@ -1,6 +1,6 @@
 //! The status of the cluster's Raft groups, clocks and volumes.
 use crate::unreached::{Unreachable, causes};
-use sealane_admin::Cluster;
+use sealane_cluster_admin::Cluster;
 use sealane_wire::v1;
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,5 +1,5 @@
 //! Listing and changing the suppression lists of submitters.
-use sealane_admin::{CallError, Cluster};
+use sealane_cluster_admin::{CallError, Cluster};
 use sealane_wire::v1::{
     self, Suppression, suppression::Reason, suppressions_client::SuppressionsClient,
 };

@@ -3,7 +3,7 @@ pub mod partners;
 pub mod reports;
 pub mod text;
 
-use sealane_admin::{CallError, Cluster};
+use sealane_cluster_admin::{CallError, Cluster};
 use sealane_wire::v1::{self, transport_client::TransportClient};
 
 /// Maximum size of the list of refusals, in bytes, which may name a thousand clients.

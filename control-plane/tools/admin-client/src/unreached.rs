@@ -1,5 +1,5 @@
 //! Explains why nodes were not reached.
-use sealane_admin::CallError;
+use sealane_cluster_admin::CallError;
 use sealane_wire::v1;
 use tonic::Status;
 
@@ -36,7 +36,7 @@ pub fn causes(nodes: &[v1::UnreachedNode]) -> Vec<String> {
 
 /// Returns the text of the innermost error, which tonic wraps in several layers.
 pub fn cause(s: &Status) -> String {
-    explain_tls_alert(sealane_admin::cause(s))
+    explain_tls_alert(sealane_cluster_admin::cause(s))
 }
 
 /// Translates a TLS alert about our client certificate into advice. In TLS 1.3, such an alert

@@ -1,6 +1,6 @@
 //! What the state of a webhook means, and test events. [`Cluster::list_webhooks`] fetches the state.
 use crate::text::{age, date};
-use sealane_admin::{Answers, Cluster};
+use sealane_cluster_admin::{Answers, Cluster};
 use sealane_wire::v1::{self, webhooks_client::WebhooksClient};
 use std::{fmt, time::Duration};
 

@@ -13,7 +13,7 @@ use crate::{
     router::{Console, MAX_CONNECTION_LIFETIME, Site, router},
 };
 use anyhow::Context;
-use sealane_admin::NodeChannel;
+use sealane_cluster_admin::NodeChannel;
 use sealane_runtime::{
     config::ConfigSpan,
     https::server::WebServer,

@@ -1,7 +1,7 @@
 //! The console's connections to the control-plane nodes, which all sessions share.
 use crate::session::lock;
 use futures_util::future::join_all;
-use sealane_admin::{Cluster, NodeChannel, states::NodeState};
+use sealane_cluster_admin::{Cluster, NodeChannel, states::NodeState};
 use sealane_runtime::{
     grpc,
     identity::{Identity, Person, Role},

@@ -18,7 +18,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 use http::request::Parts;
-use sealane_admin::{
+use sealane_cluster_admin::{
     Cluster,
     access::{self, Ability},
 };

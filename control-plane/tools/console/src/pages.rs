@@ -12,7 +12,7 @@ mod webhooks;
 
 use crate::{page::StatusPage, router::SignedIn};
 use axum::{Extension, Router, response::Redirect, routing::get};
-use sealane_admin::access::{Ability, may};
+use sealane_cluster_admin::access::{Ability, may};
 use sealane_runtime::identity::Person;
 
 pub(crate) struct Section {

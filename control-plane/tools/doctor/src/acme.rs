@@ -1,11 +1,11 @@
 //! Checks the certificate that the relays obtain by ACME.
 use super::{Finding, fail, ok, warn};
-use sealane_admin::Cluster;
 use sealane_admin_client::{
     acme::{Usage, describe, in_use},
     text::age,
     unreached,
 };
+use sealane_cluster_admin::Cluster;
 use sealane_policy::mta_sts_host;
 use sealane_runtime::world::now_ms;
 use sealane_wire::v1::{self, document::Kind};

@@ -1,7 +1,7 @@
 //! Warns about certified mail whose recipients cannot answer, because it has no pick-up link and no
 //! Content document trusts their signatures.
 use super::{Finding, warn};
-use sealane_admin::Cluster;
+use sealane_cluster_admin::Cluster;
 use sealane_evidence::certified::Offer;
 use sealane_policy::PolicySnapshot;
 use sealane_wire::v1::{

@@ -1,7 +1,7 @@
 //! Checks that no node waits for the confirmation of a clock jump.
 use super::{Finding, warn};
-use sealane_admin::{Cluster, NODE_TIMEOUT};
 use sealane_admin_client::text::date;
+use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_wire::v1::{self, clock_client::ClockClient};
 
 /// Returns a warning, because mail flows meanwhile. Other checks name the nodes that do not answer.

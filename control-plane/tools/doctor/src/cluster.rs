@@ -3,12 +3,12 @@ use super::{
     Finding, capacity, certified, clock_jumps, fail, held, next_hops, ok, relay_health, replicas,
     revoked, routes, suppression, timestamps, warn, webhooks, zones,
 };
-use sealane_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability};
 use sealane_admin_client::{
     nodes::describe,
     policy::{current_within, expiring},
     status::{ClusterView, gather, group_name},
 };
+use sealane_cluster_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability};
 use sealane_runtime::world::now_ms;
 use sealane_wire::{
     UNFINISHED_RESTORE_ADVICE,

@@ -1,6 +1,6 @@
 //! Checks for mail that the cluster itself has put on hold.
 use super::{Finding, warn};
-use sealane_admin::{Cluster, NODE_TIMEOUT};
+use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_wire::{
     COPY_HOLD, QUARANTINE_HOLD, RELAY_DEATH_HOLD,
     v1::{self, queued_recipient::Reason},

@@ -41,8 +41,8 @@ pub use next_hops::socket_paths;
 pub use relay_health::check as check_relay_health;
 pub use senders::check as check_senders;
 
-use sealane_admin::Cluster;
 use sealane_admin_client::acme::Usage;
+use sealane_cluster_admin::Cluster;
 
 /// Runs all checks of the cluster, for a caller that has no relay's configuration.
 pub async fn diagnose(cluster: &Cluster) -> Vec<Finding> {

@@ -2,7 +2,7 @@
 //!
 //! The findings are warnings. Older relays and nodes have no reports, and cause no findings.
 use super::{Finding, ok, warn};
-use sealane_admin::{Cluster, NODE_TIMEOUT};
+use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_types::sanitize;
 use sealane_wire::v1::{self, relay_health_client::RelayHealthClient, relay_report::Dnssec};
 use std::collections::BTreeMap;

@@ -1,10 +1,10 @@
 //! Checks that every group has all its replicas, and that they are in sync.
 use super::{Finding, Severity, fail, ok, warn};
-use sealane_admin::states::NodeState;
 use sealane_admin_client::{
     replicas::{OutOfSync, describe_redundancy, node_name},
     status::{ClusterView, group_name, placed},
 };
+use sealane_cluster_admin::states::NodeState;
 use sealane_wire::{Redundancy, v1};
 
 const SUBJECT: &str = "copies";

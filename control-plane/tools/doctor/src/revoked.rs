@@ -1,6 +1,6 @@
 //! Tells which unreachable nodes are revoked, because no repair of their network brings them back.
 use super::{Finding, warn};
-use sealane_admin::Cluster;
+use sealane_cluster_admin::Cluster;
 use sealane_wire::v1::{self, pki_client::PkiClient};
 
 /// Returns a finding for each of the `unreachable` nodes whose identity has a revocation.

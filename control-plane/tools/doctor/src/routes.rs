@@ -2,8 +2,8 @@
 //!
 //! The findings are warnings, because the mail is safe in the queue and is retried.
 use super::{Finding, warn};
-use sealane_admin::{Cluster, merge_failing_routes};
 use sealane_admin_client::text::date;
+use sealane_cluster_admin::{Cluster, merge_failing_routes};
 use sealane_types::sanitize;
 use sealane_wire::v1::{self, failing_route::Cause};
 

@@ -1,6 +1,6 @@
 //! Checks that the suppression lists have room. A full one takes no further bounce or complaint.
 use super::{Finding, warn};
-use sealane_admin::Cluster;
+use sealane_cluster_admin::Cluster;
 use sealane_wire::v1::{self, document::Kind};
 
 /// The part of a limit from which a list is reported, in per cent.

@@ -2,8 +2,8 @@
 //!
 //! The findings are warnings, because mail does not wait for time stamps.
 use super::{Finding, ok, warn};
-use sealane_admin::{Cluster, NODE_TIMEOUT};
 use sealane_admin_client::text::date;
+use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_types::sanitize;
 use sealane_wire::v1::{self, evidence_client::EvidenceClient};
 use std::collections::BTreeSet;

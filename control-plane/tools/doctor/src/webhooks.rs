@@ -2,8 +2,8 @@
 //!
 //! The findings are warnings, because mail does not wait for webhooks.
 use super::{Finding, ok, warn};
-use sealane_admin::Cluster;
 use sealane_admin_client::webhooks::{Problem, problems};
+use sealane_cluster_admin::Cluster;
 use sealane_runtime::world::now_ms;
 use sealane_wire::v1::{self, document::Kind};
 

@@ -22,11 +22,11 @@ use data_encoding::HEXLOWER;
 use destination::{Destination, Spool, Truncation};
 use input_file::InputFile;
 use s3::S3Url;
-use sealane_admin::NodeChannel;
 use sealane_backup::{
     ACME_KEY, ACME_NAME, BackupCipher, Digest, PrivateKeys, RewindPoint, Table, Writer, group_at,
 };
 use sealane_backup_file::Encryption;
+use sealane_cluster_admin::NodeChannel;
 use sealane_runtime::shutdown;
 use sealane_wire::v1::{self, backup_client::BackupClient, export_frame::Frame};
 use serde_json::json;

@@ -1,8 +1,8 @@
 //! `sealane cluster confirm-time`: tells the nodes that the time to which their clocks jumped is right.
 use crate::{Connection, Output, show::print};
 use anyhow::bail;
-use sealane_admin::NODE_TIMEOUT;
 use sealane_admin_client::text::date;
+use sealane_cluster_admin::NODE_TIMEOUT;
 use sealane_runtime::world;
 use sealane_wire::v1::{self, clock_client::ClockClient};
 use serde_json::json;

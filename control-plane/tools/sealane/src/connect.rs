@@ -1,8 +1,8 @@
 //! Connects to the control plane, trying its nodes in turn and reporting one error if none answers.
 use crate::{Connection, node::fetch_nodes, states::NodeState};
 use anyhow::{Context, bail};
-use sealane_admin::{CallError, Cluster, NodeChannel, access};
 pub(crate) use sealane_admin_client::unreached::{Unreachable, cause, causes};
+use sealane_cluster_admin::{CallError, Cluster, NodeChannel, access};
 use sealane_runtime::{
     grpc,
     identity::{Identity, IdentityConfig},
@@ -135,7 +135,8 @@ impl Connection {
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         let deadline = REQUEST_TIMEOUT + sealane_policy::extra_timeout(bytes);
-        let reply = sealane_admin::first_within(deadline, self.current_channels().await?, call);
+        let reply =
+            sealane_cluster_admin::first_within(deadline, self.current_channels().await?, call);
         reply.await.map_err(call_error)
     }
 }

@@ -7,7 +7,7 @@ use crate::{
 use anyhow::bail;
 use clap::Subcommand;
 use futures_util::future::join_all;
-use sealane_admin::NodeChannel;
+use sealane_cluster_admin::NodeChannel;
 use sealane_wire::v1::{self, encryption_client::EncryptionClient, volume_encryption::State};
 use serde_json::{Value, json};
 use std::time::Duration;

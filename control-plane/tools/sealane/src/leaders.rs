@@ -2,7 +2,7 @@
 //! elections.
 use crate::{Connection, connect::cause};
 use anyhow::{Context, bail};
-use sealane_admin::NodeChannel;
+use sealane_cluster_admin::NodeChannel;
 use sealane_runtime::grpc;
 use sealane_wire::v1;
 use std::time::Duration;

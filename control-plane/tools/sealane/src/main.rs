@@ -56,7 +56,7 @@ mod webhook;
 mod x509;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
-use sealane_admin::states;
+use sealane_cluster_admin::states;
 use sealane_wire::v1::change_node_request::Action as Change;
 use std::{ffi::OsString, io::IsTerminal, path::PathBuf, process::ExitCode};
 use tokio::runtime::Builder;
@@ -121,7 +121,7 @@ struct Connection {
     #[arg(skip)]
     tunnel: Option<kubernetes::Tunnel>,
     #[arg(skip)]
-    preflight: sealane_admin::Preflight,
+    preflight: sealane_cluster_admin::Preflight,
     #[arg(skip)]
     revoked_nodes: revoked_nodes::Memory,
 }

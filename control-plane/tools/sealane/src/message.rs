@@ -12,7 +12,6 @@ use crate::{
 use anyhow::bail;
 use clap::Subcommand;
 use comfy_table::{Table, presets::NOTHING};
-use sealane_admin::received_ms;
 use sealane_admin_client::{
     message::{
         AttemptOutcome, bounce_id, failed_attempts, id_text,
@@ -21,6 +20,7 @@ use sealane_admin_client::{
     },
     text::{content_check_text, mail_check_text},
 };
+use sealane_cluster_admin::received_ms;
 use sealane_wire::v1;
 use serde_json::{Value, json};
 

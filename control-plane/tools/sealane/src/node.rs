@@ -7,8 +7,8 @@ use crate::{
     show::{date, now_ms, print, table},
     states::NodeState,
 };
-use sealane_admin::{PeerReports, Reachability};
 use sealane_admin_client::{nodes::describe, replicas::obstacles, status::gather};
+use sealane_cluster_admin::{PeerReports, Reachability};
 use sealane_wire::v1::{self, admin_client::AdminClient, change_node_request::Action};
 use serde_json::{Value, json};
 use std::{convert::Infallible, io::IsTerminal, time::Duration};

@@ -28,8 +28,8 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use clap::Args;
 use report::{Report, confirm};
-use sealane_admin::NodeChannel;
 use sealane_backup::{Archive, BackupCipher, Catalog, GroupTables, policy_owners, restore};
+use sealane_cluster_admin::NodeChannel;
 use sealane_wire::v1::{
     self, acme_client::AcmeClient, admin_client::AdminClient, backup_client::BackupClient,
     policy_client::PolicyClient, restore_cluster_op::Step, restore_record::State,

@@ -7,7 +7,7 @@ use crate::{
     show::print,
 };
 use anyhow::anyhow;
-use sealane_admin::access;
+use sealane_cluster_admin::access;
 use sealane_runtime::identity::{Identity, Role};
 use sealane_types::AccessScope;
 use serde_json::json;

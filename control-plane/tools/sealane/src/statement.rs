@@ -9,7 +9,7 @@ use crate::{
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use sealane_admin_client::statement::{fetch, holder_name};
-use sealane_evidence::books::{Day, DayError, Statement};
+use sealane_evidence::daily_accounts::{Day, DayError, Statement};
 use sealane_wire::{AccountHolder, v1::BookAccount};
 use serde_json::{Value, json};
 use std::{fs::File, io::Write as _, path::PathBuf};

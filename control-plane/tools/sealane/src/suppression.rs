@@ -9,9 +9,9 @@ use crate::{
 };
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, ValueEnum};
-use sealane_admin::Cluster;
 use sealane_admin_client::suppression;
 use sealane_backup::{Archive, Table};
+use sealane_cluster_admin::Cluster;
 use sealane_types::{Mailbox, MessageId};
 use sealane_wire::v1::{self, suppression::Reason, suppressions_client::SuppressionsClient};
 use serde_json::{Value, json};

@@ -7,11 +7,11 @@ use crate::{
 };
 use anyhow::Context;
 use clap::Args;
-use sealane_admin::NODE_TIMEOUT;
 use sealane_admin_client::{
     policy::current_within,
     tls::partners::{document, summarize},
 };
+use sealane_cluster_admin::NODE_TIMEOUT;
 use sealane_policy::{PolicySnapshot, to_yaml};
 use sealane_types::DomainName;
 use serde_json::json;

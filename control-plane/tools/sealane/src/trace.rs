@@ -10,7 +10,7 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Subcommand;
-use sealane_admin::NODE_TIMEOUT;
+use sealane_cluster_admin::NODE_TIMEOUT;
 use sealane_evidence::{Keys, checkpoint::Cosigned, proof};
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, evidence_client::EvidenceClient};

@@ -6,8 +6,8 @@ use crate::{
 };
 use anyhow::ensure;
 use clap::Subcommand;
-use sealane_admin::{Answers, Cluster, access};
 use sealane_admin_client::webhooks::{self, problems};
+use sealane_cluster_admin::{Answers, Cluster, access};
 use sealane_wire::v1;
 use serde_json::{Value, json};
 

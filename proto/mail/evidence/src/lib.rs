@@ -7,7 +7,7 @@
 //!  reseal      the field as it is rewritten at delivery                 signed by the relay
 //!  verify      checks the trace fields of a message
 //!  statement   the delivery status of a message                         signed by the control plane
-//!  books       the daily statement of each submitter's mail             signed by the control plane
+//!  daily_accounts  the daily statement of each submitter's mail         signed by the control plane
 //!  merkle      the Merkle tree of the append-only log                   RFC 6962
 //!  outcome     the final result for one recipient, and its path to a time stamp
 //!  joined      several batches as one tree, for one log entry
@@ -22,10 +22,10 @@
 //! format, and `tests/second_implementation.py` was written from that page.
 #![forbid(unsafe_code)]
 
-pub mod books;
 pub mod certified;
 pub mod checkpoint;
 mod cover;
+pub mod daily_accounts;
 pub mod field;
 mod hash;
 pub mod joined;

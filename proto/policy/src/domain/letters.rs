@@ -5,9 +5,9 @@ use crate::{
     yaml::{ConversionError, words::Word, wrong},
 };
 use schemars::JsonSchema;
-use sealane_letters::{Language, Style, Texts, TimeZone};
 use sealane_records::v1::{self, letters::Language as StoredLanguage};
 use sealane_types::{Mailbox, ReversePath};
+use sealane_wording::{Language, Style, Texts, TimeZone};
 use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 
@@ -21,7 +21,7 @@ static DEFAULT_STYLE: LazyLock<Style> = LazyLock::new(Style::default);
 impl PolicySnapshot {
     /// Returns the style of the mails about a message from the address `sender`. It is the default
     /// unless the sender's domain is served and has `letters`.
-    pub fn letter_style(&self, sender: &str) -> &Style {
+    pub fn wording_style(&self, sender: &str) -> &Style {
         let sender = Mailbox::parse(sender).ok();
         let served = sender.and_then(|sender| self.domains().of(&sender));
         let style = served.and_then(|served| served.letters.as_deref());
@@ -204,14 +204,14 @@ mod tests {
         let again = parse_yaml(to_yaml(&documents), "f", &mut || [0; 16]).unwrap();
         assert!(again.iter().map(|d| d.wire()).eq(&documents));
         let policy = PolicySnapshot::new(1, documents).unwrap();
-        let style = policy.letter_style("Ann@A.Example");
+        let style = policy.wording_style("Ann@A.Example");
         assert_eq!(style.organisation.as_deref(), Some("Bank Zürich"));
         assert_eq!(style.language, Language::German);
         assert_eq!(style.time_zone.name(), "Europe/Zurich");
         assert_eq!(style.texts.footer, "Bahnhofstr. 1\nZürich");
-        assert_eq!(policy.letter_style("ann@old.example"), style);
+        assert_eq!(policy.wording_style("ann@old.example"), style);
         for other in ["ann@b.example", "ann@sub.a.example", ""] {
-            assert_eq!(*policy.letter_style(other), Style::default(), "{other}");
+            assert_eq!(*policy.wording_style(other), Style::default(), "{other}");
         }
     }
 

@@ -1,8 +1,8 @@
 //! A served domain: its valid recipients and aliases.
 use crate::domain::{dmarc::DmarcRule, letters, srs};
-use sealane_letters::Style;
 use sealane_records::v1;
 use sealane_types::{DomainName, Mailbox};
+use sealane_wording::Style;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,

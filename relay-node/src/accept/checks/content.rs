@@ -48,9 +48,10 @@ impl Check for ContentRules {
         cx: Context<'_>,
         message: &mut Message<'_>,
     ) -> Result<Verdict, Refused> {
-        let letter = message.results.protection.take();
-        let letter = letter.filter(|_| message.staged.is_some());
-        let protection = letter.map(|letter| Protection::new(&cx.acceptor.protector, *letter));
+        let outbound = message.results.protection.take();
+        let outbound = outbound.filter(|_| message.staged.is_some());
+        let protection =
+            outbound.map(|outbound| Protection::new(&cx.acceptor.protector, *outbound));
         if !has_rules(cx) && protection.is_none() {
             return Ok(Verdict::Accept);
         }

@@ -79,13 +79,13 @@ impl Check for Planning {
             })
         });
         // A fault of a copy must not refuse the message, because the sender knows nothing of it.
-        if let Some((letter, flow)) = message
+        if let Some((outbound, flow)) = message
             .results
             .protection
             .as_mut()
             .zip(envelope.flow.as_ref())
         {
-            letter.recipients.retain(|r| !flow.is_copy(r.number));
+            outbound.recipients.retain(|r| !flow.is_copy(r.number));
         }
         Ok(Verdict::Accept)
     }

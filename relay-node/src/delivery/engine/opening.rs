@@ -10,7 +10,7 @@ use crate::{
     lease::{ControlPlane, HopFailure, Lease},
     resolve::{Hop, HopSource, ResolveError},
 };
-use sealane_shares::TokenKind;
+use sealane_quota::TokenKind;
 use sealane_smtp::client::{Login, Secret};
 use sealane_wire::v1;
 use std::sync::Arc;

@@ -22,7 +22,7 @@ use crate::{
     resolve::Hop,
 };
 use sealane_policy::{Destination, Limits, PolicySnapshot, host_key};
-use sealane_shares::TokenKind;
+use sealane_quota::TokenKind;
 use std::{
     borrow::Cow,
     future::ready,

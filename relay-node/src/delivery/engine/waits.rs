@@ -12,7 +12,7 @@ use crate::{
 };
 use futures_util::FutureExt;
 use sealane_policy::{Destination, Limits};
-use sealane_shares::TokenKind;
+use sealane_quota::TokenKind;
 use std::{pin::Pin, sync::Arc, time::Duration};
 use tokio::{
     sync::SemaphorePermit,

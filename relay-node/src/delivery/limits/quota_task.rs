@@ -2,8 +2,8 @@
 //! at once, and renews all quotas every second.
 use super::slots::{Scope, SlotTable};
 use crate::delivery::{DeliveryMetrics, send::pool::Pool};
-use sealane_client::ShareClient;
-use sealane_shares::RENEW_MS;
+use sealane_client::CoordinatorClient;
+use sealane_quota::RENEW_MS;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -68,7 +68,7 @@ impl Schedule {
 pub(crate) async fn run(
     slots: SlotTable,
     pool: Arc<Pool>,
-    mut client: ShareClient,
+    mut client: CoordinatorClient,
     metrics: DeliveryMetrics,
     stop: CancellationToken,
 ) {

@@ -15,7 +15,7 @@ use crate::delivery::DeliveryMetrics;
 use precedence::{TokenWaiters, TurnQueue};
 use sealane_client::GrantedQuotas;
 use sealane_policy::Limits;
-use sealane_shares::{Grant, Need, Share, TokenCounts, TokenKind};
+use sealane_quota::{Grant, Need, Quota, TokenCounts, TokenKind};
 use sealane_wire::v1;
 use std::{
     collections::HashMap,
@@ -42,7 +42,7 @@ struct Inner {
 
 #[derive(Debug, Default)]
 struct Entry {
-    share: Share,
+    quota: Quota,
     queue: TurnQueue<Turn>,
     wanted: Wanted,
     /// The destination's connection limit for the whole cluster.
@@ -86,8 +86,8 @@ impl Entry {
 
     /// Returns whether this destination belongs in a request of [`Scope::Urgent`].
     fn is_urgent(&self, now: u64) -> bool {
-        let lacks = self.wants_tokens() || self.share.binds(self.waiting(), now);
-        lacks || self.share.is_unused() || self.share.holds_less_than_reserved(now)
+        let lacks = self.wants_tokens() || self.quota.binds(self.waiting(), now);
+        lacks || self.quota.is_unused() || self.quota.holds_less_than_reserved(now)
     }
 }
 
@@ -168,7 +168,7 @@ impl SlotTable {
         let entry = entry.expect("it was found or inserted");
         entry.limit = limits.connections;
         entry.queue.remove_cancelled();
-        if entry.queue.is_empty() && entry.share.begin(now) {
+        if entry.queue.is_empty() && entry.quota.begin(now) {
             return Ok(Turn {
                 inner: Some(Arc::clone(&self.0)),
                 destination: name,
@@ -178,10 +178,10 @@ impl SlotTable {
         let (tx, rx) = oneshot::channel();
         let first = entry.queue.is_empty();
         entry.queue.push(priority, tx);
-        entry.share.queued(entry.waiting(), now);
+        entry.quota.queued(entry.waiting(), now);
         // If the last grant was too small, the quota task asks again soon anyway, and need not be
         // woken.
-        let missing = entry.share.allowed(now) < entry.limit && !entry.share.is_short();
+        let missing = entry.quota.allowed(now) < entry.limit && !entry.quota.is_short();
         drop(table);
         self.0.metrics.waited_for_slot();
         if first && missing {
@@ -206,7 +206,7 @@ impl SlotTable {
         let needs = named.map(|(name, entry)| {
             entry.queue.remove_cancelled();
             let need = entry
-                .share
+                .quota
                 .need(entry.waiting(), entry.wanted.counts(), now);
             (Arc::clone(name), need)
         });
@@ -226,19 +226,19 @@ impl SlotTable {
             let Some(entry) = table.get_mut(name) else {
                 continue;
             };
-            entry.share.granted(asked, valid, *need, Grant::from(share));
+            entry.quota.granted(asked, valid, *need, Grant::from(share));
             self.0.serve(name, entry, now, &mut undone);
             entry.changed.notify_waiters();
-            let allowed = entry.share.allowed(now);
+            let allowed = entry.quota.allowed(now);
             let for_tokens = entry.wants_tokens();
-            let for_slots = !entry.queue.is_empty() || entry.share.is_short();
+            let for_slots = !entry.queue.is_empty() || entry.quota.is_short();
             wanting |= for_tokens || for_slots && allowed < entry.limit;
-            again |= entry.share.holds_less_than_reserved(now);
-            if entry.share.is_gone() && entry.queue.is_empty() && !for_tokens {
+            again |= entry.quota.holds_less_than_reserved(now);
+            if entry.quota.is_gone() && entry.queue.is_empty() && !for_tokens {
                 table.remove(name);
             }
         }
-        let allowed = table.values().map(|entry| entry.share.allowed(now));
+        let allowed = table.values().map(|entry| entry.quota.allowed(now));
         let held = allowed.fold(0, u32::saturating_add);
         drop(table);
         self.0.metrics.slots(held);
@@ -255,7 +255,7 @@ impl SlotTable {
         let table = self.0.lock();
         let all = table
             .iter()
-            .map(|(name, entry)| (Arc::clone(name), entry.share.excess(now)));
+            .map(|(name, entry)| (Arc::clone(name), entry.quota.excess(now)));
         all.filter(|(_, excess)| *excess > 0).collect()
     }
 
@@ -265,7 +265,7 @@ impl SlotTable {
         let now = self.0.now_ms();
         let table = self.0.lock();
         let entry = table.get(destination);
-        entry.is_some_and(|e| e.share.excess(now) > 0)
+        entry.is_some_and(|e| e.quota.excess(now) > 0)
     }
 }
 
@@ -291,7 +291,7 @@ impl Inner {
         now: u64,
         undone: &mut Vec<Turn>,
     ) {
-        while let Some((priority, waiter)) = entry.queue.pop_if(|| entry.share.begin(now)) {
+        while let Some((priority, waiter)) = entry.queue.pop_if(|| entry.quota.begin(now)) {
             let turn = Turn {
                 inner: Some(Arc::clone(self)),
                 destination: Arc::clone(name),
@@ -307,7 +307,7 @@ impl Inner {
         let now = self.now_ms();
         let mut undone = Vec::new();
         if let Some(entry) = self.lock().get_mut(name) {
-            entry.share.end();
+            entry.quota.end();
             self.serve(name, entry, now, &mut undone);
         }
         drop(undone);
@@ -317,8 +317,8 @@ impl Inner {
         let now = self.now_ms();
         let mut less = false;
         if let Some(entry) = self.lock().get_mut(name) {
-            entry.share.close();
-            less = entry.share.holds_less_than_reserved(now);
+            entry.quota.close();
+            less = entry.quota.holds_less_than_reserved(now);
             entry.changed.notify_waiters();
         }
         if less {
@@ -366,7 +366,7 @@ impl Turn {
         let now = self.inner().now_ms();
         let mut table = self.inner().lock();
         let entry = table.get_mut(&self.destination)?;
-        entry.share.open(now).then(|| Slot {
+        entry.quota.open(now).then(|| Slot {
             inner: Arc::clone(self.inner()),
             destination: Arc::clone(&self.destination),
         })
@@ -378,10 +378,10 @@ impl Turn {
         let now = self.inner().now_ms();
         let mut table = self.inner().lock();
         let entry = table.get_mut(&self.destination);
-        entry.is_some_and(|Entry { share, wanted, .. }| {
+        entry.is_some_and(|Entry { quota, wanted, .. }| {
             wanted
                 .of(kind)
-                .spend(self.priority, || share.spend(kind, now))
+                .spend(self.priority, || quota.spend(kind, now))
         })
     }
 

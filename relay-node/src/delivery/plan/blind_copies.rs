@@ -26,8 +26,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
         let mut all = Vec::new();
         for mut part in parts {
-            let letters = match self.letters(&part, clock, policy).await {
-                Ok(letters) if letters.len() > 1 => letters,
+            let messages = match self.messages(&part, clock, policy).await {
+                Ok(messages) if messages.len() > 1 => messages,
                 // The attempt meets the same failure when it reads the content, and reports it.
                 Ok(_) | Err(Ending::Refused(_)) => {
                     all.push(part);
@@ -38,8 +38,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             };
             let recipients = part.recipients.drain(..);
             let mut by_number: HashMap<_, _> = recipients.map(|r| (r.number, r)).collect();
-            for letter in letters {
-                let recipients = letter.recipients.iter();
+            for outbound in messages {
+                let recipients = outbound.recipients.iter();
                 all.push(Lease {
                     recipients: recipients
                         .filter_map(|r| by_number.remove(&r.number))
@@ -53,22 +53,22 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 
     /// Returns the messages that a part becomes, or none if it stays whole. The content is read only
     /// if it will be encrypted for somebody.
-    async fn letters(
+    async fn messages(
         &self,
         part: &Lease,
         clock: &LeaseClock,
         policy: &PolicySnapshot,
     ) -> Result<Vec<OutboundMessage>, Ending> {
         let size = usize::try_from(part.size).unwrap_or(usize::MAX);
-        let letter = OutboundMessage::new(policy, &part.mail());
-        let Some(letter) = letter.filter(|_| size <= MAX_MESSAGE_BYTES) else {
+        let outbound = OutboundMessage::new(policy, &part.mail());
+        let Some(outbound) = outbound.filter(|_| size <= MAX_MESSAGE_BYTES) else {
             return Ok(Vec::new());
         };
         let (protector, now) = (&self.protector, world::now_ms() / 1000);
         let discovered = protector
-            .look_up(policy, slice::from_ref(&letter), true)
+            .look_up(policy, slice::from_ref(&outbound), true)
             .await;
-        if !blocking::in_place(|| protector.may_split(policy, &letter, &discovered, now)) {
+        if !blocking::in_place(|| protector.may_split(policy, &outbound, &discovered, now)) {
             return Ok(Vec::new());
         }
         let _reservation = protector.reserve(size).ok_or(Ending::NoMemory)?;
@@ -76,7 +76,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         Ok(blocking::in_place(|| {
             protector.parts(
                 policy,
-                &letter,
+                &outbound,
                 &MessageFacts::of(&message),
                 &discovered,
                 now,

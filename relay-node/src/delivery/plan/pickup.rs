@@ -68,16 +68,17 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         policy: &PolicySnapshot,
     ) -> Result<BTreeSet<usize>, Ending> {
         let size = usize::try_from(lease.size).unwrap_or(usize::MAX);
-        let letter = OutboundMessage::new(policy, &lease.mail());
-        let Some(letter) = letter.filter(|l| l.allows_pickup(policy) && size <= MAX_MESSAGE_BYTES)
+        let outbound = OutboundMessage::new(policy, &lease.mail());
+        let Some(outbound) =
+            outbound.filter(|l| l.allows_pickup(policy) && size <= MAX_MESSAGE_BYTES)
         else {
             return Ok(BTreeSet::new());
         };
-        let letters = slice::from_ref(&letter);
-        let discovered = self.protector.look_up(policy, letters, true).await;
+        let messages = slice::from_ref(&outbound);
+        let discovered = self.protector.look_up(policy, messages, true).await;
         let now = world::now_ms() / 1000;
         let keyless =
-            blocking::in_place(|| self.protector.pickups(policy, &letter, &discovered, now));
+            blocking::in_place(|| self.protector.pickups(policy, &outbound, &discovered, now));
         if keyless.is_empty() {
             return Ok(keyless);
         }

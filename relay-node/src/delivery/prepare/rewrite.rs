@@ -88,15 +88,15 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         &self,
         lease: &Lease,
         policy: &Arc<PolicySnapshot>,
-        letter: OutboundMessage,
+        outbound: OutboundMessage,
         message: Vec<u8>,
     ) -> Result<(Option<Rewrite>, bool), Ending> {
-        let letters = std::slice::from_ref(&letter);
-        let discovered = self.protector.look_up(policy, letters, true).await;
+        let messages = std::slice::from_ref(&outbound);
+        let discovered = self.protector.look_up(policy, messages, true).await;
         let policy = policy.clone();
         let protected = self.compute(lease, move |protector, lease| {
             let was_encrypted = is_encrypted(&message);
-            let made = protect(protector, &policy, lease, &letter, &discovered, message)?;
+            let made = protect(protector, &policy, lease, &outbound, &discovered, message)?;
             let is_encrypted = made
                 .as_ref()
                 .map_or(was_encrypted, |m| is_encrypted(&m.bytes));
@@ -237,14 +237,14 @@ fn protect(
     protector: &Protector,
     policy: &PolicySnapshot,
     lease: &Lease,
-    letter: &OutboundMessage,
+    outbound: &OutboundMessage,
     discovered: &DiscoveredKeys,
     message: Vec<u8>,
 ) -> Result<Option<Rewrite>, ProtectionFailure> {
     let now = world::now_ms() / 1000;
     let facts = MessageFacts::of(&message);
-    let plan = protector.plan(policy, letter, &facts, discovered, now)?;
-    let Some(made) = protector.make(policy, &letter.domain, &plan, message, now)? else {
+    let plan = protector.plan(policy, outbound, &facts, discovered, now)?;
+    let Some(made) = protector.make(policy, &outbound.domain, &plan, message, now)? else {
         return Ok(None);
     };
     let signed = plan.sign.map(|kind| format!("{} signed", kind.as_str()));

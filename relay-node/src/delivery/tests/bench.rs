@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use sealane_client::GrantedQuotas;
 use sealane_policy::PolicySnapshot;
-use sealane_shares::{Coordinator, Limit, QuotaRequest, Timing, VALID_MS};
+use sealane_quota::{Coordinator, Limit, QuotaRequest, Timing, VALID_MS};
 use sealane_types::{DomainName, Mailbox, MessageId, Notify, ReversePath, ShardId, TraceContext};
 use sealane_wire::v1;
 use std::{

@@ -8,7 +8,7 @@ use axum::{
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use sealane_letters::Language;
+use sealane_wording::Language;
 
 pub(super) const HTML: &str = "text/html; charset=utf-8";
 /// The name of the session cookie. Browsers take a cookie with this prefix only over TLS.

@@ -7,8 +7,8 @@ pub(super) use code_form::Problem;
 use super::page::{Anchor, Fact, Page};
 use crate::pickup::{Link, Visit};
 use axum::http::StatusCode;
-use sealane_letters::{Language, PickupCause, Style};
 use sealane_wire::v1::{self, PickupKind, PickupState};
+use sealane_wording::{Language, PickupCause, Style};
 
 /// The last segment of the path from which the whole message is downloaded.
 pub(super) const WHOLE_MESSAGE: &str = "message";

@@ -1,8 +1,8 @@
 //! Tests of the pages and their header fields. tests/tests/cluster has the flows.
 use super::*;
 use axum::http::{HeaderValue, header};
-use sealane_letters::Language;
 use sealane_wire::v1::{self, PickupState};
+use sealane_wording::Language;
 
 /// Links to an offer and to a message.
 const OFFER: &str = "aeaqcaibaeaqcaibaeaqcaibaeaaaaiha4dqobyha4dqobyha4dqobyh";

@@ -3,9 +3,8 @@ mod fixture;
 
 use super::*;
 use crate::{
-    books,
     cluster_version::CLUSTER_VERSION,
-    events,
+    daily_accounts, events,
     evidence::{
         self, certified, checkpoints,
         signer::{self, TraceKeys},
@@ -33,7 +32,7 @@ fn actions(groups: &Groups) -> Vec<String> {
 }
 
 fn account(groups: &Groups, shard: u32, day: u32) -> v1::BookAccount {
-    let accounts = books::day(groups.of(shard), day).unwrap().accounts;
+    let accounts = daily_accounts::day(groups.of(shard), day).unwrap().accounts;
     accounts
         .first()
         .and_then(|held| held.account)
@@ -125,7 +124,7 @@ fn every_record_comes_back_into_more_shards() {
             assert!(account(&new, shard, day).accepted > 0);
         }
     }
-    let added = books::day(new.of(3), FIRST_DAY).unwrap();
+    let added = daily_accounts::day(new.of(3), FIRST_DAY).unwrap();
     assert_eq!(
         (added.state(), added.accounts.len()),
         (v1::shard_day::State::Closed, 0)
@@ -261,7 +260,11 @@ fn only_a_restored_message_and_the_days_since_the_backup_get_a_caveat() {
             expected.is_some()
         );
     }
-    let of_day = |n| books::day(new.of(1), FIRST_DAY + n).unwrap().unknown;
+    let of_day = |n| {
+        daily_accounts::day(new.of(1), FIRST_DAY + n)
+            .unwrap()
+            .unknown
+    };
     assert_eq!(
         [0, 1, 2, 3].map(of_day),
         [vec![], vec![unknown], vec![unknown], vec![]]
@@ -436,7 +439,7 @@ fn a_group_that_awaits_rows_lets_no_task_touch_them() {
     }
     assert!(new.tables == before);
     assert_eq!(
-        books::day(new.of(1), FIRST_DAY).unwrap().state(),
+        daily_accounts::day(new.of(1), FIRST_DAY).unwrap().state(),
         v1::shard_day::State::Restoring
     );
     let (_, enqueue) = new.new_message(1);
@@ -475,7 +478,9 @@ fn mail_that_is_not_restored_leaves_the_books_and_the_events() {
     let deleted = all_events(&new, 1).split_off(all_events(&old, 1).len());
     let deleted: Vec<Bytes> = deleted.into_iter().map(|event| event.id).collect();
     assert_eq!(deleted, [queued, code].map(bytes_of));
-    let accounts = books::day(new.of(1), FIRST_DAY + 1).unwrap().accounts;
+    let accounts = daily_accounts::day(new.of(1), FIRST_DAY + 1)
+        .unwrap()
+        .accounts;
     let counts = |held: v1::HeldAccount| {
         held.account
             .map(|a| (a.withdrawn, a.waiting_after, a.is_balanced()))

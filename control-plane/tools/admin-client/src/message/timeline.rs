@@ -5,7 +5,7 @@ use super::{
     mailbox, tls_text,
 };
 use crate::text::{content_check_text, last_reply, mail_check_text};
-use sealane_admin::{Cluster, received_ms};
+use sealane_cluster_admin::{Cluster, received_ms};
 use sealane_wire::v1::{self, queued_recipient::Reason, recipient_record::State};
 use std::{collections::BTreeMap, fmt};
 

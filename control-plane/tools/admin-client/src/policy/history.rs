@@ -1,6 +1,6 @@
 //! Earlier revisions of the policy: who made them, how they differ, and the way back to one.
 use super::{client, current, timeout};
-use sealane_admin::{CallError, Cluster, NodeChannel};
+use sealane_cluster_admin::{CallError, Cluster, NodeChannel};
 use sealane_policy::{MAX_POLICY, compare};
 use sealane_wire::v1;
 

@@ -1,5 +1,5 @@
 //! Changes a selection of messages, and holds or releases whole destinations.
-use sealane_admin::{CallError, Change, Cluster, Selection};
+use sealane_cluster_admin::{CallError, Change, Cluster, Selection};
 use sealane_wire::v1::{self, admin_client::AdminClient, change_messages_request::Action};
 use tonic::Code;
 

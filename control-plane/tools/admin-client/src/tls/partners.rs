@@ -1,6 +1,6 @@
 //! What each destination's hosts proved in past deliveries, and which stricter TLS requirement
 //! they would have met.
-use sealane_admin::{CallError, Cluster};
+use sealane_cluster_admin::{CallError, Cluster};
 use sealane_policy::PolicySnapshot;
 use sealane_tls_policy::{DecidedBy, Row};
 use sealane_types::DomainName;

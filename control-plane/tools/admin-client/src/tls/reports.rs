@@ -1,6 +1,6 @@
 //! The TLS reports (RFC 8460) that others sent about our mail servers. Anyone can send one.
 use jiff::Timestamp;
-use sealane_admin::{CallError, Cluster};
+use sealane_cluster_admin::{CallError, Cluster};
 use sealane_wire::v1::{self, tls_policy_sessions::PolicyType, transport_client::TransportClient};
 
 /// Maximum number of failure types that [`causes`] names.

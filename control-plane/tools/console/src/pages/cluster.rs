@@ -8,7 +8,7 @@ mod status;
 use crate::page::{Query, StatusPage, Visit};
 use askama::Template;
 use axum::{Router, response::Response, routing::get};
-use sealane_admin::{CallError, access::Ability};
+use sealane_cluster_admin::{CallError, access::Ability};
 use status::{ClusterStatus, Replies};
 use std::time::Duration;
 

@@ -9,8 +9,8 @@ use crate::{
 use askama::Template;
 use axum::{Router, response::Response, routing::get};
 use http::StatusCode;
-use sealane_admin::access::Ability;
 use sealane_admin_client::{acme, dns};
+use sealane_cluster_admin::access::Ability;
 use sealane_doctor::{Comparison, Severity, Verdict, compare_records};
 use serde::Deserialize;
 

@@ -18,7 +18,7 @@ use axum::{
 use filter::Filter;
 use http::StatusCode;
 use listing::Listing;
-use sealane_admin::{CallError, access::Ability, cause};
+use sealane_cluster_admin::{CallError, access::Ability, cause};
 use std::time::Duration;
 use tonic::Code;
 

@@ -25,8 +25,8 @@ use http::{
     header::{CONTENT_DISPOSITION, CONTENT_TYPE},
 };
 use results::Results;
-use sealane_admin::{CallError, Cluster, access::Ability, cause, messages_csv};
 use sealane_admin_client::message::{self, timeline::Timeline};
+use sealane_cluster_admin::{CallError, Cluster, access::Ability, cause, messages_csv};
 use sealane_proof::FetchError;
 use sealane_types::MessageId;
 use sealane_wire::v1;

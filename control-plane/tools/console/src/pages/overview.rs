@@ -7,8 +7,8 @@ use crate::{
 };
 use askama::Template;
 use axum::{Router, response::Response, routing::get};
-use sealane_admin::{Cluster, access::Ability};
 use sealane_admin_client::{status::group_name, unreached};
+use sealane_cluster_admin::{Cluster, access::Ability};
 use sealane_doctor::{Finding, Severity, diagnose, fail, no_cluster, warn};
 use sealane_wire::v1;
 use std::time::Duration;

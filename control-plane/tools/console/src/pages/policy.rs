@@ -17,8 +17,8 @@ use crate::{
     ui::url,
 };
 use axum::{Router, routing::get};
-use sealane_admin::CallError;
 use sealane_admin_client::policy::{current_within, redacted};
+use sealane_cluster_admin::CallError;
 use sealane_policy::document_key;
 use sealane_wire::v1;
 use std::time::Duration;

@@ -20,7 +20,7 @@ use axum::{
 };
 use destinations::Destinations;
 use listing::{Filter, Listing};
-use sealane_admin::access::Ability;
+use sealane_cluster_admin::access::Ability;
 use std::time::Duration;
 
 const PATH: &str = "/queue";

@@ -19,8 +19,8 @@ use axum::{
 };
 use http::StatusCode;
 use listing::{Listing, Search};
-use sealane_admin::{CallError, access::Ability, cause};
 use sealane_admin_client::suppression;
+use sealane_cluster_admin::{CallError, access::Ability, cause};
 use sealane_wire::v1::suppression::Reason;
 use tonic::{Code, Status};
 

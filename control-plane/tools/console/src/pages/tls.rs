@@ -5,8 +5,8 @@ mod reports;
 
 use crate::page::{Query, StatusPage, Visit};
 use axum::{Router, response::Response, routing::get};
-use sealane_admin::access::Ability;
 use sealane_admin_client::tls;
+use sealane_cluster_admin::access::Ability;
 use sealane_runtime::world::now_ms;
 use serde::Deserialize;
 

@@ -14,8 +14,8 @@ use axum::{
     routing::{get, post},
 };
 use listing::Listing;
-use sealane_admin::{Answers, CallError, access::Ability};
 use sealane_admin_client::webhooks;
+use sealane_cluster_admin::{Answers, CallError, access::Ability};
 use sealane_runtime::world::now_ms;
 use sealane_wire::v1;
 use std::{collections::BTreeMap, time::Duration};

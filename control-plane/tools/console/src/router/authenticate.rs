@@ -12,7 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use http::{StatusCode, header::ACCEPT};
-use sealane_admin::Cluster;
+use sealane_cluster_admin::Cluster;
 use std::sync::Arc;
 use tokio::time::Instant;
 

@@ -7,8 +7,8 @@ use crate::{
     show::{date, print, table},
 };
 use clap::Args;
-use sealane_admin::messages_csv;
 use sealane_admin_client::message::{detail, distinct_author, letter::mail_noun, period};
+use sealane_cluster_admin::messages_csv;
 use sealane_wire::v1::{self, LetterState, MailState};
 use serde_json::{Value, json};
 

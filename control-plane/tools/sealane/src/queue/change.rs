@@ -6,8 +6,8 @@ use crate::{
     show::print,
 };
 use anyhow::bail;
-use sealane_admin as admin;
 use sealane_admin_client::queue::{self, Interrupted};
+use sealane_cluster_admin as admin;
 use sealane_wire::v1::{self, change_messages_request::Action};
 use serde_json::json;
 use std::io::{BufRead, IsTerminal, Write};

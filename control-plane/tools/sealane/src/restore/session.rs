@@ -1,6 +1,6 @@
 //! The stream that restores one shard.
 use crate::leaders::AttemptError;
-use sealane_admin::NodeChannel;
+use sealane_cluster_admin::NodeChannel;
 use sealane_wire::v1::{
     self, backup_client::BackupClient, restore_frame::Frame, restore_reply::Frame as Reply,
 };

@@ -6,7 +6,7 @@ use clap::Args;
 use sealane_admin_client::statement::MAX_STATEMENT_BYTES;
 use sealane_evidence::{
     Keys,
-    books::{Statement, VerifyError},
+    daily_accounts::{Statement, VerifyError},
 };
 use serde_json::{Value, json};
 use std::{

@@ -1,4 +1,4 @@
-//! What programs read in the mails that carry offers and answers. `sealane-letters` writes them.
+//! What programs read in the mails that carry offers and answers. `sealane-wording` writes them.
 use super::parse_tx;
 use crate::field;
 use data_encoding::BASE64_MIME_PERMISSIVE;

@@ -19,7 +19,7 @@ use std::{collections::BTreeSet, sync::Arc};
 pub(super) struct Protection {
     protector: Arc<Protector>,
     /// The recipients, grouped by destination domain.
-    letters: Vec<OutboundMessage>,
+    messages: Vec<OutboundMessage>,
 }
 
 /// The form in which the message will be delivered, against which Content rules are evaluated.
@@ -58,10 +58,10 @@ fn refused(failure: ProtectionFailure) -> Refused {
 }
 
 impl Protection {
-    pub(super) fn new(protector: &Arc<Protector>, letter: OutboundMessage) -> Self {
+    pub(super) fn new(protector: &Arc<Protector>, outbound: OutboundMessage) -> Self {
         Self {
             protector: protector.clone(),
-            letters: letter.by_destination(),
+            messages: outbound.by_destination(),
         }
     }
 
@@ -69,7 +69,7 @@ impl Protection {
     /// which case keys for optional encryption matter too.
     pub(super) async fn look_up(&self, policy: &PolicySnapshot, has_rules: bool) -> DiscoveredKeys {
         self.protector
-            .look_up(policy, &self.letters, has_rules)
+            .look_up(policy, &self.messages, has_rules)
             .await
     }
 
@@ -85,30 +85,31 @@ impl Protection {
     ) -> Result<Protected, Refused> {
         let facts = MessageFacts::of(message);
         // Recipients who will pick the message up need no key.
-        let sent = |letter: OutboundMessage| {
-            let mut pickups = (self.protector).pickups(policy, &letter, discovered, now);
+        let sent = |outbound: OutboundMessage| {
+            let mut pickups = (self.protector).pickups(policy, &outbound, discovered, now);
             if facts.is_encrypted {
                 pickups.clear();
             }
-            letter.without(&pickups)
+            outbound.without(&pickups)
         };
-        let parts = |letter| (self.protector).parts(policy, letter, &facts, discovered, now);
-        let letters: Vec<_> = self
-            .letters
+        let parts = |outbound| (self.protector).parts(policy, outbound, &facts, discovered, now);
+        let messages: Vec<_> = self
+            .messages
             .iter()
             .flat_map(parts)
             .filter_map(sent)
             .collect();
-        let plan = |letter| (self.protector).plan(policy, letter, &facts, discovered, now);
-        let plans: Result<Vec<_>, _> = letters.iter().map(plan).collect();
+        let plan = |outbound| (self.protector).plan(policy, outbound, &facts, discovered, now);
+        let plans: Result<Vec<_>, _> = messages.iter().map(plan).collect();
         let plans = plans.map_err(refused)?;
         let mut out = Protected::default();
-        for (plan, letter) in plans.iter().zip(&letters) {
-            let signed = letter.recipients.iter().filter(|_| plan.sign.is_some());
+        for (plan, outbound) in plans.iter().zip(&messages) {
+            let signed = outbound.recipients.iter().filter(|_| plan.sign.is_some());
             out.promises.signature.extend(signed.map(|r| r.number));
             out.promises.encryption.extend(&plan.encrypted_for_rules);
         }
-        let Some((first, letter)) = plans.first().zip(letters.first()).filter(|_| has_rules) else {
+        let Some((first, outbound)) = plans.first().zip(messages.first()).filter(|_| has_rules)
+        else {
             return Ok(out);
         };
         let encrypted = |plan: &Plan| plan.encryption.as_ref().map(RecipientKeys::kind);
@@ -116,7 +117,7 @@ impl Protection {
         if plans.iter().all(|plan| plan.sign == first.sign) {
             let signed = self
                 .protector
-                .signed(policy, &letter.domain, first, message, now);
+                .signed(policy, &outbound.domain, first, message, now);
             out.signed = signed.map_err(refused)?;
         }
         if plans.iter().all(|plan| encrypted(plan) == encrypted(first)) {

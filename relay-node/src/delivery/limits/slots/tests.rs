@@ -1,6 +1,6 @@
 use super::*;
 use futures_util::FutureExt;
-use sealane_shares::{Coordinator, Limit, QuotaRequest, Timing};
+use sealane_quota::{Coordinator, Limit, QuotaRequest, Timing};
 
 const A: &str = "a.example";
 

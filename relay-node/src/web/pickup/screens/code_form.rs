@@ -2,8 +2,8 @@
 use super::{LinkPurpose, Screens};
 use crate::web::pickup::page::{Button, Page};
 use axum::http::StatusCode;
-use sealane_letters::PickupCause;
 use sealane_wire::v1::{Letter, LetterMailKind, LetterStepKind};
+use sealane_wording::PickupCause;
 
 /// Why a visitor sees the form again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 use super::{Screens, WHOLE_MESSAGE};
 use crate::web::pickup::page::{Anchor, Fact, Frame, Page};
 use axum::http::StatusCode;
-use sealane_view::{MessageView, Omission};
+use sealane_pickup_view::{MessageView, Omission};
 
 impl Screens {
     /// Returns the page that shows a message of `size` bytes.

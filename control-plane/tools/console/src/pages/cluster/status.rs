@@ -1,11 +1,11 @@
 //! The live part of the Cluster page.
 use crate::ui::{Age, Count, Gaps, Time, Tone};
 use askama::Template;
-use sealane_admin::states::NodeState;
 use sealane_admin_client::{
     replicas::{OutOfSync, node_name, state_name},
     status::placed,
 };
+use sealane_cluster_admin::states::NodeState;
 use sealane_wire::{
     Redundancy,
     v1::{self, node_info::Kind, zone_spread::State as Spread},

@@ -1,5 +1,5 @@
 use super::{Filter, Listing, failure};
-use sealane_admin::CallError;
+use sealane_cluster_admin::CallError;
 use sealane_wire::v1::{self, event::Kind};
 use tonic::Status;
 

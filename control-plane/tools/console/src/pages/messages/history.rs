@@ -8,8 +8,8 @@ use crate::{
     ui::{self, Count, Gaps, Time},
 };
 use askama::Template;
-use sealane_admin::received_ms;
 use sealane_admin_client::message::{self, DeliveryState, letter, timeline::Timeline};
+use sealane_cluster_admin::received_ms;
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, MailState, change_messages_request::Action};
 use std::collections::BTreeMap;

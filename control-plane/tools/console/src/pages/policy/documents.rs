@@ -6,7 +6,7 @@ use crate::{
 };
 use askama::Template;
 use axum::response::Response;
-use sealane_admin::access::Ability;
+use sealane_cluster_admin::access::Ability;
 use sealane_policy::{document_key, stored_key};
 use sealane_wire::v1;
 use serde::Deserialize;

@@ -9,11 +9,11 @@ use askama::Template;
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
 use http::StatusCode;
-use sealane_admin::{CallError, access::Ability};
 use sealane_admin_client::{
     policy::{self, Draft, DraftError, Scope, history},
     unreached,
 };
+use sealane_cluster_admin::{CallError, access::Ability};
 use sealane_policy::{HIDDEN, PolicyError, stored_key, stored_verifier};
 use sealane_runtime::blocking;
 use sealane_wire::v1::{self, document::Kind};

@@ -6,8 +6,8 @@ use crate::{
 };
 use askama::Template;
 use axum::response::Response;
-use sealane_admin::access::Ability;
 use sealane_admin_client::policy::explain::{Inquiry, explain};
+use sealane_cluster_admin::access::Ability;
 use sealane_runtime::blocking;
 use sealane_wire::v1;
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! Which documents only the Kubernetes operator may change.
 use crate::page::Visit;
-use sealane_admin::CallError;
 use sealane_admin_client::policy::owners;
+use sealane_cluster_admin::CallError;
 use sealane_wire::v1::{self, policy_owners::Scope};
 use std::collections::BTreeMap;
 

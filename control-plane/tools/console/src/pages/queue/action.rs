@@ -1,6 +1,6 @@
 //! The actions on queued mail that the console offers.
 use crate::page::{StatusPage, Visit};
-use sealane_admin::access::Ability;
+use sealane_cluster_admin::access::Ability;
 use sealane_wire::v1::change_messages_request::Action;
 
 #[derive(Debug, Clone, Copy)]

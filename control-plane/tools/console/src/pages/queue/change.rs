@@ -11,8 +11,8 @@ use crate::{
 };
 use askama::Template;
 use axum::response::Response;
-use sealane_admin::{CallError, Change, Selection, access::Ability};
 use sealane_admin_client::{queue, unreached};
+use sealane_cluster_admin::{CallError, Change, Selection, access::Ability};
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, change_messages_request::Action};
 use std::collections::BTreeSet;

@@ -7,8 +7,8 @@ use crate::{
 use askama::Template;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use sealane_admin::{CallError, access::Ability, cause};
 use sealane_admin_client::suppression;
+use sealane_cluster_admin::{CallError, access::Ability, cause};
 use sealane_types::Mailbox;
 use sealane_wire::v1::Suppression;
 use serde::Deserialize;

@@ -7,8 +7,8 @@ use crate::{
 };
 use askama::Template;
 use axum::response::Response;
-use sealane_admin::access::Ability;
 use sealane_admin_client::{suppression, unreached};
+use sealane_cluster_admin::access::Ability;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the value that names an entry in a form. It is JSON, because a quoted local part may

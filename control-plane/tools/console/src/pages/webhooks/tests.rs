@@ -1,6 +1,6 @@
 use super::{Listing, report};
 use crate::ui::Tone;
-use sealane_admin::Answers;
+use sealane_cluster_admin::Answers;
 use sealane_wire::v1;
 
 const HOUR_MS: u64 = 3_600_000;
