@@ -1,4 +1,4 @@
-//! What the nodes make of the daily accounts of the shards ([`sealane_state::daily_accounts`]).
+//! What the nodes make of the daily accounts of the shards ([`sealane_state::history::daily_accounts`]).
 //!
 //! ```text
 //!  rpc        the Books service: statements for people, and the use of quotas for relays

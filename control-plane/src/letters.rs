@@ -12,7 +12,7 @@
 //! It may import `members` and `raft`.
 mod returned_notice;
 
-pub(crate) use sealane_state::evidence::letters::add_to_history;
+pub(crate) use sealane_state::letters::add_to_history;
 
 use crate::members::proposer::Proposer;
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use sealane_evidence::certified::Offer;
 use sealane_runtime::blocking;
 use sealane_state::{
     TableError,
-    evidence::{certified, letters},
+    letters::{self, certified},
     queries::{self, StoredMessage},
 };
 use sealane_types::{GroupId, MessageId};

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 use sealane_policy::{PolicySnapshot, RevokedApiKeys};
 use sealane_runtime::blocking;
-use sealane_state::{queries, revoked_api_keys};
+use sealane_state::{policy::revoked_api_keys, queries};
 use sealane_store::GroupStore;
 use sealane_wire::v1;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -2,7 +2,7 @@
 //! placement, and the reported membership of each group.
 mod zone_spread;
 
-use sealane_state::{placement::Zones, queries};
+use sealane_state::{cluster::placement::Zones, queries};
 use sealane_store::GroupStore;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, node_record::State};

@@ -20,8 +20,10 @@ use sealane_records::{
     v1::{self, certified_record::State},
 };
 use sealane_state::{
-    InBackup, ReadTables, Table, TableError, acme,
-    evidence::{self, certified, checkpoints, pickup, signer::TraceKeys},
+    InBackup, ReadTables, Table, TableError,
+    cluster::acme,
+    evidence::{self, checkpoints, signer::TraceKeys},
+    letters::{certified, pickup},
     queries,
 };
 use sealane_types::MessageId;
@@ -64,7 +66,7 @@ impl<'a> Scope<'a> {
             sealed_probe: cipher.probe(),
             // An older program would drop the records, so it must refuse the file.
             cluster_version: (header.cluster_version)
-                .max(sealane_state::restore::ALL_RECORDS_VERSION),
+                .max(sealane_state::backup::restore::ALL_RECORDS_VERSION),
             ..header
         }
     }

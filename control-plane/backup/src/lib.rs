@@ -46,14 +46,15 @@ pub use keys::{
     without_private_keys,
 };
 pub use rows::Row;
-pub use sealane_state::acme::KEY as ACME_KEY;
-pub use sealane_state::revoked_api_keys::KEY as REVOKED_API_KEYS_KEY;
-pub use sealane_state::suppressions::FIRST_ENTRY_KEY as FIRST_SUPPRESSION_KEY;
+pub use sealane_state::cluster::acme::KEY as ACME_KEY;
+pub use sealane_state::policy::revoked_api_keys::KEY as REVOKED_API_KEYS_KEY;
+pub use sealane_state::policy::suppressions::FIRST_ENTRY_KEY as FIRST_SUPPRESSION_KEY;
 pub use sealane_state::{
     ReadTables, Table,
-    evidence::{certified, pickup},
-    idempotency::may_be_home,
-    policy_owners, restore,
+    backup::restore,
+    letters::{certified, pickup},
+    policy::owners as policy_owners,
+    queue::idempotency::may_be_home,
 };
 pub use writer::{RewindPoint, Writer};
 

@@ -3,7 +3,7 @@
 use super::led_shards;
 use crate::{metrics::Metrics, policy_view::PolicyView, raft::Groups};
 use sealane_runtime::blocking;
-use sealane_state::{ReadTables, TableError, daily_accounts};
+use sealane_state::{ReadTables, TableError, history::daily_accounts};
 use sealane_types::GroupId;
 use sealane_wire::{
     AccountHolder,

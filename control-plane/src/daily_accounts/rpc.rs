@@ -10,7 +10,7 @@ use sealane_runtime::{
     grpc::{self, Peer},
     identity::Identity,
 };
-use sealane_state::{TableError, daily_accounts};
+use sealane_state::{TableError, history::daily_accounts};
 use sealane_wire::v1::{self, books_client::BooksClient, books_server::Books};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};

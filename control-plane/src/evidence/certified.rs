@@ -8,7 +8,10 @@ use sealane_evidence::{
     hex,
 };
 use sealane_runtime::blocking;
-use sealane_state::{ReadTables, TableError, evidence};
+use sealane_state::{
+    ReadTables, TableError, evidence,
+    letters::{certified, pickup},
+};
 use sealane_types::{GroupId, MessageId, ShardId};
 use sealane_wire::v1::{
     self, certified_record::State, certified_server::Certified, command::Op,
@@ -115,7 +118,7 @@ pub(crate) async fn withdraw(
     for recipient in recipients {
         // Check all recipients first, so that the other offers stay open if one was already
         // accepted.
-        let found = blocking::in_place(|| evidence::certified::find(&meta, id, *recipient));
+        let found = blocking::in_place(|| certified::find(&meta, id, *recipient));
         let found = found.map_err(unreadable)?;
         if found.is_some_and(|record| record.state() == State::Released) {
             return Ok(false);
@@ -158,10 +161,8 @@ impl CertifiedRpc {
     /// then treats a recipient's answer as ordinary mail. Other nodes fail, so that it asks the next.
     async fn knows(&self, o: &v1::FollowOfferOp) -> Result<bool, Status> {
         let (id, meta) = (message(&o.message)?, self.groups.meta());
-        let is_known = || {
-            evidence::certified::is_known(&meta.store().reader(), id, o.recipient)
-                .map_err(unreadable)
-        };
+        let is_known =
+            || certified::is_known(&meta.store().reader(), id, o.recipient).map_err(unreadable);
         if is_known()? {
             return Ok(true);
         }
@@ -194,7 +195,7 @@ impl CertifiedRpc {
     /// delivery once its message has ended, so nobody else may record the expiry.
     async fn settled(&self, record: &v1::CertifiedRecord) -> Result<v1::CertifiedRecord, Status> {
         let now = self.groups.clock().now().wall_ms;
-        if !evidence::certified::is_open(record) || now <= record.to_letter().ends_at_ms() {
+        if !certified::is_open(record) || now <= record.to_letter().ends_at_ms() {
             return Ok(record.clone());
         }
         let follow = Op::FollowOffer(v1::FollowOfferOp {
@@ -211,7 +212,7 @@ impl CertifiedRpc {
         super::rpc::check_complete(&meta)?;
         let proof = blocking::in_place(|| proof(&meta, &record)).map_err(unreadable)?;
         Ok(v1::CertifiedReply {
-            record: Some(evidence::certified::shown(record)),
+            record: Some(certified::shown(record)),
             proof,
         })
     }
@@ -227,7 +228,7 @@ impl Certified for CertifiedRpc {
         check(&mut request)?;
         blocking::in_place(|| check_key(&self.groups.meta().store().reader(), &request.offer))?;
         let record = self.commit(Op::OfferMessage(request)).await?;
-        Ok(Response::new(evidence::certified::shown(record)))
+        Ok(Response::new(certified::shown(record)))
     }
 
     async fn follow(
@@ -248,7 +249,7 @@ impl Certified for CertifiedRpc {
                 .wake(record.recipient, record.letter.as_deref())
                 .await;
         }
-        Ok(Response::new(evidence::certified::shown(record)))
+        Ok(Response::new(certified::shown(record)))
     }
 
     async fn answer(
@@ -280,9 +281,9 @@ impl Certified for CertifiedRpc {
         let (mailbox, now_ms) = (request.into_inner().mailbox, self.groups.clock().wall_ms());
         let shards: Vec<_> = (self.groups.iter().filter_map(|g| ShardId::new(g.id().0))).collect();
         let meta = self.groups.meta().store().reader();
-        let find = || evidence::certified::recent::open_offers(&meta, &shards, &mailbox, now_ms);
+        let find = || certified::recent::open_offers(&meta, &shards, &mailbox, now_ms);
         let found = blocking::in_place(find).map_err(unreadable)?;
-        let records = found.into_iter().map(evidence::certified::shown).collect();
+        let records = found.into_iter().map(certified::shown).collect();
         Ok(Response::new(v1::FindOffersReply { records }))
     }
 
@@ -292,12 +293,11 @@ impl Certified for CertifiedRpc {
     ) -> Result<Response<v1::ListCertifiedReply>, Status> {
         let behind = request.into_inner().behind;
         let meta = self.groups.meta().store().reader();
-        let found = blocking::in_place(|| evidence::certified::list(&meta, &behind, PAGE));
+        let found = blocking::in_place(|| certified::list(&meta, &behind, PAGE));
         let found = found.map_err(unreadable)?;
         let last = found.last().filter(|_| found.len() == PAGE);
-        let next = last.map(evidence::certified::key).unwrap_or_default();
-        let has_link =
-            |r: &&v1::CertifiedRecord| evidence::pickup::has_link(&meta, r).unwrap_or(false);
+        let next = last.map(certified::key).unwrap_or_default();
+        let has_link = |r: &&v1::CertifiedRecord| pickup::has_link(&meta, r).unwrap_or(false);
         let with_link = found.iter().filter(has_link).map(|r| r.offer_id.clone());
         let offers_with_link: Vec<_> = blocking::in_place(|| with_link.collect());
         let (mut records, mut may_write) = (Vec::with_capacity(found.len()), true);
@@ -311,7 +311,7 @@ impl Certified for CertifiedRpc {
                 }
             }
             record.summary = None;
-            records.push(evidence::certified::shown(record));
+            records.push(certified::shown(record));
         }
         Ok(Response::new(v1::ListCertifiedReply {
             next: next.into(),
@@ -327,7 +327,7 @@ impl Certified for CertifiedRpc {
         let request = request.into_inner();
         let id = message(&request.message)?;
         let meta = self.groups.meta().store().reader();
-        let found = blocking::in_place(|| evidence::certified::find(&meta, id, request.recipient));
+        let found = blocking::in_place(|| certified::find(&meta, id, request.recipient));
         match found.map_err(unreadable)? {
             Some(record) => {
                 let mut record = self.settled(&record).await.unwrap_or(record);
@@ -412,7 +412,7 @@ mod tests {
         apply(&mut tables, 2, Op::OfferMessage(op));
         apply(&mut tables, 3, Op::AnswerOffer(answer));
         let prove = |tables: &MemoryTables| {
-            let record = evidence::certified::find(tables, id, 0).unwrap().unwrap();
+            let record = certified::find(tables, id, 0).unwrap().unwrap();
             proof(tables, &record).unwrap()
         };
         let first = prove(&tables);

@@ -15,8 +15,8 @@ use sealane_evidence::{
 };
 use sealane_runtime::blocking;
 use sealane_state::{
+    backup::restore,
     evidence::{self, checkpoints},
-    restore,
 };
 use sealane_store::Store;
 use sealane_types::GroupId;

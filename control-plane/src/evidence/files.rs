@@ -4,7 +4,7 @@ use super::signer;
 use crate::raft::Groups;
 use sealane_evidence::merkle::Tree;
 use sealane_runtime::public_files::PublicFile;
-use sealane_state::{ReadTables, TableError, evidence, restore};
+use sealane_state::{ReadTables, TableError, backup::restore, evidence};
 use std::sync::{Arc, OnceLock};
 
 /// Number of hashes in a full tile, and of entries in a full entry bundle.

@@ -8,6 +8,7 @@ use sealane_state::{
         self,
         outcomes::{self, OutcomeTime},
     },
+    letters::certified,
 };
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, CertifiedMail, certified_record::State};
@@ -67,7 +68,7 @@ pub(super) fn enclosures(
             OutcomeTime::NotLogged => {}
         }
         if envelope.certified() == CertifiedMail::Request
-            && let Some(record) = evidence::certified::find(meta, id, n)?
+            && let Some(record) = certified::find(meta, id, n)?
         {
             found.receipts.push(Receipt {
                 recipient: recipient.mailbox.clone(),

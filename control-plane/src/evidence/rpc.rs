@@ -13,8 +13,9 @@ use sealane_evidence::{
 use sealane_runtime::{blocking, identity::WorkloadId};
 use sealane_state::{
     ReadTables, TableError,
+    backup::restore,
     evidence::{self, checkpoints, public_key as public},
-    history, queries, restore,
+    history, letters, queries,
 };
 use sealane_types::{ClusterIncarnation, GroupId, MessageId};
 use sealane_wire::v1::{
@@ -163,7 +164,7 @@ impl EvidenceRpc {
         let meta = self.groups.meta().store().reader();
         if let Some(m) = &mut found {
             let now_ms = self.groups.clock().wall_ms();
-            evidence::letters::add_to_history(&meta, m, now_ms).map_err(unreadable)?;
+            letters::add_to_history(&meta, m, now_ms).map_err(unreadable)?;
         }
         let Some(m) = found.and_then(|m| view.history(m)) else {
             return Ok(reply);

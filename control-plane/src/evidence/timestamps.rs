@@ -14,8 +14,8 @@ use sealane_evidence::checkpoint::Head;
 use sealane_runtime::blocking;
 use sealane_state::{
     TableError,
+    backup::restore,
     evidence::{checkpoints, timestamps},
-    restore,
 };
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};

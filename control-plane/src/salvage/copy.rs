@@ -8,9 +8,8 @@ use bytes::Bytes;
 use prost::Message;
 use sealane_backup::{ACME_KEY, ACME_NAME, BackupError, Exporter, PrivateKeys, Writer};
 use sealane_state::{
-    ReadTables, Table,
-    daily_accounts::Waiting,
-    evidence,
+    ReadTables, Table, evidence,
+    history::daily_accounts::Waiting,
     queries::{self, StoredMessage},
 };
 use sealane_store::{GroupStore, Reader};

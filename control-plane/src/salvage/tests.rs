@@ -217,9 +217,9 @@ fn an_encrypted_salvage_has_the_records_and_its_books_do_not_wait_for_lost_mail(
         assert_eq!(catalog.header.all_records, cipher.is_some());
         let mut archive = Archive::new(Cursor::new(backup), Arc::new(catalog));
         let shard = sealane_backup::GroupTables::new(&mut archive, SHARD.0);
-        let page = sealane_state::events::read(&shard, 0, 10).unwrap();
+        let page = sealane_state::history::events::read(&shard, 0, 10).unwrap();
         assert_eq!(page.events.len(), events);
-        let day = sealane_state::daily_accounts::day(&shard, 0).unwrap();
+        let day = sealane_state::history::daily_accounts::day(&shard, 0).unwrap();
         let account = day.accounts[0].account.unwrap();
         assert_eq!((account.accepted, account.waiting_after), (3, 2));
     }

@@ -2,7 +2,7 @@
 use super::backup::refusal;
 use crate::members::proposer::Proposer;
 use sealane_runtime::{blocking, identity::WorkloadId};
-use sealane_state::acme;
+use sealane_state::cluster::acme;
 use sealane_types::GroupId;
 use sealane_wire::v1::{
     self, acme_op::Change, acme_server::Acme, command::Op, command_reply::Result as Answer,

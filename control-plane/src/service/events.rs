@@ -62,8 +62,9 @@ impl EventLog for EventLogRpc {
         if matches!(error, ScanError::Ahead) {
             // A leader that has just been deposed lacks events that the caller may have seen.
             let confirmed = timeout(CONFIRM_TIMEOUT, group.confirm_leading()).await;
-            let range =
-                blocking::in_place(|| sealane_state::events::range(&group.store().reader()));
+            let range = blocking::in_place(|| {
+                sealane_state::history::events::range(&group.store().reader())
+            });
             let has_caught_up = matches!(range, Ok(Some(range)) if Some(range.last) >= position);
             if has_caught_up || !matches!(confirmed, Ok(Ok(()))) {
                 return Err(not_leading());

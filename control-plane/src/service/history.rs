@@ -2,7 +2,11 @@
 use crate::{caller_view::CallerView, letters, raft::Groups};
 use sealane_runtime::blocking;
 use sealane_search::View;
-use sealane_state::{Deliveries, history, queries, refusals, traffic};
+use sealane_state::{
+    Deliveries,
+    history::{self, refusals, traffic},
+    queries,
+};
 use sealane_types::{GroupId, MessageId, ShardId};
 use sealane_wire::v1::{self, history_server::History as HistoryService};
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use prost::Message;
 use sealane_runtime::{blocking, grpc::Peer, identity::WorkloadId};
 use sealane_search::Query;
-use sealane_state::refusals;
+use sealane_state::history::refusals;
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
     FieldError, message_id,

@@ -12,7 +12,11 @@ use crate::{
 };
 use prost::Message;
 use sealane_runtime::{blocking, grpc::Peer, identity::Role};
-use sealane_state::{TableError, history, reported, suppressions};
+use sealane_state::{
+    TableError,
+    history::{self, reported},
+    policy::suppressions,
+};
 use sealane_types::{GroupId, MessageId, displayable};
 use sealane_wire::{
     message_id,

@@ -1,7 +1,7 @@
 //! Pages through the suppression lists, in the order of submitters and addresses.
 use super::canonical;
 use data_encoding::BASE64URL_NOPAD;
-use sealane_state::{ReadTables, TableError, suppressions};
+use sealane_state::{ReadTables, TableError, policy::suppressions};
 use sealane_types::AccessScope;
 use sealane_wire::{FieldError, v1};
 

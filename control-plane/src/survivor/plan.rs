@@ -2,8 +2,9 @@
 use crate::{members::bootstrap::belongs_to, registry::Registry};
 use anyhow::{Context, ensure};
 use sealane_state::{
+    backup::incarnation,
     cluster_version::{CLUSTER_VERSION, reached},
-    incarnation, queries,
+    queries,
 };
 use sealane_store::{LogPosition, NodeIdentity, Options, Salvage};
 use sealane_types::GroupId;

@@ -4,7 +4,7 @@ use crate::registry::Registry;
 use anyhow::Context;
 use prost::Message;
 use sealane_state::{
-    incarnation::{self, NewIncarnation},
+    backup::incarnation::{self, NewIncarnation},
     queries,
 };
 use sealane_store::{GroupStore, LogPosition, NodeIdentity, Store};

@@ -6,7 +6,8 @@ use prost::Message;
 use sealane_evidence::{SigningKey, checkpoint::cosign};
 use sealane_state::{
     evidence::{self, checkpoints},
-    queries, suppressions,
+    policy::suppressions,
+    queries,
 };
 use sealane_store::{LogPosition, NodeIdentity, StoredEntry, StoredPayload};
 use sealane_types::{GroupId, MessageId, ShardId};

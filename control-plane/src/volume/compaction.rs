@@ -11,8 +11,8 @@ use crate::{
 use bytes::Bytes;
 use sealane_runtime::blocking;
 use sealane_state::{
-    DEDUPE_WINDOW_MS,
-    evidence::{self, certified, pickup},
+    DEDUPE_WINDOW_MS, evidence,
+    letters::{certified, pickup},
 };
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};

@@ -6,7 +6,7 @@
 use crate::raft::{Group, Groups};
 use bytes::Bytes;
 use sealane_runtime::blocking;
-use sealane_state::{policy_secrets, queries};
+use sealane_state::{policy::secrets, queries};
 use sealane_wire::v1::{self, command::Op};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
@@ -50,7 +50,7 @@ pub(crate) async fn run(groups: Arc<Groups>, within: Option<Duration>, stop: Can
 /// Erases the secrets that left the policy with a revision up to `through`. Proposes nothing if
 /// there are none.
 async fn erase(meta: &Group, through: u64) -> anyhow::Result<()> {
-    if blocking::in_place(|| policy_secrets::is_any_removed(&meta.store().reader(), through))? {
+    if blocking::in_place(|| secrets::is_any_removed(&meta.store().reader(), through))? {
         let op = Op::ErasePolicySecrets(v1::ErasePolicySecretsOp { through });
         timeout(COMMIT_TIMEOUT, meta.propose(op, Bytes::new())).await??;
         tracing::info!(

@@ -6,7 +6,10 @@ use crate::{
 };
 use sealane_policy::webhook_wants;
 use sealane_runtime::blocking;
-use sealane_state::{TableError, events, webhooks};
+use sealane_state::{
+    TableError,
+    history::{events, webhooks},
+};
 use sealane_webhook::{Now, Outbox, Outcome, event_id};
 use sealane_wire::v1::{self, command::Op};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -1,28 +1,21 @@
 //! Applying one log entry: decoding its command, advancing the group's clock, and dispatching to
 //! the command's handler.
 use crate::{
-    cluster::{
-        acme, holds, nodes, policy, policy_secrets, revocations, sts, throttle, tls_refusals,
-        tls_reports, warm_up,
-    },
+    backup::restore,
+    cluster::{acme, holds, nodes, revocations, sts, throttle, tls_refusals, tls_reports, warm_up},
     cluster_version,
-    daily_accounts::{self, DailyAccounts},
-    events::{self, EventWriter},
-    evidence::{
-        batches, certified, checkpoints, keys, letters, logged_batches, outcomes, pickup,
-        timestamps,
+    evidence::{batches, checkpoints, keys, logged_batches, outcomes, timestamps},
+    history::{
+        daily_accounts::{self, DailyAccounts},
+        events::{self, EventWriter},
+        forget, refusals, reported, traffic, webhooks,
     },
-    policy_owners,
-    queue::{
-        body, forget, hold, idempotency, leases, letter_copies, message, notices, refusals, replan,
-        results, steer, sweep,
-    },
+    letters::{self, certified, copies, pickup},
+    policy::{self, owners, secrets, suppressions},
+    queue::{body, hold, idempotency, leases, message, notices, replan, results, steer, sweep},
     records::{clock, put},
-    reported, restore,
     step::{ApplyContext, Effect, HandlerResult, audit, refused},
-    suppressions,
     tables::{Table, TableError, WriteTables},
-    traffic, webhooks,
 };
 use prost::Message;
 use sealane_mutants::mutant;
@@ -185,11 +178,11 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::GroupReport(o) if meta => without_body(nodes::report(s, o)?),
         Op::ForgetReplica(o) if meta => without_body(nodes::forget_replica(s, &o)?),
         Op::ApplyPolicy(o) if meta => without_body(policy::apply_policy(s, o)?),
-        Op::ErasePolicySecrets(o) if meta => without_body(policy_secrets::erase(s, &o)?),
+        Op::ErasePolicySecrets(o) if meta => without_body(secrets::erase(s, &o)?),
         Op::HoldDestination(o) if meta => without_body(holds::hold_destination(s, o)?),
         Op::ChangeRevocations(o) if meta => without_body(revocations::change(s, &o)?),
         Op::RestoreCluster(o) if meta => without_body(restore::cluster::apply(s, o)?),
-        Op::SetPolicyOwners(o) if meta => without_body(policy_owners::set(s, o)?),
+        Op::SetPolicyOwners(o) if meta => without_body(owners::set(s, o)?),
         Op::Acme(o) if meta => without_body(acme::apply(s, *o)?),
         Op::StsPolicy(o) if meta => without_body(sts::sts_policy(s, o)?),
         Op::CountTlsSessions(o) if meta => without_body(tls_reports::count(s, o)?),
@@ -235,7 +228,7 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::Steer(o) if !meta => without_body(steer::steer(s, o)?),
         Op::ReturnRecipients(o) if !meta => steer::return_recipients(s, o),
         Op::Replan(o) if !meta => without_body(replan::replan(s, o)?),
-        Op::CopyLetters(o) if !meta => without_body(letter_copies::copy(s, o)?),
+        Op::CopyLetters(o) if !meta => without_body(copies::copy(s, o)?),
         Op::RecordRefusals(o) if !meta => without_body(refusals::record(s, o)?),
         Op::RecordEvent(o) if !meta => without_body(reported::record(s, o)?),
         Op::ForgetRecords(o) if !meta || o.group_zero.is_some() => {

@@ -11,16 +11,13 @@
 //! fail to produce a proof, but never returns a wrong one, because proofs are verified before they
 //! are served.
 pub(crate) mod batches;
-pub mod certified;
 pub mod checkpoints;
 mod inclusion;
 pub(crate) mod keys;
-pub mod letters;
-mod log;
+pub(crate) mod log;
 pub(crate) mod log_names;
 pub(crate) mod logged_batches;
 pub mod outcomes;
-pub mod pickup;
 pub mod signer;
 pub mod timestamps;
 
@@ -35,7 +32,7 @@ use crate::tables::{ReadTables, Table, TableError};
 use sealane_evidence::Hash;
 
 /// Builds a key from the byte for the row type and the remaining parts.
-fn key(kind: u8, rest: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn key(kind: u8, rest: &[&[u8]]) -> Vec<u8> {
     let mut key = vec![kind];
     rest.iter().for_each(|part| key.extend_from_slice(part));
     key
@@ -57,7 +54,7 @@ fn hash(table: Table, bytes: Option<&[u8]>) -> Result<Hash, TableError> {
     bytes.ok_or_else(|| broken(table))
 }
 
-fn broken(table: Table) -> TableError {
+pub(crate) fn broken(table: Table) -> TableError {
     TableError {
         table,
         reason: "a row of evidence is missing or has another length".to_owned(),

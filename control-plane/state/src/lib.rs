@@ -10,18 +10,22 @@
 //! panics. Its only error is a failure of the tables. It knows nothing of RocksDB, Raft or gRPC.
 //! The entry points are [`apply`] and [`queries`].
 //!
-//! The modules form layers. Each line imports only from the lines below it:
+//! [`apply`] dispatches each command to one of these rooms. The gRPC services of `control-plane`
+//! have the same ones.
 //!
 //! ```text
-//!  apply               decodes an entry, advances the clock, dispatches the command
-//!  incarnation         the offline changes that make a lone survivor a cluster
-//!  restore/            restoring records, policy and mail from a backup
-//!  evidence/           signed traces: keys and log in group 0, batches in shards
-//!  queue/    cluster/  shards: messages, leases, results │ group 0: policy, nodes, placement
-//!  traffic             the counts of mail over the last day
-//!  webhooks            when each webhook was created, and its progress in a shard's events
-//!  books/              the daily accounts of each submitter's mail
-//!  events/             the event log of a shard
+//!  cluster/    group 0: nodes, placement, revocations, and what the relays share
+//!  policy/     group 0: the policy's documents, history, owners and secrets; suppression lists
+//!  queue/      shards: messages, leases, results
+//!  history/    shards: what became of mail, as records, events and daily accounts; forgetting it
+//!  evidence/   signed traces: batches in the shards, keys and the log in group 0
+//!  letters/    group 0: certified delivery and pick-up
+//!  backup/     restoring a backup, and continuing from a lone survivor
+//! ```
+//!
+//! They build on these modules:
+//!
+//! ```text
 //!  queries   step      read-only access to the state │ the context shared by all commands
 //!  cluster_version     the cluster version that each command needs
 //!  records             keys and typed records
@@ -33,35 +37,26 @@
 #![forbid(unsafe_code)]
 
 mod apply;
-mod cluster;
+pub mod backup;
+pub mod cluster;
 pub mod cluster_version;
-pub mod daily_accounts;
-pub mod events;
 pub mod evidence;
-pub mod incarnation;
+pub mod history;
+pub mod letters;
+pub mod policy;
 pub mod queries;
-mod queue;
+pub mod queue;
 mod records;
-pub mod restore;
 mod step;
 mod tables;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 mod tests;
-pub mod traffic;
-pub mod webhooks;
 
 pub use apply::apply;
-pub use cluster::suppressions;
-pub use cluster::{acme, placement, policy_owners, policy_secrets, revocations, revoked_api_keys};
-pub use queue::replan::envelope_digest;
+pub use history::tls::Deliveries;
 pub use queue::{
-    fates::DEDUPE_WINDOW_MS,
-    forget,
-    history::{look_up as history, tls::Deliveries},
-    idempotency, mail_records,
-    notices::MIN_DELAY_DSN_AGE_MS,
-    refusals, reported,
+    fates::DEDUPE_WINDOW_MS, notices::MIN_DELAY_DSN_AGE_MS, replan::envelope_digest,
     steer::DELETED_BY_ADMINISTRATOR,
 };
 pub use step::Effect;

@@ -1,8 +1,7 @@
 //! What all command handlers share: the context of the entry being applied, its effects, refusals
 //! and auditing.
 use crate::{
-    daily_accounts::DailyAccounts,
-    events::EventWriter,
+    history::{daily_accounts::DailyAccounts, events::EventWriter},
     records::put,
     tables::{Table, TableError, WriteTables},
 };

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use sealane_state::{
     ReadTables, Table, TableError,
-    forget::{FoundRecords, Granularity},
+    history::forget::{FoundRecords, Granularity},
 };
 use std::{cell::Cell, collections::BTreeSet};
 

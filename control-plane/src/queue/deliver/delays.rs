@@ -14,7 +14,8 @@ use sealane_dsn::Disposition;
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::clock::Gaps;
 use sealane_state::{
-    MIN_DELAY_DSN_AGE_MS, TableError, evidence,
+    MIN_DELAY_DSN_AGE_MS, TableError,
+    letters::certified,
     queries::{self, StoredMessage},
 };
 use sealane_types::{GroupId, MessageId, Notify};
@@ -215,7 +216,7 @@ impl ResultRecorder {
     /// Returns the deadline of the offer to a recipient in Unix milliseconds, if this node has it.
     fn answer_deadline(&self, id: MessageId, recipient: u32) -> Option<u64> {
         let meta = self.groups.meta().store().reader();
-        let find = || evidence::certified::find(&meta, id, recipient);
+        let find = || certified::find(&meta, id, recipient);
         let record = sealane_runtime::blocking::in_place(find).ok()??;
         Some(
             record

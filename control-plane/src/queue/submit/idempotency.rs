@@ -2,7 +2,7 @@
 //! answers look-ups.
 use super::{SubmitStreams, outcome};
 use bytes::Bytes;
-use sealane_state::idempotency::MIN_CLUSTER_VERSION;
+use sealane_state::queue::idempotency::MIN_CLUSTER_VERSION;
 use sealane_types::MessageId;
 use sealane_wire::{
     message_id,

@@ -3,7 +3,7 @@
 use crate::members::proposer::Proposer;
 use futures_util::future::join_all;
 use sealane_runtime::{blocking, grpc};
-use sealane_state::{cluster_version, revocations::KEY_BYTES};
+use sealane_state::{cluster::revocations::KEY_BYTES, cluster_version};
 use sealane_wire::v1::{self, pki_client::PkiClient};
 use std::{collections::BTreeMap, time::Duration};
 use tonic::{Code, Status};

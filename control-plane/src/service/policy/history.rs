@@ -2,7 +2,7 @@
 use super::PolicyRpc;
 use crate::policy_view::PolicyRevision;
 use sealane_runtime::blocking;
-use sealane_state::policy_secrets;
+use sealane_state::policy::secrets;
 use sealane_wire::v1;
 use std::collections::BTreeMap;
 use tonic::Status;
@@ -26,7 +26,7 @@ fn complete_secrets(
         let key = sealane_policy::document_key(document);
         current.revoked_api_keys.remove_erased(document);
         let stored = current.document(&key).unwrap_or_default();
-        policy_secrets::complete(document, stored).map_err(|missing| {
+        secrets::complete(document, stored).map_err(|missing| {
             Status::failed_precondition(format!(
                 "revision: {revision} cannot be restored: {key}: {missing}. Take the documents that \
                  you need from `sealane policy show {revision}`, add the secret or a new one, and apply them"

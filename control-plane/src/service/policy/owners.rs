@@ -1,12 +1,12 @@
 //! The owners of policy documents: reading and recording them, and refusing the changes that the
-//! operator would undo. `sealane_state::policy_owners` has the rules.
+//! operator would undo. `sealane_state::policy::owners` has the rules.
 use super::{PolicyRpc, refusal};
 use sealane_policy::document_key;
 use sealane_runtime::{
     blocking,
     identity::{Role, WorkloadId},
 };
-use sealane_state::policy_owners;
+use sealane_state::policy::owners;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,21 +20,21 @@ impl PolicyRpc {
     fn stored_owners(&self) -> Result<v1::PolicyOwners, Status> {
         let group = self.proposer.groups.group(GroupId::META);
         let group = group.ok_or_else(|| Status::unavailable("group 0 is not running"))?;
-        blocking::in_place(|| policy_owners::stored(&group.store().reader()))
+        blocking::in_place(|| owners::stored(&group.store().reader()))
             .map_err(|e| Status::internal(e.to_string()))
     }
 
     /// Returns the owners, with the scope that is protected now.
     pub(super) fn current_owners(&self) -> Result<v1::PolicyOwners, Status> {
         let mut record = self.stored_owners()?;
-        record.set_scope(policy_owners::scope_at(&record, self.now_ms()));
+        record.set_scope(owners::scope_at(&record, self.now_ms()));
         Ok(record)
     }
 
     /// Stores or renews the owners, and returns their revision.
     pub(super) async fn record_owners(&self, wanted: v1::PolicyOwners) -> Result<u64, Status> {
         let stored = self.stored_owners()?;
-        let Some(op) = policy_owners::command(&stored, wanted, self.now_ms()) else {
+        let Some(op) = owners::command(&stored, wanted, self.now_ms()) else {
             return Ok(stored.revision);
         };
         let op = Op::SetPolicyOwners(op);
@@ -74,7 +74,7 @@ impl PolicyRpc {
                     written.insert(key);
                 }
             }
-            policy_owners::check(&record, self.now_ms(), &written, &removed)
+            owners::check(&record, self.now_ms(), &written, &removed)
         })
         .map_err(|objection| Status::failed_precondition(objection.to_string()))
     }

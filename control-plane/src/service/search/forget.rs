@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The events follow the records, so that those of a message that leaves the queue meanwhile are not
-//! missed. [`sealane_state::forget`] decides what each row loses.
+//! missed. [`sealane_state::history::forget`] decides what each row loses.
 mod events;
 mod group_zero;
 mod records;
@@ -22,7 +22,7 @@ use sealane_runtime::blocking;
 use sealane_search::Address;
 use sealane_state::{
     TableError,
-    forget::{Granularity, REDACTION_VERSION},
+    history::forget::{Granularity, REDACTION_VERSION},
 };
 use sealane_types::subject_text;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};

@@ -11,7 +11,7 @@
 //! `outcomes.rs` lists the other keys of the table.
 use super::{broken, counter, hash, key, number, outcomes};
 use crate::{
-    queue::history,
+    history,
     records::{decode, put},
     step::ApplyContext,
     tables::{ReadTables, Table, TableError, WriteTables},

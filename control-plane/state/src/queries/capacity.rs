@@ -4,11 +4,10 @@
 //! each hour's messages, so that no entry pays for them and no restart loses them. The number of rows
 //! that are read does not depend on the amount of mail.
 use crate::{
-    daily_accounts, events, evidence,
-    queue::history,
+    evidence,
+    history::{self, daily_accounts, events, traffic},
     records::{clock, decode},
     tables::{ReadTables, Table, TableError},
-    traffic,
 };
 use sealane_records::v1::{self, TrafficBucket};
 use sealane_types::{MessageId, ShardId};

@@ -1,9 +1,9 @@
 //! Message bodies. A body is either inline in the enqueue's log entry, or uploaded in chunks before
 //! it.
 use crate::{
+    backup::restore,
     queue::fates::{exists, fate},
     records::{insert, upload_key, uploads},
-    restore,
     step::{ApplyContext, HandlerResult, parse_id, refused},
     tables::{Table, TableError, WriteTables},
 };

@@ -1,18 +1,20 @@
 //! Enqueuing, aborting and removing messages.
 use crate::{
-    daily_accounts::{self, Flow},
-    events,
+    backup::restore,
     evidence::batches,
+    history::{
+        self,
+        daily_accounts::{self, Flow},
+        events, traffic,
+    },
     queue::{
         body::{drop_uploads, take_body},
         fates::{fate, set_fate},
-        history, idempotency, notices,
+        idempotency, notices,
     },
     records::{RECIPIENT_LIMIT, get, insert, put, recipient_count, recipient_key, recipients},
-    restore,
     step::{ApplyContext, Effect, HandlerResult, parse_id, refused},
     tables::{Table, TableError, WriteTables},
-    traffic,
 };
 use sealane_mutants::mutant;
 use sealane_records::v1::{

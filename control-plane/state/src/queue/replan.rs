@@ -1,12 +1,11 @@
 //! Replacing the envelope of a message, once directories have resolved recipients that the cluster
 //! added. The leader derives the new envelope, because that takes the policy.
 use crate::{
-    daily_accounts, events,
+    history::{daily_accounts, events, traffic},
     queue::{hold::counted, leases::wait, message::check_envelope},
     records::{get, insert, put, recipient_count, recipient_key},
     step::{ApplyContext, Effect, parse_id, refused},
     tables::{Table, TableError, WriteTables},
-    traffic,
 };
 use prost::Message;
 use sealane_evidence::{Hash, sha256};

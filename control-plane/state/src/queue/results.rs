@@ -1,19 +1,17 @@
 //! Recording delivery results, together with the DSNs that they cause.
 use crate::{
-    daily_accounts, events,
     evidence::outcomes,
+    history::{self, daily_accounts, events, traffic},
+    letters::copies,
     queue::{
         body::inline_length,
         fates::{exists, fate, set_fate},
-        history,
         leases::wait,
-        letter_copies,
         message::{check_envelope, end, enqueue, remove_message},
     },
     records::{get, put, recipient_count, recipient_key},
     step::{ApplyContext, Effect, HandlerResult, parse_id, refused},
     tables::{Table, TableError, WriteTables},
-    traffic,
 };
 use sealane_mutants::mutant;
 use sealane_records::v1::{
@@ -177,7 +175,7 @@ fn record_result(
     r: &mut v1::RecipientRecord,
     mut result: v1::RecipientResult,
 ) {
-    letter_copies::follow(r, &mut result, now);
+    copies::follow(r, &mut result, now);
     // Without a lease there was no attempt: this is an expiry recorded by the leader.
     if r.state() == State::Leased {
         r.last_attempt_ms = now;

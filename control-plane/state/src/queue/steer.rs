@@ -1,7 +1,9 @@
 //! The operator's commands on those recipients of a message that are in one destination domain.
 use crate::{
-    daily_accounts::{self, Flow},
-    events,
+    history::{
+        daily_accounts::{self, Flow},
+        events,
+    },
     queue::{
         fates::set_fate,
         hold::{counted, names},

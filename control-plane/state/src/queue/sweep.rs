@@ -1,13 +1,13 @@
 //! The sweep, which periodically deletes a shard's expired records.
 use crate::{
-    daily_accounts,
+    backup::restore,
     evidence::batches,
+    history::{self, daily_accounts, refusals, reported},
     queue::{
         fates::{DEDUPE_WINDOW_MS, exists, fate, set_fate},
-        history, idempotency, refusals, reported,
+        idempotency,
     },
     records::decode,
-    restore,
     step::ApplyContext,
     tables::{Table, TableError, WriteTables},
 };

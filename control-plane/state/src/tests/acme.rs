@@ -1,6 +1,6 @@
 //! The certificate that relays obtain by ACME.
 use super::*;
-use crate::acme::{self, LEASE_MS, MAX_NAMES};
+use crate::cluster::acme::{self, LEASE_MS, MAX_NAMES};
 use v1::acme_op::Change;
 
 const MINUTE: u64 = 60_000;

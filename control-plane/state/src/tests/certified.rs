@@ -1,7 +1,7 @@
 //! Tests of certified delivery: what enters the evidence log and when, and what is revealed before
 //! that.
 use super::*;
-use crate::evidence::{self, certified};
+use crate::{evidence, letters::certified};
 use sealane_evidence::{
     certified::{entry, tx},
     sha256,

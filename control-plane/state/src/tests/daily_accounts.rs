@@ -2,7 +2,7 @@
 mod walk;
 
 use super::*;
-use crate::daily_accounts::{self, KEPT_DAYS};
+use crate::history::daily_accounts::{self, KEPT_DAYS};
 use v1::{BookAccount, restore_op::Step, shard_day::State as DayState, steer_op::Action};
 
 const DAY: u64 = 86_400_000;

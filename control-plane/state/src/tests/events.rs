@@ -2,7 +2,7 @@
 mod retention;
 
 use super::*;
-use crate::events::{self, MAX_RECIPIENTS};
+use crate::history::events::{self, MAX_RECIPIENTS};
 use v1::event::Kind;
 
 fn record_version(log: &mut Log, group: GroupId, version: u32) {

@@ -4,7 +4,7 @@ mod letters;
 mod shared;
 
 use super::*;
-use crate::forget::{FoundRecords, Granularity};
+use crate::history::forget::{FoundRecords, Granularity};
 
 fn forget(log: &mut Log, numbers: &[u8]) -> (usize, u32) {
     let op = v1::ForgetRecordsOp {

@@ -3,7 +3,7 @@ use super::*;
 use crate::{
     DEDUPE_WINDOW_MS,
     cluster_version::{NeedsUpgrade, for_version},
-    idempotency::RETENTION_MS,
+    queue::idempotency::RETENTION_MS,
 };
 use v1::restore_op::Step;
 
@@ -297,7 +297,7 @@ proptest! {
                 digest: digest.repeat(4).into(),
                 record: Some(v1::IdempotencyRecord { fingerprint: fingerprint.into(), ..Default::default() }),
             };
-            let may_be_home = |to: &u32| crate::idempotency::may_be_home(&key, (from, before), (*to, shards));
+            let may_be_home = |to: &u32| crate::queue::idempotency::may_be_home(&key, (from, before), (*to, shards));
             (1..=shards).filter(may_be_home).collect()
         };
         prop_assert_eq!(homes(hash.to_be_bytes(), b"request"), [home]);

@@ -5,7 +5,10 @@ use super::{
     pickup::{CODE, DEADLINE, HOUR, Link, SECRET},
     *,
 };
-use crate::evidence::{self, certified, letters};
+use crate::{
+    evidence,
+    letters::{self, certified},
+};
 use sealane_records::{LETTER_VERSION, LetterObstacle as Obstacle, PICKUP_CODE_VALIDITY_MS};
 use v1::{
     Letter, LetterMailKind as Mail, LetterState as Is, LetterStep, LetterStepKind as Kind,

@@ -2,7 +2,7 @@
 use super::*;
 use crate::{
     cluster_version::{NeedsUpgrade, for_version},
-    policy_owners::{check, command, stored},
+    policy::owners::{check, command, stored},
 };
 use v1::policy_owners::Scope;
 

@@ -1,6 +1,9 @@
 //! Tests of pick-up: links, codes and their limits, and the race with other answers.
 use super::*;
-use crate::evidence::{self, certified, pickup};
+use crate::{
+    evidence,
+    letters::{certified, pickup},
+};
 use sealane_evidence::certified::MailboxAnswer;
 use sealane_records::PICKUP_CODE_VALIDITY_MS;
 use v1::{

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::{
     cluster_version::{NeedsUpgrade, for_version},
-    policy_secrets::{MissingSecret, complete, is_any_removed},
+    policy::secrets::{MissingSecret, complete, is_any_removed},
 };
 use v1::document::Kind;
 

@@ -1,6 +1,6 @@
 //! Tests of the records of refused mail.
 use super::*;
-use crate::{mail_records, refusals, traffic};
+use crate::history::{mail_records, refusals, traffic};
 
 /// Builds a batch with a refusal for each of the ids `numbers`, for a table of three records.
 pub(super) fn batch(numbers: &[u8], dropped: u64) -> v1::RecordRefusalsOp {

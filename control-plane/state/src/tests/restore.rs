@@ -487,7 +487,10 @@ fn the_owners_of_documents_come_back_once_and_protect_nothing() {
         });
         progress(log.commit_in(GroupId::META, begin, 0));
     }
-    assert_eq!(crate::policy_owners::stored(&log.tables).unwrap(), expected);
+    assert_eq!(
+        crate::policy::owners::stored(&log.tables).unwrap(),
+        expected
+    );
 }
 
 #[test]

@@ -1,9 +1,6 @@
 //! Tests of the retention of evidence records. The evidence log itself keeps their hashes forever.
 use super::*;
-use crate::{
-    evidence::{self, certified},
-    history::message,
-};
+use crate::{evidence, history::message, letters::certified};
 
 fn traced(log: &mut Log, n: u8) {
     let Op::Enqueue(mut o) = enqueue(n, 1, 5, 0) else {

@@ -1,8 +1,8 @@
 //! Tests of revoking and reinstating identities.
 use super::*;
 use crate::{
+    cluster::revocations::{self, ChangeError, MAX_KEYS, MAX_REVOCATIONS, changed},
     cluster_version::{NeedsUpgrade, for_version},
-    revocations::{self, ChangeError, MAX_KEYS, MAX_REVOCATIONS, changed},
 };
 use v1::change_revocations_op::Change;
 

@@ -2,8 +2,8 @@
 use super::*;
 use crate::{
     cluster_version::for_version,
+    policy::revoked_api_keys::{KEY, MAX_KEYS, stored},
     records::put,
-    revoked_api_keys::{KEY, MAX_KEYS, stored},
 };
 
 fn key(number: usize) -> v1::RevokedApiKey {

@@ -3,7 +3,11 @@ use super::{
     groups::{DAY, Groups, bytes_of},
     *,
 };
-use crate::{WriteTables, events, reported, suppressions};
+use crate::{
+    WriteTables,
+    history::{events, reported},
+    policy::suppressions,
+};
 use v1::{event::Kind, suppression::Reason, suppression_op::Change};
 
 pub(super) fn entry(submitter: &str, address: &str, reason: Reason) -> v1::Suppression {

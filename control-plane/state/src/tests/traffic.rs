@@ -1,6 +1,6 @@
 //! Tests of the counts of mail over the last day.
 use super::*;
-use crate::{step::ApplyContext, traffic};
+use crate::{history::traffic, step::ApplyContext};
 use v1::TrafficBucket;
 
 const INTERVAL: u64 = TrafficBucket::INTERVAL_MS;

@@ -2,7 +2,7 @@
 use super::*;
 use crate::{
     cluster_version::{NeedsUpgrade, for_version},
-    events, webhooks,
+    history::{events, webhooks},
 };
 use v1::document::Kind;
 

@@ -6,7 +6,10 @@ use crate::{
 };
 use prost::Message;
 use sealane_evidence::{certified::Offer, statement};
-use sealane_state::{MemoryTables, evidence};
+use sealane_state::{
+    MemoryTables, evidence,
+    letters::{self, certified},
+};
 use sealane_types::GroupId;
 use sealane_wire::{
     LETTER_VERSION,
@@ -128,7 +131,7 @@ impl Cluster {
             let backup = m.entry.as_mut().unwrap().backup.get_or_insert_default();
             backup.unknown = Some(v1::UnknownPeriod::default());
         }
-        evidence::letters::add_to_history(&self.tables, &mut m, at_ms(self.hour)).unwrap();
+        letters::add_to_history(&self.tables, &mut m, at_ms(self.hour)).unwrap();
         let text = statement::delivery("", "mail.example", "", "", &m, &[]);
         (text, m.letters.remove(0).letter.unwrap())
     }
@@ -137,7 +140,7 @@ impl Cluster {
     pub(super) fn receipt(&self) -> Option<Receipt> {
         let mut settled = self.clone();
         settled.report(LetterStep::default());
-        let record = evidence::certified::find(&settled.tables, id(), 0).unwrap()?;
+        let record = certified::find(&settled.tables, id(), 0).unwrap()?;
         let entries = record.entries.iter().map(|index| {
             let entry = evidence::entry(&settled.tables, *index).unwrap().unwrap();
             String::from_utf8(entry.to_vec()).unwrap()

@@ -4,7 +4,7 @@ use super::{ENOUGH_ROWS, Forgetting, GROUP_ZERO, QUORUM_TIMEOUT, counted, requir
 use bytes::Bytes;
 use sealane_state::{
     TableError,
-    forget::{self, Letter, MAX_KEYS},
+    history::forget::{self, Letter, MAX_KEYS},
 };
 use sealane_types::{GroupId, ShardId};
 use sealane_wire::v1::{self, command::Op};

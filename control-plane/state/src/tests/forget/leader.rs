@@ -1,7 +1,9 @@
 //! The mail that the tests of `message forget` need, and the work of the leaders during that command.
 use crate::{
-    forget::{FoundEvents, FoundRecords, Granularity, Person, find_letters, find_tls_clients},
-    suppressions,
+    history::forget::{
+        FoundEvents, FoundRecords, Granularity, Person, find_letters, find_tls_clients,
+    },
+    policy::suppressions,
     tests::{
         groups::{DAY, Groups, HOUR, bytes_of},
         *,

@@ -1,8 +1,9 @@
 //! The certified records and pick-up links of a forgotten address.
 use super::leader::{Exact, envelope};
 use crate::{
-    evidence::{self, certified},
-    forget::Granularity,
+    evidence,
+    history::forget::Granularity,
+    letters::certified,
     tests::{
         groups::{DAY, Groups, bytes_of},
         *,

@@ -2,12 +2,11 @@
 use super::leader::{Exact, Totals, envelope};
 use crate::{
     cluster_version::CLUSTER_VERSION,
-    events,
     evidence::{
         self,
         outcomes::{self, OutcomeTime},
     },
-    forget::Granularity,
+    history::{events, forget::Granularity},
     records::texts::REMOVED,
     tests::{groups::Groups, *},
 };

@@ -2,7 +2,7 @@
 use super::workload::{Retention, Workload};
 use crate::{
     OnForget,
-    forget::Granularity,
+    history::forget::Granularity,
     tests::{
         forget::leader::{Exact, envelope},
         groups::{Groups, bytes_of},

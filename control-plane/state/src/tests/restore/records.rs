@@ -3,13 +3,14 @@ mod fixture;
 
 use super::*;
 use crate::{
+    backup::restore,
     cluster_version::CLUSTER_VERSION,
-    daily_accounts, events,
     evidence::{
-        self, certified, checkpoints,
+        self, checkpoints,
         signer::{self, TraceKeys},
     },
-    history, restore,
+    history::{self, daily_accounts, events},
+    letters::{self, certified},
     tests::groups::{DAY, Groups, HOUR, ORIGIN, bytes_of},
 };
 use fixture::*;
@@ -160,7 +161,9 @@ fn new_records_follow_the_restored_ones_also_after_a_second_restore() {
         }
         assert_eq!(all_events(&groups, 1).len(), before + 2);
         assert_eq!(
-            crate::mail_records::ended_ids(groups.of(1)).unwrap().last(),
+            crate::history::mail_records::ended_ids(groups.of(1))
+                .unwrap()
+                .last(),
             Some(&id)
         );
         assert_eq!(actions(&groups).last().unwrap(), "restore.policy");
@@ -175,7 +178,9 @@ fn new_records_follow_the_restored_ones_also_after_a_second_restore() {
         },
     );
     assert_eq!(
-        crate::mail_records::ended_ids(groups.of(1)).unwrap().len(),
+        crate::history::mail_records::ended_ids(groups.of(1))
+            .unwrap()
+            .len(),
         2
     );
     assert_eq!(history::message(groups.of(1), delivered).unwrap(), None);
@@ -280,7 +285,7 @@ fn an_open_offer_and_a_waiting_link_become_unknown() {
     source.groups.link(kept, v1::PickupKind::Message, parties);
     let new = restored(&source.groups);
     for id in [source.queued, kept] {
-        let letter = evidence::letters::find(new.of(0), id, 0).unwrap().unwrap();
+        let letter = letters::find(new.of(0), id, 0).unwrap().unwrap();
         assert_eq!(
             (letter.state(), letter.steps.len()),
             (v1::LetterState::Unknown, 2)

@@ -13,7 +13,7 @@ pub(super) fn begin(log: &mut Log) {
 
 /// Replays all events. Each recipient must be accepted once, and then end at most once.
 pub(super) fn compare(log: &Log, model: &Model) -> Result<(), TestCaseError> {
-    let page = crate::events::read(&log.tables, 0, usize::MAX).unwrap();
+    let page = crate::history::events::read(&log.tables, 0, usize::MAX).unwrap();
     let mut queued = BTreeSet::new();
     for (sequence, event) in (1u64..).zip(&page.events) {
         prop_assert_eq!(event.sequence, sequence);

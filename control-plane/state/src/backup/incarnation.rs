@@ -3,17 +3,17 @@
 //! They are made offline, and are no log entries: every other replica gets them in a snapshot. They
 //! leave the groups' clocks alone, because nothing has checked the time of that machine.
 use crate::{
+    backup::restore,
     cluster::nodes,
     evidence::log_names,
     queries,
     records::{clock, put, recipient_key},
-    restore,
     tables::{ReadTables, Table, TableError, WriteTables},
 };
 use sealane_records::v1::{self, recipient_record::State};
 use sealane_types::MessageId;
 
-pub use crate::webhooks::forget_unknown_progress;
+pub use crate::history::webhooks::forget_unknown_progress;
 
 /// Maximum number of messages that one call of [`hold_page`] reads.
 const PAGE: usize = 500;

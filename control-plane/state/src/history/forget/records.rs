@@ -4,7 +4,7 @@
 //! retained only for their trace records.
 use super::{Granularity, Person};
 use crate::{
-    queue::mail_records::{ID_BYTES, PAGE, next_start},
+    history::mail_records::{ID_BYTES, PAGE, next_start},
     records::{decode, get, texts},
     tables::{ReadTables, Table, TableError},
 };

@@ -1,14 +1,17 @@
 //! The stored policy: its documents, keyed by kind and name, and its revision number.
-use super::{
-    policy_history::{self, Replaced},
-    revoked_api_keys,
-};
+mod history;
+pub mod owners;
+pub mod revoked_api_keys;
+pub mod secrets;
+pub mod suppressions;
+
 use crate::{
+    history::webhooks,
+    policy::history::Replaced,
     queries,
     records::put,
     step::{ApplyContext, Effect, audit, refused},
     tables::{Table, TableError, WriteTables},
-    webhooks,
 };
 use prost::Message;
 use sealane_records::v1::{self, command_reply::Result as Answer, document::Kind};
@@ -144,7 +147,7 @@ pub(crate) fn apply_policy<T: WriteTables>(
             if note.of == current && !note.detail.is_empty() {
                 what = format!("{what}; {}", note.detail);
             }
-            policy_history::keep(s, &reply, replaced, &o.actor, note.reason)?;
+            history::keep(s, &reply, replaced, &o.actor, note.reason)?;
         }
         audit(s, &o.actor, "policy.apply", &what);
         s.effects.push(Effect::Policy(reply.revision));

@@ -7,8 +7,8 @@
 use super::Person;
 use crate::{
     cluster::tls_refusals,
-    evidence::{certified, pickup},
-    queue::mail_records::{ID_BYTES, PAGE, next_start},
+    history::mail_records::{ID_BYTES, PAGE, next_start},
+    letters::{certified, pickup},
     records::{decode, get, prefix_end},
     step::ApplyContext,
     tables::{ReadTables, Table, TableError, WriteTables},

@@ -1,10 +1,7 @@
 //! Read access to a shard's queued, finished and refused mail as one set, for searches.
 use crate::{
+    history::{self, look_up::of_waiting, refusals},
     queries,
-    queue::{
-        history::{self, look_up::of_waiting},
-        refusals,
-    },
     records::get,
     tables::{ReadTables, Table, TableError},
 };
@@ -14,9 +11,9 @@ use sealane_types::MessageId;
 use std::ops::Range;
 
 /// Number of rows that are read at a time.
-pub(super) const PAGE: usize = 500;
+pub(crate) const PAGE: usize = 500;
 /// Bytes of a message id.
-pub(super) const ID_BYTES: usize = 16;
+pub(crate) const ID_BYTES: usize = 16;
 /// The difference between two ids, read as numbers, that were made one second apart.
 const ONE_SECOND: u128 = 1000 << 72;
 
@@ -94,7 +91,7 @@ pub fn newest_queued_ids(
 
 /// Returns the key at which a scan for `limit` rows continues after `rows`, or `None` if they were the
 /// last.
-pub(super) fn next_start(rows: &[(Bytes, Bytes)], limit: usize) -> Option<Vec<u8>> {
+pub(crate) fn next_start(rows: &[(Bytes, Bytes)], limit: usize) -> Option<Vec<u8>> {
     let (last, _) = rows.last().filter(|_| rows.len() == limit)?;
     Some([&last[..], &[0]].concat())
 }

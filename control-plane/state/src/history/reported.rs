@@ -1,7 +1,7 @@
 //! The events that relays report: refusals of suppressed recipients, late bounces and complaints.
 //! No change of the queue shows that one of them is a repetition, so each leaves a marker.
 use crate::{
-    events,
+    history::events,
     step::{ApplyContext, parse_id, refused},
     tables::{ReadTables, Table, TableError, WriteTables},
 };

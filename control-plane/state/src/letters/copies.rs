@@ -59,7 +59,7 @@ pub(crate) fn copy<T: WriteTables>(
 
 /// Gives a deferral the newer of its own copy and that of its recipient `r`. It also brings the retry
 /// forward to the end of the period, or to `now` if the letter has ended behind the relay's back.
-pub(super) fn follow(r: &v1::RecipientRecord, result: &mut v1::RecipientResult, now: u64) {
+pub(crate) fn follow(r: &v1::RecipientRecord, result: &mut v1::RecipientResult, now: u64) {
     let is_deferral = result.outcome() == Outcome::Deferred;
     let Some(reply) = result.reply.as_mut().filter(|_| is_deferral) else {
         return;

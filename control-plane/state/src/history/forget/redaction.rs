@@ -1,6 +1,6 @@
 //! Removing single recipients and texts from the history of a finished message.
 use crate::{
-    queue::{history, mail_records::ID_BYTES},
+    history::{self, mail_records::ID_BYTES},
     records::{get, texts},
     step::{ApplyContext, Effect, parse_id},
     tables::{Table, TableError, WriteTables},

@@ -2,11 +2,14 @@
 //!
 //! A letter is a field of its certified delivery, or else of the link to its message. It therefore
 //! changes in the same log entry as that record, and is backed up, forgotten and deleted with it.
-use super::{certified, pickup};
+pub mod certified;
+pub(crate) mod copies;
+pub mod pickup;
+
 use crate::{
+    backup::restore,
     cluster_version::reached,
     queue::steer::DELETED_BY_ADMINISTRATOR,
-    restore,
     step::{ApplyContext, refused},
     tables::{ReadTables, TableError, WriteTables},
 };
@@ -28,7 +31,7 @@ pub(crate) fn are_stored(t: &impl ReadTables) -> Result<bool, TableError> {
 }
 
 /// Returns the letter of a recipient with this certified delivery and this link to the message.
-pub(super) fn of(
+pub(crate) fn of(
     delivery: Option<&v1::CertifiedRecord>,
     link: Option<&v1::PickupRecord>,
 ) -> Option<Letter> {
@@ -123,7 +126,7 @@ pub(crate) fn restored(backup_at_ms: u64) -> LetterStep {
 
 /// Returns the time of the first backup whose lost cluster may have had this message, and so may have
 /// offered it too.
-pub(super) fn unknown_since(t: &impl ReadTables, id: MessageId) -> Result<Option<u64>, TableError> {
+pub(crate) fn unknown_since(t: &impl ReadTables, id: MessageId) -> Result<Option<u64>, TableError> {
     let restores = restore::caveats(t, &[])?.restores;
     let first = restores.iter().find(|p| id.time_ms() < p.until_ms);
     Ok(first.map(|period| period.from_ms))

@@ -1,7 +1,7 @@
 //! What one step does to a link and its letter. Nothing here writes.
 use super::{MESSAGE, OFFER, TABLE, codes, record_key};
 use crate::{
-    evidence::{certified, letters},
+    letters::{self, certified},
     records::get,
     tables::{ReadTables, TableError},
 };

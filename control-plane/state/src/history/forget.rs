@@ -22,10 +22,7 @@ pub use group_zero::{Letter, find_letters, find_tls_clients, has_letters};
 pub use records::FoundRecords;
 
 use crate::{
-    queue::{
-        history::{self, Removal},
-        refusals,
-    },
+    history::{self, Removal, refusals},
     step::{ApplyContext, audit, parse_id, refused},
     tables::{TableError, WriteTables},
 };

@@ -19,9 +19,10 @@
 pub mod recent;
 pub(crate) mod removal;
 
-use super::{letters, log};
 use crate::{
     cluster_version::reached,
+    evidence::log,
+    letters,
     records::{get, prefix_end, put, recipient_key},
     step::{ApplyContext, refused},
     tables::{ReadTables, Table, TableError, WriteTables},
@@ -242,7 +243,7 @@ pub(crate) fn follow<T: WriteTables>(
 
 /// Stores a delivery with its new letter. If that has ended the offer, the evidence log gets the
 /// outcome, and an acceptance releases the key.
-pub(super) fn store<T: WriteTables>(
+pub(crate) fn store<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     mut record: v1::CertifiedRecord,
     letter: Letter,
@@ -310,7 +311,7 @@ fn expire<T: WriteTables>(
 }
 
 /// Returns the step of an answer.
-pub(super) fn answer_step(accepts: bool) -> LetterStep {
+pub(crate) fn answer_step(accepts: bool) -> LetterStep {
     LetterStep::from(if accepts {
         Kind::Accepted
     } else {
@@ -385,7 +386,7 @@ fn old(t: &impl ReadTables, before_ms: u64) -> Result<Vec<v1::CertifiedRecord>, 
     while let Some((first, _)) = t.scan(TABLE, &from, b"", 1)?.pop() {
         let id = first.get(..16).map(MessageId::from_slice);
         let Some(Ok(id)) = id else {
-            return Err(super::broken(TABLE));
+            return Err(crate::evidence::broken(TABLE));
         };
         let shard = &id.as_bytes()[..1];
         let young = MessageId::new(id.shard(), before_ms, [0; 9]);

@@ -6,10 +6,10 @@
 //! | empty | `RefusalCounts` |
 //! | id | `RefusalRecord` |
 use crate::{
+    history::traffic,
     records::{get, put},
     step::{ApplyContext, Effect, parse_id, refused},
     tables::{ReadTables, Table, TableError, WriteTables},
-    traffic,
 };
 use prost::Message;
 use sealane_records::v1::{self, RefusalCounts, RefusalRecord, command_reply::Result as Answer};

@@ -11,8 +11,18 @@
 //! A message that is delivered at the first attempt costs its `MessageHistory` and two index rows
 //! of a few dozen bytes. Only the expiry of trace batches depends on these tables, so a replica
 //! with less history makes the same decisions about mail.
-pub mod look_up;
+pub mod daily_accounts;
+pub mod events;
+pub mod forget;
+pub(crate) mod look_up;
+pub mod mail_records;
+pub mod refusals;
+pub mod reported;
 pub(crate) mod tls;
+pub mod traffic;
+pub mod webhooks;
+
+pub use look_up::{by_message_id, message};
 
 use crate::{
     records::{decode, get, prefix_end, put},

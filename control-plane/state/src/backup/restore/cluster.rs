@@ -1,14 +1,15 @@
 //! The steps of a restore in group 0.
 use super::{Progress, begin, rewind, rows, save, under_way};
 use crate::{
-    cluster::{acme, policy, policy_owners, revoked_api_keys},
+    cluster::acme,
     cluster_version::reached,
     evidence::{self, log_names},
+    history::webhooks,
+    policy::{self, owners, revoked_api_keys},
     queries,
     records::put,
     step::{ApplyContext, Effect, audit, refused},
     tables::{Table, TableError, WriteTables},
-    webhooks,
 };
 use sealane_records::v1::{
     self, command_reply::Result as Answer, restore_cluster_op::Step as Phase,
@@ -74,7 +75,7 @@ fn begin_cluster<T: WriteTables>(
         other => return Ok(other),
     };
     r.caveats = o.caveats;
-    policy_owners::restore(s.tables, o.policy_owners)?;
+    owners::restore(s.tables, o.policy_owners)?;
     // The key is stored at once, so that it is the active one while the backup's keys arrive.
     if let Some((progress, mut key)) = r.rows.as_mut().zip(trace_key) {
         key.made_at_ms = s.now;

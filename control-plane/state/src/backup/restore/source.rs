@@ -1,9 +1,9 @@
 //! What a restore has to know about the groups in a backup. `t` is always such a group.
 use crate::{
-    events,
     evidence::{batches, logged_batches},
+    history::events,
+    policy::suppressions,
     records::{clock, get},
-    suppressions,
     tables::{ReadTables, Table, TableError, WriteTables},
 };
 use sealane_records::v1;

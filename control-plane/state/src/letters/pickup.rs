@@ -55,16 +55,16 @@ pub fn preview(
 
 /// Returns whether the offer of this delivery has a link.
 pub fn has_link(t: &impl ReadTables, offer: &v1::CertifiedRecord) -> Result<bool, TableError> {
-    let key = super::key(RECORD, &[&certified::key(offer)[..], &[OFFER][..]]);
+    let key = crate::evidence::key(RECORD, &[&certified::key(offer)[..], &[OFFER][..]]);
     Ok(get::<v1::PickupRecord>(t, TABLE, &key)?.is_some())
 }
 
 fn record_key(id: MessageId, recipient: u32, kind: u8) -> Vec<u8> {
-    super::key(RECORD, &[&recipient_key(id, recipient), &[kind]])
+    crate::evidence::key(RECORD, &[&recipient_key(id, recipient), &[kind]])
 }
 
 /// Returns the link at which a recipient reads a message.
-pub(super) fn message_link(
+pub(crate) fn message_link(
     t: &impl ReadTables,
     id: MessageId,
     recipient: u32,
@@ -73,7 +73,7 @@ pub(super) fn message_link(
 }
 
 /// Stores the link to a message with its new letter.
-pub(super) fn store_letter(
+pub(crate) fn store_letter(
     t: &mut impl WriteTables,
     id: MessageId,
     recipient: u32,
@@ -112,7 +112,7 @@ pub(crate) fn apply<T: WriteTables>(
 }
 
 fn deadline_key(deadline_ms: u64, record_key: &[u8]) -> Vec<u8> {
-    super::key(DEADLINE, &[&deadline_ms.to_be_bytes(), record_key])
+    crate::evidence::key(DEADLINE, &[&deadline_ms.to_be_bytes(), record_key])
 }
 
 /// Returns up to `limit` rows of the index of deadlines that precede `before_ms`.

@@ -8,12 +8,15 @@
 use super::{Progress, begin, is_unfinished, rows, save, under_way};
 use crate::{
     cluster_version::reached,
-    daily_accounts::{self, Flow},
-    events,
+    history::{
+        self,
+        daily_accounts::{self, Flow},
+        events,
+    },
     queue::{
         body::{drop_uploads, take_body},
         fates::{exists, fate, set_fate},
-        history, idempotency,
+        idempotency,
         leases::wait,
         message::{check_envelope, count},
     },

@@ -4,7 +4,8 @@
 //! A leader's replica of group 0 may lag. Every command therefore names a policy revision, and has
 //! no effect on the progress of a webhook that was created later.
 use crate::{
-    events, queries,
+    history::events,
+    queries,
     records::{decode, get, prefix_end, put},
     step::{ApplyContext, refused},
     tables::{ReadTables, Table, TableError, WriteTables},

@@ -1,7 +1,7 @@
 //! Finds the events of a shard that name a person.
 use super::{Granularity, Person};
 use crate::{
-    events,
+    history::events,
     records::texts,
     tables::{ReadTables, Table, TableError},
 };

@@ -8,15 +8,18 @@
 //!    tables. Background tasks therefore cannot sweep, log or close anything that is incomplete.
 use super::save;
 use crate::{
-    daily_accounts::{self, restore as old_accounts},
-    events::{self, EventWriter},
-    evidence::{self, certified, letters, pickup},
-    queue::{message, refusals},
+    evidence,
+    history::{
+        daily_accounts::{self, restore as old_accounts},
+        events::{self, EventWriter},
+        refusals, webhooks,
+    },
+    letters::{self, certified, pickup},
+    policy::suppressions,
+    queue::message,
     records::clock,
     step::{ApplyContext, Effect, refused},
-    suppressions,
     tables::{InBackup, ReadTables, Table, TableError, WriteTables},
-    webhooks,
 };
 use prost::Message;
 use sealane_records::v1::{
