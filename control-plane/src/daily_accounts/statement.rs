@@ -11,7 +11,7 @@ use tonic::Status;
 
 /// Returns the submitters to which a caller's statement is limited, in order, given those that it
 /// has `asked` for in any letter case. An empty list means all mail.
-pub(super) fn submitters(
+pub(crate) fn submitters(
     scope: &AccessScope,
     asked: Vec<String>,
     shards: &[v1::ShardDay],
@@ -57,7 +57,7 @@ fn respell<'a>(names: impl Iterator<Item = &'a str>, known: &BTreeSet<String>) -
 }
 
 /// Completes `statement` with the sums of `shards`, or fails if one of them lacks the day.
-pub(super) fn add_up(
+pub(crate) fn add_up(
     mut statement: Statement,
     shards: &[v1::ShardDay],
 ) -> Result<Statement, Status> {

@@ -138,7 +138,7 @@ fn parse_tile_path(tile: &str) -> Option<(u64, u64)> {
 }
 
 /// Returns the Merkle inclusion proof of entry `index` in the tree of the first `size` entries.
-pub(super) fn inclusion(
+pub(crate) fn inclusion(
     meta: &impl ReadTables,
     index: u64,
     size: u64,

@@ -52,7 +52,7 @@ impl Timestamper {
         self.authority.is_some()
     }
 
-    pub(super) fn status(&self, groups: &Groups) -> Result<v1::TimestampStatus, TableError> {
+    pub(crate) fn status(&self, groups: &Groups) -> Result<v1::TimestampStatus, TableError> {
         let Some(authority) = &self.authority else {
             return Ok(v1::TimestampStatus::default());
         };

@@ -4,8 +4,6 @@ use super::{
     tasks::Tasks,
 };
 use crate::{
-    daily_accounts::BooksRpc,
-    evidence::{CertifiedRpc, EvidenceRpc},
     queue::{
         deliver::DeliverStreams,
         submit::{Admission, SubmitStreams},
@@ -13,12 +11,22 @@ use crate::{
     raft::{self, RaftTransport},
     relay_reports::RelayReports,
     service::{
-        acme::AcmeRpc, admin::AdminRpc, backup::BackupRpc, capacity::CapacityRpc, clock::ClockRpc,
-        cluster::ClusterRpc, encryption::EncryptionRpc, events::EventLogRpc, history::HistoryRpc,
-        large_request::LargeRequestRouter, pickup::PickupRpc, pki::PkiRpc, policy::PolicyRpc,
-        queue::QueueRpc, relay_health::RelayHealthRpc, search::SearchRpc,
-        suppressions::SuppressionsRpc, throttle::ThrottleRpc, transport::TransportRpc,
-        webhooks::WebhooksRpc,
+        admin::AdminRpc,
+        backup::BackupRpc,
+        cluster::{
+            ClusterRpc, acme::AcmeRpc, capacity::CapacityRpc, clock::ClockRpc,
+            encryption::EncryptionRpc, pki::PkiRpc, relay_health::RelayHealthRpc,
+            throttle::ThrottleRpc, transport::TransportRpc,
+        },
+        evidence::EvidenceRpc,
+        history::{
+            HistoryRpc, daily_accounts::BooksRpc, events::EventLogRpc, search::SearchRpc,
+            webhooks::WebhooksRpc,
+        },
+        large_request::LargeRequestRouter,
+        letters::{certified::CertifiedRpc, pickup::PickupRpc},
+        policy::{PolicyRpc, suppressions::SuppressionsRpc},
+        queue::QueueRpc,
     },
 };
 use sealane_cluster_admin::{Gateway, access};

@@ -2,7 +2,7 @@
 //! on messages are implemented in `messages` and `content`.
 mod replication_factor;
 
-use super::{caller::actor, content::Pieces};
+use super::{caller::actor, queue::content::Pieces};
 use crate::{
     caller_view::CallerView,
     config::check_key_file,

@@ -1,10 +1,12 @@
 //! The `Backup` gRPC service, which exports a group's state and restores it into a fresh cluster
-//! (see [`super::restore`]).
+//! (see [`super::backup::restore`]).
 //!
 //! An export contains message bodies and password verifiers, so it requires the role admin or
 //! backup, and is audited before the first byte is sent. [`Exporter`] decides what it has of
 //! keys and other secrets.
-use super::{caller::actor, restore};
+pub(crate) mod restore;
+
+use super::caller::actor;
 use crate::{
     members::proposer::Proposer,
     raft::{Group, Groups, ProposeError, codec},

@@ -1,5 +1,14 @@
 //! The `Cluster` gRPC service: joining nodes, identifying them, and forwarding proposals to a
 //! group's leader.
+pub(crate) mod acme;
+pub(crate) mod capacity;
+pub(crate) mod clock;
+pub(crate) mod encryption;
+pub(crate) mod pki;
+pub(crate) mod relay_health;
+pub(crate) mod throttle;
+pub(crate) mod transport;
+
 use crate::{
     members::{
         cluster_client, peer_check,

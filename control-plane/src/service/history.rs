@@ -1,4 +1,9 @@
 //! The `History` gRPC service, which answers queries on the message history from this node's state.
+pub(crate) mod daily_accounts;
+pub(crate) mod events;
+pub(crate) mod search;
+pub(crate) mod webhooks;
+
 use crate::{caller_view::CallerView, letters, raft::Groups};
 use sealane_runtime::blocking;
 use sealane_search::View;

@@ -1,12 +1,14 @@
 //! The `Policy` gRPC service: watching, reading and applying the policy, and its history and
 //! rollback.
+mod dkim_keys;
 mod history;
 mod owners;
 mod readers;
 mod relays;
 mod revoked;
+pub(crate) mod suppressions;
 
-use super::{caller::actor, dkim_keys, queue::relay_version};
+use super::{caller::actor, queue::relay_version};
 use crate::{
     members::proposer::Proposer,
     policy_view::{PolicyRevision, PolicyView},

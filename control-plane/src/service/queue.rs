@@ -1,4 +1,10 @@
 //! The `Queue` gRPC service, through which relay nodes submit and deliver mail.
+pub(crate) mod content;
+mod filter;
+mod limited_summary;
+mod messages;
+pub(crate) mod target;
+
 use crate::{
     destinations::coordinator::LocalCoordinator,
     queue::{body, deliver::DeliverStreams, submit::SubmitStreams},

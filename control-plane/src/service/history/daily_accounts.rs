@@ -1,7 +1,10 @@
 //! The `Books` gRPC service. The node that signs a statement asks the shards' leaders itself,
 //! because it must not sign what a caller gives it.
-use super::{led_shards, statement};
-use crate::{evidence::newest_key, raft::Groups};
+use crate::{
+    daily_accounts::{led_shards, statement},
+    evidence::newest_key,
+    raft::Groups,
+};
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use sealane_cluster_admin::cause;
 use sealane_evidence::daily_accounts::{Day, Statement};

@@ -1,6 +1,5 @@
 //! The `Acme` gRPC service, through which relays share one certificate. Only `sync` returns keys.
-use super::backup::refusal;
-use crate::members::proposer::Proposer;
+use crate::{members::proposer::Proposer, service::backup::refusal};
 use sealane_runtime::{blocking, identity::WorkloadId};
 use sealane_state::cluster::acme;
 use sealane_types::GroupId;

@@ -7,15 +7,15 @@ use sealane_wire::v1::{change_messages_request::Action, recipient_record::State}
 
 /// The two restrictions of an action: the domain that the request names, and the caller's limits.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Target<'a> {
+pub(crate) struct Target<'a> {
     /// In lower case. Empty: all domains.
-    pub(super) destination: &'a str,
-    pub(super) scope: &'a AccessScope,
+    pub(crate) destination: &'a str,
+    pub(crate) scope: &'a AccessScope,
 }
 
 impl Target<'_> {
     /// Whether the action may apply to only some recipients of a message.
-    pub(super) fn is_partial(&self) -> bool {
+    pub(crate) fn is_partial(&self) -> bool {
         !self.destination.is_empty() || self.scope.is_limited()
     }
 
@@ -27,7 +27,7 @@ impl Target<'_> {
 
     /// Returns the number and state of each unsettled recipient that the action applies to, in
     /// ascending order.
-    pub(super) fn recipients(&self, m: &StoredMessage) -> Vec<(u32, State)> {
+    pub(crate) fn recipients(&self, m: &StoredMessage) -> Vec<(u32, State)> {
         let visible = self.visible(m);
         let given = m.record.envelope.iter().flat_map(|e| &e.recipients);
         let all = (0u32..).zip(given.zip(&m.recipients));
@@ -44,7 +44,7 @@ impl Target<'_> {
     ///
     /// The release of a held message includes its Flow copies, although the caller cannot see them.
     /// Otherwise the message would be delivered, and its copy for the archive would expire.
-    pub(super) fn spared(&self, m: &StoredMessage, action: Action) -> Bytes {
+    pub(crate) fn spared(&self, m: &StoredMessage, action: Action) -> Bytes {
         let visible = self.visible(m);
         let flow = m.record.envelope.as_ref().and_then(|e| e.flow.as_deref());
         let released = flow.filter(|_| action == Action::Release && !m.record.hold.is_empty());

@@ -1,6 +1,5 @@
 //! The `Encryption` service: the state of this node's volume, and the rotation of its wrapping key.
-use super::caller::actor;
-use crate::{config::EncryptionConfig, members::proposer::Proposer};
+use crate::{config::EncryptionConfig, members::proposer::Proposer, service::caller::actor};
 use sealane_runtime::blocking;
 use sealane_store::Store;
 use sealane_types::GroupId;

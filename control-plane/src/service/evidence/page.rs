@@ -1,13 +1,10 @@
 //! Collects the time stamps and receipts for the proof page of a message.
-use super::certified;
+use crate::service::letters::certified::proof;
 use sealane_evidence::{outcome::Stamped, statement};
 use sealane_proof::Receipt;
 use sealane_state::{
     ReadTables, TableError,
-    evidence::{
-        self,
-        outcomes::{self, OutcomeTime},
-    },
+    evidence::outcomes::{self, OutcomeTime},
     letters::certified,
 };
 use sealane_types::MessageId;
@@ -72,7 +69,7 @@ pub(super) fn enclosures(
         {
             found.receipts.push(Receipt {
                 recipient: recipient.mailbox.clone(),
-                file: certified::proof(meta, &record)?,
+                file: proof(meta, &record)?,
                 is_accepted: record.state() == State::Released,
             });
         }

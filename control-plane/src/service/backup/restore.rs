@@ -3,11 +3,11 @@
 //!
 //! Frames are committed one at a time, so the state machine's check of their order cannot race.
 //! HTTP/2 flow control bounds the frames that are waiting.
-use super::{
-    admin::storage,
-    backup::{BackupRpc, elsewhere, other_leader, refusal},
+use super::{BackupRpc, elsewhere, other_leader, refusal};
+use crate::{
+    raft::{Group, Groups, ProposeError},
+    service::admin::storage,
 };
-use crate::raft::{Group, Groups, ProposeError};
 use bytes::Bytes;
 use sealane_runtime::{blocking, clock::Clock};
 use sealane_state::backup::restore::{caveats, is_unfinished};
@@ -42,7 +42,7 @@ const MAX_DEDUPE_RECORDS: usize = 10_000;
 type Replies = mpsc::Sender<Result<v1::RestoreReply, Status>>;
 
 /// Refuses a call during a restore, with the `harm` that it would do. `meta` is group 0.
-pub(super) fn check_finished(meta: &Group, harm: &str) -> Result<(), Status> {
+pub(crate) fn check_finished(meta: &Group, harm: &str) -> Result<(), Status> {
     if blocking::in_place(|| is_unfinished(&meta.store().reader())).map_err(storage)? {
         let why = format!("a restore has not finished, so {harm}: {UNFINISHED_RESTORE_ADVICE}");
         return Err(Status::failed_precondition(why));
@@ -52,7 +52,7 @@ pub(super) fn check_finished(meta: &Group, harm: &str) -> Result<(), Status> {
 
 /// Reads the hello frame, and spawns the task that restores the shard. Returns the channel of its
 /// replies.
-pub(super) async fn serve(
+pub(crate) async fn serve(
     service: &BackupRpc,
     mut frames: Streaming<v1::RestoreFrame>,
 ) -> Result<mpsc::Receiver<Result<v1::RestoreReply, Status>>, Status> {

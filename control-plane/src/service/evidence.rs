@@ -1,8 +1,10 @@
 //! The `Evidence` gRPC service: signing keys for relays, and trace records, delivery statements and
 //! proofs for administrators.
-use super::{Timestamper, files, page, signer};
+mod page;
+
 use crate::{
     caller_view::CallerView,
+    evidence::{Timestamper, files},
     members::proposer::Proposer,
     raft::{Group, Groups},
 };
@@ -14,7 +16,7 @@ use sealane_runtime::{blocking, identity::WorkloadId};
 use sealane_state::{
     ReadTables, TableError,
     backup::restore,
-    evidence::{self, checkpoints, public_key as public},
+    evidence::{self, checkpoints, public_key as public, signer},
     history, letters, queries,
 };
 use sealane_types::{ClusterIncarnation, GroupId, MessageId};

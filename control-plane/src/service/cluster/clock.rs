@@ -1,6 +1,8 @@
 //! The `Clock` service: the time that this node goes by, and the confirmation of a jump.
-use super::caller::actor;
-use crate::members::{clock_jumps, proposer::Proposer};
+use crate::{
+    members::{clock_jumps, proposer::Proposer},
+    service::caller::actor,
+};
 use sealane_evidence::statement::date;
 use sealane_types::clock::agree;
 use sealane_wire::v1::{self, clock_server::Clock};

@@ -12,10 +12,9 @@ mod records;
 
 use super::{invalid, unreadable};
 use crate::{
-    evidence::check_complete,
     members::proposer::Proposer,
     raft::{Committed, Group, ProposeError},
-    service::restore::check_finished,
+    service::{backup::restore::check_finished, evidence::check_complete},
 };
 use bytes::Bytes;
 use sealane_runtime::blocking;

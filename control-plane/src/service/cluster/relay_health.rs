@@ -1,6 +1,5 @@
 //! The `RelayHealth` service, which passes the relays' reports on to administrators.
-use super::queue::relay_name;
-use crate::{queue::dispatch::Dispatch, relay_reports::RelayReports};
+use crate::{queue::dispatch::Dispatch, relay_reports::RelayReports, service::queue::relay_name};
 use sealane_wire::v1::{self, relay_health_server::RelayHealth};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};

@@ -1,10 +1,14 @@
 //! The `Admin` methods that list, show and change queued messages.
 use super::{
-    admin::{AdminRpc, storage},
     filter::{Filter, is_open},
     target::Target,
 };
-use crate::{caller_view::CallerView, queue::dispatch::reasons::Explainer, raft::Group};
+use crate::{
+    caller_view::CallerView,
+    queue::dispatch::reasons::Explainer,
+    raft::Group,
+    service::admin::{AdminRpc, storage},
+};
 use bytes::Bytes;
 use prost::Message;
 use sealane_cluster_admin::access;
@@ -61,7 +65,7 @@ pub(super) fn queue_too_long() -> Status {
 impl AdminRpc {
     /// Lists one page of queued messages, shard by shard. Within a shard they are in id order,
     /// which is the order of acceptance.
-    pub(super) fn list(
+    pub(crate) fn list(
         &self,
         r: &v1::ListQueueRequest,
         view: &CallerView,
@@ -165,7 +169,7 @@ impl AdminRpc {
         Ok(reply)
     }
 
-    pub(super) fn show(
+    pub(crate) fn show(
         &self,
         r: &v1::ShowMessageRequest,
         view: &CallerView,
@@ -195,7 +199,7 @@ impl AdminRpc {
         })
     }
 
-    pub(super) fn summarize(
+    pub(crate) fn summarize(
         &self,
         r: v1::SummarizeQueueRequest,
         view: &CallerView,
@@ -211,7 +215,7 @@ impl AdminRpc {
         Ok(blocking::in_place(|| self.dispatch.summary(limit)))
     }
 
-    pub(super) async fn change(
+    pub(crate) async fn change(
         &self,
         r: v1::ChangeMessagesRequest,
         actor: &str,
@@ -378,7 +382,7 @@ impl AdminRpc {
         Ok(whole)
     }
 
-    pub(super) async fn hold_destination(
+    pub(crate) async fn hold_destination(
         &self,
         r: v1::HoldDestinationRequest,
         actor: String,

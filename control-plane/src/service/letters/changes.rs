@@ -1,8 +1,8 @@
 //! What an operator's action on queued messages means for the letters among them.
-use super::{admin::AdminRpc, target::Target};
+use super::certified;
 use crate::{
-    evidence,
     letters::{self, LetterMap, Letters},
+    service::{admin::AdminRpc, queue::target::Target},
 };
 use futures_util::future::try_join_all;
 use sealane_state::queries::StoredMessage;
@@ -63,7 +63,7 @@ fn deletion(id: MessageId, actor: &str) -> v1::SteerOp {
 impl AdminRpc {
     /// Withdraws the letters among `ids`, and returns the messages that may now be bounced or deleted.
     /// The others are reported in `reply`.
-    pub(super) async fn withdraw(
+    pub(crate) async fn withdraw(
         &self,
         ids: &[MessageId],
         target: Target<'_>,
@@ -117,7 +117,7 @@ impl AdminRpc {
         let (mut steps, mut is_accepted) = (Vec::new(), false);
         for n in numbers {
             if letters::is_certified(&m, n)
-                && !evidence::withdraw(&self.groups, &self.proposer, id, &[n]).await?
+                && !certified::withdraw(&self.groups, &self.proposer, id, &[n]).await?
             {
                 is_accepted = true;
             } else {
@@ -183,7 +183,7 @@ impl AdminRpc {
             return Ok(Withdrawal::Busy);
         }
         Ok(
-            match evidence::withdraw(&self.groups, &self.proposer, m.id, &numbers).await? {
+            match certified::withdraw(&self.groups, &self.proposer, m.id, &numbers).await? {
                 true => Withdrawal::Done,
                 false => Withdrawal::Accepted,
             },
@@ -207,7 +207,7 @@ impl AdminRpc {
     }
 
     /// Tells the letters among `ids` that their shard has held or released them.
-    pub(super) async fn tell_holds(
+    pub(crate) async fn tell_holds(
         &self,
         ids: &[MessageId],
         target: Target<'_>,

@@ -1,11 +1,13 @@
 //! The queue summary for a caller with limits. The delivery index does not know whose mail it
 //! counts, so this reads the queue.
 use super::{
-    admin::{AdminRpc, storage},
     filter::is_open,
     messages::{LIMITED_SCAN_MS, MAX_SCANNED, queue_too_long, queued},
 };
-use crate::caller_view::CallerView;
+use crate::{
+    caller_view::CallerView,
+    service::admin::{AdminRpc, storage},
+};
 use sealane_state::queries;
 use sealane_wire::{
     domain_of,

@@ -1,8 +1,8 @@
 //! The `Capacity` gRPC service, which measures this node's volume and its replicas of shards.
-use super::admin::storage;
 use crate::{
     config::{ControlPlaneConfig, EventsConfig, HistoryConfig},
     raft::Groups,
+    service::admin::storage,
     volume::{
         compaction::{event_limits, history_limits, ms},
         disk::Space,

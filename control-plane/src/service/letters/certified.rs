@@ -1,7 +1,6 @@
 //! The `Certified` gRPC service, through which relays drive certified deliveries and administrators
 //! fetch their proofs.
-use super::{files, signer};
-use crate::{letters::Letters, members::proposer::Proposer, raft::Groups};
+use crate::{evidence::files, letters::Letters, members::proposer::Proposer, raft::Groups};
 use sealane_evidence::{
     PublicKey,
     certified::{Logged, Offer, Proof, Secret, tx},
@@ -9,7 +8,8 @@ use sealane_evidence::{
 };
 use sealane_runtime::blocking;
 use sealane_state::{
-    ReadTables, TableError, evidence,
+    ReadTables, TableError,
+    evidence::{self, signer},
     letters::{certified, pickup},
 };
 use sealane_types::{GroupId, MessageId, ShardId};
@@ -69,7 +69,7 @@ fn check(o: &mut v1::OfferMessageOp) -> Result<(), Status> {
 
 /// Builds the self-contained proof of a delivery for a third party. Every node produces the same
 /// bytes at any time.
-pub(super) fn proof(meta: &impl ReadTables, r: &v1::CertifiedRecord) -> Result<String, TableError> {
+pub(crate) fn proof(meta: &impl ReadTables, r: &v1::CertifiedRecord) -> Result<String, TableError> {
     let keys = signer::TraceKeys::read(meta)?;
     let Some(head) = keys.checkpoint_of(meta, r)? else {
         return Ok(String::new());
@@ -209,7 +209,7 @@ impl CertifiedRpc {
 
     fn reply(&self, record: v1::CertifiedRecord) -> Result<v1::CertifiedReply, Status> {
         let meta = self.groups.meta().store().reader();
-        super::rpc::check_complete(&meta)?;
+        crate::service::evidence::check_complete(&meta)?;
         let proof = blocking::in_place(|| proof(&meta, &record)).map_err(unreadable)?;
         Ok(v1::CertifiedReply {
             record: Some(certified::shown(record)),

@@ -1,6 +1,5 @@
 //! The `Admin.ReadMessage` method, which streams a queued message's content to an administrator.
-use super::admin::AdminRpc;
-use crate::{caller_view::CallerView, raft::Group};
+use crate::{caller_view::CallerView, raft::Group, service::admin::AdminRpc};
 use bytes::Bytes;
 use sealane_message::Scanner;
 use sealane_runtime::blocking::{self, ItemSink};
@@ -11,11 +10,11 @@ use std::pin::Pin;
 use tokio_stream::{Stream, wrappers::ReceiverStream};
 use tonic::Status;
 
-pub(super) type Pieces = Pin<Box<dyn Stream<Item = Result<v1::ContentPiece, Status>> + Send>>;
+pub(crate) type Pieces = Pin<Box<dyn Stream<Item = Result<v1::ContentPiece, Status>> + Send>>;
 
 impl AdminRpc {
     /// Streams the requested part of a message, after committing an audit record of who reads it.
-    pub(super) async fn content(
+    pub(crate) async fn content(
         &self,
         r: v1::ReadMessageRequest,
         actor: String,
@@ -52,14 +51,14 @@ impl AdminRpc {
     }
 
     /// Reads what is visible of a queued message from this node's replica.
-    pub(super) fn stored(
+    pub(crate) fn stored(
         &self,
         group: &Group,
         id: MessageId,
         view: &CallerView,
     ) -> Result<queries::StoredMessage, Status> {
         let found = blocking::in_place(|| queries::message(&group.store().reader(), id));
-        let found = found.map_err(super::admin::storage)?;
+        let found = found.map_err(crate::service::admin::storage)?;
         found.and_then(|m| view.queued(m)).ok_or_else(|| {
             Status::not_found(format!(
                 "message {id} is not in the queue: it was never accepted, or it is finished"

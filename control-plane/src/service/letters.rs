@@ -1,0 +1,4 @@
+//! The services for certified delivery and pick-up, and what an operator's actions mean for letters.
+pub(crate) mod certified;
+mod changes;
+pub(crate) mod pickup;
