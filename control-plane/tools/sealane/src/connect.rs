@@ -1,5 +1,9 @@
 //! Connects to the control plane, trying its nodes in turn and reporting one error if none answers.
-use crate::{Connection, node::fetch_nodes, states::NodeState};
+pub(crate) mod kubernetes;
+pub(crate) mod leaders;
+pub(crate) mod revoked_nodes;
+
+use crate::{Connection, commands::operate::node::fetch_nodes, states::NodeState};
 use anyhow::{Context, bail};
 pub(crate) use sealane_admin_client::unreached::{Unreachable, cause, causes};
 use sealane_cluster_admin::{CallError, Cluster, NodeChannel, access};

@@ -5,57 +5,29 @@
 /// Like `println!`, but exits quietly if standard output is a closed pipe.
 macro_rules! say {
     ($($text:tt)*) => {
-        $crate::show::write_line(format_args!($($text)*))
+        $crate::output::write_line(format_args!($($text)*))
     };
 }
 
-mod api_key;
-mod audit;
-mod backup;
-mod backup_keys;
-mod backup_summary;
-mod certificate;
-mod certified;
-mod completion;
-mod confirm_time;
+mod commands;
 mod connect;
-mod console;
-mod content;
-mod context;
-mod dkim;
-mod dns;
-mod doctor;
-mod egress;
-mod encryption;
-mod events;
-mod explain;
 mod help;
-mod import;
 mod input;
-mod kubernetes;
-mod leaders;
 mod local_config;
-mod message;
-mod node;
-mod pki;
-mod policy;
-mod proof;
-mod queue;
-mod restore;
-mod revoked_nodes;
-mod roles;
-mod setup;
-mod show;
-mod statement;
-mod suppression;
-mod tls_learn;
-mod tls_refused;
-mod tls_report;
-mod trace;
-mod webhook;
+mod output;
 mod x509;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use commands::{
+    operate::{
+        audit, backup, confirm_time, console, doctor, events, message, node, queue, restore,
+    },
+    protect_and_prove::{certified, content, encryption, pki, proof, statement, tls, trace},
+    receive_and_send::{api_key, dkim, explain, policy, suppression, webhook},
+    reference,
+    start::{certificate, context, dns, import, roles, setup},
+};
+use connect::{kubernetes, revoked_nodes};
 use sealane_cluster_admin::states;
 use sealane_wire::v1::change_node_request::Action as Change;
 use std::{ffi::OsString, io::IsTerminal, path::PathBuf, process::ExitCode};
@@ -229,7 +201,7 @@ enum Command {
     Certificate(certificate::CertificateCommand),
     /// Review TLS with other domains: reports, refused clients and stricter policies.
     #[command(subcommand)]
-    Tls(tls_report::TlsCommand),
+    Tls(tls::TlsCommand),
     /// Show who changed nodes, the policy or messages, and who made backups.
     Audit(audit::AuditArgs),
     /// Check a message's S/MIME or OpenPGP protection, or import S/MIME keys.
@@ -471,8 +443,8 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Console(args) => Box::pin(console::run(args, &cli.connection, output)).await,
         Command::Context(c) => context::run(c, &cli.connection, output),
         Command::Whoami => roles::whoami(&cli.connection, output).await,
-        Command::Completion { shell } => completion::completion(shell),
-        Command::Man { dir } => completion::manual(&dir),
+        Command::Completion { shell } => reference::completion(shell),
+        Command::Man { dir } => reference::manual(&dir),
         Command::Pki(pki::PkiCommand::Authority(c)) => pki::run(c),
         Command::Pki(pki::PkiCommand::Revocation(c)) => {
             pki::revocations::run(c, &cli.connection, output).await
@@ -483,7 +455,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
             confirm_time::run(&cli.connection, output).await
         }
         Command::Cluster(ClusterCommand::Status) => {
-            show::cluster_status(&cli.connection, output).await
+            output::cluster_status(&cli.connection, output).await
         }
         Command::Cluster(ClusterCommand::Copies { copies }) => {
             node::set_replication_factor(&cli.connection, output, copies).await
@@ -538,7 +510,7 @@ async fn run(mut cli: Cli) -> anyhow::Result<()> {
         },
         Command::Dkim(c) => Box::pin(dkim::run(c, &cli.connection, chosen, output)).await,
         Command::ApiKey(c) => Box::pin(api_key::run(c, &cli.connection, output)).await,
-        Command::Tls(c) => tls_report::run(c, &cli.connection, chosen, output).await,
+        Command::Tls(c) => tls::run(c, &cli.connection, chosen, output).await,
         Command::Trace(c) => match Box::pin(trace::run(c, &cli.connection, output)).await? {
             0 => Ok(()),
             status => std::process::exit(status.into()),

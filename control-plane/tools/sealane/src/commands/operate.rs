@@ -1,0 +1,11 @@
+//! The commands that `--help` lists under "Operate".
+pub(crate) mod audit;
+pub(crate) mod backup;
+pub(crate) mod confirm_time;
+pub(crate) mod console;
+pub(crate) mod doctor;
+pub(crate) mod events;
+pub(crate) mod message;
+pub(crate) mod node;
+pub(crate) mod queue;
+pub(crate) mod restore;

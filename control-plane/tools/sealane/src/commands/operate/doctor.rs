@@ -1,0 +1,154 @@
+//! `sealane doctor`: checks an installation for problems and suggests fixes.
+//!
+//! The checks of this machine are here. Those of the cluster and of DNS are in `sealane-doctor`.
+mod certificates;
+mod hooks;
+mod pickup;
+mod processes;
+mod sockets;
+mod telemetry;
+
+use crate::{
+    Connection, Output,
+    commands::start::{certificate, dns::local_host},
+    connect::report_gaps,
+    local_config,
+    output::{print, table},
+};
+use anyhow::bail;
+use clap::Args;
+use sealane_admin_client::dns::hosts;
+use sealane_doctor::{
+    Finding, Severity, check_acme, check_cluster, check_dns, check_relay_health, check_senders,
+    fail, lost_volume_key, no_cluster, ok, warn,
+};
+use serde_json::json;
+use std::{net::SocketAddr, path::PathBuf};
+
+#[derive(Args, Debug)]
+pub(crate) struct DoctorArgs {
+    /// Skip the DNS checks.
+    #[arg(long)]
+    no_dns: bool,
+    /// The DNS server to query, as address:port. Default: this machine's name servers.
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "no_dns")]
+    name_server: Option<SocketAddr>,
+    /// Configuration of this machine's control-plane node.
+    #[arg(long, value_name = "FILE", default_value = crate::commands::start::setup::CONFIG)]
+    control_plane: PathBuf,
+    /// Configuration of this machine's relay node.
+    #[arg(long, value_name = "FILE", default_value = crate::commands::start::setup::RELAY_CONFIG)]
+    relay_node: PathBuf,
+}
+
+pub(crate) async fn run(
+    args: &DoctorArgs,
+    connection: &Connection,
+    output: Output,
+) -> anyhow::Result<()> {
+    let mut all = Vec::new();
+    let control = configured::<local_config::ControlPlaneConfig>(&args.control_plane, &mut all);
+    let relay = configured::<local_config::RelayConfig>(&args.relay_node, &mut all);
+    if let Some(control) = &control {
+        all.extend(certificates::identity("control-plane", &control.identity));
+        all.extend(processes::volume(&control.data_dir));
+        all.extend(processes::readiness("control-plane", control.metrics_listen).await);
+        all.extend(telemetry::check(
+            "control-plane",
+            control.telemetry.as_ref(),
+        ));
+    }
+    if let Some(relay) = &relay {
+        all.extend(certificates::identity("relay-node", &relay.identity));
+        all.extend(certificates::public(&relay.certificate, &relay.hostname));
+        all.extend(processes::readiness("relay-node", relay.metrics_listen).await);
+        all.extend(processes::ports(&relay.listeners).await);
+        all.extend(telemetry::check("relay-node", relay.telemetry.as_ref()));
+    }
+    let (mut policy, mut acme_state, mut reports) = (None, None, Vec::new());
+    let mut capacity = Vec::new();
+    match connection.cluster().await {
+        Ok(cluster) => {
+            let report = Box::pin(check_cluster(&cluster)).await;
+            report_gaps(report.held_mail_gaps.as_ref());
+            all.extend(report.findings);
+            // Without a policy the cluster did not answer, which is reported already.
+            if let Some(policy) = &report.policy {
+                if let Some(relay) = &relay {
+                    all.extend(hooks::check(&relay.checks, policy));
+                    all.extend(sockets::check(policy));
+                }
+                let usage = certificate::usage(relay.as_ref());
+                let (findings, state) = Box::pin(check_acme(&cluster, policy, usage)).await;
+                all.extend(findings);
+                acme_state = state;
+            }
+            (policy, reports, capacity) = (report.policy, report.relays, report.capacity);
+        }
+        Err(e) => all.push(no_cluster(format!("{e:#}"))),
+    }
+    if let Some(tunnel) = &connection.tunnel {
+        all.extend(tunnel.volume_key_problem.as_deref().map(lost_volume_key));
+    }
+    if let Some(relay) = &relay {
+        all.extend(pickup::check(relay, policy.as_ref()));
+    }
+    if !args.no_dns {
+        let hostname = relay.as_ref().map(|r| r.hostname.as_str());
+        let local = relay.as_ref().map(local_host);
+        let hosts = hosts(Vec::new(), local.as_ref(), acme_state.as_ref());
+        let checks = check_dns(args.name_server, hostname, &hosts, policy.as_ref());
+        all.extend(Box::pin(checks).await);
+        if let Some(policy) = &policy {
+            let checks = check_senders(args.name_server, &hosts, &reports, policy);
+            all.extend(Box::pin(checks).await);
+        }
+    }
+    all.extend(check_relay_health(&reports));
+    all.extend(capacity);
+    show(&all, output);
+    let failed = all.iter().filter(|f| f.severity == Severity::Fail).count();
+    if failed > 0 {
+        bail!("{failed} of {} checks failed", all.len());
+    }
+    Ok(())
+}
+
+/// Reads a configuration file if it exists. A read or parse error is added to `findings`.
+fn configured<T: serde::de::DeserializeOwned>(
+    path: &std::path::Path,
+    findings: &mut Vec<Finding>,
+) -> Option<T> {
+    if !path.exists() {
+        return None;
+    }
+    match local_config::read(path) {
+        Ok(read) => Some(read),
+        Err(e) => {
+            let help = "correct it: docs/configuration.md has all fields";
+            findings.push(fail("configuration", format!("{e:#}"), help));
+            None
+        }
+    }
+}
+
+fn show(all: &[Finding], output: Output) {
+    let checks = all.iter().map(|f| {
+        json!({ "level": f.severity.as_str().to_lowercase(), "subject": f.subject, "text": f.text, "help": f.help })
+    });
+    let worst = Severity::worst(all);
+    let value =
+        json!({ "level": worst.as_str().to_lowercase(), "checks": checks.collect::<Vec<_>>() });
+    print(output, &value, || {
+        let mut t = table(&["", "SUBJECT", "FOUND"]);
+        for f in all {
+            let found = if f.help.is_empty() {
+                f.text.clone()
+            } else {
+                format!("{}\n→ {}", f.text, f.help)
+            };
+            t.add_row([f.severity.as_str(), &f.subject, &found]);
+        }
+        t.to_string()
+    });
+}

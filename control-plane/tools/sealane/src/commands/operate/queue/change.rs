@@ -1,0 +1,234 @@
+//! The queue commands that change messages: hold, release, retry, return, delete and unprotect.
+use super::Selection;
+use crate::{
+    Connection, Output,
+    connect::{call_error, report_gaps, with_missing_shards},
+    output::print,
+};
+use anyhow::bail;
+use sealane_admin_client::queue::{self, Interrupted};
+use sealane_cluster_admin as admin;
+use sealane_wire::v1::{self, change_messages_request::Action};
+use serde_json::json;
+use std::io::{BufRead, IsTerminal, Write};
+
+#[derive(Debug)]
+pub(super) struct Change {
+    pub(super) action: Action,
+    pub(super) which: Selection,
+    pub(super) reason: String,
+    /// Whether mail that arrives later is held too.
+    pub(super) new: bool,
+    /// Whether to ask for confirmation.
+    pub(super) confirm_first: bool,
+}
+
+impl Change {
+    pub(super) async fn run(self, connection: &Connection, output: Output) -> anyhow::Result<()> {
+        let destination = self.which.destination.clone().unwrap_or_default();
+        let destination = queue::destination(&destination);
+        let all = self.which.all || !destination.is_empty();
+        let mut held = Vec::new();
+        if self.new || (all && self.action == Action::Release) {
+            held = self.hold_destination(connection, &destination).await?;
+        }
+        let cluster = connection.cluster().await?;
+        let change = admin::Change {
+            action: self.action,
+            reason: self.reason.clone(),
+            destination: destination.clone(),
+        };
+        let selection = if self.new {
+            // Holding the destination already covers its queued messages.
+            admin::Selection::default()
+        } else if all {
+            cluster.select(&change).await?
+        } else {
+            admin::Selection::of_ids(&self.which.ids)?
+        };
+        report_gaps(Some(&selection.gaps));
+        if self.confirm_first {
+            confirm(self.action, &selection)?;
+        }
+        let done = queue::apply(&cluster, &change, &selection).await;
+        let done = done.map_err(interrupted)?;
+        let value = json!({
+            "changed": done.changed, "missing": done.missing, "delivering": done.delivering, "destinations": held,
+            "notWithdrawn": done.not_withdrawn, "accepted": done.accepted, "opened": done.opened,
+        });
+        let value = with_missing_shards(value, Some(&selection.gaps));
+        print(output, &value, || {
+            self.format_result(&done, &held, &destination)
+        });
+        if self.action == Action::Hold && !destination.is_empty() && connection.is_limited() {
+            eprintln!(
+                "Mail for {destination} that arrives later is not held. Only an admin without limits can hold it, with --new."
+            );
+        }
+        check_withdrawn(&done)
+    }
+
+    /// Sets or releases the hold on a destination, and returns the destinations that changed.
+    /// Releasing with an empty `destination` releases all of them.
+    async fn hold_destination(
+        &self,
+        connection: &Connection,
+        destination: &str,
+    ) -> anyhow::Result<Vec<String>> {
+        let entries = connection.entries()?;
+        let changed = if self.action == Action::Release {
+            queue::release_destination(&entries, destination).await
+        } else {
+            queue::hold_destination(&entries, destination, &self.reason).await
+        };
+        changed.map_err(call_error)
+    }
+
+    /// Formats the result as text.
+    fn format_result(
+        &self,
+        done: &v1::ChangeMessagesReply,
+        held: &[String],
+        destination: &str,
+    ) -> String {
+        let verb = queue::outcome_text(self.action);
+        let each = |ids: &[String], what: &str| -> Vec<String> {
+            ids.iter().map(|id| format!("{id}  {what}")).collect()
+        };
+        let mut lines = match (self.action, self.new) {
+            (Action::Release, _) => each(held, "is not held any more"),
+            _ if self.new => vec![format!(
+                "All mail for {destination} is held, until: sealane queue release --destination {destination}"
+            )],
+            _ => Vec::new(),
+        };
+        lines.extend(each(&done.changed, verb));
+        let missing = if destination.is_empty() {
+            "not in the queue"
+        } else {
+            "has no pending recipient in that domain"
+        };
+        lines.extend(each(&done.missing, missing));
+        let mut busy = done.delivering.clone();
+        busy.retain(|id| !done.accepted.contains(id));
+        lines.extend(each(&busy, "is being delivered: try again in a moment"));
+        lines.extend(each(
+            &done.accepted,
+            "has been accepted, and cannot be withdrawn from those who did: `sealane message show` names them",
+        ));
+        lines.extend(each(
+            &done.opened,
+            "had already been opened on the pick-up page",
+        ));
+        if !lines.is_empty() {
+            return lines.join("\n");
+        }
+        let kind = match self.action {
+            Action::Release => "held",
+            Action::Retry => "deferred",
+            Action::Unprotect => "protected",
+            _ => "waiting",
+        };
+        let scope = match destination {
+            "" => String::new(),
+            name => format!(" for {name}"),
+        };
+        format!(
+            "Nothing to do: there is no {kind} mail{scope}. `sealane queue summary` shows what waits where."
+        )
+    }
+}
+
+/// Fails if a certified message that was to be returned or deleted can still reach its recipient.
+fn check_withdrawn(done: &v1::ChangeMessagesReply) -> anyhow::Result<()> {
+    match done.not_withdrawn.as_slice() {
+        [] => Ok(()),
+        [id] => bail!("the certified message {id} was not withdrawn"),
+        ids => bail!("{} certified messages were not withdrawn", ids.len()),
+    }
+}
+
+/// Converts the error so that it decides the exit code, and says how far the change got.
+fn interrupted(error: Interrupted) -> anyhow::Error {
+    let cause = call_error(error.cause);
+    match (error.changed, error.selected) {
+        (0, _) => cause,
+        (before, number) => cause.context(format!(
+            "{before} of {number} messages were changed; run it again for the others"
+        )),
+    }
+}
+
+fn confirm(action: Action, selection: &admin::Selection) -> anyhow::Result<()> {
+    let what = match (selection.ids().next(), selection.ids().count()) {
+        (None, _) => return Ok(()),
+        (Some(one), 1) => format!("message {one}"),
+        (_, number) => format!("{number} messages"),
+    };
+    if !std::io::stdin().is_terminal() {
+        bail!("cannot ask for confirmation without a terminal: add --yes");
+    }
+    let (question, undone) = match action {
+        Action::Unprotect => (
+            format!("Let {what} leave unencrypted and unsigned, if the present policy allows that"),
+            "changed",
+        ),
+        _ => (
+            format!("Delete {what}, and tell neither senders nor recipients"),
+            "deleted",
+        ),
+    };
+    eprint!("{question}? [yes/no] ");
+    std::io::stderr().flush()?;
+    let mut answer = String::new();
+    std::io::stdin().lock().read_line(&mut answer)?;
+    if answer.trim() != "yes" {
+        bail!("nothing was {undone}");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn change(action: Action) -> Change {
+        Change {
+            action,
+            which: Selection {
+                ids: Vec::new(),
+                destination: None,
+                all: true,
+            },
+            reason: String::new(),
+            new: false,
+            confirm_first: false,
+        }
+    }
+
+    #[test]
+    fn only_a_certified_message_that_stays_is_an_error() {
+        let mut done = v1::ChangeMessagesReply {
+            delivering: vec!["A".into()],
+            ..Default::default()
+        };
+        assert!(check_withdrawn(&done).is_ok());
+        (done.not_withdrawn, done.accepted) = (vec!["A".into()], vec!["A".into()]);
+        assert!(check_withdrawn(&done).is_err());
+        let text = change(Action::Return).format_result(&done, &[], "");
+        assert_eq!(
+            text,
+            "A  has been accepted, and cannot be withdrawn from those who did: `sealane message show` names them"
+        );
+    }
+
+    #[test]
+    fn a_domain_without_mail_is_named() {
+        let done = v1::ChangeMessagesReply::default();
+        let format_result = change(Action::Retry).format_result(&done, &[], "partnr.example");
+        assert!(
+            format_result.contains("no deferred mail for partnr.example"),
+            "{format_result}"
+        );
+    }
+}

@@ -1,0 +1,75 @@
+//! `sealane import`: translates the configuration of another mail server into a policy.
+mod files;
+mod report;
+
+use crate::{Output, output::now_ms};
+use clap::{Args, Subcommand};
+use files::PostfixFiles;
+use sealane_postfix_import::{Finding, Outcome, Passwords};
+use std::{io::Write, path::PathBuf};
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum ImportCommand {
+    /// Translate main.cf, master.cf and the tables that they name. Works offline, and changes
+    /// nothing.
+    ///
+    /// Prints the policy on standard output. The report on standard error says whether the site can
+    /// switch, has the fields for the relay configuration, and lists each setting as translated, not
+    /// needed, differs or not possible.
+    ///
+    ///   sealane import postfix /etc/postfix > policy.yaml 2> report.txt
+    ///   sealane import postfix old/etc/postfix --root old
+    #[command(verbatim_doc_comment)]
+    Postfix(PostfixArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct PostfixArgs {
+    /// The directory with main.cf. Outside /etc and /usr/local/etc, it counts as a copy of another
+    /// machine's /etc/postfix, and no other files of this machine are read.
+    dir: PathBuf,
+    /// Read the absolute paths in the configuration below this directory, such as /etc/aliases
+    /// from DIR/etc/aliases.
+    #[arg(long, value_name = "DIR")]
+    root: Option<PathBuf>,
+    /// Include the passwords for smart hosts and directories in the policy, in clear text.
+    #[arg(long)]
+    with_passwords: bool,
+}
+
+/// Prints YAML unless JSON was requested, even into a pipe, so that the output can be applied.
+pub(crate) fn run(command: ImportCommand, requested_output: Option<Output>) -> anyhow::Result<()> {
+    let ImportCommand::Postfix(args) = command;
+    let files = PostfixFiles::new(&args.dir, args.root)?;
+    let passwords = match args.with_passwords {
+        true => Passwords::Include,
+        false => Passwords::Omit,
+    };
+    let read = |path: &str| files.read(path);
+    let mut import = sealane_postfix_import::import(&files.directory(), &read, passwords)?;
+    import.findings.extend(lint(&import.policy)?);
+    if requested_output == Some(Output::Json) {
+        say!("{}", report::json(&import));
+        return Ok(());
+    }
+    say!("{}", import.policy.trim_end());
+    Ok(std::io::stderr().write_all(report::text(&import).as_bytes())?)
+}
+
+/// Returns a finding for each document that `policy lint` and `policy apply` would refuse.
+fn lint(policy: &str) -> anyhow::Result<Vec<Finding>> {
+    let (documents, _) = sealane_policy::parse_with_passwords(policy, "policy")?;
+    let refused = documents.iter().filter_map(|document| {
+        let error = sealane_policy_check::check(document, &[], now_ms() / 1000).err()?;
+        let note = format!("The policy cannot be applied until you correct this: {error}");
+        Some(Finding {
+            file: "policy".to_owned(),
+            line: 0,
+            item: sealane_policy::document_key(document),
+            outcome: Outcome::NotPossible,
+            note: note.replace(char::is_control, " "),
+            features: Vec::new(),
+        })
+    });
+    Ok(refused.collect())
+}

@@ -1,0 +1,501 @@
+//! `sealane setup`, which turns a server with the binaries installed into a mail relay, and the
+//! commands that add more machines.
+mod acme;
+mod files;
+pub(crate) mod invite;
+pub(crate) mod join;
+mod machine;
+mod msmtp;
+mod plan;
+mod providers;
+pub(crate) mod services;
+mod summary;
+mod volume_key;
+
+pub(crate) use machine::{is_public, public_addresses};
+pub(crate) use plan::{CONFIG, CONTEXTS, RELAY_CONFIG};
+
+use crate::{
+    Connection, Output,
+    commands::protect_and_prove::pki::{CertificateAndKey, Subject},
+    output::print,
+    x509,
+};
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use files::{FileOutcome, FileSet, Files, Owner};
+use plan::{CA, FirstPolicy, Machine, PKI, POLICY, PORT};
+use rand::Rng;
+use sealane_dns_records::Purpose;
+use sealane_runtime::{identity::Role, pem::PemFile};
+use sealane_types::DomainName;
+use sealane_wire::v1::{self, admin_client::AdminClient};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+use summary::SetupSummary;
+
+/// Timeout for a newly started process to answer on its readiness port.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for the control plane to bootstrap a cluster.
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout for the relay to load the policy and become ready.
+const RELAY_READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Length of a generated alphanumeric password, which gives more than 130 bits of entropy.
+const PASSWORD_LEN: usize = 26;
+
+#[derive(Args, Debug)]
+pub(crate) struct SetupArgs {
+    /// The name of this mail server, as in its MX record.
+    #[arg(long, value_name = "NAME")]
+    hostname: String,
+    /// A domain to relay mail for; may be given several times.
+    #[arg(long, value_name = "DOMAIN", required = true)]
+    domain: Vec<String>,
+    /// Your mailbox server, which receives the mail for your domains: host or host:port.
+    #[arg(long, value_name = "HOST")]
+    route: Option<String>,
+    /// The first user or application that may send outgoing mail. Its password is generated.
+    #[arg(long, value_name = "NAME", default_value = "app")]
+    submitter: String,
+    /// Certificate chain for the SMTP listeners, with its key in --key. Default: a self-signed
+    /// certificate.
+    #[arg(long, value_name = "FILE")]
+    certificate: Option<PathBuf>,
+    #[command(flatten)]
+    acme: acme::AcmeArgs,
+    /// The address at which other machines of the cluster reach this one. Default: its address on
+    /// the interface with the default route.
+    #[arg(long, value_name = "IP")]
+    address: Option<IpAddr>,
+    /// Directory with the control-plane and relay-node binaries. Default: the directory of this
+    /// program.
+    #[arg(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
+    /// Write the files below this directory and start nothing, for building an image.
+    #[arg(long, value_name = "DIR")]
+    root: Option<PathBuf>,
+    /// Also write /etc/msmtprc, so that cron and PHP can send mail through msmtp's sendmail. Every
+    /// account on this machine can then send from your domains.
+    #[arg(long)]
+    msmtp: bool,
+    /// List the files that would be written, without changing anything.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The target of an installation: this machine, or an image directory.
+#[derive(Debug)]
+struct InstallTarget {
+    root: PathBuf,
+    /// Whether the target is the running system, where processes can be started.
+    is_live: bool,
+    dry_run: bool,
+}
+
+impl InstallTarget {
+    fn new(root: Option<&Path>, dry_run: bool) -> anyhow::Result<Self> {
+        let root = std::path::absolute(root.unwrap_or(Path::new("/")))?;
+        let is_live = root == Path::new("/");
+        ensure!(
+            !is_live || dry_run || machine::is_root(),
+            "run this as root: it writes to /etc and starts services. --dry-run lists the files, --root writes elsewhere"
+        );
+        Ok(Self {
+            root,
+            is_live,
+            dry_run,
+        })
+    }
+
+    fn acts(&self) -> bool {
+        self.is_live && !self.dry_run
+    }
+
+    /// Returns the systemd units, unless a package installed them, and for an image the account
+    /// definitions.
+    fn system_parts(
+        &self,
+        machine: &Machine,
+        programs: Option<&Path>,
+    ) -> anyhow::Result<Vec<FileSet>> {
+        let packaged = |path: &str| self.root.join(path).exists();
+        let mut parts = Vec::new();
+        if !packaged("usr/lib/systemd/system/sealane-control-plane.service") {
+            parts.extend(plan::units(&self.programs(programs)?));
+        }
+        if !self.is_live {
+            parts.extend(plan::accounts(machine));
+        }
+        Ok(parts)
+    }
+
+    fn programs(&self, given: Option<&Path>) -> anyhow::Result<String> {
+        let folder = match given {
+            Some(folder) => folder.to_owned(),
+            None if !self.is_live => PathBuf::from("/usr/bin"),
+            None => {
+                let me = std::env::current_exe().context("locating this program")?;
+                me.parent().unwrap_or(Path::new("/usr/bin")).to_owned()
+            }
+        };
+        for name in ["control-plane", "relay-node"] {
+            let program = folder.join(name);
+            ensure!(
+                !self.is_live || program.is_file(),
+                "{} is missing: put it beside `sealane`, or name its folder with --programs",
+                program.display()
+            );
+        }
+        Ok(folder.display().to_string())
+    }
+}
+
+fn checked_address(given: Option<IpAddr>) -> IpAddr {
+    let mut found = machine::addresses().into_iter();
+    given
+        .or_else(|| found.next())
+        .unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
+}
+
+pub(crate) fn full_name(flag: &str, name: &str) -> anyhow::Result<String> {
+    let name = name.trim().trim_end_matches('.').to_ascii_lowercase();
+    let parsed = DomainName::parse(&name).with_context(|| format!("{flag} {name:?}"))?;
+    ensure!(
+        parsed.is_fully_qualified(),
+        "{flag} {name:?}: give the whole name, such as mx.example.org"
+    );
+    Ok(name)
+}
+
+fn check_route(route: &str) -> anyhow::Result<()> {
+    let host = match route.rsplit_once(':') {
+        Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
+            ensure!(
+                port.parse::<u16>().is_ok_and(|p| p > 0),
+                "--route {route:?}: {port:?} is not a valid port"
+            );
+            host
+        }
+        _ => route,
+    };
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    let is_known = host.parse::<IpAddr>().is_ok() || DomainName::parse(host).is_ok();
+    ensure!(is_known, "--route {route:?}: give host or host:port");
+    Ok(())
+}
+
+/// Reads the SMTP certificate chain and its key, and checks that they match each other and cover
+/// `hostname`.
+fn public_pair(
+    certificate: &Path,
+    key: Option<&Path>,
+    hostname: &str,
+) -> anyhow::Result<CertificateAndKey> {
+    let key = key.context("--certificate needs --key, the file with its key")?;
+    let (chain, secret) = (PemFile::read(certificate)?, PemFile::read(key)?);
+    let own = chain.with_key(&secret)?;
+    let first = own.cert.first().context("the chain is empty")?;
+    let info = x509::info(first)?;
+    ensure!(
+        info.covers(hostname),
+        "{}: the certificate is for {}, not for {hostname}",
+        certificate.display(),
+        info.names.join(", ")
+    );
+    let text = |file: &PemFile| {
+        String::from_utf8(file.bytes().to_vec())
+            .with_context(|| format!("{}: no PEM file", file.path().display()))
+    };
+    Ok(CertificateAndKey {
+        certificate: text(&chain)?,
+        key: text(&secret)?,
+    })
+}
+
+fn is_self_signed(certificate: &Path) -> bool {
+    let chain = PemFile::read(certificate).and_then(|file| file.certificates());
+    let own = chain.ok().and_then(|chain| x509::info(chain.first()?).ok());
+    own.is_some_and(|info| info.is_self_signed)
+}
+
+fn fresh_password() -> String {
+    let letters = rand::distr::Alphanumeric;
+    let mut random = rand::rng();
+    (0..PASSWORD_LEN)
+        .map(|_| char::from(random.sample(letters)))
+        .collect()
+}
+
+fn first_policy(args: &SetupArgs, machine: &Machine, domains: &[String]) -> FirstPolicy {
+    FirstPolicy {
+        domains: domains.to_vec(),
+        route: args.route.clone(),
+        submitter: args.submitter.clone(),
+        mta_sts_mx: machine.acme.as_ref().map(|_| machine.hostname.clone()),
+    }
+}
+
+/// Returns all files for the machine that bootstraps a new cluster.
+fn bootstrap_files(
+    args: &SetupArgs,
+    key: Option<&Path>,
+    site: &InstallTarget,
+    machine: &Machine,
+    domains: &[String],
+) -> anyhow::Result<Vec<FileSet>> {
+    let issued =
+        |stem: String, owner, subject: Subject| plan::issued(&site.root, &stem, owner, subject);
+    let (control, relay) = (machine.control_name(), machine.relay_name());
+    let mut parts = Vec::from(plan::authority(&site.root, machine.hostname.clone()));
+    parts.push(issued(
+        format!("{PKI}/admin"),
+        Owner::Root,
+        plan::subject("admin", Role::Admin),
+    ));
+    let subject = plan::subject(&control, Role::Control);
+    parts.push(issued(
+        format!("/etc/sealane/{control}"),
+        Owner::Control,
+        subject,
+    ));
+    let subject = plan::subject(&relay, Role::Relay);
+    parts.push(issued(
+        format!("/etc/sealane/{relay}"),
+        Owner::Relay,
+        subject,
+    ));
+    parts.extend(match (&args.certificate, &machine.acme) {
+        (Some(certificate), _) => {
+            let pair = public_pair(certificate, key, &machine.hostname)?;
+            Some(plan::given(plan::PUBLIC, Owner::Relay, &pair).replacing())
+        }
+        (None, Some(acme)) => acme.ca_file(),
+        (None, None) => Some(plan::self_signed(&machine.hostname)),
+    });
+    parts.extend(machine.encrypts.then(|| volume_key::part(&site.root)));
+    parts.extend(machine.configurations());
+    parts.push(first_policy(args, machine, domains).part(fresh_password()));
+    parts.push(providers::file());
+    parts.push(plan::context(machine));
+    parts.extend(site.system_parts(machine, args.programs.as_deref())?);
+    if args.msmtp {
+        parts.extend(msmtp::files(&machine.hostname, domains));
+    }
+    Ok(parts)
+}
+
+/// The state of the services after an installation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// Only files were written, for an image or a dry run.
+    Written,
+    /// The services are not running, and there is no systemd to start them.
+    NotStarted,
+    Running,
+}
+
+pub(crate) async fn run(
+    args: SetupArgs,
+    connection: &Connection,
+    output: Output,
+) -> anyhow::Result<()> {
+    let site = InstallTarget::new(args.root.as_deref(), args.dry_run)?;
+    let hostname = full_name("--hostname", &args.hostname)?;
+    let domains = args.domain.iter().map(|d| full_name("--domain", d));
+    let domains = domains.collect::<anyhow::Result<Vec<_>>>()?;
+    args.route.as_deref().map(check_route).transpose()?;
+    let addresses = machine::addresses();
+    let mut files = Files::below(&site.root)?;
+    let machine = Machine {
+        name: "1".to_owned(),
+        hostname,
+        address: checked_address(args.address),
+        peers: Vec::new(),
+        bootstraps: true,
+        encrypts: volume_key::is_wanted(&files, true),
+        v6: addresses.iter().any(|a| a.is_ipv6() && is_public(a)),
+        acme: args.acme.settings(&domains)?,
+    };
+    let parts = bootstrap_files(&args, connection.key.as_deref(), &site, &machine, &domains)?;
+    files.refuse_foreign(&parts)?;
+    prepare(&site, &machine).await?;
+    let outcomes = files.write(parts, site.dry_run)?;
+    let stage = start(&site, &outcomes).await?;
+    if stage == Stage::Running {
+        services::until_ready(services::CONTROL, BOOTSTRAP_TIMEOUT).await?;
+        apply_policy().await?;
+        if args.msmtp {
+            apply_file(msmtp::POLICY)?;
+        }
+        services::until_ready(services::RELAY, RELAY_READY_TIMEOUT).await?;
+    }
+    let policy = std::fs::read_to_string(files.real(POLICY)).unwrap_or_default();
+    let mut documents = first_policy(&args, &machine, &domains).domain_documents();
+    documents.extend(plan::egress_documents(&policy));
+    let host = sealane_dns_records::Host {
+        name: machine.hostname.clone(),
+        addresses: Some(public_addresses()),
+        // The key is not final yet, so `sealane dns records` prints the TLSA record later.
+        keys: Vec::new(),
+    };
+    let today = sealane_admin_client::dns::today();
+    let mut records = sealane_dns_records::records(&[host], &domains, &documents, today);
+    // The domain may have these already, and a second record would invalidate the first.
+    records.retain(|r| !matches!(r.purpose, Purpose::Dmarc | Purpose::TlsReports));
+    let summary = SetupSummary {
+        outcomes,
+        stage,
+        dry_run: site.dry_run,
+        records,
+        login: plan::password(&policy).map(|password| (args.submitter.clone(), password)),
+        sender: domains
+            .first()
+            .map_or(String::new(), |d| format!("postmaster@{d}")),
+        is_self_signed: is_self_signed(&files.real(&format!("{}.crt", plan::PUBLIC))),
+        machine,
+    };
+    let advice = if site.dry_run {
+        ""
+    } else {
+        msmtp::advice(args.msmtp)
+    };
+    print(output, &summary.json(), || summary.text() + advice);
+    Ok(())
+}
+
+/// Checks that the ports are free, and creates the accounts and the data directory, before any file
+/// is written.
+async fn prepare(site: &InstallTarget, machine: &Machine) -> anyhow::Result<()> {
+    if site.acts() {
+        if !services::any_answers().await
+            && let Err(taken) = services::ports_are_free(machine.acme.is_some())
+        {
+            // The ports may belong to a relay from an earlier setup that is still starting and does
+            // not answer yet.
+            let earlier = Path::new(CA).exists();
+            if !earlier || !services::any_answers_within(START_TIMEOUT).await {
+                return Err(taken);
+            }
+        }
+        services::add_accounts()?;
+        files::volume(Path::new(plan::DATA))?;
+    }
+    Ok(())
+}
+
+/// Starts the services with systemd. Without systemd, checks whether they were started by hand.
+async fn start(site: &InstallTarget, outcomes: &[(String, FileOutcome)]) -> anyhow::Result<Stage> {
+    if !site.acts() {
+        return Ok(Stage::Written);
+    }
+    if services::has_systemd() {
+        services::start()?;
+    } else {
+        // On a repeated run, the user may have just started the services, so give them time to
+        // answer.
+        let again = outcomes
+            .iter()
+            .all(|(_, outcome)| *outcome != FileOutcome::Written);
+        let timeout = if again { START_TIMEOUT } else { Duration::ZERO };
+        if !services::any_answers_within(timeout).await {
+            return Ok(Stage::NotStarted);
+        }
+    }
+    Ok(Stage::Running)
+}
+
+/// Applies the first policy, unless the cluster already has one, so that later changes are never
+/// overwritten.
+async fn apply_policy() -> anyhow::Result<()> {
+    let own = Connection {
+        control: vec![format!("127.0.0.1:{PORT}")],
+        cert: Some(format!("{PKI}/admin.crt").into()),
+        key: Some(format!("{PKI}/admin.key").into()),
+        ca: Some(CA.into()),
+        ..Connection::default()
+    };
+    let status = own.first(|c| async move {
+        AdminClient::new(c)
+            .cluster_status(v1::ClusterStatusRequest {})
+            .await
+    });
+    if status.await?.policy_revision > 0 {
+        return Ok(());
+    }
+    // Both files make one change, so that any failure leaves the cluster without a policy, and setup
+    // can be run again.
+    let read = |file: &str| std::fs::read(file).with_context(|| file.to_owned());
+    let applying = async {
+        let request = v1::PolicyApplyRequest {
+            documents: providers::added_to(&read(POLICY)?, &read(providers::POLICY)?)?,
+            ..Default::default()
+        };
+        crate::commands::receive_and_send::policy::apply::send(&own, request).await
+    };
+    if let Err(error) = Box::pin(applying).await {
+        bail!(
+            "{error:#}\nCorrect {POLICY} or {}, then run this command again",
+            providers::POLICY
+        );
+    }
+    Ok(())
+}
+
+/// Runs `sealane policy apply` as a subprocess, exactly as an administrator would.
+fn apply_file(file: &str) -> anyhow::Result<()> {
+    let me = std::env::current_exe().context("locating this program")?;
+    let flags = ["--control", &format!("127.0.0.1:{PORT}")].map(str::to_owned);
+    let done = Command::new(me)
+        .args(flags)
+        .args(["--cert", &format!("{PKI}/admin.crt")])
+        .args(["--key", &format!("{PKI}/admin.key"), "--ca", CA])
+        .args(["policy", "apply", "-f", file])
+        .output()
+        .context("applying the policy")?;
+    if !done.status.success() {
+        let error_text = String::from_utf8_lossy(&done.stderr).trim().to_owned();
+        bail!("{error_text}\nCorrect {file}, then run this command again");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_must_be_fully_qualified_and_are_normalized() {
+        assert_eq!(
+            full_name("--hostname", "MX.example.org.").unwrap(),
+            "mx.example.org"
+        );
+        let error_text = full_name("--hostname", "mx").unwrap_err().to_string();
+        assert!(error_text.contains("give the whole name"), "{error_text}");
+        assert!(full_name("--domain", "exa mple.org").is_err());
+    }
+
+    #[test]
+    fn a_route_is_a_host_with_or_without_a_port() {
+        for good in [
+            "imap.example.org",
+            "10.0.0.9:2525",
+            "[2001:db8::1]:25",
+            "2001:db8::1",
+        ] {
+            assert!(check_route(good).is_ok(), "{good}");
+        }
+        for bad in [
+            "imap.example.org:0",
+            "imap.example.org:smtp",
+            "two words",
+            "",
+        ] {
+            assert!(check_route(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,428 @@
+//! Generates the contents of the files that setup installs on one machine.
+use super::{
+    acme::AcmeSettings,
+    files::{Contents, FileSet, Owner, Target},
+    volume_key,
+};
+use crate::commands::protect_and_prove::pki::{CertificateAndKey, CertificateAuthority, Subject};
+use sealane_runtime::identity::Role;
+use sealane_types::AccessScope;
+use sealane_wire::v1;
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::{Path, PathBuf},
+};
+
+pub(crate) const CONFIG: &str = "/etc/sealane/control-plane.yaml";
+pub(crate) const RELAY_CONFIG: &str = "/etc/sealane/relay-node.yaml";
+pub(crate) const POLICY: &str = "/etc/sealane/policy.yaml";
+pub(crate) const CA: &str = "/etc/sealane/ca.crt";
+pub(crate) const PKI: &str = "/etc/sealane/pki";
+pub(crate) const PUBLIC: &str = "/etc/sealane/mx";
+pub(crate) const DATA: &str = "/var/lib/sealane";
+pub(crate) const CONTEXTS: &str = "/etc/sealane/contexts.yaml";
+/// The control plane's gRPC port, which other nodes and the CLI connect to.
+pub(crate) const PORT: u16 = 7000;
+/// The loopback ports on which the control plane and the relay node serve metrics and `/readyz`.
+pub(crate) const CONTROL_METRICS: u16 = 9090;
+pub(crate) const RELAY_METRICS: u16 = 9091;
+
+/// Validity of the certificates that setup issues, in days.
+const VALIDITY_DAYS: u16 = 365;
+
+const UNITS: [(&str, &str); 2] = [
+    (
+        "sealane-control-plane.service",
+        include_str!("../../../../systemd/sealane-control-plane.service"),
+    ),
+    (
+        "sealane-relay-node.service",
+        include_str!("../../../../systemd/sealane-relay-node.service"),
+    ),
+];
+
+/// One machine of a cluster.
+#[derive(Debug, Clone)]
+pub(crate) struct Machine {
+    /// The suffix of the machine's node names, such as "2" in control-plane-2.
+    pub(crate) name: String,
+    pub(crate) hostname: String,
+    /// The address at which the other machines reach this one.
+    pub(crate) address: IpAddr,
+    /// Control-plane nodes of other machines, host:port.
+    pub(crate) peers: Vec<String>,
+    /// Whether this machine bootstraps the cluster.
+    pub(crate) bootstraps: bool,
+    /// Whether this machine encrypts its volume with a key that setup makes.
+    pub(crate) encrypts: bool,
+    /// Whether the machine has a public IPv6 address.
+    pub(crate) v6: bool,
+    /// How the relay obtains its certificate, if that is not in a file.
+    pub(crate) acme: Option<AcmeSettings>,
+}
+
+/// Quotes text as a YAML scalar. Every JSON string is one.
+fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}
+
+fn list(items: &[String]) -> String {
+    let items: Vec<String> = items.iter().map(|i| quoted(i)).collect();
+    format!("[{}]", items.join(", "))
+}
+
+impl Machine {
+    pub(crate) fn control_name(&self) -> String {
+        format!("control-plane-{}", self.name)
+    }
+    pub(crate) fn relay_name(&self) -> String {
+        format!("relay-node-{}", self.name)
+    }
+
+    /// Returns a wildcard listen address, so that the node starts whatever addresses the machine
+    /// has.
+    fn wildcard_address(&self, port: u16) -> SocketAddr {
+        if self.v6 || self.address.is_ipv6() {
+            SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))
+        } else {
+            SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))
+        }
+    }
+
+    fn identity(name: &str) -> String {
+        format!(
+            "identity:\n  certificate: /etc/sealane/{name}.crt\n  key: /etc/sealane/{name}.key\n  ca: {CA}\n"
+        )
+    }
+
+    fn control_plane(&self) -> String {
+        let name = self.control_name();
+        let bootstraps = if self.bootstraps {
+            "  bootstrap: true\n  # One copy of everything. More machines make it three: sealane node invite\n  replicas: 1\n"
+        } else {
+            ""
+        };
+        let encryption = self
+            .encrypts
+            .then(volume_key::configuration)
+            .unwrap_or_default();
+        format!(
+            "# Written by sealane. docs/configuration.md describes every field.\nname: {}\nlisten: \"{}\"\n\
+             # Where the other machines reach this one.\nadvertise: \"{}\"\ndataDir: {DATA}\nhostname: {}\n\
+             metricsListen: \"127.0.0.1:{CONTROL_METRICS}\"\ncluster:\n{bootstraps}  peers: {}\n{}{encryption}",
+            quoted(&name),
+            self.wildcard_address(PORT),
+            SocketAddr::from((self.address, PORT)),
+            quoted(&self.hostname),
+            list(&self.peers),
+            Self::identity(&name)
+        )
+    }
+
+    fn relay_node(&self) -> String {
+        let name = self.relay_name();
+        let own = SocketAddr::from((self.address, PORT)).to_string();
+        let control: Vec<String> = std::iter::once(own).chain(self.peers.clone()).collect();
+        let (https, certificate) = match &self.acme {
+            Some(acme) => (
+                format!("  https: \"{}\"\n", self.wildcard_address(443)),
+                acme.configuration(),
+            ),
+            None => (
+                String::new(),
+                format!("  certificate: {PUBLIC}.crt\n  key: {PUBLIC}.key\n"),
+            ),
+        };
+        format!(
+            "# Written by sealane. docs/configuration.md describes every field.\nname: {}\nhostname: {}\nlisteners:\n  \
+             mx: \"{}\"\n  submission: \"{}\"\n  submissions: \"{}\"\n{https}# What SMTP clients see.\ncertificate:\n\
+             {certificate}controlPlane: {}\n\
+             metricsListen: \"127.0.0.1:{RELAY_METRICS}\"\n{}",
+            quoted(&name),
+            quoted(&self.hostname),
+            self.wildcard_address(25),
+            self.wildcard_address(587),
+            self.wildcard_address(465),
+            list(&control),
+            Self::identity(&name)
+        )
+    }
+
+    pub(crate) fn configurations(&self) -> [FileSet; 2] {
+        [
+            FileSet::text(Target::open(CONFIG), self.control_plane()),
+            FileSet::text(Target::open(RELAY_CONFIG), self.relay_node()),
+        ]
+    }
+}
+
+/// Returns the CA's private files, and a world-readable copy of its certificate.
+pub(crate) fn authority(root: &Path, cluster: String) -> [FileSet; 2] {
+    let folder = root.join(PKI.trim_start_matches('/'));
+    let make = {
+        let folder = folder.clone();
+        move || {
+            // A new CA would lock out every node that has a certificate of the old one.
+            anyhow::ensure!(
+                !folder.join("ca.crt").exists() && !folder.join("ca.key").exists(),
+                "{}: a part of the CA is missing: put ca.crt, ca.key and cluster back from your copy",
+                folder.display()
+            );
+            let made = CertificateAuthority::make(&cluster)?;
+            Ok(vec![made.pair.certificate, made.pair.key, made.cluster])
+        }
+    };
+    let file = |name: &str| Target::secret(format!("{PKI}/{name}"), Owner::Root);
+    [
+        FileSet::secret(vec![file("ca.crt"), file("ca.key"), file("cluster")], make),
+        FileSet::secret(vec![Target::open(CA)], move || {
+            Ok(vec![CertificateAuthority::read(&folder)?.pair.certificate])
+        }),
+    ]
+}
+
+/// Describes the files `<stem>.crt` and `<stem>.key`. Only `owner` can read the key.
+fn pair_files(stem: &str, owner: Owner) -> Vec<Target> {
+    vec![
+        Target::open(format!("{stem}.crt")),
+        Target::secret(format!("{stem}.key"), owner),
+    ]
+}
+
+pub(crate) fn subject(name: &str, role: Role) -> Subject {
+    Subject {
+        name: name.to_owned(),
+        role: Some(role),
+        scope: AccessScope::UNLIMITED,
+        dns: Vec::new(),
+        ip: Vec::new(),
+        days: VALIDITY_DAYS,
+    }
+}
+
+/// Returns the files of an identity that this machine's CA will issue.
+pub(crate) fn issued(root: &Path, stem: &str, owner: Owner, subject: Subject) -> FileSet {
+    let folder: PathBuf = root.join(PKI.trim_start_matches('/'));
+    FileSet::secret(pair_files(stem, owner), move || {
+        let made = CertificateAuthority::read(&folder)?.issue(&subject)?;
+        Ok(vec![made.certificate, made.key])
+    })
+}
+
+/// Returns the files of an existing certificate and key.
+pub(crate) fn given(stem: &str, owner: Owner, pair: &CertificateAndKey) -> FileSet {
+    FileSet {
+        files: pair_files(stem, owner),
+        make: Contents::Texts(vec![pair.certificate.clone(), pair.key.clone()]),
+        replaces: false,
+    }
+}
+
+/// Returns the files of a self-signed SMTP certificate, for use until a publicly trusted one is
+/// installed.
+pub(crate) fn self_signed(hostname: &str) -> FileSet {
+    let subject = Subject {
+        name: hostname.to_owned(),
+        role: None,
+        scope: AccessScope::UNLIMITED,
+        dns: vec![hostname.to_owned()],
+        ip: Vec::new(),
+        days: VALIDITY_DAYS,
+    };
+    FileSet::secret(pair_files(PUBLIC, Owner::Relay), move || {
+        let made = subject.self_signed()?;
+        Ok(vec![made.certificate, made.key])
+    })
+}
+
+/// The settings from which setup generates the initial policy.
+#[derive(Debug, Clone)]
+pub(crate) struct FirstPolicy {
+    pub(crate) domains: Vec<String>,
+    /// The mailbox server that receives mail for the domains.
+    pub(crate) route: Option<String>,
+    pub(crate) submitter: String,
+    /// The MX host of the domains' MTA-STS policies, if they get one.
+    pub(crate) mta_sts_mx: Option<String>,
+}
+
+impl FirstPolicy {
+    /// Returns those fields of the Domain documents in [`Self::text`] that DNS records depend on.
+    pub(crate) fn domain_documents(&self) -> Vec<v1::Document> {
+        let mta_sts = self.mta_sts_mx.as_ref().map(|mx| v1::MtaSts {
+            mode: v1::mta_sts::Mode::Testing.into(),
+            mx: vec![mx.clone()],
+            max_age_s: sealane_policy::DEFAULT_MTA_STS_MAX_AGE_S,
+        });
+        let document = |name: &String| v1::Document {
+            kind: Some(v1::document::Kind::Domain(v1::DomainDocument {
+                name: name.clone(),
+                route: self.route.as_ref().map(|_| Default::default()),
+                mta_sts: mta_sts.clone().map(Box::new),
+                ..Default::default()
+            })),
+        };
+        self.domains.iter().map(document).collect()
+    }
+
+    pub(crate) fn text(&self, password: &str) -> String {
+        let route = match &self.route {
+            Some(host) => format!("route: {}\n", quoted(host)),
+            None => "# Your mailbox server. Needed before the MX record leads here:\n# route: imap.example.org\n"
+                .to_owned(),
+        };
+        let mta_sts = self.mta_sts_mx.as_deref().map_or_else(String::new, |mx| {
+            let advice = "# Write enforce once `sealane doctor` finds no fault.";
+            format!(
+                "{advice}\nmtaSts: {{ mode: testing, mx: [{}] }}\n",
+                quoted(mx)
+            )
+        });
+        let mut text =
+            format!("# Written by sealane. After a change: sealane policy apply -f {POLICY}\n");
+        for domain in &self.domains {
+            text += &format!(
+                "kind: Domain\nname: {}\n# Better a list, such as [ann, bob], if your mailbox server refuses unknown ones.\n\
+                 recipients: any\n\
+                 # Mail that aliases forward to other sites gets a sender in this domain, and passes SPF.\n\
+                 srs: true\n{route}{mta_sts}---\n",
+                quoted(domain)
+            );
+        }
+        let senders: Vec<String> = self.domains.iter().map(|d| format!("@{d}")).collect();
+        text += &format!(
+            "kind: Submitter\nname: {}\n{PASSWORD_PREFIX}{}\nsenders: {}\n\
+             # The From field has to be one of these addresses too.\nfrom: strict\n",
+            quoted(&self.submitter),
+            quoted(password),
+            list(&senders)
+        );
+        text
+    }
+
+    pub(crate) fn part(self, password: String) -> FileSet {
+        FileSet::secret(vec![Target::secret(POLICY, Owner::Root)], move || {
+            Ok(vec![self.text(&password)])
+        })
+    }
+}
+
+const PASSWORD_PREFIX: &str = "password: ";
+
+/// Extracts the first submitter's password from a policy file that setup wrote.
+pub(crate) fn password(policy: &str) -> Option<String> {
+    let value = policy
+        .lines()
+        .find_map(|line| line.strip_prefix(PASSWORD_PREFIX))?;
+    serde_json::from_str(value.trim()).ok()
+}
+
+/// Returns the documents with an `egress` in a policy file, which a user may have edited since an
+/// earlier run. An invalid file has none.
+pub(crate) fn egress_documents(policy: &str) -> Vec<v1::Document> {
+    let parsed = sealane_policy::parse_with_passwords(policy, "policy");
+    let mut documents = parsed.map_or_else(|_| Vec::new(), |(documents, _)| documents);
+    documents.retain(|document| sealane_dns_records::egress_of(document).is_some());
+    documents
+}
+
+/// Returns the systemd units, adjusted to run the binaries in the directory `programs`.
+pub(crate) fn units(programs: &str) -> Vec<FileSet> {
+    let unit = |(name, text): (&str, &str)| {
+        let text = text.replace("/usr/bin", programs.trim_end_matches('/'));
+        FileSet::text(Target::open(format!("/etc/systemd/system/{name}")), text)
+    };
+    UNITS.into_iter().map(unit).collect()
+}
+
+pub(crate) fn unit_names() -> [&'static str; 2] {
+    UNITS.map(|(name, _)| name)
+}
+
+/// Returns the sysusers.d and tmpfiles.d files that create the accounts and give them their keys
+/// when an image boots.
+pub(crate) fn accounts(machine: &Machine) -> [FileSet; 2] {
+    let sysusers = include_str!("../../../../systemd/sysusers.conf").to_owned();
+    let line = |path: &str, user: &str| format!("z {path} 0600 {user} {user} - -\n");
+    let mut tmpfiles = vec![
+        line(
+            &format!("/etc/sealane/{}.key", machine.control_name()),
+            "sealane-control",
+        ),
+        line(
+            &format!("/etc/sealane/{}.key", machine.relay_name()),
+            "sealane-relay",
+        ),
+        line(&format!("{PUBLIC}.key"), "sealane-relay"),
+    ];
+    tmpfiles.extend(
+        machine
+            .encrypts
+            .then(|| line(volume_key::PATH, "sealane-control")),
+    );
+    [
+        FileSet::text(Target::open("/etc/sysusers.d/sealane.conf"), sysusers),
+        FileSet::text(
+            Target::open("/etc/tmpfiles.d/sealane.conf"),
+            tmpfiles.concat(),
+        ),
+    ]
+}
+
+/// Returns the system-wide context, which lets the CLI on this machine find the cluster without
+/// flags.
+pub(crate) fn context(machine: &Machine) -> FileSet {
+    let own = SocketAddr::from((machine.address, PORT)).to_string();
+    let text = format!(
+        "# Written by sealane. `sealane context list` shows it.\ncurrent: {name}\ncontexts:\n  {name}:\n    control: {}\n    \
+         cert: {PKI}/admin.crt\n    key: {PKI}/admin.key\n    ca: {CA}\n",
+        list(&[own]),
+        name = quoted(&machine.hostname),
+    );
+    FileSet::text(Target::open(CONTEXTS), text)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_initial_policy_is_valid() {
+        for route in [None, Some("[2001:db8::1]:25"), Some("imap.example.org")] {
+            let policy = FirstPolicy {
+                domains: vec!["example.org".into(), "example.net".into()],
+                route: route.map(str::to_owned),
+                submitter: "app".into(),
+                mta_sts_mx: Some("mx.example.org".into()),
+            };
+            let text = policy.text("s3cret \"with\" quotes: #");
+            let documents =
+                sealane_policy::parse_yaml(text.as_bytes(), "policy.yaml", &mut || [7; 16]);
+            let documents = documents.unwrap();
+            assert_eq!(documents.len(), 3, "{text}");
+            let documents = documents.iter().map(|d| d.wire().clone());
+            let snapshot = sealane_policy::PolicySnapshot::new(1, documents).unwrap();
+            assert!(snapshot.checks_authors("app"));
+            let for_dns = policy.domain_documents();
+            let Some(v1::document::Kind::Domain(first)) = &for_dns[0].kind else {
+                panic!("{for_dns:?}")
+            };
+            let file = sealane_policy::MtaStsPolicy::new(first.mta_sts.as_ref().unwrap());
+            assert_eq!(snapshot.mta_sts("example.org"), Some(&file));
+            assert_eq!(password(&text).unwrap(), "s3cret \"with\" quotes: #");
+        }
+    }
+
+    #[test]
+    fn units_use_the_given_program_directory() {
+        let parts = units("/opt/sealane/bin/");
+        let Contents::Texts(texts) = &parts[0].make else {
+            panic!("a unit is a text")
+        };
+        let start =
+            "ExecStart=/opt/sealane/bin/control-plane --config /etc/sealane/control-plane.yaml\n";
+        assert!(texts[0].contains(start), "{}", texts[0]);
+        assert!(!texts[0].contains("/usr/bin"));
+    }
+}

@@ -1,0 +1,78 @@
+//! The cautious limits for the largest mailbox providers, with which a new cluster starts.
+use super::files::{FileSet, Target};
+use sealane_admin_client::policy::Draft;
+use sealane_policy::document_key;
+use sealane_wire::v1;
+use std::collections::BTreeSet;
+
+/// The policy file with the providers.
+pub(super) const POLICY: &str = "/etc/sealane/providers.yaml";
+const TEXT: &str = include_str!("../../../../providers.yaml");
+
+pub(super) fn file() -> FileSet {
+    FileSet::text(Target::open(POLICY), TEXT.to_owned())
+}
+
+/// Returns the documents of the user's `policy` file, and those of the `providers` file that it does
+/// not define itself.
+pub(super) fn added_to(policy: &[u8], providers: &[u8]) -> anyhow::Result<Vec<v1::Document>> {
+    let mut all = Draft::parse(policy, super::plan::POLICY)?.into_documents(&[])?;
+    let own: BTreeSet<_> = all.iter().map(document_key).collect();
+    let more = Draft::parse(providers, POLICY)?.into_documents(&[])?;
+    all.extend(more.into_iter().filter(|d| !own.contains(&document_key(d))));
+    Ok(all)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use sealane_policy::{PolicySnapshot, hints, parse_with_passwords};
+
+    #[test]
+    fn the_shipped_providers_match_their_hosts_and_are_stricter_than_the_default() {
+        let documents = parse_with_passwords(TEXT, POLICY).unwrap().0;
+        assert!(hints(&documents).is_empty());
+        let policy = PolicySnapshot::new(1, documents).unwrap();
+        for (hosts, provider) in [
+            (
+                "gmail-smtp-in.l.google.com alt1.gmail-smtp-in.l.google.com",
+                "google",
+            ),
+            ("aspmx.l.google.com aspmx2.googlemail.com", "google"),
+            ("smtp.google.com", "google"),
+            ("example-org.mail.protection.outlook.com", "microsoft-365"),
+            ("example-org.a-v1.mx.microsoft", "microsoft-365"),
+            (
+                "hotmail-com.olc.protection.outlook.com",
+                "microsoft-outlook",
+            ),
+            (
+                "mta5.am0.yahoodns.net mx-aol.mail.gm0.yahoodns.net",
+                "yahoo",
+            ),
+            ("mx01.mail.icloud.com", "apple"),
+        ] {
+            assert_eq!(policy.provider_of_hosts(hosts.split(' ')), Some(provider));
+            assert!(policy.limits(provider).connections < policy.limits("a.example").connections);
+        }
+        for other in [
+            "www3.l.google.com",
+            "www.googlemail.com",
+            "edge.b.yahoodns.net",
+            "imap.mail.icloud.com",
+        ] {
+            assert_eq!(policy.provider_of_hosts([other]), None);
+        }
+    }
+
+    #[test]
+    fn the_first_policy_has_both_files_or_neither() {
+        let policy = b"kind: Domain\nname: a.example\n";
+        let all = added_to(policy, TEXT.as_bytes()).unwrap();
+        let keys: Vec<String> = all.iter().map(document_key).collect();
+        assert_eq!(keys[..2], ["Domain/a.example", "Destination/google"]);
+        assert_eq!(added_to(policy, policy).unwrap().len(), 1);
+        assert!(added_to(policy, b"kind: Nonsense\nname: a\n").is_err());
+    }
+}
