@@ -26,6 +26,7 @@ mod accounting;
 mod body;
 mod checks;
 mod client;
+pub(crate) mod crl_answers;
 mod envelope;
 mod header;
 mod idempotency;
@@ -41,7 +42,7 @@ mod transaction;
 
 pub use acceptor::Acceptor;
 pub(crate) use body::RequestMemory;
-pub(crate) use checks::{Inspector, decode_field_text, future_release_offer, trust};
+pub(crate) use checks::{Inspector, future_release_offer, trust};
 pub(crate) use client::Client;
 pub(crate) use header::labels;
 pub(crate) use idempotency::IdempotencyKey;

@@ -34,9 +34,7 @@ mod send;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use call_out::{CalloutClient, CalloutResult};
 pub use engine::DeliveryEngine;
-pub(crate) use prepare::signing::SigningQueue;
 pub use queue_control::QueueControl;
 pub use report::metrics::{ConnectionKind, DeliveryMetrics};
 pub use run::{DeliveryContext, run};

@@ -6,7 +6,7 @@
 //!                               ├ tls             certificates and the handshake
 //!                               ├ crate::auth     who the client is
 //!                               └ crate::accept   one Transaction per message
-//!  https ─permit, accept─▶ TLS ─▶ crate::web, or the answer to an ACME challenge
+//!  https ─permit, accept─▶ TLS ─▶ crate::ingress::web, or the answer to an ACME challenge
 //!                             └▶ api ─▶ crate::auth, crate::accept
 //! ```
 //!
@@ -19,6 +19,7 @@
 //!   and a request to the API gets 500;
 //! - bodies and credentials appear in no log and no span.
 
+pub(crate) mod acme;
 mod api;
 mod connection;
 mod context;
@@ -33,6 +34,7 @@ mod stream;
 mod tests;
 mod tls;
 mod tls_refusals;
+pub(crate) mod web;
 
 pub(crate) use api::Api;
 pub use context::IngressContext;

@@ -12,29 +12,21 @@
 #![forbid(unsafe_code)]
 
 pub mod accept;
-mod acme;
 mod auth;
-mod body_cache;
-mod budget;
-mod cache;
-mod certified;
 pub mod config;
-mod crl_answers;
 pub mod delivery;
 mod health;
 pub mod ingress;
-pub mod lease;
-mod letter;
+mod letters;
+mod memory;
 pub mod metrics;
 pub mod node;
-mod pickup;
 mod protection;
-mod sts;
+pub mod queue;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 pub mod tls;
 mod tls_reports;
-mod web;
 
 pub use sealane_next_hop as resolve;

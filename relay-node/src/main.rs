@@ -3,8 +3,8 @@
 
 use clap::Parser;
 use relay_node::{
-    config::{RelayNodeConfig, check_files},
-    node,
+    config::RelayNodeConfig,
+    node::{self, check_files},
 };
 use std::{path::PathBuf, process::ExitCode};
 

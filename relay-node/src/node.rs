@@ -1,23 +1,31 @@
 //! The composition root: every task and channel of a relay node is made here.
+mod files;
+
+pub use files::check_files;
+
 use crate::{
-    accept::{Acceptor, Handover, Inspector},
-    acme::{self, AcmeMetrics, ChallengeResponder},
-    body_cache::BodyCache,
-    certified::{self, Certifier, letters::Outbox},
+    accept::{Acceptor, Handover, Inspector, crl_answers},
     config::{Certificates, RelayNodeConfig},
-    crl_answers,
-    delivery::{self, CalloutClient, DeliveryContext, DeliveryMetrics, SigningQueue},
+    delivery::{self, DeliveryContext, DeliveryMetrics},
     health::HealthReporter,
-    ingress::{self, Api, HttpsServer, IngressContext},
+    ingress::{
+        self, Api, HttpsServer, IngressContext,
+        acme::{self, AcmeMetrics, ChallengeResponder},
+    },
+    letters::{
+        certified::{self, Certifier},
+        outbox::Outbox,
+        pickup::{self, Pickups},
+    },
+    memory::body_cache::BodyCache,
     metrics::IngressMetrics,
-    pickup::{self, Pickups},
     protection::{KeyFinder, Protector},
+    queue::{callout::CalloutClient, signing::SigningQueue},
     resolve::{
         AddressGuard, Resolver, ResolverOptions,
         sts::{HTTPS, StsPolicies, WebClient},
     },
-    sts::StsPolicyCache,
-    tls::{PeerCertificate, TlsConnector},
+    tls::{PeerCertificate, TlsConnector, sts::StsPolicyCache},
     tls_reports::{self, Inbox, Sessions},
 };
 use anyhow::Context;
@@ -155,7 +163,7 @@ async fn serve(
     }));
     let https = https.map(|socket| {
         let pages = config.pickup.url.is_some().then(|| pickups.clone());
-        let router = crate::web::router(policy.clone(), pages);
+        let router = crate::ingress::web::router(policy.clone(), pages);
         let server = HttpsServer::new(config, tls.clone(), challenges, router);
         (socket, server)
     });

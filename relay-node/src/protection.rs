@@ -23,7 +23,7 @@ pub(crate) use plan::{
     MessageFacts, OutboundMessage, Plan, ProtectionFailure, RecipientKeys, RewrittenContent,
 };
 
-use crate::{body_cache::BodyCache, budget::Reservation};
+use crate::memory::{body_cache::BodyCache, budget::Reservation};
 use addressee::Addressee;
 use keys::{KeyCache, Keys};
 use sealane_content::{MAX_MESSAGE_BYTES, NotDecrypted, ProtectError};

@@ -7,7 +7,7 @@ mod rewrites;
 use crate::{
     accept::{self, Acceptor, Client, Transaction, tests::fake_queue::StoredMessage},
     delivery::tests::offline::{Leaving, OfflineDelivery},
-    lease::{Deferral, Lease, RecipientOutcome},
+    queue::lease::{Deferral, Lease, RecipientOutcome},
 };
 use bytes::Bytes;
 use sealane_policy::{PolicySnapshot, parse_with_passwords};

@@ -14,6 +14,7 @@ mod own_certificate;
 mod peer_certificate;
 mod reason;
 mod requirement;
+pub(crate) mod sts;
 
 pub(crate) use connector::SMTPS_RELAY;
 pub use connector::{ClientCertificate, TlsConnector};

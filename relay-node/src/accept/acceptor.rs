@@ -7,8 +7,8 @@ use super::{
     submit::{Handover, Queue},
 };
 use crate::{
-    auth::throttle::Throttle, config::RelayNodeConfig, delivery::CalloutClient,
-    metrics::IngressMetrics, protection::Protector, resolve::Resolver,
+    auth::throttle::Throttle, config::RelayNodeConfig, metrics::IngressMetrics,
+    protection::Protector, queue::callout::CalloutClient, resolve::Resolver,
 };
 use sealane_client::{SubmitClient, SuppressionClient, ThrottleClient, UsageClient};
 use sealane_directory::Directories;

@@ -25,7 +25,7 @@ use super::{
     header::{Prefix, Summary},
     submit::{Enqueue, Submitted, WholeMessage},
 };
-use crate::budget::Reservation;
+use crate::memory::budget::Reservation;
 use budget::{Buffer, Piece};
 use bytes::{Buf, Bytes};
 use sealane_types::{CHUNK_SIZE, MessageId};

@@ -37,7 +37,6 @@ pub(super) use callout::RecipientVerifier;
 pub(super) use check::{Chunk, Context, Message, Needs};
 pub(super) use content::TrustCache;
 pub(crate) use content::trust;
-pub(crate) use flow::text::decode as decode_field_text;
 pub(crate) use inspector::Inspector;
 pub(super) use relay::rule as admitting_rule;
 pub(super) use reports::ReportSlots;

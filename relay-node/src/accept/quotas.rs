@@ -2,7 +2,7 @@
 //!
 //! The estimate is the last reading from the shards' leaders, plus what this relay has accepted
 //! since. A reading is taken only when a submitter with a quota sends, so other mail pays nothing.
-use crate::cache;
+use crate::memory::cache;
 use moka::sync::Cache;
 use sealane_client::UsageClient;
 use sealane_policy::Quota;

@@ -6,7 +6,10 @@ mod shard_choice;
 pub use handover::Handover;
 
 use super::{IdempotencyKey, Refused, header::Prefix};
-use crate::{body_cache::Collected, budget::Reservation, metrics::Refusal};
+use crate::{
+    memory::{body_cache::Collected, budget::Reservation},
+    metrics::Refusal,
+};
 use bytes::Bytes;
 use sealane_client::{
     Content, KeyStatus, Submission, SubmitClient, SubmitError, Upload, UploadError,

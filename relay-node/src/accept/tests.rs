@@ -15,8 +15,8 @@ mod trace;
 
 use super::{Acceptor, Client, Handover, Transaction};
 use crate::{
-    body_cache::BodyCache, config::RelayNodeConfig, crl_answers::RequestInbox,
-    delivery::SigningQueue, metrics::IngressMetrics, tls_reports::Inbox,
+    accept::crl_answers::RequestInbox, config::RelayNodeConfig, memory::body_cache::BodyCache,
+    metrics::IngressMetrics, queue::signing::SigningQueue, tls_reports::Inbox,
 };
 use bytes::Bytes;
 use fake_queue::{FakeQueue, StoredMessage};

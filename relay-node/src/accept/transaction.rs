@@ -3,7 +3,7 @@ use super::{
     Acceptor, Client, IdempotencyKey, RecipientRefused, Refused, RefusedMail,
     accounting::{self, Finished},
     body::{Body, INITIAL_CAPACITY},
-    checks::{Checks, Chunk, Context, Message, Needs, decode_field_text},
+    checks::{Checks, Chunk, Context, Message, Needs},
     envelope::{Envelope, Recipient},
     header::{self, Prefix, Summary},
     idempotency::Deduplication,
@@ -11,6 +11,7 @@ use super::{
 };
 use crate::metrics::Refusal;
 use bytes::Bytes;
+use sealane_content::decode_field_text;
 use sealane_runtime::{
     panics::{Panicked, Scope, contain, contain_sync},
     telemetry,

@@ -5,7 +5,7 @@ use super::{
     throttle::Throttle,
     tokens::Tokens,
 };
-use crate::{cache, config::LoginConfig};
+use crate::{config::LoginConfig, memory::cache};
 use moka::sync::Cache;
 use rand::Rng;
 use rustls::pki_types::CertificateDer;

@@ -1,6 +1,6 @@
 //! The relay's client for cluster-wide throttling: rate limits, greylisting and delays after failed
 //! logins.
-use crate::cache;
+use crate::memory::cache;
 use bytes::Bytes;
 use moka::sync::Cache;
 use sealane_client::ThrottleClient;

@@ -19,7 +19,7 @@ use super::{
         Prepared,
         form::Form,
         rewrite,
-        signing::{Signing, SigningQueue, may_be_signed},
+        signing::{Signing, may_be_signed},
     },
     report::{account, ledger::Ledger},
     send::{
@@ -35,12 +35,17 @@ use super::{
 };
 use crate::{
     accept::Acceptor,
-    certified::Certifier,
-    lease::{
-        ControlPlane, DeliveryResult, HopFailure, Lease, LeaseClock, RecipientOutcome, Renewal,
+    letters::{
+        certified::Certifier,
+        pickup::{Pickups, hide_links},
     },
-    pickup::{Pickups, hide_links},
     protection::Protector,
+    queue::{
+        lease::{
+            ControlPlane, DeliveryResult, HopFailure, Lease, LeaseClock, RecipientOutcome, Renewal,
+        },
+        signing::SigningQueue,
+    },
     resolve::{Hop, ResolveError, Resolver},
     tls::TlsConnector,
     tls_reports::Sessions,
@@ -406,7 +411,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let grouping = self.group(lease, &policy, &destination).await?;
         let signatures = match &self.signing_queue {
             Some(queue) if may_be_signed(lease, &policy) => {
-                Box::pin(queue.sign(&self.signing, lease, &policy)).await
+                Box::pin(self.signing.sign_in_queue(queue, lease, &policy)).await
             }
             _ => None,
         };

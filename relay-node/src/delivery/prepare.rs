@@ -22,8 +22,8 @@ use super::{
     send::converse::Ending,
 };
 use crate::{
-    lease::{ControlPlane, Deferral, HopFailure, Lease, LeaseClock, RecipientOutcome},
     protection::OutboundMessage,
+    queue::lease::{ControlPlane, Deferral, HopFailure, Lease, LeaseClock, RecipientOutcome},
 };
 use bytes::Bytes;
 use sealane_content::MAX_MESSAGE_BYTES;

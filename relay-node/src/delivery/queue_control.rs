@@ -1,8 +1,10 @@
 //! The implementation of delivery's `ControlPlane` trait on top of the queue's gRPC client.
 use crate::{
-    body_cache::BodyCache,
-    budget::{BodyBudget, Reservation},
-    lease::{Body, BodyError, ControlPlane, DeliveryResult, Lease, LeaseKey, Renewal},
+    memory::{
+        body_cache::BodyCache,
+        budget::{BodyBudget, Reservation},
+    },
+    queue::lease::{Body, BodyError, ControlPlane, DeliveryResult, Lease, LeaseKey, Renewal},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use prometheus_client::metrics::gauge::Gauge;

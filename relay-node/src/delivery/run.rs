@@ -1,18 +1,20 @@
 //! The delivery task, which receives leases and spawns an attempt for each.
 use super::{
-    DeliveryEngine, DeliveryMetrics, DeliveryOptions, QueueControl, SigningQueue,
-    call_out::{self, CalloutRequest},
+    DeliveryEngine, DeliveryMetrics, DeliveryOptions, QueueControl, call_out,
     limits::{addresses, quota_task},
     queue_control::Memory,
     send::connection::Connection,
 };
 use crate::{
     accept::Acceptor,
-    body_cache::BodyCache,
-    certified::Certifier,
-    lease::{Lease, LeaseClock},
-    pickup::Pickups,
+    letters::{certified::Certifier, pickup::Pickups},
+    memory::body_cache::BodyCache,
     protection::Protector,
+    queue::{
+        callout::CalloutRequest,
+        lease::{Lease, LeaseClock},
+        signing::SigningQueue,
+    },
     resolve::Resolver,
     tls::TlsConnector,
     tls_reports::Sessions,

@@ -34,7 +34,7 @@ mod sts;
 mod tls;
 mod trace;
 
-use crate::lease::RecipientOutcome;
+use crate::queue::lease::RecipientOutcome;
 use fake_server::{Authority, ServerCertificate};
 
 const BOB: &str = "bob@dest.example";

@@ -1,4 +1,4 @@
-//! The HTTPS listener: its limits, TLS, and HTTP/1.1. It serves `crate::web` and the sending API.
+//! The HTTPS listener: its limits, TLS, and HTTP/1.1. It serves `crate::ingress::web` and the sending API.
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
@@ -8,7 +8,10 @@ use super::{
     listener, proxy,
     tls::PublicTls,
 };
-use crate::{acme::ChallengeResponder, config::RelayNodeConfig, tls::tls_facts, web::Download};
+use crate::{
+    config::RelayNodeConfig, ingress::acme::ChallengeResponder, letters::pickup::pages::Download,
+    tls::tls_facts,
+};
 use anyhow::Context;
 use axum::{Router, response::Response};
 use hyper::{Request, body::Incoming, service::service_fn};

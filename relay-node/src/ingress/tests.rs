@@ -27,16 +27,16 @@ use super::{Api, HttpsServer, IngressContext, public_tls, run, tls_refusals::Tls
 use crate::{
     accept::{
         Acceptor, Handover, Inspector,
+        crl_answers::{RequestInbox, Requests},
         tests::fake_queue::{FakeQueue, StoredMessage},
     },
-    body_cache::BodyCache,
     config::{
         ChecksConfig, Listeners, LoginConfig, PublicCertificate, RelayNodeConfig, ResolverConfig,
         SessionLimits,
     },
-    crl_answers::{RequestInbox, Requests},
-    delivery::SigningQueue,
+    memory::body_cache::BodyCache,
     metrics::IngressMetrics,
+    queue::signing::SigningQueue,
     resolve::{Resolver, ResolverOptions},
     tls_reports::{Arrived, Inbox},
 };

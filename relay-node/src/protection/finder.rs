@@ -1,7 +1,7 @@
 //! Discovers recipients' keys that are not in the policy: first in DNSSEC-signed records, then in
 //! the Web Key Directory (WKD) of their domain.
 use crate::{
-    cache,
+    memory::cache,
     resolve::{PublishedKeys, Resolver, sts::WebClient},
 };
 use futures_util::{StreamExt, stream};

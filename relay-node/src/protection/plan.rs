@@ -8,7 +8,7 @@ use super::{
     finder::{DiscoveredKeys, Source},
     keys::{Keys, Signers},
 };
-use crate::budget::Reservation;
+use crate::memory::budget::Reservation;
 use bytes::Bytes;
 use sealane_content::{
     Author, ContentFormat, Finding, ProtectError, RecipientKey, Trust, encrypt, encrypt_openpgp,

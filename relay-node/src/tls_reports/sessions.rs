@@ -1,6 +1,6 @@
 //! In-memory counts of outbound TLS sessions since the last upload to the control plane.
 use crate::{
-    lease::HopFailure,
+    queue::lease::HopFailure,
     resolve::{Hop, HopSource, PolicyKind, ReportedPolicy},
 };
 use sealane_runtime::world;

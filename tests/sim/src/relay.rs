@@ -318,7 +318,7 @@ impl Process {
         };
         self.outside().ledger().answer(raw, answer, &why);
         // Deliver immediately under the lease that came with the enqueue, as the real relay does
-        // (`relay-node/src/body_cache.rs`).
+        // (`relay-node/src/memory/body_cache.rs`).
         if let Ok(durable) = outcome
             && let Some(grant) = durable.grant()
         {

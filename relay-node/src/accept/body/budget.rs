@@ -2,7 +2,7 @@
 use super::requests::RequestQuotas;
 use crate::{
     accept::Refused,
-    budget::{BodyBudget, Reservation},
+    memory::budget::{BodyBudget, Reservation},
 };
 use bytes::{Bytes, BytesMut};
 use prometheus_client::metrics::gauge::Gauge;

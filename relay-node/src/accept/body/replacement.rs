@@ -1,6 +1,6 @@
 //! The memory for a body that a hook sends in place of the staged one.
 use super::{Budget, Staged};
-use crate::{accept::Refused, budget::Reservation, metrics::Refusal};
+use crate::{accept::Refused, memory::budget::Reservation, metrics::Refusal};
 use bytes::Bytes;
 
 /// What the new bodies of one message have taken of the budget.

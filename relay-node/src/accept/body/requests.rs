@@ -7,7 +7,7 @@
 //! proved their key before are therefore read into memory apart from the budget.
 use crate::{
     accept::{Acceptor, Refused},
-    budget::{BodyBudget, Reservation},
+    memory::budget::{BodyBudget, Reservation},
 };
 use prometheus_client::metrics::gauge::Gauge;
 

@@ -3,7 +3,7 @@
 use super::budget::{Budget, Buffer, INITIAL_CAPACITY, Piece};
 use crate::{
     accept::{Refused, checks::Needs},
-    budget::Reservation,
+    memory::budget::Reservation,
     metrics::Refusal,
 };
 use bytes::Bytes;

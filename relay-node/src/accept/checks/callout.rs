@@ -3,9 +3,9 @@
 use super::check::{Check, Context};
 use crate::{
     accept::{Refused, envelope::Recipient},
-    cache,
-    delivery::{CalloutClient, CalloutResult},
+    memory::cache,
     metrics::Refusal,
+    queue::callout::{CalloutClient, CalloutResult},
 };
 use moka::sync::Cache;
 use sealane_types::{EnhancedStatus, Mailbox, Reply, sanitize};

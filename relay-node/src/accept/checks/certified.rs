@@ -1,7 +1,7 @@
 //! Checks that a request for certified delivery can be fulfilled, and marks mail that may be the
 //! bounce of an offer or a reply to one.
 use super::check::{Check, Chunk, Context, Message, Verdict};
-use crate::{accept::Refused, certified::MAX_ANSWER_BYTES, metrics::Refusal};
+use crate::{accept::Refused, letters::certified::MAX_ANSWER_BYTES, metrics::Refusal};
 use memchr::memmem::find;
 use sealane_evidence::certified::TOKEN_FIELD;
 use sealane_policy::check_certified_size;

@@ -17,7 +17,7 @@ use crate::{
         envelope::{Envelope, Recipient},
     },
     config::Configured,
-    lease::Lease,
+    queue::lease::Lease,
 };
 use bytes::Bytes;
 use sealane_mail_checks::{Facts, Finding, Hook, MilterSession};

@@ -2,7 +2,7 @@
 use super::check::{Check, Chunk, Context, Message, Needs, Verdict};
 use crate::{
     accept::{Refused, envelope::Recipient},
-    budget::Reservation,
+    memory::budget::Reservation,
     metrics::Refusal,
 };
 use sealane_mail_checks::{Evidence, Session};

@@ -6,8 +6,8 @@
 use super::check::{Check, Chunk, Context, Message, Needs, Verdict};
 use crate::{
     accept::Refused,
+    letters::pickup::{NOTICE_TOKEN_FIELD, hide_links},
     metrics::Refusal,
-    pickup::{NOTICE_TOKEN_FIELD, hide_links},
 };
 use data_encoding::HEXLOWER_PERMISSIVE;
 use sealane_client::{SuppressionClient, SuppressionError};

@@ -1,9 +1,9 @@
 //! Hands a newly accepted message to delivery on the same relay: its body, and the lease that was
 //! granted with the enqueue.
 use crate::{
-    body_cache::{BodyCache, Collected},
-    crl_answers::RequestInbox,
-    delivery::SigningQueue,
+    accept::crl_answers::RequestInbox,
+    memory::body_cache::{BodyCache, Collected},
+    queue::signing::SigningQueue,
     tls_reports::Inbox,
 };
 use sealane_client::{Content, DeliverClient, Durable, Submission};

@@ -1,6 +1,6 @@
 //! The size limit of certified mail holds for staged messages too.
 use super::*;
-use crate::certified::MAX_CERTIFIED_BYTES as MAX_SIZE;
+use crate::letters::certified::MAX_CERTIFIED_BYTES as MAX_SIZE;
 
 const HEADER: &str = "From: alice@served.example\r\nDate: x\r\nMessage-ID: <x@x>\r\n\
     Certified-Delivery: request\r\n\r\n";

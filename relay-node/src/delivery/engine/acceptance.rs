@@ -5,9 +5,9 @@
 //! delivered twice, so the report waits only as long as the lease is being renewed.
 use super::{DeliveryEngine, Ended};
 use crate::{
-    certified::Acceptance,
     delivery::report::ledger::Ledger,
-    lease::{ControlPlane, HopFailure, Lease, LeaseClock, OutcomeKind, RecipientOutcome},
+    letters::certified::Acceptance,
+    queue::lease::{ControlPlane, HopFailure, Lease, LeaseClock, OutcomeKind, RecipientOutcome},
 };
 use sealane_runtime::panics::{Scope, contain};
 use std::{pin::pin, time::Duration};

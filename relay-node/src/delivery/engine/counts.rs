@@ -3,7 +3,7 @@
 use super::{DeliveryEngine, waits::AttemptContext};
 use crate::{
     delivery::send::{connect::Requirement, connection::Connection},
-    lease::{ControlPlane, HopFailure, Lease},
+    queue::lease::{ControlPlane, HopFailure, Lease},
     resolve::{
         Hop, ReportedPolicy, ResolveError, Resolved,
         sts::{FetchFailure, Mode},

@@ -3,7 +3,7 @@
 use super::{DeliveryEngine, progress::Progress, resolve_failure, waits::AttemptContext};
 use crate::{
     delivery::send::connect::Requirements,
-    lease::{ControlPlane, HopFailure, Lease, OutcomeKind},
+    queue::lease::{ControlPlane, HopFailure, Lease, OutcomeKind},
     resolve::{Hop, HopSource, Resolved, StaticRoute, sts::Mode},
 };
 use sealane_policy::Destination;

@@ -7,7 +7,7 @@ use crate::{
             connect::Requirement, connection::Connection, dead_hosts::Health, egress, pool::PoolKey,
         },
     },
-    lease::{ControlPlane, HopFailure, Lease},
+    queue::lease::{ControlPlane, HopFailure, Lease},
     resolve::{Hop, HopSource, ResolveError},
 };
 use sealane_quota::TokenKind;

@@ -1,7 +1,7 @@
 //! The state of a delivery attempt: the remaining recipients, the remaining hosts and the replies
 //! so far. It does no I/O.
 use crate::{
-    lease::{HopFailure, Lease, OutcomeKind, RecipientOutcome},
+    queue::lease::{HopFailure, Lease, OutcomeKind, RecipientOutcome},
     resolve::{Hop, HopSource},
 };
 use sealane_seven_bit::ConversionError;

@@ -1,6 +1,6 @@
 //! Finds the provider whose limits apply to an attempt, from the hosts that it is about to use.
 use super::{DeliveryEngine, Ended, entries::ResolvedEntry};
-use crate::lease::{ControlPlane, HopFailure, Lease};
+use crate::queue::lease::{ControlPlane, HopFailure, Lease};
 use sealane_policy::{Destination, PolicySnapshot};
 
 /// What is known of an attempt before it waits for its turn.

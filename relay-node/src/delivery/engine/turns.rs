@@ -18,7 +18,7 @@ use crate::{
         plan::flow,
         send::connection::Connection,
     },
-    lease::{ControlPlane, Lease},
+    queue::lease::{ControlPlane, Lease},
     resolve::Hop,
 };
 use sealane_policy::{Destination, Limits, PolicySnapshot, host_key};

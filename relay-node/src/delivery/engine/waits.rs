@@ -7,7 +7,7 @@ use crate::{
         report::ledger::Ledger,
         send::connect::Requirements,
     },
-    lease::{ControlPlane, Lease},
+    queue::lease::{ControlPlane, Lease},
     resolve::Egress,
 };
 use futures_util::FutureExt;

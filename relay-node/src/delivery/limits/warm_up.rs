@@ -3,12 +3,12 @@
 //! address. A receiver is a route's host, a provider, or else a domain. The control plane keeps the
 //! counts for all relays.
 use crate::{
-    cache,
     delivery::{
         DeliveryEngine,
         send::egress::{of_policy, socket},
     },
-    lease::{ControlPlane, Lease},
+    memory::cache,
+    queue::lease::{ControlPlane, Lease},
     resolve::Egress,
 };
 use moka::sync::Cache;

@@ -4,8 +4,8 @@ use crate::{
         engine::{DeliveryEngine, Ended},
         send::converse::Ending,
     },
-    lease::{ControlPlane, Lease, LeaseClock},
     protection::{MessageFacts, OutboundMessage},
+    queue::lease::{ControlPlane, Lease, LeaseClock},
 };
 use sealane_content::MAX_MESSAGE_BYTES;
 use sealane_policy::PolicySnapshot;

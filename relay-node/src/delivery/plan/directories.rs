@@ -1,7 +1,7 @@
 //! Completes the plan of a message: asks directories about the recipients that the cluster has added.
 use crate::{
     delivery::{engine::DeliveryEngine, report::ledger::Ledger},
-    lease::{
+    queue::lease::{
         ControlPlane, Deferral, DeliveryResult, HopFailure, Lease, LeasedRecipient,
         RecipientOutcome,
     },

@@ -1,5 +1,5 @@
 //! What Flow rules have decided about a leased message: its routes, copies and author.
-use crate::lease::Lease;
+use crate::queue::lease::Lease;
 use sealane_policy::{Destination, PolicySnapshot, RouteGone};
 use sealane_types::DomainName;
 use sealane_wire::{

@@ -3,12 +3,12 @@
 //! because some get an encrypted blind copy.
 use super::{flow, srs};
 use crate::{
-    certified::Acceptance,
     delivery::{
         engine::{DeliveryEngine, Ended},
         report::ledger::Ledger,
     },
-    lease::{ControlPlane, Lease, LeaseClock, RecipientOutcome},
+    letters::certified::Acceptance,
+    queue::lease::{ControlPlane, Lease, LeaseClock, RecipientOutcome},
 };
 use sealane_runtime::world;
 use std::slice;

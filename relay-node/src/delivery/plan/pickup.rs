@@ -6,9 +6,9 @@ use crate::{
         engine::{DeliveryEngine, Ended},
         send::converse::Ending,
     },
-    lease::{ControlPlane, Lease, LeaseClock, LeasedRecipient, RecipientOutcome},
-    pickup::Pickups,
+    letters::pickup::Pickups,
     protection::OutboundMessage,
+    queue::lease::{ControlPlane, Lease, LeaseClock, LeasedRecipient, RecipientOutcome},
 };
 use sealane_content::MAX_MESSAGE_BYTES;
 use sealane_policy::PolicySnapshot;

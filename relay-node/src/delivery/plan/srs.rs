@@ -1,5 +1,5 @@
 //! The envelope sender of forwarded mail.
-use crate::lease::Lease;
+use crate::queue::lease::Lease;
 use sealane_policy::PolicySnapshot;
 use std::collections::BTreeMap;
 

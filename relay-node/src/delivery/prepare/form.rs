@@ -7,7 +7,7 @@ use crate::{
         report::metrics::UnsignedCause,
         send::converse::{Content, Ending},
     },
-    lease::{ControlPlane, Lease, LeaseClock},
+    queue::lease::{ControlPlane, Lease, LeaseClock},
 };
 use bytes::Bytes;
 use sealane_policy::PolicySnapshot;

@@ -1,7 +1,6 @@
 //! The stages that rewrite content as a whole: decrypting and inspecting it, or signing and encrypting it.
 use super::{Unprepared, survey::read};
 use crate::{
-    budget::Reservation,
     delivery::{
         DeliveryEngine,
         send::{
@@ -9,11 +8,12 @@ use crate::{
             line_ends::LineEnds,
         },
     },
-    lease::{ControlPlane, Deferral, HopFailure, Lease, LeaseClock, RecipientOutcome},
+    memory::budget::Reservation,
     protection::{
         DiscoveredKeys, MessageFacts, OutboundMessage, ProtectionFailure, Protector,
         RewrittenContent,
     },
+    queue::lease::{ControlPlane, Deferral, HopFailure, Lease, LeaseClock, RecipientOutcome},
 };
 use bytes::Bytes;
 use sealane_content::{MAX_MESSAGE_BYTES, is_encrypted, may_be_encrypted};
@@ -248,7 +248,7 @@ fn protect(
         return Ok(None);
     };
     let signed = plan.sign.map(|kind| format!("{} signed", kind.as_str()));
-    let note = |(at, recipient): (usize, &crate::lease::LeasedRecipient)| {
+    let note = |(at, recipient): (usize, &crate::queue::lease::LeasedRecipient)| {
         let encryption = plan.encryption.as_ref().zip(plan.sources.get(at));
         let encrypted = encryption.map(|(keys, source)| {
             let kind = keys.kind().as_str();

@@ -1,21 +1,23 @@
 //! DKIM signing of submissions and of mail that the cluster generates.
-mod queue;
-
-pub(crate) use queue::SigningQueue;
-
-use super::survey::read;
+use super::{rewrite::may_be_rewritten, survey::read};
 use crate::{
     delivery::{
         plan::flow,
         report::metrics::UnsignedCause,
         send::converse::{Content, Ending},
     },
-    lease::{ControlPlane, Lease},
+    queue::{
+        lease::{ControlPlane, Lease},
+        signing::SigningQueue,
+    },
 };
 use bytes::Bytes;
 use sealane_dkim::{Key, NoAuthor, Reader, Signer};
 use sealane_policy::{PolicySnapshot, in_use};
-use sealane_runtime::{blocking, pem, world};
+use sealane_runtime::{
+    blocking::{self, MAX_INLINE_BYTES},
+    pem, world,
+};
 use sealane_seven_bit::Converter;
 use sealane_types::{DomainName, Mailbox, MessageId};
 use sealane_wire::v1;
@@ -27,6 +29,8 @@ use std::{
 
 /// The number of bytes that are re-encoded at once. Re-encoding may triple their size.
 const CONVERT_BYTES: usize = 64 << 10;
+/// The size of the largest message that enters the signing queue, in bytes.
+const MAX_QUEUED_BYTES: u64 = 256 << 10;
 
 /// The DKIM signer, with a cache of parsed keys, because an RSA key takes longer to parse than to
 /// use.
@@ -108,6 +112,37 @@ impl Signing {
             Some(signers) => blocking::in_place(|| signatures(lease.key.id, &signers, &content)),
             None => Ok(Bytes::new()),
         }))
+    }
+
+    /// Returns the DKIM-Signature fields for the stored content of a message, or `None` if it is left
+    /// to [`Self::sign`], which also reports failures.
+    ///
+    /// # Cancel safety
+    /// Cancelling discards the signatures.
+    pub(crate) async fn sign_in_queue(
+        &self,
+        queue: &SigningQueue,
+        lease: &Lease,
+        policy: &PolicySnapshot,
+    ) -> Option<Bytes> {
+        let may_change = lease.binary || lease.long_lines || may_be_rewritten(lease, policy);
+        // Bulk mail must not delay other mail.
+        if may_change || lease.size > MAX_QUEUED_BYTES || policy.is_bulk(&lease.submitter) {
+            return None;
+        }
+        let id = lease.key.id;
+        let (pieces, _reservation) = queue.cache.get(id)?;
+        let mut rest = pieces.first().filter(|_| pieces.len() == 1)?.clone();
+        let mut reader = Reader::default();
+        reader.push(&rest.split_to(rest.len().min(MAX_INLINE_BYTES)));
+        let chosen = self.choose_signers(lease, reader.authors()?, policy);
+        let signers = chosen.ok()??;
+        let _thread = queue.thread().await?;
+        let signed = blocking::run(move || {
+            reader.push(&rest);
+            signatures(id, &signers, &reader.finish()?).ok()
+        });
+        signed.await.ok()?
     }
 
     /// Returns the signers of the first author whose domain has active keys, or `None` if there is

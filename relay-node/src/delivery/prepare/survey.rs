@@ -1,7 +1,7 @@
 //! Reads the content of a message before it is sent, to plan its re-encoding or to sign it.
 use crate::{
     delivery::send::converse::{Content, Ending, fetch, missing, unavailable},
-    lease::{ControlPlane, Lease},
+    queue::lease::{ControlPlane, Lease},
 };
 use futures_util::StreamExt;
 use sealane_runtime::blocking;

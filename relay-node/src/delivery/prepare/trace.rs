@@ -7,7 +7,7 @@ use crate::{
         converse::{Content, Ending},
         outgoing::WRITE_BYTES,
     },
-    lease::{ControlPlane, Lease},
+    queue::lease::{ControlPlane, Lease},
 };
 use bytes::Bytes;
 use sealane_evidence::{Covered, Hash, Hasher, MAX_FIELD_GROWTH, SigningKey, StoredField, merkle};

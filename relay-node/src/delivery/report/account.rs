@@ -2,7 +2,7 @@
 use super::metrics::UnsignedCause;
 use crate::{
     delivery::DeliveryMetrics,
-    lease::{Lease, OutcomeKind, RecipientOutcome},
+    queue::lease::{Lease, OutcomeKind, RecipientOutcome},
 };
 use sealane_types::TlsFacts;
 use tracing::{Span, field::Empty};

@@ -1,6 +1,6 @@
 //! What an attempt has achieved so far. It outlives a panic of the attempt, so that a recipient who
 //! has the message does not get it again.
-use crate::lease::{HopFailure, Lease, OutcomeKind, RecipientOutcome};
+use crate::queue::lease::{HopFailure, Lease, OutcomeKind, RecipientOutcome};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Mutex, MutexGuard, PoisonError},

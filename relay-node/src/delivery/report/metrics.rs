@@ -1,5 +1,5 @@
 //! Counters of delivery.
-use crate::lease::OutcomeKind;
+use crate::queue::lease::OutcomeKind;
 use prometheus_client::{
     encoding::{EncodeLabelSet, EncodeLabelValue},
     metrics::{counter::Counter, family::Family, gauge::Gauge},

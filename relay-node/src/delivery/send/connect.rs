@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     delivery::{DeliveryOptions, limits::slots::Slot},
-    lease::{HopFailure, Lease},
+    queue::lease::{HopFailure, Lease},
     resolve::{AddressGuard, Endpoint, Hop, ReportedPolicy, Resolved, hop_facts},
     tls::{CertificateRequirement, TlsConnector, failed_with_host},
 };

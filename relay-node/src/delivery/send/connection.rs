@@ -2,7 +2,7 @@
 use super::driver::Driver;
 use crate::{
     delivery::{DeliveryOptions, limits::slots::Slot},
-    lease::HopFailure,
+    queue::lease::HopFailure,
 };
 use sealane_smtp::client::Capabilities;
 use sealane_types::{DomainName, TlsFacts};

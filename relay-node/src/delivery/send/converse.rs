@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     delivery::{DeliveryOptions, plan::flow, prepare::trace::TraceUpdate},
-    lease::{
+    queue::lease::{
         Body, BodyError, ControlPlane, Deferral, HopFailure, Lease, LeaseClock, OutcomeKind,
         RecipientOutcome,
     },

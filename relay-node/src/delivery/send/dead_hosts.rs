@@ -9,7 +9,7 @@
 //! as it is back. Neither does a timeout count if another connection to the address opened
 //! meanwhile: one stalled connection must not defer all mail for a busy host.
 use crate::{
-    lease::HopFailure,
+    queue::lease::HopFailure,
     resolve::{Egress, Endpoint, Hop},
 };
 use moka::sync::Cache;

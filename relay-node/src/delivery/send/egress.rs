@@ -2,7 +2,7 @@
 //! proxy.
 use super::connect::describe_connect_error;
 use crate::{
-    lease::HopFailure,
+    queue::lease::HopFailure,
     resolve::{Egress, Hop},
 };
 use sealane_types::classifier::Stage;

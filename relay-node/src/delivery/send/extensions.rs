@@ -1,6 +1,6 @@
 //! The sender's SMTPUTF8, DELIVERBY and MT-PRIORITY requests, adapted to the current time and to
 //! the next hop's extensions.
-use crate::lease::Lease;
+use crate::queue::lease::Lease;
 use bytes::Bytes;
 use sealane_runtime::world;
 use sealane_smtp::{DeliverBy, client::Capabilities};

@@ -1,6 +1,6 @@
 //! Derives the requirements on a server's certificate from the policy and from DNS.
 use crate::{
-    lease::Lease,
+    queue::lease::Lease,
     resolve::{Hop, Resolved},
     tls::{CertificateRequirement, Published, RequirementError},
 };

@@ -1,7 +1,7 @@
 //! Authentication at the hosts of static routes: backoff after rejected credentials, and error
 //! messages for the operator.
 use crate::{
-    lease::{HopFailure, Lease, RecipientOutcome},
+    queue::lease::{HopFailure, Lease, RecipientOutcome},
     resolve::Hop,
 };
 use sealane_policy::PolicySnapshot;

@@ -3,7 +3,7 @@
 mod endpoint;
 mod state;
 
-use crate::cache;
+use crate::memory::cache;
 use moka::sync::Cache;
 use rustls::RootCertStore;
 use sealane_runtime::https;

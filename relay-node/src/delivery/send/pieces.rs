@@ -4,7 +4,7 @@ use super::{
     converse::{Content, Ending, fetch, malformed, missing, unavailable},
     line_ends::LineEnds,
 };
-use crate::lease::{Body, ControlPlane, Lease};
+use crate::queue::lease::{Body, ControlPlane, Lease};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use tokio::time::timeout;

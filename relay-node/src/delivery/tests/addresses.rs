@@ -7,7 +7,7 @@ use super::{
     valid,
 };
 use crate::{
-    lease::{OutcomeKind, RecipientOutcome},
+    queue::lease::{OutcomeKind, RecipientOutcome},
     resolve::testing::{dns_server, ip, mx},
 };
 use hickory_resolver::proto::rr::RecordType;

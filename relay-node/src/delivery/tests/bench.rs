@@ -5,7 +5,7 @@ use crate::{
         limits::slots::{Scope, SlotTable},
         send::pool::Pool,
     },
-    lease::{
+    queue::lease::{
         Body, BodyError, ControlPlane, DeliveryResult, Lease, LeaseClock, LeaseKey,
         LeasedRecipient, RecipientOutcome, Renewal,
     },

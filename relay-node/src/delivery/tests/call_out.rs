@@ -4,7 +4,7 @@ use super::{
     fake_server::{FakeServer, Script, StartTls},
     valid,
 };
-use crate::{delivery::CalloutResult, lease::OutcomeKind};
+use crate::queue::{callout::CalloutResult, lease::OutcomeKind};
 use sealane_types::Mailbox;
 
 fn mailbox(local: &str) -> Mailbox {

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     delivery::{DeliveryOptions, report::metrics::ConnectionKind},
-    lease::OutcomeKind,
+    queue::lease::OutcomeKind,
 };
 use sealane_runtime::config::ConfigSpan;
 use sealane_types::DomainName;

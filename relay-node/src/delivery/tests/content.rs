@@ -6,7 +6,7 @@ use super::{
     fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
-use crate::lease::{BodyError, OutcomeKind, RecipientOutcome};
+use crate::queue::lease::{BodyError, OutcomeKind, RecipientOutcome};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use std::sync::{

@@ -6,7 +6,7 @@ use super::{
     hosts::two,
     valid,
 };
-use crate::{delivery::ConnectionKind, lease::OutcomeKind};
+use crate::{delivery::ConnectionKind, queue::lease::OutcomeKind};
 use sealane_runtime::config::ConfigSpan;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};

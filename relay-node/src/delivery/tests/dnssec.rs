@@ -6,7 +6,7 @@ use super::{
     fake_server::{Authority, FakeServer, Script, StartTls},
 };
 use crate::{
-    lease::{Lease, OutcomeKind},
+    queue::lease::{Lease, OutcomeKind},
     resolve::{
         Dnssec, ResolverOptions,
         testing::internet::{Internet, Outcome},

@@ -4,7 +4,7 @@ use super::{
     bench::{Setup, lease},
     fake_server::{Authority, FakeServer, Script, ServerCertificate, StartTls},
 };
-use crate::lease::OutcomeKind;
+use crate::queue::lease::OutcomeKind;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::{
     ServerConfig,

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     delivery::send::extensions::needs_smtputf8,
-    lease::{Lease, OutcomeKind, RecipientOutcome},
+    queue::lease::{Lease, OutcomeKind, RecipientOutcome},
 };
 use sealane_runtime::world;
 use sealane_smtp::client::Capabilities;

@@ -5,7 +5,7 @@ use super::{
     fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
-use crate::lease::OutcomeKind;
+use crate::queue::lease::OutcomeKind;
 use sealane_types::Notify;
 use sealane_wire::v1;
 use std::sync::Arc;

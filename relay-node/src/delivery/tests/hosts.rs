@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     delivery::report::metrics::ConnectionKind,
-    lease::{Lease, LeaseClock, OutcomeKind},
+    queue::lease::{Lease, LeaseClock, OutcomeKind},
     resolve::{
         ResolverOptions,
         testing::{dns_server, exchange_server, ip, mx},

@@ -5,7 +5,7 @@ use super::{
     fake_server::{FakeServer, Script, StartTls},
     valid,
 };
-use crate::lease::{LeaseClock, OutcomeKind, Renewal};
+use crate::queue::lease::{LeaseClock, OutcomeKind, Renewal};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use sealane_runtime::config::ConfigSpan;

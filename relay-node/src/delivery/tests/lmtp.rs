@@ -8,10 +8,13 @@ use super::{
     status,
 };
 use crate::{
-    delivery::{CalloutResult, DeliveryMetrics},
-    lease::{
-        Lease,
-        OutcomeKind::{Deferred, Delivered, Failed},
+    delivery::DeliveryMetrics,
+    queue::{
+        callout::CalloutResult,
+        lease::{
+            Lease,
+            OutcomeKind::{Deferred, Delivered, Failed},
+        },
     },
 };
 use dovecot::Dovecot;

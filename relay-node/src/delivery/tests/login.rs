@@ -5,7 +5,7 @@ use super::{
     fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
-use crate::lease::{OutcomeKind, RecipientOutcome};
+use crate::queue::lease::{OutcomeKind, RecipientOutcome};
 use sealane_wire::v1;
 
 const PASSWORD: &str = "correct horse";

@@ -5,7 +5,7 @@ use super::{
     fake_server::{FakeServer, Script, ServerCertificate, StartTls},
     status, valid,
 };
-use crate::lease::OutcomeKind;
+use crate::queue::lease::OutcomeKind;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};

@@ -3,7 +3,7 @@ use super::bench::{Bench, Setup};
 use crate::{
     accept::Acceptor,
     delivery::{prepare::form::Form, report::ledger::Ledger},
-    lease::{Lease, LeaseClock, RecipientOutcome},
+    queue::lease::{Lease, LeaseClock, RecipientOutcome},
 };
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};

@@ -5,7 +5,7 @@ use super::{
     fake_server::{Authority, FakeServer, Script, ServerCertificate, StartTls},
     status,
 };
-use crate::lease::OutcomeKind;
+use crate::queue::lease::OutcomeKind;
 use rustls::{
     ServerConfig, SupportedProtocolVersion,
     pki_types::{CertificateDer, PrivateKeyDer},

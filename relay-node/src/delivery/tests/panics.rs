@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     delivery::report::ledger::Ledger,
-    lease::{Body, HopFailure, OutcomeKind, RecipientOutcome},
+    queue::lease::{Body, HopFailure, OutcomeKind, RecipientOutcome},
 };
 use std::sync::{
     Arc,

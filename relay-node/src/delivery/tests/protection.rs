@@ -6,9 +6,9 @@ use super::{
     status, valid,
 };
 use crate::{
-    body_cache::BodyCache,
-    lease::{OutcomeKind, RecipientOutcome},
+    memory::body_cache::BodyCache,
     protection::{KeyFinder, Protector},
+    queue::lease::{OutcomeKind, RecipientOutcome},
     resolve::{AddressGuard, Resolver, ResolverOptions, sts::WebClient, testing::dns_server},
 };
 use hickory_resolver::proto::op::ResponseCode;

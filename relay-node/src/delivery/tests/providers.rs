@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     delivery::limits::slots::Scope,
-    lease::{Lease, OutcomeKind},
+    queue::lease::{Lease, OutcomeKind},
     resolve::testing::{dns_server, ip, mx},
 };
 use hickory_resolver::proto::rr::RecordType;

@@ -5,7 +5,7 @@ use super::{
     fake_server::{Authority, FakeServer, Script, StartTls},
     status, valid,
 };
-use crate::lease::OutcomeKind;
+use crate::queue::lease::OutcomeKind;
 use sealane_runtime::config::ConfigSpan;
 use std::time::Duration;
 use tokio::net::TcpListener;

@@ -5,8 +5,11 @@ use super::{
     valid,
 };
 use crate::{
-    delivery::{CalloutResult, limits::slots::Scope},
-    lease::{Lease, OutcomeKind},
+    delivery::limits::slots::Scope,
+    queue::{
+        callout::CalloutResult,
+        lease::{Lease, OutcomeKind},
+    },
 };
 use futures_util::future::join_all;
 use sealane_policy::{PolicySnapshot, parse_with_passwords};

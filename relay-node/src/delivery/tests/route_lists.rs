@@ -7,7 +7,7 @@ use super::{
     status, valid,
 };
 use crate::{
-    lease::{
+    queue::lease::{
         OutcomeKind::{Deferred, Delivered, Failed},
         RecipientOutcome,
     },

@@ -6,7 +6,7 @@ use super::{
     status,
 };
 use crate::{
-    lease::{Lease, OutcomeKind},
+    queue::lease::{Lease, OutcomeKind},
     resolve::{
         AddressGuard, Dnssec, ResolverOptions,
         sts::{Mode, StsPolicies, StsPolicy, StsPolicyStore, WebClient},

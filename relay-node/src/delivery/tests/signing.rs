@@ -7,9 +7,12 @@ use super::{
     valid,
 };
 use crate::{
-    body_cache::BodyCache,
-    delivery::{SigningQueue, prepare::signing::Signing, report::metrics::UnsignedCause},
-    lease::{Lease, OutcomeKind},
+    delivery::{prepare::signing::Signing, report::metrics::UnsignedCause},
+    memory::body_cache::BodyCache,
+    queue::{
+        lease::{Lease, OutcomeKind},
+        signing::SigningQueue,
+    },
 };
 use sealane_dkim::{Algorithm, Key, Reader, Signer};
 use sealane_policy::PolicySnapshot;
@@ -224,7 +227,7 @@ async fn only_a_small_message_with_a_short_header_is_signed_before_its_turn() {
         message.size = content.len() as u64;
         by_app(&mut message);
         let queue = signing_queue(&message, content.as_bytes());
-        let signatures = queue.sign(&signing, &message, &snapshot).await;
+        let signatures = signing.sign_in_queue(&queue, &message, &snapshot).await;
         assert_eq!(signatures.is_some(), is_signed, "{fields} {lines}");
     }
 }

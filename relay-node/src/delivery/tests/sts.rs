@@ -6,7 +6,7 @@ use super::{
     status, valid,
 };
 use crate::{
-    lease::{Lease, OutcomeKind},
+    queue::lease::{Lease, OutcomeKind},
     resolve::{
         AddressGuard, ResolverOptions,
         sts::{Mode, StsPolicies, StsPolicy, StsPolicyStore, WebClient},

@@ -5,7 +5,7 @@ use super::{
     fake_server::{Authority, FakeServer, Script, StartTls},
     status, valid,
 };
-use crate::lease::OutcomeKind;
+use crate::queue::lease::OutcomeKind;
 use sealane_wire::v1::{self, tls_requirement::Level};
 
 #[tokio::test]

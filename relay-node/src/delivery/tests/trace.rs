@@ -6,8 +6,8 @@ use super::{
     valid,
 };
 use crate::{
-    lease::{Lease, OutcomeKind},
     protection::Protector,
+    queue::lease::{Lease, OutcomeKind},
 };
 use sealane_evidence::{Covered, Hop, Keys, SigningKey, Status, field::Seal, hex, merkle, verify};
 use sealane_wire::v1;

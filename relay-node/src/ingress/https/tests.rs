@@ -20,7 +20,7 @@ struct Fixture {
 
 /// Starts a server that allows one connection per address, and takes loopback for a load balancer.
 async fn start() -> Fixture {
-    let pair = crate::acme::initial_tls(HOST, Default::default()).unwrap();
+    let pair = crate::ingress::acme::initial_tls(HOST, Default::default()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(pair.current().first().cert[0].clone()).unwrap();
     let client = ClientConfig::builder_with_provider(identity::provider())
@@ -34,7 +34,7 @@ async fn start() -> Fixture {
     let server = HttpsServer {
         tls: pair,
         challenges: None,
-        router: crate::web::router(receiver, None),
+        router: crate::ingress::web::router(receiver, None),
         api: None,
         proxies: vec!["127.0.0.0/8".parse().unwrap()],
         max_connections: 10,

@@ -1,6 +1,6 @@
 //! Tests of the autoresponder for CRL requests.
 use super::*;
-use crate::crl_answers::run as answer;
+use crate::accept::crl_answers::run as answer;
 use x509_parser::prelude::FromDer;
 
 /// Returns a CRL of `Test CA` that revokes serial number 7, the CA's certificate, and its name in

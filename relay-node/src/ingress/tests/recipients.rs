@@ -1,6 +1,6 @@
 //! Tests of recipient verification by callout, for domains whose mailboxes only the next hop knows.
 use super::*;
-use crate::delivery::{CalloutClient, CalloutResult};
+use crate::queue::callout::{CalloutClient, CalloutResult};
 use sealane_types::Reply;
 use std::sync::Mutex;
 

@@ -1,7 +1,7 @@
 //! Tests of sending and receiving TLS reports.
 use super::{Kind, Relay, policy, resolver};
 use crate::{
-    lease::HopFailure,
+    queue::lease::HopFailure,
     resolve::{
         AddressGuard, Hop, HopSource, ReportedPolicy,
         sts::{HTTPS, WebClient},

@@ -1,12 +1,12 @@
 //! The page that shows a message.
 use super::{Screens, WHOLE_MESSAGE};
-use crate::web::pickup::page::{Anchor, Fact, Frame, Page};
+use crate::letters::pickup::pages::page::{Anchor, Fact, Frame, Page};
 use axum::http::StatusCode;
 use sealane_pickup_view::{MessageView, Omission};
 
 impl Screens {
     /// Returns the page that shows a message of `size` bytes.
-    pub(in crate::web::pickup) fn message(
+    pub(in crate::letters::pickup::pages) fn message(
         &self,
         view: MessageView,
         size: usize,

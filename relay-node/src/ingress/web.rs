@@ -1,8 +1,7 @@
 //! What the HTTPS listener serves. `ingress::https` is its transport.
 mod mta_sts;
-mod pickup;
 
-use crate::pickup::Pickups;
+use crate::letters::pickup::{Pickups, pages};
 use axum::{Router, routing::get};
 use sealane_policy::PolicySnapshot;
 use std::sync::Arc;
@@ -11,13 +10,9 @@ use tokio::sync::watch;
 /// The policy in force, which is `None` until the first one arrives.
 type Policy = watch::Receiver<Option<Arc<PolicySnapshot>>>;
 
-/// An extension of a response that may take minutes to send, and goes to an authorised client.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Download;
-
 /// Returns all routes. Any other path gets 404, and so does pick-up without `pickups`.
 pub(crate) fn router(policy: Policy, pickups: Option<Arc<Pickups>>) -> Router {
-    let pickup = pickups.map(|pickups| pickup::router(policy.clone(), pickups));
+    let pickup = pickups.map(|pickups| pages::router(policy.clone(), pickups));
     Router::new()
         .route(mta_sts::PATH, get(mta_sts::policy_file))
         .with_state(policy)

@@ -2,9 +2,9 @@
 //! it stays in the queue, and the link of the offer shows it.
 use super::Certifier;
 use crate::{
-    lease::{HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
-    letter::Lifetime,
+    letters::letter::Lifetime,
     protection::OutboundMessage,
+    queue::lease::{HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
 };
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{blocking, world};

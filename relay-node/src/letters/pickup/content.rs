@@ -1,6 +1,6 @@
 //! Reads a message that waits for pick-up, within limits that keep readers from slowing mail.
 use super::Subject;
-use crate::budget::{BodyBudget, Reservation};
+use crate::memory::budget::{BodyBudget, Reservation};
 use bytes::Bytes;
 use prometheus_client::metrics::gauge::Gauge;
 use sealane_client::{PickupClient, PickupError};

@@ -5,7 +5,7 @@ mod message;
 pub(super) use code_form::Problem;
 
 use super::page::{Anchor, Fact, Page};
-use crate::pickup::{Link, Visit};
+use crate::letters::pickup::{Link, Visit};
 use axum::http::StatusCode;
 use sealane_wire::v1::{self, PickupKind, PickupState};
 use sealane_wording::{Language, PickupCause, Style};

@@ -1,5 +1,5 @@
 //! The header fields that the pick-up pages read and write.
-use crate::web::Download;
+use crate::letters::pickup::pages::Download;
 use axum::{
     body::Body,
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},

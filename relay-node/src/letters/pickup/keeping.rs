@@ -5,9 +5,11 @@
 //! which bounces. The queue thus keeps the message safe, and gives the recipient one final result.
 use super::{Pickups, Subject, new_registration};
 use crate::{
-    certified::letters::mailer_daemon,
-    lease::{HopFailure, Lease, LeasedRecipient, RecipientOutcome},
-    letter::{self, Lifetime},
+    letters::{
+        letter::{self, Lifetime},
+        outbox::mailer_daemon,
+    },
+    queue::lease::{HopFailure, Lease, LeasedRecipient, RecipientOutcome},
 };
 use anyhow::Context as _;
 use sealane_policy::PolicySnapshot;
@@ -182,7 +184,7 @@ fn letter_of(link: v1::PickupReply) -> v1::Letter {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::lease::OutcomeKind;
+    use crate::queue::lease::OutcomeKind;
 
     #[test]
     fn only_a_link_that_has_ended_gives_a_final_result() {

@@ -15,8 +15,7 @@ mod screens;
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
-use super::Policy;
-use crate::pickup::{Action, Link, Pickups, Visit, parse_code};
+use crate::letters::pickup::{Action, Link, Pickups, Visit, parse_code};
 use axum::{
     Router,
     body::{Body, to_bytes},
@@ -31,13 +30,21 @@ use page::Placement;
 use screens::{Problem, Screens};
 use sealane_client::PickupError;
 use sealane_pickup_view::MessageView;
+use sealane_policy::PolicySnapshot;
 use sealane_wire::v1::PickupVerdict;
 use sealane_wording::Style;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
-use tokio::time::timeout;
+use tokio::{sync::watch, time::timeout};
 
-const STYLE_SHEET: &str = include_str!("../../templates/pickup.css");
+/// The policy in force, which is `None` until the first one arrives.
+type Policy = watch::Receiver<Option<Arc<PolicySnapshot>>>;
+
+/// An extension of a response that may take minutes to send, and goes to an authorised client.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Download;
+
+const STYLE_SHEET: &str = include_str!("../../../templates/pickup.css");
 /// The maximum size of a form, in bytes.
 const MAX_FORM_BYTES: usize = 512;
 /// Timeout for receiving a form.
@@ -59,7 +66,7 @@ struct Form {
     code: String,
 }
 
-pub(super) fn router(policy: Policy, pickups: Arc<Pickups>) -> Router {
+pub(crate) fn router(policy: Policy, pickups: Arc<Pickups>) -> Router {
     let sandbox = map_response(|response: Response| async { headers::sandboxed(response) });
     Router::new()
         .route("/pickup.css", get(style_sheet))

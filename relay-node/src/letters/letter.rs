@@ -3,7 +3,7 @@
 //!
 //! The shard's leader adds the letter itself to each result, so the diagnostics are for people. Scripts
 //! and older control planes match them too, so they are never reworded or translated.
-use crate::lease::{HopFailure, Lease, OutcomeKind};
+use crate::queue::lease::{HopFailure, Lease, OutcomeKind};
 use sealane_types::{EnhancedStatus, Mailbox};
 use sealane_wire::{
     LetterObstacle,

@@ -1,10 +1,7 @@
 //! The receipt that is mailed to the sender of an accepted message.
-use super::{
-    Certifier, keys,
-    letters::{Addressing, mailer_daemon},
-};
-use crate::accept::decode_field_text;
-use sealane_content::ContentFormat;
+use super::{Certifier, keys};
+use crate::letters::outbox::{Addressing, mailer_daemon};
+use sealane_content::{ContentFormat, decode_field_text};
 use sealane_evidence::{
     certified::{DomainAnswer, MailboxAnswer, Offer},
     sha256,

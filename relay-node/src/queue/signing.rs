@@ -3,12 +3,7 @@
 //! A small message that this relay has just accepted is signed before it waits for its destination,
 //! so the length of this queue depends on CPU time and on no next hop. While the queue is long,
 //! submissions wait. They then continue together, and share rounds of replication.
-use super::{Signing, signatures};
-use crate::{body_cache::BodyCache, delivery::prepare::rewrite::may_be_rewritten, lease::Lease};
-use bytes::Bytes;
-use sealane_dkim::Reader;
-use sealane_policy::PolicySnapshot;
-use sealane_runtime::blocking::{self, MAX_INLINE_BYTES};
+use crate::memory::body_cache::BodyCache;
 use std::time::Duration;
 use tokio::{
     runtime::Handle,
@@ -16,8 +11,6 @@ use tokio::{
     time::timeout,
 };
 
-/// The size of the largest message that enters the queue, in bytes.
-const MAX_MESSAGE_BYTES: u64 = 256 << 10;
 /// The number of waiting messages at which submissions are delayed. They keep the signer busy while
 /// the next batch is replicated.
 const MAX_WAITING: usize = 16;
@@ -27,7 +20,8 @@ const MAX_DELAY: Duration = Duration::from_secs(1);
 /// The leased messages that wait for a signing thread.
 #[derive(Debug)]
 pub(crate) struct SigningQueue {
-    cache: BodyCache,
+    /// Has the bodies of the messages.
+    pub(crate) cache: BodyCache,
     /// One permit for each thread that may sign. More would take the cores away from delivery.
     threads: Semaphore,
     /// One permit for each of the first [`MAX_WAITING`] messages that wait for a thread.
@@ -58,7 +52,8 @@ impl SigningQueue {
         }
     }
 
-    async fn thread(&self) -> Option<SemaphorePermit<'_>> {
+    /// Waits for the permit to sign one message.
+    pub(crate) async fn thread(&self) -> Option<SemaphorePermit<'_>> {
         let front = self.front.acquire().await.ok()?;
         let thread = self.threads.acquire().await.ok();
         drop(front);
@@ -66,37 +61,6 @@ impl SigningQueue {
             self.shortened.notify_waiters();
         }
         thread
-    }
-
-    /// Returns the DKIM-Signature fields for the stored content of a message, or `None` if it is left
-    /// to [`Signing::sign`], which also reports failures.
-    ///
-    /// # Cancel safety
-    /// Cancelling discards the signatures.
-    pub(crate) async fn sign(
-        &self,
-        signing: &Signing,
-        lease: &Lease,
-        policy: &PolicySnapshot,
-    ) -> Option<Bytes> {
-        let may_change = lease.binary || lease.long_lines || may_be_rewritten(lease, policy);
-        // Bulk mail must not delay other mail.
-        if may_change || lease.size > MAX_MESSAGE_BYTES || policy.is_bulk(&lease.submitter) {
-            return None;
-        }
-        let id = lease.key.id;
-        let (pieces, _reservation) = self.cache.get(id)?;
-        let mut rest = pieces.first().filter(|_| pieces.len() == 1)?.clone();
-        let mut reader = Reader::default();
-        reader.push(&rest.split_to(rest.len().min(MAX_INLINE_BYTES)));
-        let chosen = signing.choose_signers(lease, reader.authors()?, policy);
-        let signers = chosen.ok()??;
-        let _thread = self.thread().await?;
-        let signed = blocking::run(move || {
-            reader.push(&rest);
-            signatures(id, &signers, &reader.finish()?).ok()
-        });
-        signed.await.ok()?
     }
 }
 

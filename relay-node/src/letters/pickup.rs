@@ -4,7 +4,7 @@
 //!  delivery ── offer or notice, with a link ──mail──► recipient ─► browser
 //!     │                                                  ▲            │ HTTPS, to any relay
 //!     ▼                                             code │ mail       ▼
-//!  control plane: links, codes, answers ◄──────────── `visit` ◄── crate::web
+//!  control plane: links, codes, answers ◄──────────── `visit` ◄── crate::ingress::web
 //! ```
 //!
 //! The link shows who writes and until when. Everything else takes a code, which is mailed to the
@@ -13,14 +13,15 @@ mod content;
 mod keeping;
 mod link;
 mod offers;
+pub(crate) mod pages;
 mod visit;
 
 pub(crate) use link::{Link, Subject, hide_links, parse_code};
 pub(crate) use visit::{Action, Visit};
 
 use crate::{
-    certified::letters::{Addressing, Outbox, mailer_daemon},
-    lease::Lease,
+    letters::outbox::{Addressing, Outbox, mailer_daemon},
+    queue::lease::Lease,
 };
 use content::ContentReader;
 use sealane_client::{Members, PickupClient};

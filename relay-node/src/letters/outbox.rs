@@ -67,7 +67,7 @@ impl Outbox {
     /// Like [`Self::send`], under an id that every relay derives alike, so that its shard ignores a
     /// repetition. If the shard does not take that id, the message gets a new one: a duplicate is better
     /// than a loss.
-    pub(super) async fn send_once(
+    pub(crate) async fn send_once(
         &self,
         id: MessageId,
         addressing: Addressing<'_>,

@@ -3,10 +3,12 @@
 use super::{
     certifier::{Certifier, offer_of, read_start},
     keys,
-    letters::{Addressing, mailer_daemon},
     reply::{Reply, ReplyMeaning},
 };
-use crate::lease::{ControlPlane, Lease};
+use crate::{
+    letters::outbox::{Addressing, mailer_daemon},
+    queue::lease::{ControlPlane, Lease},
+};
 use sealane_evidence::certified::{DomainAnswer, Offer, OfferDsn, answered, attachment};
 use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_runtime::{blocking, world};

@@ -1,13 +1,13 @@
 //! The page of an open link: it offers to mail a code, and takes the code.
 use super::{LinkPurpose, Screens};
-use crate::web::pickup::page::{Button, Page};
+use crate::letters::pickup::pages::page::{Button, Page};
 use axum::http::StatusCode;
 use sealane_wire::v1::{Letter, LetterMailKind, LetterStepKind};
 use sealane_wording::PickupCause;
 
 /// Why a visitor sees the form again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::web::pickup) enum Problem {
+pub(in crate::letters::pickup::pages) enum Problem {
     /// What was entered cannot be a code.
     Malformed,
     WrongCode,

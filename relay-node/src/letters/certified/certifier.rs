@@ -1,16 +1,16 @@
 //! The certified-delivery step of a delivery attempt: it sends offers, and releases a message once
 //! its recipient has accepted.
-use super::{
-    MAX_CERTIFIED_BYTES,
-    letters::{Addressing, Outbox},
-    receipt,
-    store::Cluster,
-};
+use super::{MAX_CERTIFIED_BYTES, receipt, store::Cluster};
 use crate::{
-    lease::{ControlPlane, HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
-    letter::{self, Lifetime},
-    pickup::Pickups,
+    letters::{
+        letter::{self, Lifetime},
+        outbox::{Addressing, Outbox},
+        pickup::Pickups,
+    },
     protection::{MessageFacts, OutboundMessage, ProtectionFailure, Protector},
+    queue::lease::{
+        ControlPlane, HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome,
+    },
 };
 use anyhow::{Context as _, ensure};
 use futures_util::StreamExt;

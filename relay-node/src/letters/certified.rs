@@ -13,7 +13,6 @@ mod acceptance;
 mod answers;
 mod certifier;
 mod keys;
-pub(crate) mod letters;
 mod owed_receipt;
 mod receipt;
 mod reply;

@@ -2,8 +2,8 @@
 //! be delivered.
 use super::{Pickups, Subject, keeping::outcome, new_registration};
 use crate::{
-    lease::{HopFailure, Lease, LeasedRecipient, RecipientOutcome},
-    letter::{self, Lifetime},
+    letters::letter::{self, Lifetime},
+    queue::lease::{HopFailure, Lease, LeasedRecipient, RecipientOutcome},
 };
 use sealane_client::PickupError;
 use sealane_evidence::certified::Offer;

@@ -6,9 +6,11 @@ use super::{
     Certifier, MAX_CERTIFIED_BYTES, answers,
     certifier::{offer_of, read},
     keys,
-    letters::{Addressing, mailer_daemon},
 };
-use crate::lease::{ControlPlane, Lease};
+use crate::{
+    letters::outbox::{Addressing, mailer_daemon},
+    queue::lease::{ControlPlane, Lease},
+};
 use anyhow::{Context as _, ensure};
 use sealane_evidence::{
     certified::{Offer, read_offer},

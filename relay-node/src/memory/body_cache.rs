@@ -1,6 +1,6 @@
 //! An in-memory cache of the bodies that this relay has just accepted, so that it can deliver them
 //! without fetching them from the queue.
-use crate::budget::{BodyBudget, Reservation};
+use crate::memory::budget::{BodyBudget, Reservation};
 use bytes::Bytes;
 use prometheus_client::metrics::gauge::Gauge;
 use sealane_types::MessageId;
