@@ -18,8 +18,8 @@ ARG RUNTIME=scratch
 FROM ${BUILDER} AS build
 ARG CARGO_FLAGS=
 WORKDIR /src
-COPY tests/install-packages tests/install-packages
-RUN tests/install-packages g++ make pkg-config libclang-dev libunbound8
+COPY tests/scripts/install-packages tests/scripts/install-packages
+RUN tests/scripts/install-packages g++ make pkg-config libclang-dev libunbound8
 COPY . .
 # What is compiled stays for the next build, beside the layers; only what is needed is taken out.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \

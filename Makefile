@@ -99,7 +99,7 @@ TEST_PACKAGES += python3-venv
 # The test of the image reads it with skopeo.
 TEST_PACKAGES += skopeo
 
-# The sites of tests/postfix that `make test-full` leaves out.
+# The sites of tests/interop/postfix that `make test-full` leaves out.
 SITE_PACKAGES := postfix-ldap postfix-lmdb postfix-cdb opendmarc spamd python3-milter
 
 # containerd only where there is none: it comes in more than one package.
@@ -125,7 +125,7 @@ LOCAL := --bin control-plane --bin relay-node --bin sealane --bin sealane-dev
 BUILD := cargo build --workspace --locked --examples
 
 run: packages-dev
-	@tests/first-build $(BUILD) $(LOCAL)
+	@tests/scripts/first-build $(BUILD) $(LOCAL)
 	@exec $(DEV) run $(strip $(ARGS))
 
 kill: built
@@ -153,43 +153,43 @@ WITH_KUBERNETES := $(if $(filter 0,$(KUBERNETES)),,yes)
 .PHONY: test-full test-rest
 ifeq ($(strip $(TESTS)),)
 test: packages-quick
-	tests/quick build
-	tests/suites $(TARGET)/debug quick
+	tests/scripts/quick build
+	tests/scripts/suites $(TARGET)/debug quick
 
 test-full test-rest: packages-full
 	$(BUILD) --bins --tests
-	tests/suites $(TARGET)/debug $(@:test-%=%) $(if $(WITH_KUBERNETES),--kubernetes)
+	tests/scripts/suites $(TARGET)/debug $(@:test-%=%) $(if $(WITH_KUBERNETES),--kubernetes)
 else
 test: packages-quick
 test-full test-rest: packages-test
 test test-full test-rest:
-	tests/run $(strip $(TESTS))
+	tests/scripts/run $(strip $(TESTS))
 endif
 
 .PHONY: check
 check: packages-quick test-manual lint
-	tests/run --unit --profile quick --status-level slow
+	tests/scripts/run --unit --profile quick --status-level slow
 
 .PHONY: test-browser
 test-browser: packages-test
 	$(BUILD) $(LOCAL)
-	tests/browser/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)") $(if $(SCREENSHOTS),--screenshots="$(SCREENSHOTS)")
+	tests/interop/browser/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)") $(if $(SCREENSHOTS),--screenshots="$(SCREENSHOTS)")
 
 .PHONY: test-clients
 test-clients: packages-test
 	$(BUILD) $(LOCAL)
-	tests/clients/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)")
+	tests/interop/clients/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)")
 
 .PHONY: test-postfix
 test-postfix: packages-test
-	@tests/install-packages $(SITE_PACKAGES)
+	@tests/scripts/install-packages $(SITE_PACKAGES)
 	$(BUILD) $(LOCAL)
-	tests/postfix/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)")
+	tests/interop/postfix/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)")
 
 .PHONY: test-otelcol
 test-otelcol: packages-test
 	$(BUILD) $(LOCAL)
-	tests/otelcol/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)")
+	tests/interop/otelcol/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)")
 
 # The last commit of each cluster version from which an upgrade is tested. Its programs stay in ~/.cache/sealane/upgrade.
 COMMIT_17 := 7cfa5231
@@ -198,18 +198,18 @@ OLD_COMMIT = $(or $(COMMIT_$(or $(FROM),17)),$(error FROM is a cluster version: 
 
 test-upgrade: packages-test
 	$(BUILD) $(LOCAL)
-	old=$$($(if $(OLD),realpath -e "$(OLD)",tests/upgrade/build $(OLD_COMMIT))) && SEALANE_OLD="$$old" \
-	  tests/offline tests/run --test cluster --run-ignored only --no-capture upgrade::
+	old=$$($(if $(OLD),realpath -e "$(OLD)",tests/release/upgrade/build $(OLD_COMMIT))) && SEALANE_OLD="$$old" \
+	  tests/scripts/offline tests/scripts/run --test cluster --run-ignored only --no-capture upgrade::
 
 # Includes the tests that are ignored for lack of Kubernetes. Its programs stay in ~/.cache/sealane/kubernetes.
 test-k8s: packages-test
 	tests/kubernetes/manual.py check
 	assets=$$(tests/kubernetes/build) && KUBEBUILDER_ASSETS="$$assets" \
-	  tests/run --test kubernetes --success-output immediate -- --include-ignored $(strip $(TESTS))
+	  tests/scripts/run --test kubernetes --success-output immediate -- --include-ignored $(strip $(TESTS))
 
 # The script runs `make image`. The programs of its nodes stay in ~/.cache/sealane/kubernetes as well.
 e2e-k8s:
-	@tests/install-packages $(NODE_PACKAGES) $(if $(shell command -v containerd),,containerd)
+	@tests/scripts/install-packages $(NODE_PACKAGES) $(if $(shell command -v containerd),,containerd)
 	@IMAGE="$(IMAGE)" BINARIES="$(BINARIES)" tests/kubernetes/e2e
 
 # Measured is what would be installed: the release profile.
@@ -235,11 +235,11 @@ fuzz: packages-run
 	@tests/fuzz/run $(or $(MINUTES),10) $(FUZZERS)
 
 promises: packages-quick
-	SEALANE_SEEDS=$(or $(SEEDS),0..200000) tests/run -p relay-node --lib --no-capture tests::generated
+	SEALANE_SEEDS=$(or $(SEEDS),0..200000) tests/scripts/run -p relay-node --lib --no-capture tests::generated
 
 # The release build is looked at: it must hold no mutant.
 mutants: packages-quick $(if $(findstring --quick,$(ARGS)),,product)
-	$(if $(findstring --quick,$(ARGS)),tests/quick build,$(BUILD) --bins --tests)
+	$(if $(findstring --quick,$(ARGS)),tests/scripts/quick build,$(BUILD) --bins --tests)
 	@$(TARGET)/debug/sealane-mutants $(strip $(ARGS))
 
 # What is installed and measured.
@@ -274,30 +274,30 @@ dist: packages-dist test-manual
 # The bare Debians of these three are made once, and stay in ~/.cache/sealane/debian.
 test-deb: packages-dist
 	$(call release-of,$(PRODUCT))
-	@package=$$(.ci/deb "$(PACKED)" "$(TARGET)/release/package") && tests/debian/check "$$package" && tests/debian/boot "$$package"
+	@package=$$(.ci/deb "$(PACKED)" "$(TARGET)/release/package") && tests/release/debian/check "$$package" && tests/release/debian/boot "$$package"
 
 test-archive: packages-dist
 	$(call release-of,$(LOCAL))
-	@archive=$$(.ci/archive "$(PACKED)" "$(TARGET)/release/package") && tests/debian/archive "$$archive"
+	@archive=$$(.ci/archive "$(PACKED)" "$(TARGET)/release/package") && tests/release/debian/archive "$$archive"
 
 test-processors: packages-run
-	@tests/install-packages qemu-user iproute2
+	@tests/scripts/install-packages qemu-user iproute2
 	$(call release-of,$(LOCAL))
-	@tests/offline tests/processors "$(PACKED)"
+	@tests/scripts/offline tests/release/processors "$(PACKED)"
 
 test-bare-debian: packages-quick
-	$(if $(findstring --quick,$(ARGS)),tests/quick build,$(BUILD) --bins --tests)
-	@tests/debian/suite $(strip $(ARGS))
+	$(if $(findstring --quick,$(ARGS)),tests/scripts/quick build,$(BUILD) --bins --tests)
+	@tests/release/debian/suite $(strip $(ARGS))
 
 qualify:
-	@tests/qualify/run tests/qualify/parts "$(TARGET)/qualify" $(strip $(ARGS) $(PARTS))
+	@tests/release/qualify/run tests/release/qualify/parts "$(TARGET)/qualify" $(strip $(ARGS) $(PARTS))
 
 .PHONY: manual test-manual
 manual: test-manual
 	.ci/manual/build.py "$(TARGET)"
 
 test-manual:
-	@tests/install-packages python3
+	@tests/scripts/install-packages python3
 	.ci/manual/test_check.py
 	.ci/manual/test_reference.py
 	.ci/manual/check.py
@@ -305,7 +305,7 @@ test-manual:
 .PHONY: reference
 reference: packages-quick
 	$(BUILD) $(LOCAL) --bin operator
-	SEALANE_UPDATE=1 tests/run -p sealane-config --lib schema::
+	SEALANE_UPDATE=1 tests/scripts/run -p sealane-config --lib schema::
 	.ci/manual/reference.py write $(TARGET)/debug
 
 fmt:
@@ -314,30 +314,30 @@ fmt:
 lint:
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
-	tests/lint-scripts
+	tests/scripts/lint-scripts
 
 packages-run:
-	@tests/install-packages $(RUN_PACKAGES)
+	@tests/scripts/install-packages $(RUN_PACKAGES)
 
 packages-dist:
-	@tests/install-packages $(RUN_PACKAGES) dpkg-dev python3
+	@tests/scripts/install-packages $(RUN_PACKAGES) dpkg-dev python3
 
 packages-bench:
-	@tests/install-packages $(TEST_PACKAGES) $(BENCH_PACKAGES)
+	@tests/scripts/install-packages $(TEST_PACKAGES) $(BENCH_PACKAGES)
 
 # RocksDB is compiled if it cannot be installed.
 .PHONY: packages-dev packages-quick packages-full
 packages-dev: packages-run
-	@tests/rocksdb || true
+	@tests/scripts/rocksdb || true
 
 packages-quick: packages-dev
-	@tests/install-packages $(QUICK_PACKAGES)
-	@tests/nextest --version >/dev/null
-	@tests/fetch --quick
+	@tests/scripts/install-packages $(QUICK_PACKAGES)
+	@tests/scripts/nextest --version >/dev/null
+	@tests/scripts/fetch --quick
 
 packages-test: packages-quick
-	@tests/install-packages $(TEST_PACKAGES)
-	@tests/fetch
+	@tests/scripts/install-packages $(TEST_PACKAGES)
+	@tests/scripts/fetch
 
 packages-full: packages-test
 	$(if $(WITH_KUBERNETES),@tests/kubernetes/build >/dev/null)

@@ -109,7 +109,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         shutil.copy(Path(__file__).with_name("book.toml"), folder)
         Book(Path(folder, "src")).write()
-        subprocess.run([ROOT / "tests/mdbook", "build", folder, "--dest-dir", site], check=True)
+        subprocess.run([ROOT / "tests/scripts/mdbook", "build", folder, "--dest-dir", site], check=True)
     if problems := list(broken_links(site)):
         sys.exit("\n".join(problems))
     print(f"Open {(site / 'index.html').as_uri()}")

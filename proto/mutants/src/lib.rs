@@ -9,7 +9,7 @@
 //! named by `SEALANE_MUTANT_REACHED`. A test that fails without this report failed for another
 //! reason.
 //!
-//! `make mutants` runs them all. `tests/src/mutants/table.rs` lists the test that must detect each.
+//! `make mutants` runs them all. `tests/cluster/src/mutants/table.rs` lists the test that must detect each.
 #![forbid(unsafe_code)]
 
 use std::sync::{Once, OnceLock};

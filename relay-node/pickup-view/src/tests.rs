@@ -1,4 +1,4 @@
-//! Whole messages and their views. tests/browser has what a browser makes of them.
+//! Whole messages and their views. tests/interop/browser has what a browser makes of them.
 mod cost;
 mod html;
 mod mime;

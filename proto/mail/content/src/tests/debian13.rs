@@ -21,7 +21,7 @@ impl Program {
         const NOT_TO_BE_HAD: i32 = 77;
         let unpack = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../../../tests/debian-13/unpack"
+            "/../../../tests/interop/debian-13/unpack"
         );
         let mut unpack = Command::new(unpack);
         let unpacked = unpack.arg(name).stderr(Stdio::inherit()).output().unwrap();

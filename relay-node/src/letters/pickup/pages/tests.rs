@@ -1,4 +1,4 @@
-//! Tests of the pages and their header fields. tests/tests/cluster has the flows.
+//! Tests of the pages and their header fields. tests/cluster/tests has the flows.
 use super::*;
 use axum::http::{HeaderValue, header};
 use sealane_wire::v1::{self, PickupState};

@@ -1,1 +1,0 @@
-"""The servers and clients that the browser tests and those in tests/clients use. All of them stay on loopback."""
