@@ -25,7 +25,7 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --release --locked ${CARGO_FLAGS} \
-      -p control-plane -p relay-node -p operator -p sealane -p sealane-probe \
+      -p control-plane -p relay-node -p operator -p sealane -p sealane-local \
       --bin control-plane --bin relay-node --bin operator --bin sealane --bin sealane-probe \
     && .ci/image-root target/release /out
 

@@ -3,10 +3,12 @@
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::layout::Layout;
 use crate::{policy, tools};
+
+pub use sealane_local::api::{SEND_PATH, message};
 
 /// How a request is authenticated.
 #[derive(Debug, Clone, Copy)]
@@ -64,20 +66,4 @@ pub async fn post(
     let output = String::from_utf8(output.stdout)?;
     let (body, status) = output.rsplit_once('\n').context("no status")?;
     Ok((status.parse()?, body.to_owned()))
-}
-
-/// The path of the call SendEmail in version 2 of the API.
-pub const SEND_PATH: &str = "/v2/email/outbound-emails";
-
-/// Returns the body of a call to [`SEND_PATH`], for a message from the demo submitter.
-#[must_use]
-pub fn message(subject: &str) -> Value {
-    json!({
-        "FromEmailAddress": format!("{}@{}", policy::SUBMITTER, policy::SERVED),
-        "Destination": { "ToAddresses": ["you@remote.example"] },
-        "Content": { "Simple": {
-            "Subject": { "Data": subject },
-            "Body": { "Text": { "Data": "Hello over HTTPS" } },
-        } },
-    })
 }

@@ -8,33 +8,26 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::tools;
+use crate::{layout::Layout, tools};
 
 /// The C source of the library that is loaded with `LD_PRELOAD`.
 const SOURCE: &str = include_str!("clocks/clock.c");
-const LIBRARY: &str = "clock.so";
 /// The size of a clock file in bytes. It holds the offset, and a count of the skewed readings.
 const SIZE: u64 = 16;
 
-/// Creates the folder for a cluster's clock files, and compiles the library into it.
+/// Compiles the library, and gives each process of a cluster a clock that shows the real time.
 ///
 /// # Errors
 /// When there is no C compiler.
-pub fn prepare(folder: &Path) -> Result<()> {
-    fs::create_dir_all(folder)?;
-    let source = folder.join("clock.c");
+pub fn prepare(layout: &Layout) -> Result<()> {
+    fs::create_dir_all(layout.clock(""))?;
+    let source = layout.clock("clock.c");
     fs::write(&source, SOURCE)?;
     let mut compiler = Command::new("cc");
     compiler.args(["-O2", "-shared", "-fPIC", "-o"]);
-    tools::run(compiler.arg(folder.join(LIBRARY)).arg(source)).map(|_| ())
-}
-
-/// Returns the environment variables that make a process read its clock offset from `file`.
-#[must_use]
-pub fn environment(file: &Path) -> Vec<(String, String)> {
-    let library = file.with_file_name(LIBRARY);
-    let pair = |name: &str, path: &Path| (name.to_owned(), path.display().to_string());
-    vec![pair("LD_PRELOAD", &library), pair("TEST_CLOCK", file)]
+    tools::run(compiler.arg(layout.clock_library()).arg(source))?;
+    let mut names = layout.names().into_iter();
+    names.try_for_each(|name| set(&layout.clock(&name), 0))
 }
 
 /// Sets the clock's offset from the real time, in seconds.

@@ -30,8 +30,8 @@ mod status;
 
 pub use builder::{Builder, encryption_wanted};
 pub use namespaces::{Loss, Namespaces};
-pub use status::{http_get, http_ok, number};
-pub(crate) use status::{in_place, settled};
+pub use sealane_local::status::{http_get, http_ok, number};
+pub(crate) use sealane_local::status::{in_place, settled};
 use status::{in_sync, leader_and_follower};
 
 /// How long a fresh cluster may take until it accepts mail.

@@ -4,7 +4,7 @@
 //! Nothing here links the product. A [`cluster::Cluster`] starts the real binaries, the [`load`]
 //! generator sends mail with its own small SMTP client, the [`sink`] stores the raw bytes of
 //! delivered mail, and the [`ledger`] compares what was sent with what arrived. [`volume`] reads a
-//! node's files. The same parts make up the local cluster of `make run` ([`dev`]).
+//! node's files. The parts that `sealane-dev` needs too come from `sealane-local`.
 //!
 //! ```text
 //!  load ── SMTP+TLS ──▶ relay-node-N ── gRPC ──▶ control-plane-N
@@ -22,9 +22,7 @@ pub mod chaos;
 pub mod clocks;
 pub mod cluster;
 pub mod collector;
-pub mod dev;
 pub mod exim;
-pub mod layout;
 pub mod ledger;
 pub mod links;
 pub mod load;
@@ -33,16 +31,12 @@ pub mod mutants;
 pub mod nsd;
 pub mod opensmtpd;
 pub mod pebble;
-pub mod policy;
 pub mod ports;
 pub mod postfix;
 pub mod powerloss;
-pub mod process;
 pub mod s3;
-pub mod sink;
-pub mod smtp;
-pub mod tls;
-pub mod tools;
 pub mod volume;
 pub mod wait;
 pub mod webhook;
+
+pub use sealane_local::{layout, policy, process, sink, smtp, tls, tools};

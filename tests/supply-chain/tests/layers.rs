@@ -59,7 +59,13 @@ const DRIVERS: &[&str] = &[
     "sealane-console",
 ];
 
-const PROGRAMS: &[&str] = &["relay-node", "control-plane", "sealane", "operator"];
+const PROGRAMS: &[&str] = &[
+    "relay-node",
+    "control-plane",
+    "sealane",
+    "sealane-local",
+    "operator",
+];
 
 const TESTS: &[&str] = &[
     "sealane-tests",
@@ -67,7 +73,6 @@ const TESTS: &[&str] = &[
     "sealane-kubernetes-tests",
     "sealane-bench",
     "sealane-chaos",
-    "sealane-probe",
     "sealane-sim",
     "sealane-powerloss",
     "sealane-fuzz",
@@ -93,6 +98,13 @@ struct Member {
     name: String,
     manifest_path: PathBuf,
     dependencies: Vec<Dependency>,
+    targets: Vec<Target>,
+}
+
+#[derive(Deserialize)]
+struct Target {
+    name: String,
+    kind: Vec<String>,
 }
 
 impl Member {
@@ -273,5 +285,27 @@ fn proto_holds_exactly_the_crates_that_programs_of_different_folders_share() {
             "{} is linked by programs in {folders:?}",
             member.name
         );
+    }
+}
+
+#[test]
+fn no_shipped_program_is_built_from_tests() {
+    let makefile = std::fs::read_to_string(super::root().join("Makefile")).unwrap();
+    let is_shipping = |line: &&str| line.starts_with("LOCAL :=") || line.contains("release-of,");
+    let options = makefile.lines().filter(is_shipping);
+    let names = options.flat_map(|line| line.split("--bin ").skip(1));
+    let shipped: BTreeSet<&str> = names
+        .filter_map(|name| name.split([' ', ')']).next())
+        .collect();
+    assert!(shipped.contains("sealane-dev") && shipped.contains("sealane-probe"));
+
+    let members = members();
+    for program in shipped {
+        let is_program = |target: &Target| target.name == program && target.kind == ["bin"];
+        let owner = members.iter().find(|m| m.targets.iter().any(is_program));
+        let linked = linked_by(&owner.unwrap().name, &members);
+        for member in members.iter().filter(|m| linked.contains(&m.name)) {
+            assert_ne!(member.folder(), "tests", "{program} links {}", member.name);
+        }
     }
 }

@@ -115,7 +115,7 @@ fn product_binaries_contain_no_mutants() {
         source.contains(&format!("\"{MARKER}\"")),
         "it is another one"
     );
-    let debug = sealane_tests::tools::folder().unwrap();
+    let debug = sealane_local::tools::folder().unwrap();
     let release = debug.parent().unwrap().join("release");
     let mut seen = 0;
     for file in [&debug, &release]

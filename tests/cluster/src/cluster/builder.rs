@@ -279,6 +279,9 @@ impl Builder {
         };
         let layout = self.layout_in(folder.path(), namespaces.as_ref())?;
         layout.write()?;
+        if layout.settings.clocks {
+            crate::clocks::prepare(&layout)?;
+        }
         let mut disks = BTreeMap::new();
         if self.disks {
             for node in &layout.control_planes {

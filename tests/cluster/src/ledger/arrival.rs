@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use sha2::{Digest, Sha256};
 
 use super::{Entry, Offer, TOKEN_HEADER};
-use crate::sink::Received;
+use crate::sink::{Received, check_trace};
 
 /// The number of lines at the start of a message that are searched for the queue id.
 const TRACE: usize = 8;
@@ -170,18 +170,5 @@ pub fn check_content_after_trace(bytes: &[u8], offer: &Offer) -> Result<()> {
     let (trace, content) = bytes.split_at(bytes.len() - offer.bytes);
     let digest: [u8; 32] = Sha256::digest(content).into();
     ensure!(digest == offer.sha256, "content differs");
-    let trace = std::str::from_utf8(trace)?;
-    ensure!(
-        trace.starts_with("Received: ") && trace.ends_with("\r\n"),
-        "no Received header in front: {trace:?}"
-    );
-    for line in trace.split_terminator("\r\n") {
-        ensure!(
-            ["Received: ", "Relay-Trace: ", " ", "\t"]
-                .iter()
-                .any(|begin| line.starts_with(begin)),
-            "{line:?} in front of the content is no trace header"
-        );
-    }
-    Ok(())
+    check_trace(trace)
 }

@@ -212,7 +212,7 @@ async fn mail_outlasts_a_downtime_of_thirty_days() -> Result<()> {
     ensure!(cluster.admin_json(&evidence).await.is_err());
 
     let first = cluster.layout.control_planes[0].name.clone();
-    let same_clock = clocks::environment(&cluster.layout.clock(&first));
+    let same_clock = cluster.layout.clock_environment(&first);
     tools::run(cluster.layout.admin().envs(same_clock).args(CONFIRM))?;
     until_unconfirmed(&cluster, false).await?;
     arrived(&cluster, &backed_off.token).await?;

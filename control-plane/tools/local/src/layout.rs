@@ -23,7 +23,7 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::process::Spec;
-use crate::{clocks, tools};
+use crate::tools;
 
 /// One control-plane node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -232,6 +232,22 @@ impl Layout {
         self.root.join("clock").join(name)
     }
 
+    /// Returns the path of the library that applies these offsets. Tests compile it.
+    #[must_use]
+    pub fn clock_library(&self) -> PathBuf {
+        self.clock("clock.so")
+    }
+
+    /// Returns the environment variables that make a process follow the clock of `name`.
+    #[must_use]
+    pub fn clock_environment(&self, name: &str) -> Vec<(String, String)> {
+        let pair = |name: &str, path: PathBuf| (name.to_owned(), path.display().to_string());
+        vec![
+            pair("LD_PRELOAD", self.clock_library()),
+            pair("TEST_CLOCK", self.clock(name)),
+        ]
+    }
+
     #[must_use]
     pub fn sealane(&self) -> PathBuf {
         self.binaries.join("sealane")
@@ -256,12 +272,6 @@ impl Layout {
             fs::create_dir_all(self.root.join(folder))?;
         }
         self.write_pki()?;
-        if self.settings.clocks {
-            clocks::prepare(&self.root.join("clock"))?;
-            for name in self.names() {
-                clocks::set(&self.clock(&name), 0)?;
-            }
-        }
         for node in &self.control_planes {
             self.write_control_plane(node)?;
         }
@@ -499,7 +509,7 @@ impl Layout {
             name: name.to_owned(),
             namespace: namespace.clone(),
             environment: if self.settings.clocks {
-                clocks::environment(&self.clock(name))
+                self.clock_environment(name)
             } else {
                 Vec::new()
             },

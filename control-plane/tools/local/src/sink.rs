@@ -8,6 +8,7 @@ mod hole;
 mod script;
 mod session;
 mod store;
+mod trace;
 mod traffic;
 
 use std::net::SocketAddr;
@@ -23,8 +24,8 @@ use tokio::task::JoinHandle;
 pub use hole::BlackHole;
 pub use script::{Action, Rule, Script, Stage};
 pub use session::SinkTls;
-pub(crate) use store::now_ms;
-pub use store::{Envelope, Received, Store};
+pub use store::{Envelope, Received, Store, now_ms};
+pub use trace::check_trace;
 pub use traffic::{Traffic, max_in_window};
 
 /// The maximum number of concurrent connections. Further ones wait in the listen backlog.

@@ -9,8 +9,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::state::{RunFolder, SINK, State};
 use super::{RunArgs, banner, console, hint, runtime, stop, supervise};
-use crate::cluster::{http_ok, in_place, settled};
 use crate::layout::{ControlPlane, Layout, Relay, Settings};
+use crate::status::{http_ok, in_place, settled};
 use crate::{policy, tools};
 
 const CONTROL_PLANES: u16 = 3;

@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use sealane_tests::dev::{self, Cli};
+use sealane_local::dev::{self, Cli};
 
 fn main() -> ExitCode {
     match dev::main(Cli::parse()) {

@@ -11,23 +11,19 @@
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
-use sealane_tests::ledger::{Ledger, Offer, Outcome};
-use sealane_tests::load::{content, token};
-use sealane_tests::sink::{Counts, Sink, SinkConfig};
-use sealane_tests::smtp::Client;
-use sealane_tests::wait::until;
+use sealane_local::sink::{Counts, Received, Sink, SinkConfig, check_trace};
+use sealane_local::smtp::Client;
 use tokio::net::lookup_host;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// The pause between attempts.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The size of the message in bytes.
-const SIZE: usize = 2000;
+/// The pause between looks at the sink.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Sends a message to a relay over TLS, and waits until the relay delivers it back here over TLS.
 #[derive(Parser, Debug)]
@@ -67,23 +63,11 @@ async fn probe(cli: &Cli) -> Result<()> {
     let limit = Duration::from_secs(cli.timeout);
     println!("listening on {}, sending to {}", sink.address(), cli.relay);
 
-    let ledger = Arc::new(Ledger::default());
-    let token = token();
-    let to = vec![cli.to.clone()];
-    let message = content(&token, &cli.to, &to, SIZE);
-    ledger.offer(Offer::of(&token, &cli.to, &to, &message));
-
+    let token = format!("{:032x}", rand::random::<u128>());
+    let message = message(&token, &cli.to);
     let mut last = String::new();
-    loop {
-        let outcome = attempt(&cli.relay, &cli.to, &to, &message).await;
-        ledger.outcome(&token, outcome.clone());
-        let why = match outcome {
-            Outcome::Accepted => break,
-            Outcome::Temporary(why)
-            | Outcome::Permanent(why)
-            | Outcome::Unknown(why)
-            | Outcome::Broken(why) => why,
-        };
+    while let Err(error) = submit(&cli.relay, &cli.to, &message).await {
+        let why = format!("{error:#}");
         if why != last {
             println!("not taken yet: {why}");
             last = why;
@@ -103,30 +87,16 @@ async fn probe(cli: &Cli) -> Result<()> {
         taken.as_secs_f32()
     );
 
-    let verdict = ledger
-        .settle(sink.store(), limit.saturating_sub(taken))
-        .await?;
-    ensure!(
-        verdict.lost.is_empty(),
-        "it did not come within {} s: can relay nodes connect to {}?",
-        cli.timeout,
-        sink.address()
-    );
-    ensure!(
-        verdict.damaged.is_empty(),
-        "it came damaged: {:?}",
-        verdict.damaged
-    );
-    // The sink stores a message before it replies. Without the reply, the relay would keep the
-    // message in its queue and bounce it later.
-    until("the reply to the relay", limit, || async {
-        let sent = Counts::get(&sink.counts().acknowledged);
-        ensure!(sent > 0, "it has not been sent");
-        Ok(())
-    })
-    .await?;
-    let received = sink.store().list()?;
-    let envelope = &received.first().context("the message that came")?.envelope;
+    let arriving = timeout(limit.saturating_sub(taken), arrival(&sink, &token));
+    let received = arriving.await.map_err(|_| {
+        anyhow!(
+            "it did not come within {} s: can relay nodes connect to {}?",
+            cli.timeout,
+            sink.address()
+        )
+    })??;
+    check(&received, &cli.to, &message).context("it came damaged")?;
+    let envelope = &received.envelope;
     println!(
         "came after {:.1} s from {} over {}, unchanged",
         began.elapsed().as_secs_f32(),
@@ -136,27 +106,67 @@ async fn probe(cli: &Cli) -> Result<()> {
     Ok(())
 }
 
-async fn attempt(relay: &str, from: &str, to: &[String], message: &[u8]) -> Outcome {
-    let before_the_dot = async {
-        let address = lookup_host(relay)
-            .await?
-            .next()
-            .context("it has no address")?;
-        anyhow::Ok(Client::starttls(address).await?.0)
+/// Returns a message that `token` identifies. Its lines with dots test the dot-stuffing.
+fn message(token: &str, address: &str) -> String {
+    format!(
+        "Date: Mon, 23 Nov 2026 12:00:00 +0000\r\nFrom: <{address}>\r\nTo: <{address}>\r\n\
+         Subject: probe {token}\r\nMessage-ID: <{token}@client.example>\r\n\r\n\
+         This message tests a relay.\r\n.\r\n..\r\n.leading dot\r\n"
+    )
+}
+
+/// Submits `message` from and to `address`. The error says why the relay has not accepted it.
+async fn submit(relay: &str, address: &str, message: &str) -> Result<()> {
+    let connecting = async {
+        let server = lookup_host(relay).await?.next();
+        Client::starttls(server.context("it has no address")?).await
     };
-    let mut client = match before_the_dot.await {
-        Ok(client) => client,
-        Err(error) => return Outcome::Broken(format!("connecting to {relay}: {error:#}")),
-    };
-    match client.transaction(from, to, message).await {
-        Ok(reply) if reply.code == 250 => {
-            client.quit().await;
-            Outcome::Accepted
+    let connected = connecting.await;
+    let (mut client, _) = connected.with_context(|| format!("connecting to {relay}"))?;
+    let to = [address.to_owned()];
+    let reply = client.transaction(address, &to, message.as_bytes()).await?;
+    ensure!(reply.code == 250, "{reply}");
+    client.quit().await;
+    Ok(())
+}
+
+/// Waits for the message with `token`. Others may be left over from an earlier probe.
+///
+/// The sink stores a message before it replies, so this waits for the replies too. Without one, the
+/// relay would keep the message in its queue and bounce it later.
+async fn arrival(sink: &Sink, token: &str) -> Result<Received> {
+    loop {
+        let stored = sink.store().list()?;
+        if Counts::get(&sink.counts().acknowledged) >= stored.len() as u64 {
+            for received in stored {
+                let is_bounce = received.envelope.reverse_path.is_empty();
+                if !is_bounce && String::from_utf8_lossy(&received.bytes()?).contains(token) {
+                    return Ok(received);
+                }
+            }
         }
-        Ok(reply) if reply.code < 500 => Outcome::Temporary(reply.to_string()),
-        Ok(reply) => Outcome::Permanent(reply.to_string()),
-        Err(error) => Outcome::Unknown(format!("{error:#}")),
+        sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Checks that `received` is `message` from and to `address`, unchanged behind a relay's trace fields.
+/// The sink accepts nothing without TLS.
+fn check(received: &Received, address: &str, message: &str) -> Result<()> {
+    let (from, to) = (
+        &received.envelope.reverse_path,
+        &received.envelope.recipients,
+    );
+    ensure!(
+        from == address && to == &[address],
+        "envelope <{from}> {to:?}"
+    );
+    ensure!(!received.envelope.bare_line_ends, "bare CR or LF");
+    let bytes = received.bytes()?;
+    check_trace(
+        bytes
+            .strip_suffix(message.as_bytes())
+            .context("content differs")?,
+    )
 }
 
 #[cfg(test)]
@@ -164,9 +174,14 @@ async fn attempt(relay: &str, from: &str, to: &[String], message: &[u8]) -> Outc
 mod tests {
     use super::*;
 
+    fn free_address() -> SocketAddr {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.local_addr().unwrap()
+    }
+
     #[tokio::test]
     async fn an_unreachable_relay_is_an_error_with_its_cause() {
-        let nobody = sealane_tests::ports::free().unwrap();
+        let nobody = free_address();
         let cli = Cli {
             relay: nobody.to_string(),
             to: "probe@helm-test.invalid".to_owned(),
@@ -184,7 +199,7 @@ mod tests {
     /// field.
     #[tokio::test]
     async fn a_message_that_bypassed_the_relay_is_detected() {
-        let here = sealane_tests::ports::free().unwrap();
+        let here = free_address();
         let cli = Cli {
             relay: here.to_string(),
             to: "probe@helm-test.invalid".to_owned(),
